@@ -83,8 +83,8 @@ test("the agent is killed: the process that holds the guest thaws it", async () 
     const target = { tag: "guestAgent", socketPath: ${JSON.stringify(socketPath)} };
     new GuestFreezer({
       runDirectory: ${JSON.stringify(directory)}, findTarget: () => target, log: silentLog,
-      onNews: () => process.kill(process.pid, "SIGKILL"),
-    }).follow("freeze");`;
+      onUpdate: () => process.kill(process.pid, "SIGKILL"),
+    }).request("freeze");`;
   const agent = spawn(process.execPath, ["--input-type=module", "--eval", code], { stdio: "inherit" });
   await new Promise((resolve) => agent.once("exit", resolve));
   await until("it is thawed", () => (guest.freezesCount === 1 && !guest.isFrozen) || undefined);
@@ -133,8 +133,8 @@ test("an agent that has no file descriptors left aborts the freeze and keeps run
     try { for (;;) openSync("/dev/null"); } catch {}
     new GuestFreezer({
       runDirectory: ${JSON.stringify(directory)}, findTarget: () => target, log: silentLog,
-      onNews: ({ why }) => { process.exitCode = why.includes("EMFILE") ? 42 : 1; },
-    }).follow("freeze");`;
+      onUpdate: ({ why }) => { process.exitCode = why.includes("EMFILE") ? 42 : 1; },
+    }).request("freeze");`;
   const command = [process.execPath, "--input-type=module", "--eval", code];
   const agent = spawn("sh", ["-c", 'ulimit -n 128 && exec "$@"', "sh", ...command], { stdio: "inherit" });
   expect(await new Promise((resolve) => agent.once("exit", resolve))).toBe(42);

@@ -35,7 +35,7 @@ function advanceTo(atMs: number): void {
 
 function openTimers({
   isLeased = false,
-  heardForMs: peerSilentMs = 0,
+  peerSilentMs = 0,
   waitsSinceMs = (): number | undefined => undefined,
 } = {}): MachineTimers {
   const after = (delayMs: number, run: () => void): (() => void) => {

@@ -61,7 +61,7 @@ test.each([
   const ends = { openStandby: () => reception, saveHolding: async (holding: object) => void stored.push(holding) };
   const { performers } = openSessions(ends, { session: "1" });
   performers.beginReceiving({ session: "1" } as EffectOf<"beginReceiving">);
-  performers.saveHolding({ tag: "keepHolding", session: "1", epoch: 7 });
+  performers.keepHolding({ tag: "keepHolding", session: "1", epoch: 7 });
   await turn();
   expect(stored).toEqual(expected);
 });
