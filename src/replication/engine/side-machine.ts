@@ -11,7 +11,7 @@ export type AppliedStep = Step & { readonly event: SideEvent; readonly before: S
 
 export type SideMachineOptions = {
   readonly start: Parameters<typeof startSide>[0];
-  /** The step function of the machine, unless a test puts a broken one in its place. */
+  /** Replaces the state machine's step function, so that a test can inject a faulty one. */
   readonly step?: typeof step | undefined;
   readonly perform: (effect: Effect) => void;
   /** Called before the effects are performed. */

@@ -1,7 +1,7 @@
 /**
  * Takeover of the guest by this side, in three phases:
  *
- *   asking      the standby's disks get all that was acknowledged, then the quorum is asked for the guest
+ *   request     the standby's disks get all that was acknowledged, then the quorum is asked for the guest
  *   activation  the quorum has granted it: the guest starts in the waiting QEMU
  *   protection  the last writes go from the kernel to the disks; mirrors and checkpoints begin, for a new standby
  *

@@ -263,7 +263,7 @@ function fileName(guest: string, suffix: string): string {
   return encodeURIComponent(guest) + suffix;
 }
 
-/** A foreign file belongs to no guest. */
+/** Returns the guest that a file is named after, or the file name itself if it cannot be decoded. */
 function decodeGuest(name: string): string {
   try {
     return decodeURIComponent(name.slice(0, -SUFFIX.length));

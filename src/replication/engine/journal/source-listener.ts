@@ -1,4 +1,7 @@
-/** The engine's socket for its courier, with the JSON lines protocol of replication/core/journal/source-port.ts. */
+/**
+ * Unix socket server for the engine's courier (DR sender), with the JSON lines protocol of
+ * replication/core/journal/source-port.ts.
+ */
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";

@@ -3,7 +3,7 @@
  * to send.
  *
  * The guest never waits for the log. Unwritten frames are buffered in memory up to a limit. A full, slow or failed disk
- * aborts the current segment's log, and the segment is then copied from the guest's disks by its marks. At most one
+ * aborts the current segment's log, and the segment is then copied from the guest's disks by its dirty bitmap. At most one
  * request to the log's disk is in flight, so a hung disk blocks only one thread.
  */
 import { randomBytes } from "node:crypto";
@@ -43,7 +43,7 @@ export class WriteLog {
   readonly #log: Log;
   #requests: Promise<unknown>;
   #bytesMax: number;
-  /** Counts the logs that were begun, to give each its own name. */
+  /** Sequence number for the names of log files. */
   #count = 0;
   /** The size of all existing log files. */
   #bytes = 0;
@@ -146,7 +146,9 @@ export class SegmentLog {
     }
   }
 
-  /** Resolves with the file when all is in it, null when there was nothing; undefined when it is broken. */
+  /**
+   * Resolves with the file once it is fully written, with null if the log is empty, and with undefined if it was aborted.
+   */
   async end(): Promise<SourceSegment["log"] | undefined> {
     if (this.#writing !== undefined) {
       const timeout = new AbortController();

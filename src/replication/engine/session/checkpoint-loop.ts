@@ -29,7 +29,7 @@ const STOP_TIMEOUT_MS = 5_000;
 /** Retry delay while another stop of the guest is in progress. */
 const BUSY_CHECKPOINT_MS = 2;
 const DUE_NOW_MS = 0.05;
-/** A guest that fell idle before its gap was over is checkpointed this much later at most. */
+/** Interval at which a busy guest is polled, so that it is checkpointed as soon as it becomes idle. */
 const BUSY_POLL_MS = 0.5;
 /** A guest with one client falls idle this soon after its reply. */
 const FAST_POLL_WINDOW_MS = 0.5;
@@ -435,7 +435,7 @@ export class CheckpointLoop {
     this.#onStopFailed(error);
   }
 
-  /** Another try would copy all that is left in one pause, so a new session copies it beside the running guest. */
+  /** A retry would copy the whole remainder in one pause, so a new session copies it while the guest runs. */
   #onCopyAheadFailed(error: unknown): void {
     this.#isCopyingAhead = false;
     if (codeOf(error) === "StopTimedOut") {

@@ -24,7 +24,7 @@ export class CheckpointMeter {
   readonly #phases = new Map<CheckpointPhase, SampleWindow>(PHASES.map((phase) => [phase, new SampleWindow(WINDOW)]));
   readonly #dirtyPages = new SampleWindow(WINDOW);
   readonly #addedLatency = new SampleWindow(WINDOW);
-  /** Added latency of the last second or so, for the contract. */
+  /** Added latency of about the last second, for comparison with the latency limit. */
   readonly recentAddedLatency = new SampleWindow(128);
   readonly #recent: number[] = [];
   readonly #record: RecordSample | undefined;

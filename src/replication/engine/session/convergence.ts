@@ -42,7 +42,7 @@ const REMAINDER_SEND_MS_MAX = 10_000;
 const REMAINDER_COPY_MS_MAX = 200;
 /** Copy time limit of any later epoch. */
 const EPOCH_COPY_MS = 50;
-/** An epoch from this size on is one that the standby may not keep up with. */
+/** From this size on, the standby may not keep up with the epochs. */
 const LARGE_EPOCH_PAGES = 8_192;
 
 /** The default of `checkpoint.maxSlowdownPercent`. */

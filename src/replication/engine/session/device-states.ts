@@ -7,7 +7,7 @@
  */
 import { STATE_MASK_BYTES, type StateDelta, WIRE_BLOCK_BYTES } from "../../core/frames.ts";
 
-/** A session has at most this many states under way; further buffers are left to the garbage collector. */
+/** A session uses at most this many states at once; further buffers are left to the garbage collector. */
 const SPARE_MAX = 6;
 
 export class DeviceStates {
@@ -52,7 +52,7 @@ export class DeviceStates {
     this.#newest = state;
   }
 
-  /** Frees a state that is no longer read for reuse. */
+  /** Returns the buffer of a state that is no longer read to the pool. */
   release(state: Uint8Array | undefined): void {
     if (state !== undefined && state !== this.#newest && this.#spare.length < SPARE_MAX) {
       this.#spare.push(state);

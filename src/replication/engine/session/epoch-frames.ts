@@ -52,7 +52,7 @@ export type RunPart = {
   readonly to: number;
 };
 
-/** Parts of `pagesMax` pages, and a last one of what is left. */
+/** Splits runs into parts of `pagesMax` pages; the last may be smaller. */
 export function splitRuns(runs: PageRuns, pagesMax: number): RunPart[] {
   const parts: RunPart[] = [];
   let starts: number[] = [];

@@ -26,7 +26,7 @@ import type { FrameSender } from "./frame-sender.ts";
 import { SentPages, SentState } from "./sent-pages.ts";
 
 const compressPages = promisify(zstdCompress);
-/** The fastest level: what counts is that it is faster than the link. */
+/** The fastest level, because compression must be faster than the link. */
 const COMPRESSION = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
 
 export type CapturedEpoch = {

@@ -18,7 +18,7 @@ export class EpochThrottle {
     this.#slowdownMax = slowdownMax;
   }
 
-  /** Epochs begin; the copy before them went at `sendsPerMs`, and the guest may still be slowed down for it. */
+  /** Call when epochs start. `sendsPerMs` is the rate of the initial copy, for which the guest may still be throttled. */
   begin(sendsPerMs: number): void {
     this.#sendsPerMs = sendsPerMs;
   }

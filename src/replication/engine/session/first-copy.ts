@@ -167,7 +167,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     }
   }
 
-  /** A copy gives way to a guest that writes. */
+  /** Records a guest write, which has priority over the copy. */
   recordGuestWrite(): void {
     this.#hasGuestWritten = true;
   }
@@ -232,7 +232,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     const populated = new PageRuns();
     await runCooperatively(memory.listPopulated(populated), isOver);
     if (isOver()) {
-      return; // `lacking` belongs to the next session by now.
+      return; // `missingPages` belongs to the next session by now.
     }
     missingPages.clear();
     missingPages.add(populated);

@@ -21,7 +21,7 @@ export class PayloadMemory {
     return Buffer.from(this.#free.pop() ?? Buffer.allocUnsafeSlow(CHUNK_BYTES).buffer, 0, bytes);
   }
 
-  /** Frees the buffer that `part` lies in for reuse. Nothing may read that payload afterwards. */
+  /** Returns the buffer that contains `part` to the pool. Nothing may read that payload afterwards. */
   release(part: Uint8Array): void {
     const { buffer } = part;
     if (buffer instanceof ArrayBuffer && buffer.byteLength === CHUNK_BYTES && this.#free.length < FREE_MAX) {

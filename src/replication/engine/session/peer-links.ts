@@ -2,7 +2,7 @@
  * The replication links between the two engines of a guest: the primary dials every link, the standby listens on all.
  *
  * A link is a pair of addresses; it has at most one connection that we dialled, and a lost one is dialled again with
- * growing pauses, from 50 ms to 1 s. A connection that lived for a second resets the pause; one that ended sooner was
+ * exponential backoff, from 50 ms to 1 s. A connection that lived for a second resets the backoff; one that ended sooner was
  * refused, and trying that again quickly would only cost both sides handshakes. The dialling side binds its end to the
  * link's own address, so that two links never share a path by accident of routing.
  *
@@ -121,7 +121,7 @@ export class PeerListener {
     this.#listener = listener;
   }
 
-  /** Rejects with a NetFailure only when not one link's address can be bound; the others are tried again. */
+  /** Rejects with a NetFailure only if no link's address can be bound. Otherwise the failed addresses are retried. */
   static async open<Frame>(options: PeerLinksOptions<Frame>): Promise<PeerListener> {
     const { links, port, credentials, createDecoder } = options;
     const linkOf = (host: string | undefined): Link | undefined => links.find((link) => link.localHost === host);

@@ -103,7 +103,7 @@ export class RamCopy {
   #hasSampled = false;
   #sampledAtMs = 0;
   #scannedAtMs = 0;
-  /** The most that the guest was seen to write between two scans: it may well be the same pages again. */
+  /** The most pages written between two scans. It caps the estimate, because the guest probably rewrites the same pages. */
   #busyPages = 0;
   #seemedDiverging = false;
   #isDiverging = false;
@@ -111,7 +111,7 @@ export class RamCopy {
   #waitCount = 0;
   #read = { pageCount: 0, ms: 0 };
 
-  /** `missingPages` is taken over: pages leave it when they are sent, what is in it at the end belongs to the first epoch. */
+  /** Takes ownership of `missingPages`: sent pages are removed, and those left at the end belong to the first epoch. */
   constructor(options: {
     readonly memory: CopiedMemory;
     readonly stream: PageStream;
@@ -353,7 +353,7 @@ export class RamCopy {
   }
 }
 
-/** Sends the pages of a chunk, those that are all zero as run lists without data; returns how many had some. */
+/** Sends the pages of a chunk, with zero pages as run lists without data. Returns the number of non-zero pages. */
 export function splitZeroPages(
   runs: PageRuns,
   data: Buffer,

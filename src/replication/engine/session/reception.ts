@@ -75,7 +75,7 @@ export class Reception {
   /** Resolves when the disks of the first copy are written. */
   #copied: Promise<unknown> | undefined;
   #ended = false;
-  /** Pages of a copy, in the order in which they came: to write zeros may take many turns. */
+  /** Queue that keeps the pages of a copy in order, because writing zeros may take many turns of the event loop. */
   readonly #bulk = new StepQueue((error) => this.#fail(error));
   #bulkBytes = 0;
   /** Pages of epochs that are committed. */

@@ -262,7 +262,7 @@ export class Replication implements DiskStream {
     this.#checkpoints.schedule();
   }
 
-  /** When the oldest unacknowledged epoch was captured, or its batch of writes begun; undefined if there is none. */
+  /** When the oldest unacknowledged epoch was captured, or its batch of writes started; undefined if there is none. */
   get oldestUnacknowledgedMs(): number | undefined {
     return this.#checkpoints.oldestCapturedAtMs ?? this.#writes.oldestMs;
   }

@@ -170,7 +170,7 @@ function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition 
   const why = formatOutOfSyncReason(snapshot);
   // The operator, including older releases, matches this prefix.
   const message = why === undefined ? `this side is ${state}` : `this side is ${state}: ${why}`;
-  // The quorum has still to be told that the copy is complete.
+  // In `declaring` the copy is complete, but the quorum has not recorded that yet.
   const isSynchronising = state === "syncing" || state === "declaring";
   return { type: "InSync", status, reason: isSynchronising ? "Synchronising" : "Unprotected", message };
 }

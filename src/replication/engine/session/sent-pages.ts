@@ -83,7 +83,7 @@ export class SentPages {
     }
   }
 
-  /** Forgets all pages, because the standby gets some by another way and deltas against them would be wrong. */
+  /** Clears the cache, because some pages bypass it and deltas against their cached content would be wrong. */
   forget(): void {
     this.#slotOf.clear();
     this.#pageAt.fill(-1);

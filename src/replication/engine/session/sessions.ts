@@ -131,7 +131,7 @@ export class Sessions<Primary extends PrimaryEndpoint = Replication, Standby ext
     }
   }
 
-  /** Ends the running session; the machine does the rest. */
+  /** Reports the current session as failed to the state machine, which ends it. */
   fail(): void {
     if (this.#replication !== undefined) {
       this.#options.post({ tag: "sessionFailed", session: this.#replication.session });

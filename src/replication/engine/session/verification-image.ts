@@ -36,7 +36,7 @@ type Write = {
   readonly data: Uint8Array | undefined;
 };
 
-/** Fills `target` with what is at `offset`; false: nothing but zeros, and `target` may hold anything. */
+/** Reads the data at `offset` into `target`. Returns false if it is all zeros, in which case `target` may hold anything. */
 export type ReadPart = (offset: number, target: Buffer) => Promise<boolean> | boolean;
 
 /** Pool of chunk buffers, shared by consecutive images. */

@@ -202,7 +202,7 @@ export class Verification {
     if (image?.isRead === true && !image.isSealed && this.#onSealed !== undefined) {
       this.#sealingEpoch = epoch;
       if (image.part.area !== MEMORY_AREA) {
-        image.seal(); // What is written from now on is of the next epoch.
+        image.seal(); // Later writes belong to the next epoch.
       }
     }
   }
