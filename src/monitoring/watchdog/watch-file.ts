@@ -27,7 +27,7 @@ export type StoredWatch = {
 const FILES = ["watchdog.json", "watchdog.copy.json"];
 
 const incident = z.object({ subject: z.string(), startedAtMs: z.number(), notice: z.object({}) });
-/** Only this program writes the files, so their outline is enough to recognize them. */
+/** Only the watchdog writes the files, so a shallow schema is enough to recognize them. */
 const outline = z.object({
   version: z.literal(1),
   state: z.object({

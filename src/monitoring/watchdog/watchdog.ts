@@ -27,6 +27,7 @@ import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
 export type WatchdogTiming = {
   readonly stepMs: number;
   readonly resendMs: number;
+  /** Time that deliveries must fail before the external service is notified. */
   readonly failedMs: number;
   /** The wall clock, including its corrections: an Alertmanager drops alerts that are dated too far in the past. */
   readonly nowMs: () => number;

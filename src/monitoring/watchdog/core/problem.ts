@@ -19,7 +19,10 @@ export const INCIDENT_CODES = [
 export type IncidentCode = (typeof INCIDENT_CODES)[number];
 export type Severity = "warning" | "critical";
 
-/** Text of a notification; the fault catalogue has the wording. It is stored under the key "notice". */
+/**
+ * Text of a notification, stored under the key "notice": what failed, the action taken, and the remedy. The fault
+ * catalogue has the wording.
+ */
 export type NotificationText = {
   /** The impact on users. */
   readonly users: string;

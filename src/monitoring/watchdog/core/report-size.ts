@@ -14,7 +14,7 @@ export class ReportBudget {
     this.#leftBytes = bytes;
   }
 
-  /** Paused guests come first, because they are incidents. */
+  /** Paused guests (`isStill`) come first, because they are incidents. */
   fitMigrations(migrations: readonly ReportedMigration[]): ReportedMigration[] {
     return migrations
       .toSorted((one, other) => Number(other.isStill) - Number(one.isStill))

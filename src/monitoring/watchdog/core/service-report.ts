@@ -15,7 +15,7 @@ export type MonitoredVm = {
   readonly status?: ProtectedVmStatus | undefined;
 };
 
-/** A guest that is meant to run. `Slowed`: it has a slowdown, and still meets its objectives. */
+/** A guest that is meant to run. `Slowed`: it has a slowdown, and still meets its SLOs. */
 type ServingGuest = {
   readonly namespace: string;
   readonly name: string;
@@ -32,7 +32,7 @@ type Guests = ReadonlyMap<string, ServingGuest>;
 const keyOf = ({ namespace, name }: Pick<ServingGuest, "namespace" | "name">): string => `${namespace}/${name}`;
 const isUnhealthy = ({ state }: ServingGuest): boolean => state === "Slow" || state === "Failing";
 
-/** Builds the complete report, the most urgent first. */
+/** Builds the complete report: the slow or failing services (`troubled`), most urgent first, and those of unknown state. */
 export function buildServiceReport(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ReportedServices {
   const ended = new Set(
     pairs

@@ -260,7 +260,7 @@ const isSuperseded = (incident: Incident, { code, severity }: WatchProblem): boo
 function isResolved(incident: Incident, { incidents, past }: WatchState, nowMs: number): boolean {
   const { subject, calmSinceMs, openedAtMs = 0, isAdopted } = incident;
   const isFlapping = past.some(({ endedAtMs = 0, ...each }) => {
-    // An incident that replaced a milder one opened at the very moment that one ended, which is no flapping.
+    // An incident that replaced a milder one opened at the very moment that one ended, which is not flapping.
     return each.subject === subject && openedAtMs > endedAtMs && openedAtMs - endedAtMs < FLAPPING_MS;
   });
   const isComingBack = incidents.some((part) => isRemainderOf(incident, part));

@@ -40,7 +40,7 @@ const SILENT_MS = 2.5 * WATCHDOG_REPORT_INTERVAL_MS;
 const SILENT_WITH_PEERS_MS = 1.5 * WATCHDOG_REPORT_INTERVAL_MS;
 /** A node that has never reported may still be joining the cluster, unless a peer has lost it. */
 const FIRST_REPORT_TIMEOUT_MS = 5 * 60_000;
-/** An agent that is replaced, or a host that boots, is back by then. */
+/** Grace period after a graceful shutdown, long enough to replace an agent or reboot a host. */
 const LEAVING_MS = 10 * 60_000;
 /** A node that was switched on after a maintenance, or with its site, has booted within this time, and its guests too. */
 export const BOOTING_MS = 5 * 60_000;
