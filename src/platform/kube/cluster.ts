@@ -24,7 +24,7 @@ import {
 import { encodeRequestBody } from "./request-body.ts";
 
 export type ListScope = {
-  /** If no namespace is given, all namespaces are meant. */
+  /** Defaults to all namespaces. */
   readonly namespace?: string | undefined;
   readonly labelSelector?: string | undefined;
   readonly fieldSelector?: string | undefined;
@@ -71,7 +71,7 @@ export type WatchEvent<T> =
 export type WatchOptions = ListScope & {
   /** The watch begins with the first event after this version. */
   readonly resourceVersion: string;
-  /** The server ends the watch after it. */
+  /** The server ends the watch after this time. */
   readonly timeoutSeconds: number;
   /** Timeout for the response headers, which a healthy server sends immediately. */
   readonly responseTimeoutMs: number;
@@ -268,7 +268,7 @@ export class Cluster {
     return this.#sendText({ method: "GET", path: pathOfObject(ref, subresource), query }, options);
   }
 
-  /** Reads any path that answers with JSON, such as `/version` or `/apis/GROUP/VERSION`. */
+  /** Reads any path that returns JSON, such as `/version` or `/apis/GROUP/VERSION`. */
   async readPath<T>(path: string, query?: HttpRequest["query"], options: CallOptions = {}): Promise<T> {
     return this.#send<T>({ method: "GET", path, query }, options);
   }

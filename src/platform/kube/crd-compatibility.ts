@@ -11,7 +11,9 @@ import type { Log } from "../telemetry/log.ts";
 import { KubeFailure } from "./kube-failure.ts";
 import type { KubeObject } from "./kube-object.ts";
 
-/** `path` has the names of fields and passes through lists. With `item`, only such items of the list there are left out. */
+/**
+ * A field to omit. `path` has field names and no list indexes. With `item`, only the matching items of that list are omitted.
+ */
 type Omission = {
   readonly path: readonly string[];
   readonly item?: { readonly field: string; readonly value: string };
@@ -74,8 +76,8 @@ export class CrdCompatibility {
 const SELECTOR = /\[(?:"(?:[^"\\]|\\.)*"|[^\]"])*\]/g;
 const UNDECLARED = /(?:^|\s)\.([\w.]+): field not declared in schema/g;
 /**
- * Later releases know more kinds of faults, and a status is still true without one of them. That does not hold for other values
- * that a definition refuses, such as a role.
+ * Later releases have more fault codes, and a status is still correct without one of its faults. That does not hold for
+ * other values that a CRD rejects, such as a role.
  */
 const FAULT_FIELD = /^(status\.(?:\w+\.)*faults)\.(\w+)$/;
 const REFUSED_VALUE = /^(?:Invalid|Unsupported) value: "([^"]*)"/;

@@ -6,9 +6,9 @@
  * before it sent the renewal.
  */
 export type ElectionTiming = {
-  /** A holder that did not renew for so long may be replaced. */
+  /** A holder that did not renew for this long may be replaced. */
   readonly leaseMs: number;
-  /** A leader that could not renew its Lease for this long gives up. */
+  /** A leader that could not renew its Lease for this long steps down. */
   readonly renewMs: number;
   readonly retryMs: number;
 };

@@ -166,7 +166,7 @@ export class EventRecorder {
     if (pending.tag === "create") {
       await cluster.create(pending.object, { signal }).catch((error: unknown) => {
         if (!hasKubeCode(error, "AlreadyExists")) {
-          throw error; // Otherwise an earlier try got through.
+          throw error; // Otherwise an earlier attempt succeeded.
         }
       });
       return;

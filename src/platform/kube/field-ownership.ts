@@ -1,6 +1,6 @@
 /**
- * Server-side apply removes a field only if the applier is its sole owner. An object that was restored with `kubectl create` belongs
- * to kubectl, so a controller could never remove a field from it again.
+ * Field ownership transfer. Server-side apply removes a field only if the applier is its sole owner. An object that was
+ * restored with `kubectl create` belongs to kubectl, so a controller could never remove a field from it again.
  */
 import { readObjects, readPath } from "../../lib/json-merge.ts";
 import type { Cluster } from "./cluster.ts";

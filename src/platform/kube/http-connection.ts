@@ -20,7 +20,7 @@ import type { Access } from "./server-access.ts";
 
 export type StreamRequest = HttpRequest & { readonly idleTimeoutMs: number };
 
-/** Less than an API server keeps an idle connection (90 s), so that a request seldom meets one that is being closed. */
+/** Shorter than the API server's idle timeout (90 s), so that a request rarely reuses a connection that is being closed. */
 const idleSocketMs = 45_000;
 const responseLengthMax = 256 * 1024 * 1024;
 const attemptsMax = 5;

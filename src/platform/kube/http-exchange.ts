@@ -18,7 +18,7 @@ export type HttpRequest = {
   readonly signal?: AbortSignal | undefined;
 };
 
-/** A dead watch is found after this and ten seconds more (libuv sends ten probes, a second apart). */
+/** A dead watch is detected ten seconds after this delay (libuv sends ten probes, a second apart). */
 const keepAliveAfterMs = 10_000;
 const refusalLengthMax = 1024 * 1024;
 /** An error code of HTTP/2 (RFC 9113, section 7). */
@@ -57,7 +57,7 @@ export class Exchange {
     return this.#outgoing !== undefined && isShared(this.#outgoing) && this.#outgoing.rstCode === REFUSED_STREAM;
   }
 
-  /** Ends the exchange if it is in a shared session. Others end with the agent of their connection. */
+  /** Aborts the exchange if it uses a shared session. Other exchanges end when their HTTP agent is destroyed. */
   leaveSession(): void {
     if (this.#outgoing !== undefined && isShared(this.#outgoing)) {
       this.#outgoing.destroy(aborted(formatRequestLine(this.#request)));

@@ -22,7 +22,7 @@ export type KubeFailureDetail =
   /** The resource version or the page is too old: list again. */
   | { readonly code: "Expired"; readonly says: string }
   | { readonly code: "TooManyRequests"; readonly says: string; readonly retryAfterMs: number }
-  /** A status of 500 and more. */
+  /** A 5xx status. */
   | { readonly code: "ServerTrouble"; readonly says: string; readonly status: number; readonly retryAfterMs?: number }
   /** No connection, or it closed before the response. The request may have been executed. */
   | { readonly code: "Unreachable"; readonly reason: string }

@@ -169,7 +169,7 @@ export class LeaderElection {
     return true;
   }
 
-  /** Gives the Lease up only if it is certainly still ours; otherwise the other candidates wait until it expires. */
+  /** Releases the Lease only if it is certainly still ours; otherwise the other candidates wait until it expires. */
   async #release(): Promise<void> {
     const { cluster, namespace, name, identity } = this.#options;
     try {

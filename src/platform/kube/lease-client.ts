@@ -11,7 +11,7 @@ import { startLateTimer } from "../telemetry/late-timer.ts";
 import type { Access, AccessSource } from "./access.ts";
 import { resolvePath } from "./server-access.ts";
 
-/** The quorum declares the same two types (replication/quorum/lease-store.ts), because neither folder may import the other. */
+/** The quorum declares the same two types (replication/quorum/lease-store.ts), because neither module may import the other. */
 type LeaseRequest =
   | { readonly tag: "read"; readonly name: string }
   /** Lists one Lease; the reply has the number of the others. */

@@ -94,7 +94,7 @@ export class QueueState {
     return next;
   }
 
-  /** Forgets a key whose object is gone for good. */
+  /** Forgets a key whose object was deleted. */
   forget(key: string): void {
     this.#ready.delete(key);
     this.#dueAtMs.delete(key);

@@ -16,7 +16,7 @@ export type Progress = {
   /** Consecutive server errors that the resource version may have caused. */
   readonly serverErrorCount: number;
   readonly listedCount: number;
-  /** The last list took so long that its later pages were gone. */
+  /** The last list took so long that its continue token expired. */
   readonly hasExpired: boolean;
 };
 

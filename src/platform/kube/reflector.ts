@@ -48,7 +48,7 @@ export type ReflectorTiming = {
   /** A watch that is silent for this long is dead. The server sends a bookmark every minute. */
   readonly idleTimeoutMs: number;
   readonly backoffMinMs: number;
-  /** The longest time until a server that is back is noticed. */
+  /** Bounds the time to detect that the server has recovered. */
   readonly backoffMaxMs: number;
 };
 
@@ -308,7 +308,7 @@ export class Reflector<T extends KubeObject, Cached = T> {
     }
   }
 
-  /** Waits between half and all of the time, at random, so that a thousand nodes do not come back at the same moment. */
+  /** Waits for 50 to 100% of the delay (jitter), so that a thousand nodes do not reconnect at the same moment. */
   #wait(delayMs: number): Promise<void> {
     return sleep(delayMs * (0.5 + 0.5 * this.#random.fraction()), this.#stopping.signal);
   }

@@ -1,4 +1,4 @@
-/** The text of a request's body. Server-side apply reads it as YAML, which allows fewer characters than JSON does. */
+/** Request body encoding. Server-side apply reads a body as YAML, which allows fewer characters than JSON does. */
 
 /** Go's YAML refuses these characters or takes them for line breaks, unless they are escaped. */
 const YAML_UNSAFE = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;

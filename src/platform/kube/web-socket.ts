@@ -65,7 +65,7 @@ export function openWebSocket(
       socket.pause();
       signal?.removeEventListener("abort", abort);
       socket.removeAllListeners("error");
-      // Errors are ignored until the caller listens, who learns of them by the close that follows.
+      // Errors are ignored until the caller adds its listeners. It still sees the close event that follows.
       socket.on("error", () => undefined);
       resolve(socket);
     });

@@ -15,7 +15,7 @@ export type WorkQueueOptions = {
   readonly backoff?: Backoff | undefined;
   readonly log?: Log | undefined;
   readonly clock?: Clock | undefined;
-  /** Is called after every run, for metrics. */
+  /** Called after every run, for metrics. */
   readonly onFinished?: ((run: FinishedRun) => void) | undefined;
 };
 
@@ -56,7 +56,7 @@ export class WorkQueue {
     return this.#state.failingCount;
   }
 
-  /** Begins to work, also on keys that were added before. Call it when the caches are synced. */
+  /** Starts the workers, also on keys that were added before. Call it when the caches are synced. */
   start(): void {
     this.#isStarted = true;
     this.#advance();
@@ -67,7 +67,7 @@ export class WorkQueue {
     this.#advance();
   }
 
-  /** Forgets a key whose object is gone for good. */
+  /** Forgets a key whose object was deleted. */
   forget(key: string): void {
     this.#state.forget(key);
   }

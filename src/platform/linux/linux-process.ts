@@ -94,7 +94,7 @@ export function readEnvironment(pid: number): readonly string[] | undefined {
   return readProcText(`/proc/${pid}/environ`)?.split("\0");
 }
 
-/** Every living process whose environment (entries of the form NAME=value) matches. */
+/** Every running process whose environment (entries of the form NAME=value) matches. */
 export function listEnvironments(matches: (environment: readonly string[]) => boolean): readonly MarkedProcess[] {
   return listProcesses().flatMap((pid) => {
     const environment = readEnvironment(pid);

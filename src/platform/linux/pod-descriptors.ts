@@ -30,7 +30,10 @@ export function listDescriptors(pid: number, link: string): readonly string[] {
   return paths.filter((path) => readLink(path) === link);
 }
 
-/** One read gives both, so the process cannot swap the descriptor in between. Linux has the inode there since 5.14. */
+/**
+ * Reads the file's identity and the open flags in one read, so that the process cannot swap the descriptor in between.
+ * fdinfo has the inode since Linux 5.14.
+ */
 function readDescriptor(path: string): { readonly file: string; readonly isOpen: boolean } {
   const info = readProcText(path.replace("/fd/", "/fdinfo/")) ?? "";
   const flags = /^flags:\s+([0-7]+)$/m.exec(info)?.[1];

@@ -3,8 +3,8 @@ import { readFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 
 /**
- * Returns the program's path, and reads it into the page cache outside the event loop. `execFile` holds the loop until the kernel has
- * opened the program, which on a disk that stalls would stop the agent's heartbeats.
+ * Returns the executable's path, and reads it into the page cache outside the event loop. `execFile` blocks the loop until the
+ * kernel has opened the file, which on a stalled disk would stop the agent's heartbeats.
  */
 export async function prefetchExecutable(name: string, searchPath: string): Promise<string | undefined> {
   for (const directory of searchPath.split(delimiter).filter((each) => each !== "")) {

@@ -10,7 +10,7 @@ import { pinDescriptor } from "../linux/pinned-path.ts";
 import type { RamBlock } from "./ram-blocks.ts";
 
 export type BackingFile = { readonly fd: number; readonly offset: number };
-/** `private` blocks without a file are zero where nothing is mapped; private ones with a file are not. */
+/** In an `anonymous` block, unmapped pages are zero. That does not hold for a private file mapping, which is `unknown`. */
 export type Backing =
   { readonly tag: "shared"; readonly file: BackingFile } | { readonly tag: "anonymous" } | { readonly tag: "unknown" };
 

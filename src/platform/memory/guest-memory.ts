@@ -55,7 +55,7 @@ export class GuestMemory {
     });
   }
 
-  /** Opens the memory for reading and writing; tracking costs something and begins with {@link startTracking}. */
+  /** Opens the memory for reading and writing. Tracking has an overhead, so it starts only with {@link startTracking}. */
   static open(options: GuestMemoryOptions): GuestMemory {
     return new GuestMemory(options);
   }
@@ -79,7 +79,7 @@ export class GuestMemory {
     }
   }
 
-  /** Ends tracking and its cost; not to be called during a start. The next scan reports all pages. */
+  /** Stops tracking. Must not be called during a start. The next scan reports all pages. */
   stopTracking(): void {
     this.#tracker?.close();
     this.#tracker = undefined;

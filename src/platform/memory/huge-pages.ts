@@ -45,7 +45,7 @@ export function findMissedWrites(
 
 let cachedRules: HugePageRules | undefined;
 
-/** Returns the rules of this machine, which are determined only once. */
+/** Returns the rules of this host, which are determined only once. */
 export function readHugePageRules(): HugePageRules {
   cachedRules ??= { reportsUnmapped: reportsUnmapped(), areAllowed: isAllowed(SETTING) || isAllowed(PER_SIZE_SETTING) };
   return cachedRules;

@@ -1,5 +1,5 @@
 /**
- * Copies pages out of and into the QEMU process, by its own addresses.
+ * Copies pages out of and into the QEMU process, using its virtual addresses.
  *
  * process_vm_readv and process_vm_writev take up to 1024 ranges of the other process a call, so an ordinary epoch is one system
  * call. Reading through an own mapping of the guest's memfd is faster once all its pages are mapped (200 pages: 0.07 ms instead of

@@ -32,7 +32,7 @@ export class PreciseTimer {
     });
   }
 
-  /** Fires after `ms` milliseconds instead of whatever it was set to; a time that has passed means at once. */
+  /** Sets the timer to fire after `ms` milliseconds, replacing any earlier setting. Zero or less fires immediately. */
   arm(ms: number): void {
     const nanoseconds = Math.max(1, Math.round(ms * 1_000_000)); // 0 would disarm it.
     this.#set(Math.floor(nanoseconds / NANOSECONDS), nanoseconds % NANOSECONDS);

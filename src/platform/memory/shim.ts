@@ -204,7 +204,7 @@ class OpenShim implements Shim {
   }
 }
 
-/** Opens the memfd of QEMU `pid` that /proc shows as `wanted`. */
+/** Opens the memfd of QEMU `pid` that /proc shows as `linkText`. */
 export function openMemfd(pid: number, linkText: string): number | undefined {
   const found = listLinks(pid).find(({ link }) => link === linkText);
   return found === undefined ? undefined : reopenDescriptor(`/proc/${pid}/fd/${found.fd}`, found.link);

@@ -1,5 +1,5 @@
 /**
- * Dirty page tracker interface. tracker-choice.ts selects the method.
+ * Dirty page tracker interface. tracker-selection.ts selects the method.
  *
  * Contract of a scan: it adds every page written since the last scan (it may add more) and starts watching those again. While
  * the guest runs, a page written during the scan is in this scan or in the next one, never in none.

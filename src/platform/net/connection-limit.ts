@@ -10,7 +10,7 @@ import { startLateTimer } from "../telemetry/late-timer.ts";
 /** A real peer authenticates within milliseconds. */
 export const AUTHENTICATION_TIMEOUT_MS = 3_000;
 
-/** Sockets by remote address. A TLS socket stands for the raw socket below it, because both have the same addresses. */
+/** Sockets by remote address. A TLS socket counts as its underlying TCP socket, because both have the same addresses. */
 export class SocketPool {
   readonly #sizeMax: number;
   readonly #byAddress = new Map<string, Map<string, Socket>>();
