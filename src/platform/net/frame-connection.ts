@@ -50,7 +50,7 @@ export class FrameConnection<Frame> {
   readonly revision: number;
   /** Set both callbacks before the first await after getting the connection, because bytes flow from then on. */
   onFrame: (frame: Frame) => void = () => undefined;
-  /** Is called when a part of a frame has arrived. */
+  /** Called when a partial frame has arrived. */
   onPart: () => void = () => undefined;
   onClosed: (reason: ClosedReason) => void = () => undefined;
 
@@ -281,7 +281,7 @@ export class FrameConnection<Frame> {
   }
 }
 
-/** An IPv4 address that arrived at an IPv6 socket is still the IPv4 address. */
+/** Converts an IPv4-mapped IPv6 address to IPv4. */
 export function plainHost(address: string | undefined): string {
   return (address ?? "").replace(/^::ffff:/, "");
 }

@@ -18,7 +18,7 @@ export async function revokeCertificates(directory: string, identities: readonly
   return paths.cert;
 }
 
-/** The certificate has to exist, so that a mistyped name does not pass for a revocation. */
+/** Requires the certificate to exist, so that a mistyped name is an error. */
 async function planRevocation(directory: string, identity: PeerIdentity): Promise<Revocation> {
   const { certPath } = filesOf(directory, identity);
   const certificate = readCertificate(await readFile(certPath, "utf8").catch(() => ""));

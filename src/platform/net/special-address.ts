@@ -4,7 +4,7 @@
  */
 import { BlockList, isIP } from "node:net";
 
-/** The first kind that fits counts. */
+/** The first match wins. */
 const RANGES = [
   ["loopback", ["127.0.0.0/8", "::1/128"]],
   ["unspecified", ["0.0.0.0/8", "::/96"]],

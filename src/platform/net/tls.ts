@@ -158,7 +158,7 @@ export function mayReadMetrics(socket: TLSSocket, own: PeerIdentity): boolean {
   );
 }
 
-/** Throws a {@link NetFailure} unless the peer is of that service and, when `name` is given, that very one. */
+/** Throws a {@link NetFailure} unless the peer has that service and, if given, that name. */
 export function assertPeer(peer: PeerIdentity | undefined, service: PeerService, name?: string): void {
   if (peer?.service !== service || (name !== undefined && peer.name !== name)) {
     const expected = name === undefined ? `any twinrun://${service}/` : encodePeerUri({ service, name });

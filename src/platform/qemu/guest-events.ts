@@ -19,7 +19,7 @@ export type GuestEvent =
   | { readonly tag: "wokeUp" }
   /** The ACPI power button was pressed. */
   | { readonly tag: "powerButtonPressed" }
-  /** `byGuest`: a shutdown from inside, else a quit, a signal or the like. `reason` in QEMU's words. */
+  /** `byGuest` is true for a shutdown by the guest OS, and false for a quit or a signal. `reason` comes from QEMU. */
   | { readonly tag: "shutDown"; readonly byGuest: boolean; readonly reason: string }
   | { readonly tag: "reset"; readonly byGuest: boolean; readonly reason: string }
   /** `stopped`: QEMU stopped the guest because of it (werror=stop); else the guest saw the error, or it was ignored. */

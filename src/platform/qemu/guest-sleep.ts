@@ -59,14 +59,14 @@ export class GuestSleep {
     return this.#isAsleep && this.#savesSuspend;
   }
 
-  /** Whether `cont` has to follow the next save at once. A guest that was paused in its sleep stays paused. */
+  /** Whether `cont` must immediately follow the next save. A guest that was paused while suspended stays paused. */
   async needsResuspend(): Promise<boolean> {
     return (await this.#readStatus()) === "suspended";
   }
 
   /**
-   * Call this after a save. It puts a guest that fell asleep just before the save back to sleep, and makes `state` say
-   * that the guest sleeps.
+   * Call this after a save. It resuspends a guest that was suspended just before the save, and records the suspension
+   * in `state`.
    */
   async afterSave(state: Buffer, wasResuspended: boolean): Promise<void> {
     if (this.#savesSuspend) {

@@ -24,7 +24,7 @@ const PROCEDURES = {
 const DOMAIN_TAIL_BYTES = 20;
 
 export type LibvirtTarget = {
-  /** The daemon's socket, as this process names it. */
+  /** The path of the daemon's socket in this process's mount namespace. */
   readonly socketPath: string;
   /** Whether the daemon runs as root. */
   readonly isSystem: boolean;

@@ -66,7 +66,7 @@ const START_TIMEOUT_MS = 5_000;
 /** The longest that a full target keeps a guest stopped at the start of its mirror. */
 const START_STOP_MS_MAX = 300;
 const SAFE_START_MAJOR_MIN = 8;
-/** A cancelled job that still waits for its target after this time is cut off from it. */
+/** The time that a cancelled job may wait for its target before the connection is yanked. */
 const CANCEL_TIMEOUT_MS = 300;
 const STOP_TIMEOUT_MS = 5_000;
 
@@ -153,7 +153,7 @@ function namesOf(index: number): { readonly job: string; readonly target: string
   return { job: `${JOB_PREFIX}${index}`, target: `${TARGET_PREFIX}${index}`, filter: `${FILTER_PREFIX}${index}` };
 }
 
-/** Removes the job and then its node. A job that waits for a silent target is cut off from it after a while. */
+/** Removes the job and then its node. The connection to an unresponsive target is yanked after a timeout. */
 async function removeMirror(qmp: QmpClient, index: number): Promise<void> {
   const names = namesOf(index);
   const events = watchJob(qmp, names.job);

@@ -180,8 +180,8 @@ export class QmpClient {
   }
 
   /**
-   * Cuts connections of QEMU that hang, at once, even while its main loop waits for them. Goes out of band where QEMU
-   * offers that, else it waits its turn like any command.
+   * Shuts down hung connections of QEMU, even while its main loop is blocked on them. Sent out of band if QEMU supports
+   * that, and otherwise queued like any command.
    */
   yank(
     instances: QmpCommands["yank"]["args"]["instances"],
@@ -338,7 +338,7 @@ export class QmpClient {
   #onResponse(id: number, reply: Reply): void {
     const pending = this.#pending.get(id);
     if (pending === undefined) {
-      return; // It timed out before, or was primed and ended.
+      return; // It timed out before, or was primed and cancelled.
     }
     this.#pending.delete(id);
     pending.stopTimer?.();

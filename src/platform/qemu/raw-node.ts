@@ -22,7 +22,7 @@ import { QmpFailure } from "./qmp-failure.ts";
 export type RawNode = {
   /** The disk's index in the list of disks. */
   readonly index: number;
-  /** The empty file, as QEMU names it. */
+  /** The path of the empty file, as QEMU sees it. */
   readonly path: string;
   /** Bypasses the page cache. Should match the current image. */
   readonly isDirect: boolean;
@@ -45,7 +45,7 @@ export async function addRawNode(qmp: QmpClient, { index, path, isDirect }: RawN
   });
 }
 
-/** Copies what `node` holds to the raw node and puts that in its place. */
+/** Copies the content of `node` to the raw node, then pivots the device to it. */
 export async function copyToRawNode(
   qmp: QmpClient,
   { index, node }: { readonly index: number; readonly node: string },

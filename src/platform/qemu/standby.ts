@@ -46,7 +46,7 @@ export type ActivateOptions = {
   readonly timeoutMs?: number;
 };
 type Loaded = { readonly startedAtMs: number; readonly connectedAtMs: number };
-/** A file that this process and QEMU can both reach. */
+/** A shared file's path in this process (`own`) and in QEMU. */
 export type StateFile = { readonly own: string; readonly inQemu: string };
 export type ResizedNode = { readonly node: string; readonly bytes: number };
 

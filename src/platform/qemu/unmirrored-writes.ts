@@ -110,7 +110,7 @@ export class UnmirroredWrites {
     return found.filter(({ sizeMatches }) => sizeMatches);
   }
 
-  /** Removes the bitmaps in `found`, except for the newest `left` of each disk. */
+  /** Removes the bitmaps in `found`, except for the given number of newest ones on each disk. */
   async #remove(found: readonly DiskBitmaps[], left: number): Promise<void> {
     for (const { node, names } of found) {
       for (const name of names.slice(0, names.length - left)) {
