@@ -21,7 +21,7 @@ export type ImageLayout = {
   readonly tableBytes: number;
   /** Returns each table's file offset; 0 if it is unallocated. */
   parseDirectory(directory: DataView): readonly number[];
-  /** The extents of the table that begins at `tableAt` of the disk, as far as they touch the range `range` of the disk. */
+  /** Returns the extents that overlap `range`, from the table that maps the disk from offset `tableAt`. */
   parseTable(table: DataView, tableAt: number, range: FileRange): readonly Extent[];
 };
 

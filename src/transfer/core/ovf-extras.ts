@@ -33,7 +33,7 @@ export function listExtras(
 
 const isTrue = (value: string | undefined): boolean => /^(true|1)$/i.test(value ?? "");
 
-/** vSphere writes the first key, and those who copy a .vmx file the second. */
+/** vSphere writes the first key; tools that copy a .vmx file write the second. */
 const enablesSecureBoot = (config: OvfElement): boolean =>
   ["bootOptions.efiSecureBootEnabled", "uefi.secureBoot.enabled"].includes(config.attribute("key") ?? "") &&
   isTrue(config.attribute("value"));

@@ -21,7 +21,7 @@ const MIB = 2 ** 20;
 const HARDWARE_FAMILY = "vmx-13";
 const FIRST_ADAPTER_ID = 3;
 const ADAPTER_DISKS_MAX = 15;
-/** vSphere starts no machine whose memory is not a multiple of this. */
+/** vSphere requires a VM's memory size to be a multiple of this. */
 const MEMORY_STEP_MIB = 4;
 /** The SCSI address of the adapter itself. */
 const ADAPTER_ADDRESS = 7;

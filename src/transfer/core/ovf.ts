@@ -80,7 +80,7 @@ function parseEnvelope(text: string): OvfElement {
   }
 }
 
-/** A vApp of one machine is that machine: vCloud Director exports nothing else. */
+/** Also accepts a vApp with a single VM, because vCloud Director exports only vApps. */
 function findMachine(envelope: OvfElement): OvfElement {
   const machines = envelope.listAll("VirtualSystem");
   const [machine] = machines;

@@ -21,7 +21,7 @@ const SIGNATURES: readonly { readonly at: number; readonly magic: string }[] = [
   { at: 512, magic: "\x57\x45\x56\x82" }, // The disk label of the BSDs.
   ISO_SIGNATURE,
 ];
-/** Files that are named so and begin with zeros are parts of an image rather than empty disks. */
+/** A file with one of these extensions that begins with zeros is part of an image, not an empty disk. */
 const NAMED_OTHERWISE = /[.](vmdk|qcow2?|vhdx?|vdi|ova|ovf)$/i;
 
 export function hasBytes(bytes: Uint8Array, at: number, magic: string): boolean {

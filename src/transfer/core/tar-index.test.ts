@@ -64,7 +64,7 @@ test.each([
   { what: "a Mac's view of a directory", block: header("exported/.DS_Store", 0) },
   { what: "what pax says of all files", block: header("pax_global_header", 0, [[156, "g"]]) },
 ])("skipped: $what", ({ block }) => {
-  expect(parseTarHeader(block)).toEqual({ tag: "passedOver", bytes: 0 });
+  expect(parseTarHeader(block)).toEqual({ tag: "skipped", bytes: 0 });
 });
 
 test("an archive is recognized by its magic, or else by its checksum", () => {

@@ -18,7 +18,7 @@ export type TarEntry =
   /** An extended header for the next entry. */
   | { readonly tag: "pax" | "longName"; readonly bytes: number }
   /** A skipped entry: a directory, or something irrelevant to an OVA. */
-  | { readonly tag: "passedOver"; readonly bytes: number }
+  | { readonly tag: "skipped"; readonly bytes: number }
   | { readonly tag: "end" };
 
 /** Overrides from an extended header. */
@@ -55,7 +55,7 @@ function describeEntry(type: string, path: string, bytes: number): TarEntry {
   const name = path.replace(/^([.]\/+)+/, "");
   // In the V7 format only a trailing slash marks a directory.
   if (SKIPPED_TYPES.includes(type) || /\/$|^[.]?$/.test(name) || MACOS_METADATA.test(name)) {
-    return { tag: "passedOver", bytes };
+    return { tag: "skipped", bytes };
   }
   if (!FILE_TYPES.includes(type)) {
     throw new ImageFailure(

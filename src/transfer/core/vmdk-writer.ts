@@ -33,7 +33,7 @@ export type StoredClusters<Content> = {
   readonly content: Content;
 };
 
-/** The parts of the file. `runs` are made by {@link encodeGrain}, are in rising order, and none reaches into a second table. */
+/** Lists the parts of the file. `runs` come from {@link encodeGrain} in ascending order, and none may span two tables. */
 export function listVmdkParts<Content>(
   virtualBytes: number,
   runs: readonly StoredClusters<Content>[],

@@ -43,7 +43,7 @@ export class ImageDisk {
     return this.#disk.header.virtualBytes;
   }
 
-  /** Checks every table, and returns how much content they name. Throws an ImageFailure. */
+  /** Validates every table, and returns the number of allocated bytes. Throws an ImageFailure. */
   async measure(signal: AbortSignal): Promise<number> {
     const { fileBytes } = this.#disk;
     if (this.#tables === undefined) {
@@ -67,7 +67,7 @@ export class ImageDisk {
     return contentBytes;
   }
 
-  /** Undefined where the image has nothing in this range, which is then zeros. Throws an ImageFailure. */
+  /** Returns undefined for an unallocated range, which reads as zeros. Throws an ImageFailure. */
   async read(at: number, bytes: number): Promise<Uint8Array | undefined> {
     if (this.#tables === undefined) {
       return this.#disk.location === undefined ? undefined : this.#readExactly({ at, bytes });

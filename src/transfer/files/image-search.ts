@@ -113,7 +113,7 @@ export async function checkImages(
   return inspected;
 }
 
-/** One line for a user. */
+/** Formats a one-line summary of a disk. */
 export function describeDisk({ name, location, header, contentBytes }: SourceDisk): string {
   const format = location === undefined ? "blank" : header.format;
   return `${name}: ${format}, a disk of ${formatImageBytes(header.virtualBytes)} with ${formatImageBytes(contentBytes)} in it`;

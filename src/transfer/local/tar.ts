@@ -1,4 +1,4 @@
-/** A tar file from texts in memory. */
+/** Builds a tar archive in memory. */
 import { listTarParts, type TarFile } from "../core/tar-writer.ts";
 
 export { type TarFile };

@@ -18,7 +18,7 @@ export type RawDisk = {
   readonly isOwned: boolean;
 };
 
-/** The directory must be writable for nobody else, because files in it are taken for results of an earlier attempt. */
+/** Rejects a directory that others can write to, because its files are trusted as the results of an earlier attempt. */
 export async function openWorkDirectory(given: string | undefined): Promise<string> {
   const { uid } = userInfo();
   const path = given ?? join(tmpdir(), `twinrun-${uid}`);

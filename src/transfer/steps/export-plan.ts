@@ -79,10 +79,10 @@ function findEndedSide(pair: GuestPairView | undefined): Pick<CurrentSide, "node
   return pair?.spec?.sides?.find(({ node }) => node === owner);
 }
 
-/** The side on which a guest ended, and the uid of its instance. No instance runs a guest twice. */
+/** The side on which a guest shut down, and the UID of its VMI. Each start creates a new VMI. */
 export type EndedGuest = { readonly side: CurrentSide; readonly instance: string | undefined };
 
-/** Throws Refused where a guest that was shut down has run since, even if it has ended again. */
+/** Throws Refused if a guest that was shut down has run since, even if it has stopped again. */
 export function assertUntouched(name: string, before: EndedGuest, now: EndedGuest): void {
   const isStarted = now.instance !== undefined && now.instance !== before.instance;
   if (isStarted || now.side.node !== before.side.node) {
@@ -139,7 +139,7 @@ const byBootOrder = (one: Json, other: Json): number => readBootOrder(one) - rea
 const readClaim = (volume: Json): string | undefined =>
   readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
 
-/** Whether the guest was started from this side's volumes. Tenants may not read the notes, so the status repeats them. */
+/** Whether the guest was started from this side's volumes. Tenants may not read the GuestPair, so the status repeats it. */
 function isOriginSide(side: CurrentSide, pair: GuestPairView | undefined, vm: ProtectedVmView): boolean {
   const notes = pair === undefined ? undefined : parseNotes(pair);
   const origin = notes === undefined ? vm.status?.originNode : (notes.origin ?? "");

@@ -16,7 +16,7 @@ import { chooseHardware, type DiskBus, type NicModel, parseChoice } from "./gues
 
 /** Names the image for which a volume was made, so that no import writes over the volume of another one. */
 export const IMPORT_ANNOTATION = "twinrun.dev/import-of";
-/** Has the same value on the claim as soon as the whole image is in it. From then on a guest may write to the volume. */
+/** Set to the same value on the claim once the import is complete. From then on a guest may write to the volume. */
 export const IMPORTED_ANNOTATION = "twinrun.dev/imported";
 
 const INSTANCE_PATH = ["spec", "virtualMachineTemplate", "spec", "template", "spec"];
@@ -274,7 +274,7 @@ export type FoundVolume = {
   readonly isOverwriting: boolean;
 };
 
-/** Whether the image is copied into the volume; without it the volume is used as it is. Throws Refused where a pod uses it. */
+/** Returns true if the image must be copied into the volume. Throws Refused if a pod uses the volume. */
 export function decideCopy({ volume, claim, pods, isOverwriting }: FoundVolume): boolean {
   const user = pods.find((pod) => isUsing(pod, volume.claim));
   if (user !== undefined) {
@@ -289,7 +289,7 @@ export function decideCopy({ volume, claim, pods, isOverwriting }: FoundVolume):
   );
 }
 
-/** CDI's own pods make the volume, and end by themselves. */
+/** Ignores CDI's pods, which provision the volume and then exit. */
 const isUsing = ({ metadata, spec, status }: PodView, claim: string): boolean =>
   !["Succeeded", "Failed"].includes(status?.phase ?? "") &&
   metadata.labels?.["app"] !== "containerized-data-importer" &&

@@ -22,7 +22,7 @@ export type TransferPod = {
   readonly volume: VolumeRef;
   readonly access: "read" | "write";
   readonly image: string;
-  /** The node on which the volume is to be made, or is in use; any node without it. */
+  /** The node on which the volume is provisioned or in use. Undefined allows any node. */
   readonly node?: string | undefined;
 };
 

@@ -34,14 +34,14 @@ export type VolumeFillOptions = {
   readonly volumes: readonly PlannedVolume[];
   /** The image of the pods that hold the volumes. */
   readonly image: string;
-  /** The node for which the volumes are made; any node without it. */
+  /** The node on which the volumes are provisioned. Undefined allows any node. */
   readonly node: string | undefined;
   readonly fieldManager: string;
   /** Called only for volumes that need a copy. */
   readonly openDisk: (index: number) => Promise<SentDisk>;
 };
 
-/** Throws Refused where the ProtectedVM exists. */
+/** Throws Refused if the ProtectedVM exists. */
 export async function assertNew(
   session: TransferSession,
   { metadata: { namespace, name } }: KubeObject,
@@ -55,7 +55,7 @@ export async function assertNew(
   }
 }
 
-/** Throws Refused where a volume is in use, or is not of this import. */
+/** Throws Refused if a volume is in use or does not belong to this import. */
 export async function assertFillable(session: TransferSession, volumes: readonly PlannedVolume[]): Promise<void> {
   for (const volume of volumes) {
     await needsCopy(session, volume);
@@ -125,7 +125,7 @@ async function needsCopy(session: TransferSession, volume: PlannedVolume): Promi
   });
 }
 
-/** The volume that an earlier import of the same image has made. Throws Refused where another volume has its name. */
+/** Finds the volume of an earlier import of the same image. Throws Refused if another volume has its name. */
 async function findOwnVolume(
   session: TransferSession,
   { claim, object }: PlannedVolume,
