@@ -363,7 +363,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
 
   test.each([
     ["has no Object Lock", { bucket: "plain" }, ["plain", "Object Lock"]],
-    ["is missing", { bucket: "nowhere" }, ["nowhere", "Object Lock", varying(/^.*(?=: make)/)]],
+    ["is missing", { bucket: "nowhere" }, ["nowhere", "Object Lock", varying(/^.*(?=: create)/)]],
   ])("a bucket that %s is refused with the remedy", async (_, changes, message) => {
     writeFileSync(join(directory, "admin-id"), "admin");
     writeFileSync(join(directory, "admin-secret"), "admin-secret");
