@@ -47,7 +47,10 @@ afterEach(async () => {
 
 const recovery = { hasDuty: true, backlogBytes: 0, isLogFull: false };
 const waitForMessage = (tag: string): Promise<object> =>
-  until(`the engine hears ${tag}`, () => host.listReceived("web").find(({ message }) => message.tag === tag)?.message);
+  until(
+    `the engine receives ${tag}`,
+    () => host.listReceived("web").find(({ message }) => message.tag === tag)?.message,
+  );
 
 /** Belongs to the guest `web`. */
 const findCouriers = (): readonly number[] =>
@@ -133,7 +136,7 @@ test("a guest whose failback is cancelled resumes although the vault of its DRPo
     node: "node-a",
     runDirectory: host.runDirectory,
     program: () => {
-      throw new Error("no side has the duty");
+      throw new Error("no side is the DR sender");
     },
     log: silentLog,
     onChanged: () => undefined,

@@ -36,7 +36,7 @@ const request = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
 const following = { ...request, onProgress: () => undefined, signal: new AbortController().signal };
 
 const waitForMessage = (words: string): Promise<object> =>
-  until(`the engine hears ${words}`, () =>
+  until(`the engine receives ${words}`, () =>
     host.listReceived("web").find(({ message }) => JSON.stringify(message).includes(words)),
   );
 
@@ -103,7 +103,7 @@ test("a partial failback is not booted without the order or with Alert, and can 
   truncateSync(path, bytes / 2);
   const calledOff = vault.moves.failBack(guest, following).catch(() => undefined);
   await host.sendFromEngine("web", { tag: "report", report: buildReport({ role: "primary" }) });
-  await until("the return has begun", () => existsSync(`${path}.returning.json`) || undefined);
+  await until("the failback has started", () => existsSync(`${path}.returning.json`) || undefined);
 
   host.assign({ ...assignment, recovery: undefined });
   await waitForMessage("incomplete failback");

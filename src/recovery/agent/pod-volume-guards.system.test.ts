@@ -35,7 +35,7 @@ function openWith(response: string): Promise<PodVolumes> {
       .resume()
       .write(response),
   ).listen(qmpPath);
-  const identity = present(readIdentity(fake.pid ?? 0), "the played QEMU");
+  const identity = present(readIdentity(fake.pid ?? 0), "the fake QEMU");
   const qemu = { ...identity, qmpPath, qemuRoot: root, sharedDirectory: "/", startedAs: "primary" } as const;
   return openPodVolumes(qemu, [{ id: "root", device: "ua-root" }]);
 }

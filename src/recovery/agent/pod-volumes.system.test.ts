@@ -229,7 +229,7 @@ test("a stalled failback reports why, and no engine gets a QEMU with partially r
   await waitForProblem("enlarge it here");
   const failedCount = listReceived("guestFailed").length;
   await pod?.end();
-  await until("the engine hears of the lost pod", () => listReceived("guestFailed")[failedCount]);
+  await until("the engine is notified of the lost pod", () => listReceived("guestFailed")[failedCount]);
   expect(listReceived("guestFound")).toEqual([]);
   expect(listReceived("configure").filter((message) => "found" in message && message.found !== null)).toEqual([]);
 

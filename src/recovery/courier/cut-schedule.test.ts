@@ -17,7 +17,7 @@ const calm: CutView = {
 };
 
 test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
-  { when: "all is calm: what is left of four fifths of the objective", view: {}, waitMs: 36_000 },
+  { when: "steady state: what is left of four fifths of the RPO", view: {}, waitMs: 36_000 },
   {
     when: "more was written than of late: earlier, for it takes longer",
     view: { backlog: { loggedBytes: 20 * MIB, markedBytes: 0 } },
@@ -26,7 +26,7 @@ test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
   { when: "the point is as old as it may get", view: { ageMs: 46_500 }, waitMs: 0 },
   { when: "there is no point yet", view: { sinceCutMs: Infinity, ageMs: Infinity }, waitMs: 0 },
   {
-    when: "the line is too slow: one right after the other",
+    when: "the link is too slow: one right after the other",
     view: { estimate: { tookMs: 90_000, bytes: MIB } },
     waitMs: 0,
   },
@@ -64,12 +64,12 @@ const slow: InFlightSegment = {
 
 test.each<{ when: string; segment: Partial<InFlightSegment>; needed: number | undefined }>([
   {
-    when: "half of a piece took longer than the objective: what the whole needs, and a quarter",
+    when: "half of a segment took longer than the RPO: what the whole needs, and a quarter",
     segment: {},
     needed: 0.3,
   },
-  { when: "it fits the objective", segment: { writtenForMs: 10_000, inFlightMs: 20_000 }, needed: undefined },
-  { when: "the line is fast enough, and only catches up", segment: { inFlightMs: 10_000 }, needed: undefined },
+  { when: "it fits the RPO", segment: { writtenForMs: 10_000, inFlightMs: 20_000 }, needed: undefined },
+  { when: "the link is fast enough, and only catches up", segment: { inFlightMs: 10_000 }, needed: undefined },
   { when: "nothing was sent yet", segment: { doneBytes: 0, sentBytes: 0 }, needed: undefined },
   { when: "nobody knows for how long the guest has written", segment: { writtenForMs: 0 }, needed: undefined },
 ])("$when", ({ segment, needed }) => {

@@ -25,8 +25,8 @@ test.each<[string, Partial<FrozenPointView>, number | undefined]>([
   ["it has just failed", { triedForMs: 60_000 }, undefined],
   ["nobody wants any", { consistency: "Crash" }, undefined],
   ["points must not be late for it", { objectiveSeconds: 15 }, 5_000],
-  ["the objective allows more", { objectiveSeconds: 180 }, 30_000],
-  ["the objective allows all that VSS may take", { objectiveSeconds: 900 }, 60_000],
+  ["the RPO allows more", { objectiveSeconds: 180 }, 30_000],
+  ["the RPO allows all that VSS may take", { objectiveSeconds: 900 }, 60_000],
 ])("a point may wait for frozen file systems when %s", (_when, change, timeoutMs) => {
   expect(decideFreezeTimeoutMs({ ...view, ...change })).toBe(timeoutMs);
 });

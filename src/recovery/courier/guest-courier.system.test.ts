@@ -102,7 +102,7 @@ test("[vault-link-breaks] a link failure during a transfer loses no existing poi
     source.write(0, 4 * MIB, Buffer.from(Array.from({ length: 3 * MIB }, (_, index) => (index * index) >> 7)));
     const { breaksCount } = vault;
     vault.breaksAfterFrames = frames;
-    await until("the line breaks", () => vault.breaksCount > breaksCount || undefined);
+    await until("the link fails", () => vault.breaksCount > breaksCount || undefined);
   }
   await expectPoints(3);
 });
@@ -154,7 +154,7 @@ test("[courier-vault-full] a full vault is reported for as long as it is full", 
   // On a busy machine the problem before and after may be LinkTooSlow.
   const findFull = (): string | undefined =>
     courier.report?.trouble?.reason === "VaultFull" ? courier.report.trouble.message : undefined;
-  expect(await until("the trouble shows", findFull)).toContain("locked until Friday");
+  expect(await until("the error is reported", findFull)).toContain("locked until Friday");
   vault.refusal = undefined;
   await expectPoints(2);
   expect(findFull()).toBeUndefined();
@@ -165,7 +165,7 @@ test("[vault-outage] an unreachable vault is reported, and one point catches up 
   order = { ...order, vault: { host: "127.0.0.1", port } };
   source.startWriting();
   const courier = startCourier();
-  const problem = await until("the trouble shows", () => courier.report?.trouble);
+  const problem = await until("the error is reported", () => courier.report?.trouble);
   expect(problem).toMatchObject({ reason: "VaultUnreachable", message: expect.stringContaining(String(port)) });
   expect(courier.report).toMatchObject({ state: "connecting", ageSeconds: null });
   await until("the backlog is known", () => (courier.report?.backlogBytes ?? 0) > 0 || undefined);

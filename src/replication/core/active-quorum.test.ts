@@ -8,45 +8,45 @@ const onlyPreferred: QuorumReachability = { preferred: true, alternate: false };
 
 test.each<{
   when: string;
-  present: QuorumName;
-  sights: QuorumReachability[];
+  current: QuorumName;
+  reachability: QuorumReachability[];
   settledForMs?: number;
-  wants: QuorumName;
+  expected: QuorumName;
 }>([
-  { when: "both sides reach both", present: "preferred", sights: [both, both], wants: "preferred" },
+  { when: "both sides reach both", current: "preferred", reachability: [both, both], expected: "preferred" },
   {
     when: "one side misses the preferred one",
-    present: "preferred",
-    sights: [both, onlyAlternate],
-    wants: "alternate",
+    current: "preferred",
+    reachability: [both, onlyAlternate],
+    expected: "alternate",
   },
   {
     when: "and the other one misses the alternate",
-    present: "preferred",
-    sights: [onlyPreferred, onlyAlternate],
-    wants: "preferred",
+    current: "preferred",
+    reachability: [onlyPreferred, onlyAlternate],
+    expected: "preferred",
   },
-  { when: "one side says nothing", present: "preferred", sights: [onlyAlternate], wants: "preferred" },
+  { when: "one side does not report", current: "preferred", reachability: [onlyAlternate], expected: "preferred" },
   {
     when: "a side does not know the alternate",
-    present: "preferred",
-    sights: [{ ...both, alternate: undefined }, onlyAlternate],
-    wants: "preferred",
+    current: "preferred",
+    reachability: [{ ...both, alternate: undefined }, onlyAlternate],
+    expected: "preferred",
   },
   {
     when: "both reach the preferred one again",
-    present: "alternate",
-    sights: [both, onlyPreferred],
-    wants: "preferred",
+    current: "alternate",
+    reachability: [both, onlyPreferred],
+    expected: "preferred",
   },
-  { when: "one still does not", present: "alternate", sights: [both, onlyAlternate], wants: "alternate" },
+  { when: "one still does not", current: "alternate", reachability: [both, onlyAlternate], expected: "alternate" },
   {
     when: "it was moved a moment ago",
-    present: "alternate",
-    sights: [both, both],
+    current: "alternate",
+    reachability: [both, both],
     settledForMs: 59_000,
-    wants: "alternate",
+    expected: "alternate",
   },
-])("$when => $wants", ({ present, sights, settledForMs = Infinity, wants }) => {
-  expect(chooseActiveQuorum(present, sights, settledForMs)).toBe(wants);
+])("$when => $expected", ({ current, reachability, settledForMs = Infinity, expected }) => {
+  expect(chooseActiveQuorum(current, reachability, settledForMs)).toBe(expected);
 });

@@ -82,10 +82,10 @@ describe("a hand-over", () => {
     const acked = step(stopped.side, { tag: "received", link: "one", message: { tag: "ack", session, epoch: 8 } }).side;
     const refused = step(acked, {
       tag: "quorumAnswered",
-      requestId: present(acked.ask, "a question").request.requestId,
+      requestId: present(acked.ask, "a quorum request").request.requestId,
       outcome: { tag: "refused", reason: "VersionMismatch", record: { ...record, version: 5 } },
     }).side;
-    const { request } = present(refused.ask, "a question");
+    const { request } = present(refused.ask, "a quorum request");
     const outcome = decideQuorumRequest({ ...record, version: 5 }, request);
     expect(effectsOf(refused, { tag: "quorumAnswered", requestId: request.requestId, outcome })).toContain(
       "announceGuest",
@@ -111,7 +111,7 @@ describe("a primary that stays the owner", () => {
   const lose = (side: Side): Side => step(side, { tag: "linkDown", link: "one", by: "silent" }).side;
   const arbitrating = lose(sideIn("a", protectedState, ["one"]));
   const grant = (side: Side): SideEvent => {
-    const request = present(side.ask, "a question").request;
+    const request = present(side.ask, "a quorum request").request;
     const decision = decideQuorumRequest(record, request);
     return { tag: "quorumAnswered", requestId: request.requestId, outcome: decision };
   };

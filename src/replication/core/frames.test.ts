@@ -57,7 +57,7 @@ test.each<{ what: string; parts: frames.FrameParts; are: string }>([
     are: "5457 04 10 0000 0000 07000000 03000000  702d31",
   },
   {
-    what: "the wish for hashes",
+    what: "a hash request",
     parts: frames.encodeDiskHashesRequest(1, 65536),
     are: "5457 04 09 0000 0000 00000000 08000000  01 000000 00000100",
   },
@@ -67,12 +67,12 @@ test.each<{ what: string; parts: frames.FrameParts; are: string }>([
     are: "5457 04 0a 0000 0000 00000000 04000000  03 000000",
   },
   {
-    what: "the question what a standby holds",
+    what: "a verification request",
     parts: frames.encodeVerifyRequest(7, { area: 2, offset: 65536, bytes: 513 }),
     are: "5457 04 0e 0000 0000 07000000 14000000  02000000 0000010000000000 0102000000000000",
   },
   {
-    what: "what a standby holds",
+    what: "verification hashes",
     parts: frames.encodeVerifyHashes(7, { area: 0, offset: 4096 }, new Uint8Array(16).fill(0xcc)),
     are: `5457 04 0f 0000 0000 07000000 1c000000  00000000 0010000000000000 ${"cc".repeat(16)}`,
   },

@@ -28,10 +28,10 @@ function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
     "guest-stats": { stats: { "stat-available-memory": 4096, "stat-swap-in": 2 ** 64 } },
   };
   const requested: string[] = [];
-  const qemu = { answered: Promise.resolve() };
+  const qemu = { responded: Promise.resolve() };
   const execute = async (command: string, { property = command }: { readonly property?: string }): Promise<unknown> => {
     requested.push(property);
-    await qemu.answered;
+    await qemu.responded;
     return responses[property];
   };
   const guest = {
@@ -47,7 +47,7 @@ function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
   const onPoll = jest.fn();
   const options = { nonce: "n", attached, stats: new CheckpointMeter(), log: silentLog, tickMs: 1_000, onPoll };
   const reader = new TotalsReader(options as unknown as TotalsReaderOptions);
-  const agent = { freshUntilMs: 0, reportsCount: 0, questionsCount: 0 };
+  const agent = { freshUntilMs: 0, reportsCount: 0, requestsCount: 0 };
   const send = (): void => {
     agent.freshUntilMs = monotonicMs() + reader.read().freshForMs;
   };
@@ -60,14 +60,14 @@ function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
   const requestEvery = async (ms: number, times: number): Promise<void> => {
     for (let turn = 0; turn < times; turn++) {
       if (monotonicMs() >= agent.freshUntilMs) {
-        agent.questionsCount += 1;
+        agent.requestsCount += 1;
         await reader.refresh();
         send();
       }
       await jest.advanceTimersByTimeAsync(ms);
     }
   };
-  return { reader, agent, guest, qemu, asked: requested, onLook: onPoll, count, askEvery: requestEvery };
+  return { reader, agent, guest, qemu, requested, onPoll, count, requestEvery };
 }
 
 beforeEach(() => {
@@ -78,10 +78,10 @@ afterEach(() => {
 });
 
 test("an unmonitored guest is polled once in five seconds, and its balloon never", async () => {
-  const { asked: requested, onLook } = begin({ periodSeconds: 10 });
+  const { requested, onPoll } = begin({ periodSeconds: 10 });
   await jest.advanceTimersByTimeAsync(15_000);
   expect(requested).toEqual(["query-blockstats", "query-blockstats", "query-blockstats"]);
-  expect(onLook).toHaveBeenCalledTimes(3);
+  expect(onPoll).toHaveBeenCalledTimes(3);
 });
 
 test.each([
@@ -94,10 +94,10 @@ test.each([
 ])(
   "ten minutes of rounds from %d ms on, with ticks of %d ms, need %d requests and no extra polls",
   async (firstMs, tickMs, requestsCount) => {
-    const { reader, agent, count, askEvery: requestEvery } = begin({ periodSeconds: 10, tickMs });
+    const { reader, agent, count, requestEvery } = begin({ periodSeconds: 10, tickMs });
     await jest.advanceTimersByTimeAsync(firstMs);
     await requestEvery(5_001, 120);
-    expect([agent.questionsCount, count("guest-stats"), count("query-blockstats")]).toEqual([requestsCount, 2, 121]);
+    expect([agent.requestsCount, count("guest-stats"), count("query-blockstats")]).toEqual([requestsCount, 2, 121]);
     expect(reader.read()).toMatchObject({
       disks: [{ id: "disk0", count: 7, ms: 43 }],
       balloon: { availableBytes: 4096 },
@@ -107,38 +107,38 @@ test.each([
 );
 
 test("a round that comes at another time finds the totals too old, and the next rounds do not", async () => {
-  const { agent, askEvery: requestEvery } = begin();
+  const { agent, requestEvery } = begin();
   await requestEvery(7_000, 1);
   await requestEvery(5_000, 5);
-  expect(agent.questionsCount).toBe(2);
+  expect(agent.requestsCount).toBe(2);
 });
 
 test("frequent rounds do not shorten the periods of slow-disk detection", async () => {
-  const { onLook, count, askEvery: requestEvery } = begin();
+  const { onPoll, count, requestEvery } = begin();
   await requestEvery(1_000, 10);
-  expect([count("query-blockstats"), onLook.mock.calls.length]).toEqual([5, 3]);
+  expect([count("query-blockstats"), onPoll.mock.calls.length]).toEqual([5, 3]);
 });
 
 test("a hung QEMU is queried once, and delays one report", async () => {
-  const { reader, agent, qemu, asked: requested } = begin();
-  qemu.answered = new Promise(() => undefined);
+  const { reader, agent, qemu, requested } = begin();
+  qemu.responded = new Promise(() => undefined);
   await jest.advanceTimersByTimeAsync(20_000);
   void reader.refresh();
   expect([requested, agent.reportsCount, reader.read().freshForMs]).toEqual([["query-blockstats"], 19, 0]);
 });
 
 test("a balloon without a polling period reports nothing", async () => {
-  const { reader, count, askEvery: requestEvery } = begin();
+  const { reader, count, requestEvery } = begin();
   await requestEvery(5_000, 4);
   expect([count("guest-stats-polling-interval"), count("guest-stats")]).toEqual([1, 0]);
   expect(reader.read().balloon).toEqual({});
 });
 
 test("a standby reports its own writes, and its totals reset when it takes over", async () => {
-  const { reader, guest, asked: requested } = begin({ isWaiting: true });
+  const { reader, guest, requested } = begin({ isWaiting: true });
   await reader.refresh();
   const { instance, disks, hold } = reader.read();
-  expect({ asked: requested, disks, hold }).toEqual({ asked: [], disks: [{ id: "disk0", count: 3, ms: 5 }] });
+  expect({ requested, disks, hold }).toEqual({ requested: [], disks: [{ id: "disk0", count: 3, ms: 5 }] });
   guest.isWaiting = false;
   expect(reader.read().instance).not.toBe(instance);
 });

@@ -59,19 +59,19 @@ const stored: unknown = { tag: "stored", revision: expect.any(String) as unknown
 const unknown: unknown = { tag: "unknown", why: expect.any(String) as unknown };
 
 test.each<Case>([
-  { when: "the answer is lost once", behaviors: ["responseLost"], outcome: stored, exists: true },
+  { when: "the response is lost once", behaviors: ["responseLost"], outcome: stored, exists: true },
   { when: "the first request does not get there", behaviors: ["notReached"], outcome: stored, exists: true },
   { when: "the server asks to wait", behaviors: [{ status: 429 }], outcome: stored, exists: true },
   { when: "the token is too old", behaviors: [{ status: 401 }], outcome: stored, exists: true },
   { when: "the server fails once", behaviors: [{ status: 500 }], outcome: stored, exists: true },
   {
-    when: "the answer is lost and then nobody is there",
+    when: "the response is lost and then the server is unreachable",
     behaviors: ["responseLost", ...Array<RequestBehavior>(20).fill("notReached")],
     outcome: unknown,
     exists: true,
   },
   {
-    when: "the answer is lost, and what is there cannot be read",
+    when: "the response is lost, and what is there cannot be read",
     behaviors: ["responseLost", "applied", ...Array<RequestBehavior>(20).fill("notReached")],
     outcome: unknown,
     exists: true,
@@ -83,15 +83,20 @@ test.each<Case>([
     exists: false,
   },
   {
-    when: "nobody is there",
+    when: "the server is unreachable",
     behaviors: Array<RequestBehavior>(20).fill("notReached"),
     outcome: "StoreUnavailable",
     exists: false,
   },
-  { when: "we may not", behaviors: [{ status: 403 }], outcome: "StoreUnavailable", exists: false },
-  { when: "the server finds it wrong", behaviors: [{ status: 422 }], outcome: "StoreUnavailable", exists: false },
+  { when: "access is denied", behaviors: [{ status: 403 }], outcome: "StoreUnavailable", exists: false },
   {
-    when: "the first answer is lost and then we may not any more",
+    when: "the server rejects it as invalid",
+    behaviors: [{ status: 422 }],
+    outcome: "StoreUnavailable",
+    exists: false,
+  },
+  {
+    when: "the first response is lost and then access is denied",
     behaviors: ["responseLost", { status: 403 }],
     outcome: unknown,
     exists: true,

@@ -8,35 +8,41 @@ const tls = ["--cert", "c", "--key", "k", "--ca", "a"] as const;
 const file = ["--store", "file:/var/lib/q"] as const;
 
 test.each([
-  { args: [], says: ["BadFlag", "--listen"] },
-  { args: ["--listen", "nowhere", ...file, ...tls], says: ["BadFlag", "--listen nowhere", "HOST:PORT"] },
-  { args: ["--listen", "::1:7800", ...file, ...tls], says: ["BadFlag", "IPv6", "[ADDRESS]:PORT"] },
-  { args: ["--listen", "a:70000", ...file, ...tls], says: ["BadFlag", "HOST:PORT"] },
-  { args: ["--listen", "a:1,b:2", ...file, ...tls], says: "BadFlag/PortsDiffer" },
+  { args: [], message: ["BadFlag", "--listen"] },
+  { args: ["--listen", "nowhere", ...file, ...tls], message: ["BadFlag", "--listen nowhere", "HOST:PORT"] },
+  { args: ["--listen", "::1:7800", ...file, ...tls], message: ["BadFlag", "IPv6", "[ADDRESS]:PORT"] },
+  { args: ["--listen", "a:70000", ...file, ...tls], message: ["BadFlag", "HOST:PORT"] },
+  { args: ["--listen", "a:1,b:2", ...file, ...tls], message: "BadFlag/PortsDiffer" },
   {
     args: [...listen, ...tls, "--store", "redis:x"],
-    says: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
+    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
   },
-  { args: [...listen, ...tls, "--store", "file:"], says: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"] },
-  { args: [...listen, ...tls, "--store", "etcd:10.0.0.1:2379"], says: "BadFlag" },
-  { args: [...listen, ...tls, "--store", "etcd:https://e:1", "--etcd-cert", "x"], says: "BadFlag" },
+  {
+    args: [...listen, ...tls, "--store", "file:"],
+    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
+  },
+  { args: [...listen, ...tls, "--store", "etcd:10.0.0.1:2379"], message: "BadFlag" },
+  { args: [...listen, ...tls, "--store", "etcd:https://e:1", "--etcd-cert", "x"], message: "BadFlag" },
   {
     args: [...listen, ...tls, "--store", "etcd:https://e:1", "--etcd-user-file", "x"],
-    says: ["BadFlag", "--etcd-password-file"],
+    message: ["BadFlag", "--etcd-password-file"],
   },
-  { args: [...listen, ...tls, ...file, "--etcd-ca", "x"], says: ["BadFlag", "--etcd-ca", "--store file"] },
-  { args: [...listen, ...tls, ...file, "--namespace", "x"], says: ["BadFlag", "--namespace", "--store file"] },
+  { args: [...listen, ...tls, ...file, "--etcd-ca", "x"], message: ["BadFlag", "--etcd-ca", "--store file"] },
+  { args: [...listen, ...tls, ...file, "--namespace", "x"], message: ["BadFlag", "--namespace", "--store file"] },
   {
     args: [...listen, ...tls, "--store", "lease:x"],
-    says: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
+    message: ["BadFlag", "file:DIRECTORY", "etcd:URL[,URL...]", "lease"],
   },
-  { args: [...listen, ...tls, "--store", "lease", "--namespace", "X"], says: ["BadFlag", "--namespace X"] },
-  { args: [...listen, ...tls, "--store", "lease", "--etcd-ca", "x"], says: ["BadFlag", "--etcd-ca", "--store lease"] },
-  { args: [...listen, ...file], says: ["BadFlag", "--cert"] },
-  { args: [...listen, ...file, ...tls, "--log-level", "loud"], says: ["BadFlag", "--log-level loud"] },
-  { args: [...listen, ...file, ...tls, "extra"], says: ["BadFlag", "Unexpected argument 'extra'"] },
-  { args: ["--lisen", "a:1"], says: ["BadFlag", "Unknown option '--lisen'"] },
-])("wrong flags are refused (case $#)", ({ args, says: message }) => {
+  { args: [...listen, ...tls, "--store", "lease", "--namespace", "X"], message: ["BadFlag", "--namespace X"] },
+  {
+    args: [...listen, ...tls, "--store", "lease", "--etcd-ca", "x"],
+    message: ["BadFlag", "--etcd-ca", "--store lease"],
+  },
+  { args: [...listen, ...file], message: ["BadFlag", "--cert"] },
+  { args: [...listen, ...file, ...tls, "--log-level", "loud"], message: ["BadFlag", "--log-level loud"] },
+  { args: [...listen, ...file, ...tls, "extra"], message: ["BadFlag", "Unexpected argument 'extra'"] },
+  { args: ["--lisen", "a:1"], message: ["BadFlag", "Unknown option '--lisen'"] },
+])("wrong flags are refused (case $#)", ({ args, message }) => {
   expect(() => parseQuorumFlags(args)).toThrow(FlagFailure);
   expect(() => parseQuorumFlags(args)).toThrow(failureWith(message));
 });

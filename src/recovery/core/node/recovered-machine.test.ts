@@ -55,15 +55,15 @@ test("alternative syntax: two dashes, JSON, drives, a boot order, UEFI, QEMU's o
   });
 });
 
-test.each<{ args: string; doubt: Names }>([
-  { args: "-machine microvm", doubt: /-machine microvm .* q35/ },
-  { args: "-m lots", doubt: /-m lots .* 128 MiB/ },
-  { args: "-device nvme,drive=disk0,serial=1", doubt: ["drive=disk0", "virtio"] },
-  { args: "-device vmxnet3,netdev=n0", doubt: /vmxnet3 .* virtio/ },
-  { args: "-kernel /boot/vmlinuz", doubt: /-kernel .* vault/ },
-  { args: "-readconfig /etc/machine.cfg", doubt: /-readconfig .* missing/ },
-])("$args produces a warning", ({ args, doubt }) => {
+test.each<{ args: string; warning: Names }>([
+  { args: "-machine microvm", warning: /-machine microvm .* q35/ },
+  { args: "-m lots", warning: /-m lots .* 128 MiB/ },
+  { args: "-device nvme,drive=disk0,serial=1", warning: ["drive=disk0", "virtio"] },
+  { args: "-device vmxnet3,netdev=n0", warning: /vmxnet3 .* virtio/ },
+  { args: "-kernel /boot/vmlinuz", warning: /-kernel .* vault/ },
+  { args: "-readconfig /etc/machine.cfg", warning: /-readconfig .* missing/ },
+])("$args produces a warning", ({ args, warning }) => {
   const withDisk = args.includes("disk0") ? [] : words("-device virtio-blk-pci,drive=disk0");
   const { warnings } = deriveMachine([...words(args), ...withDisk], ["disk0"]);
-  expect(warnings).toEqual([textWith(doubt)]);
+  expect(warnings).toEqual([textWith(warning)]);
 });

@@ -67,18 +67,18 @@ test.each([
 });
 
 test.each([
-  { when: "QEMU refuses", runState: "inmigrate", disk: {}, refused: "qom-set", says: "refused" },
+  { when: "QEMU refuses", runState: "inmigrate", disk: {}, refused: "qom-set", message: "refused" },
   {
     when: "the folder is gone",
     runState: "prelaunch",
     disk: { path: "/gone/disk.qcow2" },
     refused: "",
-    says: "ENOENT",
+    message: "ENOENT",
   },
-  { when: "the guest runs", runState: "running", disk: {}, refused: "", says: [] },
+  { when: "the guest runs", runState: "running", disk: {}, refused: "", message: [] },
 ] as const)("a failure is reported, and nothing is left behind: $when", async (row) => {
   const { isChanged, failed } = await convert(row.disk, row.runState, row.refused);
   expect(isChanged).toBe(false);
-  expect(failed).toEqual([textWith("root", row.says, varying(/(?<=MiB\D+)\d+/))]);
+  expect(failed).toEqual([textWith("root", row.message, varying(/(?<=MiB\D+)\d+/))]);
   expect(existsSync(join(root, "disk.qcow2.twinrun"))).toBe(false);
 });

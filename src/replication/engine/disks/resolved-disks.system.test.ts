@@ -58,7 +58,7 @@ test.each([
     }),
     path: "/disks/a.img",
   },
-])("the disk of a pod is where QEMU says: $when", ({ given, path }) => {
+])("the disk of a pod is where QEMU reports it: $when", ({ given, path }) => {
   const others = [
     disk({
       qdev: "/machine/peripheral/ua-rootbeer/virtio-backend",
@@ -88,19 +88,19 @@ test.each([
   {
     when: "QEMU has no such device",
     disks: [disk({ qdev: "/machine/peripheral/ua-data/virtio-backend" })],
-    says: [],
+    message: [],
   },
   {
     when: "it is on the network",
     disks: [disk({ path: "nbd://host/disk" })],
-    says: [],
+    message: [],
   },
   {
     when: "what QEMU says is no JSON",
     disks: [disk({ path: "json:{" })],
-    says: [],
+    message: [],
   },
-])("a disk that cannot be resolved is reported: $when", ({ disks, says: message }) => {
+])("a disk that cannot be resolved is reported: $when", ({ disks, message }) => {
   expect(resolveDisks([root], { disks }, files)).toMatchObject({
     disks: [],
     missing: [textWith(message)],

@@ -87,27 +87,27 @@ class PairPoints {
     return present(items[this.#random.below(items.length)], "an item");
   }
 
-  async #findSender(): Promise<{ readonly side: FakeSide; readonly taker: MinimalCourier } | undefined> {
+  async #findSender(): Promise<{ readonly side: FakeSide; readonly courier: MinimalCourier } | undefined> {
     const senders = this.#pair.sides.filter((side) => side.hasDuty && !this.#busy.has(side));
     if (senders.length === 0) {
       return undefined;
     }
     const side = this.#pick(senders);
-    const taker = present(this.#takers.get(side), "a courier");
-    if (!taker.isConnected || !taker.vault.accepts(taker) || this.#random.chance(0.1)) {
-      await taker.connect(side.socketPath);
+    const courier = present(this.#takers.get(side), "a courier");
+    if (!courier.isConnected || !courier.vault.accepts(courier) || this.#random.chance(0.1)) {
+      await courier.connect(side.socketPath);
     }
-    return taker.isConnected ? { side, taker } : undefined;
+    return courier.isConnected ? { side, courier } : undefined;
   }
 
   async #takePoint({ diesWhen, meanwhile }: TakePointOptions = {}): Promise<void> {
-    const { side, taker } = (await this.#findSender()) ?? {};
-    if (side === undefined || taker === undefined) {
+    const { side, courier } = (await this.#findSender()) ?? {};
+    if (side === undefined || courier === undefined) {
       return;
     }
     this.#busy.add(side);
     let held: readonly Buffer[] = [];
-    const taking = taker.takePoint({
+    const taking = courier.takePoint({
       diesWhen,
       meanwhile: async () => {
         held = side.read();
@@ -121,13 +121,13 @@ class PairPoints {
       this.counts.points += 1;
       this.counts.byStandby += side === this.#pair.standby ? 1 : 0;
       this.counts.compared += point.wasKnown ? 0 : 1;
-      expect(taker.images.map((image, disk) => image.equals(held[disk] ?? image))).toEqual([true, true]);
+      expect(courier.images.map((image, disk) => image.equals(held[disk] ?? image))).toEqual([true, true]);
     }
   }
 
   async close(): Promise<void> {
-    this.#takers.forEach((taker) => {
-      taker.close();
+    this.#takers.forEach((courier) => {
+      courier.close();
     });
     await this.#pair.close();
   }

@@ -295,7 +295,7 @@ test("a guest that runs alone is cut once it is frozen, and thawed at once", asy
   expect(requests).toEqual(["freeze", "thaw"]);
   await write(10); // Thawed, but not yet reported.
   source.onFreezeUpdate({ tag: "thawed", epoch: 0, why: "" });
-  const { log, freeze } = present(await segment, "a piece");
+  const { log, freeze } = present(await segment, "a segment");
   expect(freeze).toEqual({ isFrozen: true, why: "" });
   const logged = written.slice(0, 10).reduce((sum, { data }) => sum + (data[0] === 0 ? 40 : 32 + data.length), 0);
   expect(log?.bytes).toBe(logged);

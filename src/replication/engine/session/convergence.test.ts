@@ -22,12 +22,12 @@ describe("after a round", () => {
     ["much is left of a guest that writes little", {}, { tag: "round", slowdown: 0 }],
     ["the guest writes as much as is sent", { writesPerMs: 28 }, { tag: "round", slowdown: 0.4 }],
     ["it writes more than is measured", { beforePages: 50_000, slowdown: 0.2 }, { tag: "round", slowdown: 0.4 }],
-    ["it is held back as far as may be", { beforePages: 50_000, slowdown: 0.5 }, { tag: "wait" }],
+    ["it is throttled as far as may be", { beforePages: 50_000, slowdown: 0.5 }, { tag: "wait" }],
     ["no limit would do", { writesPerMs: 128, leftPages: 500_000 }, { tag: "wait" }],
     ["it seems so, and a try takes no time", { writesPerMs: 128 }, { tag: "round", slowdown: 0.5 }],
-    ["it may not be held back", { writesPerMs: 28, slowdownMax: 0, beforePages: 50_000 }, { tag: "wait" }],
+    ["it may not be throttled", { writesPerMs: 28, slowdownMax: 0, beforePages: 50_000 }, { tag: "wait" }],
     ["as much is left each time, which a longer pause copies", { leftPages: 9_000, ...stuck }, { tag: "finish" }],
-    ["it is held back and little is left", { leftPages: 9_000, slowdown: 0.4 }, { tag: "finish" }],
+    ["it is throttled and little is left", { leftPages: 9_000, slowdown: 0.4 }, { tag: "finish" }],
   ])("%s", (_, difference, plan) => {
     const planned = planRound({ ...round, ...difference });
     expect(planned.tag).toBe(plan.tag);

@@ -12,7 +12,7 @@ const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve)
 /** A session whose first checkpoint has begun. The guest has written `writtenCount` pages, and stops when `stopped` is resolved. */
 function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
   const stopped = Promise.withResolvers<undefined>();
-  const looked = Promise.withResolvers<boolean>();
+  const devicesVerified = Promise.withResolvers<boolean>();
   const seen = { scansCount: 0, epochs: [] as number[] };
   const capture = async (whileStopped: () => void): Promise<object> => {
     await stopped.promise;
@@ -31,7 +31,7 @@ function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
   const captured = Promise.withResolvers<undefined>();
   const broken = Promise.withResolvers<string>();
   const events = {
-    verifyDevices: () => looked.promise,
+    verifyDevices: () => devicesVerified.promise,
     onCaptured: () => {
       captured.resolve(undefined);
     },
@@ -62,26 +62,26 @@ function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
     log: silentLog,
   } as unknown as ConstructorParameters<typeof Replication>[0]);
   replication.startEpochs(1);
-  return { replication, stopped, looked, seen, lacking: missingPages, broken, captured, figures: stats };
+  return { replication, stopped, devicesVerified, seen, missingPages, broken, captured, stats };
 }
 
 test("a guest that stops after its session has ended is not scanned, and no epoch begins", async () => {
-  const { replication, stopped, looked, seen } = beginCheckpoint();
+  const { replication, stopped, devicesVerified, seen } = beginCheckpoint();
   replication.end(0);
   stopped.resolve(undefined);
-  looked.resolve(true);
+  devicesVerified.resolve(true);
   await turn();
   expect(seen).toEqual({ scansCount: 0, epochs: [1] });
 });
 
 test("the next session begins only when the pages of a checkpoint that was under way are marked as missing", async () => {
-  const { replication, stopped, looked, lacking: missingPages } = beginCheckpoint();
+  const { replication, stopped, devicesVerified, missingPages } = beginCheckpoint();
   stopped.resolve(undefined);
   await turn();
   replication.end(0);
   const missingCount = replication.settle().then(() => missingPages.size());
   await turn();
-  looked.resolve(true);
+  devicesVerified.resolve(true);
   expect(await missingCount).toBe(10);
 });
 
@@ -93,16 +93,12 @@ test("a copy ahead that fails ends the session, and what it left is not copied i
 });
 
 test("[added-latency] added latency is counted from when the shim held the packet, which may be long before the engine saw it", async () => {
-  const {
-    replication,
-    stopped,
-    looked,
-    captured,
-    broken,
-    figures: stats,
-  } = beginCheckpoint(10, monotonicMs() - 60_000);
+  const { replication, stopped, devicesVerified, captured, broken, stats } = beginCheckpoint(
+    10,
+    monotonicMs() - 60_000,
+  );
   stopped.resolve(undefined);
-  looked.resolve(true);
+  devicesVerified.resolve(true);
   await Promise.race([captured.promise, broken.promise]);
   replication.release(1);
   replication.end(1);

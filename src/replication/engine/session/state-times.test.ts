@@ -6,18 +6,21 @@ const CONSTANT_MS = 500_000;
 
 /** Returns the error of each state's estimated capture time. */
 function listErrors(
-  states: readonly { readonly takenAtMs: number; readonly wayMs: number; readonly pausedMs?: number }[],
+  states: readonly { readonly takenAtMs: number; readonly transitMs: number; readonly pausedMs?: number }[],
 ): number[] {
   let times: StateTimes = noStateTimes;
-  return states.map(({ takenAtMs, wayMs, pausedMs = 0 }) => {
-    const noted = estimateStateTime(times, { clockMs: takenAtMs - CONSTANT_MS - pausedMs, atMs: takenAtMs + wayMs });
-    times = noted.times;
-    return noted.takenAtMs - takenAtMs;
+  return states.map(({ takenAtMs, transitMs, pausedMs = 0 }) => {
+    const estimate = estimateStateTime(times, {
+      clockMs: takenAtMs - CONSTANT_MS - pausedMs,
+      atMs: takenAtMs + transitMs,
+    });
+    times = estimate.times;
+    return estimate.takenAtMs - takenAtMs;
   });
 }
 
-const every25Ms = (count: number, wayMs: (index: number) => number): { takenAtMs: number; wayMs: number }[] =>
-  Array.from({ length: count }, (_, index) => ({ takenAtMs: 600_000 + 25 * index, wayMs: wayMs(index) }));
+const every25Ms = (count: number, transitMs: (index: number) => number): { takenAtMs: number; transitMs: number }[] =>
+  Array.from({ length: count }, (_, index) => ({ takenAtMs: 600_000 + 25 * index, transitMs: transitMs(index) }));
 
 describe("the estimated capture time of a state", () => {
   test("is off only by the shortest transit time, even for a delayed state", () => {

@@ -27,66 +27,75 @@ const differ = (unit: number, change: Partial<Difference> = {}): Difference => (
 function runComparisons(
   start: VerificationState,
   comparisons: readonly (readonly Difference[])[],
-): { readonly state: VerificationState; readonly copied: readonly (readonly number[])[]; readonly looksCount: number } {
+): {
+  readonly state: VerificationState;
+  readonly copied: readonly (readonly number[])[];
+  readonly comparisonsCount: number;
+} {
   let state = start;
   const copied: (readonly number[])[] = [];
-  let looksCount = 0;
+  let comparisonsCount = 0;
   for (let part = planPart(state, ANY); part !== undefined; part = planPart(state, ANY)) {
     const found = recordComparison(state, {
       part,
       comparedBytes: part.bytes,
-      differences: comparisons[looksCount] ?? [],
+      differences: comparisons[comparisonsCount] ?? [],
     });
-    looksCount += 1;
+    comparisonsCount += 1;
     state = found.state;
     copied.push(found.copyAgain.map((offset) => offset / WIRE_PAGE_BYTES));
   }
-  return { state, copied, looksCount };
+  return { state, copied, comparisonsCount };
 }
 
 const page = WIRE_PAGE_BYTES;
 
 test.each([
-  { what: "equal", looks: [], copied: [[]], found: [0, 0, 0] },
-  { what: "a difference that is seen once only", looks: [[differ(3)]], copied: [[], []], found: [0, 0, 0] },
-  { what: "a fault that is mended", looks: [[differ(3)], [differ(3)]], copied: [[], [3], []], found: [page, 0, 0] },
+  { what: "equal", comparisons: [], copied: [[]], found: [0, 0, 0] },
+  { what: "a difference that is seen once only", comparisons: [[differ(3)]], copied: [[], []], found: [0, 0, 0] },
+  {
+    what: "a fault that is repaired",
+    comparisons: [[differ(3)], [differ(3)]],
+    copied: [[], [3], []],
+    found: [page, 0, 0],
+  },
   {
     what: "a fault that stays",
-    looks: [[differ(3)], [differ(3)], [differ(3)]],
+    comparisons: [[differ(3)], [differ(3)], [differ(3)]],
     copied: [[], [3], []],
     found: [page, page, 0],
   },
   {
-    what: "three faults, of which one was doubted later",
-    looks: [[differ(3), differ(5)], [differ(3), differ(4), differ(5)], [differ(4)]],
+    what: "three faults, of which one was suspected later",
+    comparisons: [[differ(3), differ(5)], [differ(3), differ(4), differ(5)], [differ(4)]],
     copied: [[], [3, 5], [4], []],
     found: [3 * page, 0, 0],
   },
   {
-    what: "a discarded place: copied again, and no fault",
-    looks: [[differ(3, { isDiscarded: true })]],
+    what: "a discarded page: copied again, and no fault",
+    comparisons: [[differ(3, { isDiscarded: true })]],
     copied: [[3], []],
     found: [0, 0, 0],
   },
   {
-    what: "a place that the guest writes to now and then",
-    looks: [[differ(3, { isCertain: false })], [differ(3, { isCertain: false })], [differ(3)]],
+    what: "a page that the guest writes to now and then",
+    comparisons: [[differ(3, { isCertain: false })], [differ(3, { isCertain: false })], [differ(3)]],
     copied: [[], [], [3], []],
     found: [page, 0, 0],
   },
   {
-    what: "a place that the guest always writes to",
-    looks: Array.from({ length: 50 }, () => [differ(3, { isCertain: false })]),
-    copied: Array.from({ length: 16 }, (_, look) => (look === 7 ? [3] : [])),
+    what: "a page that the guest always writes to",
+    comparisons: Array.from({ length: 50 }, () => [differ(3, { isCertain: false })]),
+    copied: Array.from({ length: 16 }, (_, index) => (index === 7 ? [3] : [])),
     found: [0, 0, page],
   },
   {
-    what: "a fault at a place that the guest always writes to",
-    looks: Array.from({ length: 8 }, () => [differ(3, { isCertain: false })]),
-    copied: Array.from({ length: 9 }, (_, look) => (look === 7 ? [3] : [])),
+    what: "a fault at a page that the guest always writes to",
+    comparisons: Array.from({ length: 8 }, () => [differ(3, { isCertain: false })]),
+    copied: Array.from({ length: 9 }, (_, index) => (index === 7 ? [3] : [])),
     found: [page, 0, 0],
   },
-])("$what", ({ looks: comparisons, copied, found }) => {
+])("$what", ({ comparisons, copied, found }) => {
   const { state, copied: all } = runComparisons(startVerification([memory]), comparisons);
   const { differingBytes, leftBytes, unknownBytes } = state.findings[0] ?? {};
   expect(all).toEqual(copied);
@@ -112,14 +121,18 @@ test("memory and disks come one after the other, in parts, as far as the standby
 });
 
 test("units that the standby had no time to hash stay suspect", () => {
-  const doubted = recordComparison(startVerification([memory]), {
+  const suspected = recordComparison(startVerification([memory]), {
     part: { area: MEMORY_AREA, offset: 0, bytes: memory.bytes },
     comparedBytes: memory.bytes,
     differences: [differ(2), differ(7)],
   }).state;
-  const part = planPart(doubted, ANY);
+  const part = planPart(suspected, ANY);
   expect(part).toEqual({ area: MEMORY_AREA, offset: 2 * page, bytes: 6 * page });
-  const { state } = recordComparison(doubted, { part: present(part, "a part"), comparedBytes: page, differences: [] });
+  const { state } = recordComparison(suspected, {
+    part: present(part, "a part"),
+    comparedBytes: page,
+    differences: [],
+  });
   expect([...state.suspects.keys()]).toEqual([7 * page]);
 });
 

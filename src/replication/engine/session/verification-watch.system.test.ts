@@ -158,11 +158,11 @@ describe("an unfinished verification", () => {
   });
 
   test.each([
-    { state: "protected", revision: 1, says: undefined },
-    { state: "syncing", revision: 1, says: "syncing" },
-    { state: "protected", revision: 0, says: "node-b" },
-    { state: "protected", revision: undefined, says: "node-b" },
-  ])("$state, revision $revision", ({ state, revision, says: message }) => {
+    { state: "protected", revision: 1, message: undefined },
+    { state: "syncing", revision: 1, message: "syncing" },
+    { state: "protected", revision: 0, message: "node-b" },
+    { state: "protected", revision: undefined, message: "node-b" },
+  ])("$state, revision $revision", ({ state, revision, message }) => {
     const blocker = findVerificationBlocker({ state, revision }, "node-b");
     expect(blocker).toEqual(message === undefined ? undefined : textWith(message));
   });
