@@ -27,7 +27,7 @@ const reportedFault = z.object({
   firstAt: z.string("a time").regex(/^[-0-9:.TZ]{10,40}$/, "a time"),
   /** Free text with paths and addresses: it leaves the cluster only where the watchdog's configuration allows it. */
   message: text.default(""),
-  done: text.default(""),
+  done: text.default(""), // The action that Twinrun took.
   remedy: text.default(""),
 });
 
@@ -101,7 +101,7 @@ const watchdogReport = z.object(
     ended: names,
     /** The guest lists are truncated. */
     isCutOff: flag,
-    peersHeard: names,
+    peersHeard: names, // Peers whose heartbeats arrive.
     peersSilent: names,
     /** The quorum of one of the node's guests is unreachable. */
     isQuorumSilent: flag,

@@ -5,7 +5,7 @@ import { findSlot, isSuspended, listSys, readEach, readSysNumber, readSysText, r
 
 type Readings = Promise<readonly PartReading[]>;
 
-/** The controller itself stands for errors whose module is not known, and for all where the driver names no modules. */
+/** Reads the EDAC error counts. Errors that the driver assigns to no module are reported for the memory controller. */
 export async function readMemoryModules(root: string): Readings {
   const edac = join(root, "devices/system/edac/mc");
   return readEach(await listSys(edac, /^mc\d+$/), async (controller) => {

@@ -1,4 +1,6 @@
-/** Schema of the hardware state file, which persists across agent restarts. */
+/**
+ * Schema of the hardware state file, which persists across agent restarts. `calmSinceMs` is when a fault's symptom ended.
+ */
 import { z } from "zod";
 import { HARDWARE_CODES, type HardwareCode } from "../../cluster/core/faults/hardware-faults.ts";
 import type { HardwareState } from "./core/hardware-state.ts";
@@ -15,7 +17,7 @@ const knownPart = z.object({
   source: z.enum(HARDWARE_SOURCES),
   bootId: z.string(),
   tallies: z.record(z.string(), tally),
-  wasSound: z.boolean(),
+  wasSound: z.boolean(), // The part has been seen healthy.
   suspected: anyCode.optional(),
   fault: z
     .object({ code: anyCode, message: z.string(), since: z.string(), calmSinceMs: z.number().optional() })

@@ -17,7 +17,7 @@ export type PeerClientsOptions = {
   readonly timeoutMs?: number | undefined;
 };
 
-/** Less than a round, so that a dead node delays no next round. */
+/** Shorter than a round, so that a dead node does not delay the next one. */
 const TIMEOUT_MS = 3_000;
 /** A full list of samples with the longest messages fits into this. */
 const TARGET_BYTES_MAX = 32 * 1024;

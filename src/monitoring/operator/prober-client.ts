@@ -30,7 +30,7 @@ export class PeerResponseFailure extends Failure<ResponseProblem> {}
 const TIMEOUT_MS = 4_000;
 const RESPONSE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Requests reject with an {@link PeerResponseFailure}, or with a NetFailure if the connection fails. They are sent one at a time. */
+/** Requests reject with a {@link PeerResponseFailure}, or with a NetFailure if the connection fails. They run sequentially. */
 export class KeepAliveClient {
   readonly #options: KeepAliveClientOptions;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });

@@ -1,5 +1,5 @@
 /**
- * Probe scheduler: assigns each target a slot within the second.
+ * Probe scheduler: assigns each target a slot within the probe interval of one second.
  *
  * A wake-up costs more CPU time than a request, so targets share a slot. But a response is not seen while the prober
  * works on other targets, so only about a millisecond of work starts at once, and the rest of a slot a little later.
@@ -10,9 +10,9 @@ const SLOTS_COUNT = 2 ** SLOT_BITS;
 /** Relative CPU cost of a request, and the maximum cost that is started at once. */
 export const WORK = { nothing: 0, reusedConnection: 1, newConnection: 5, handshake: 25 } as const;
 const BURST_WORK_MAX = 25;
-/** Pause between bursts while targets wait, as a fraction of the second. */
+/** Pause between bursts while targets wait, as a fraction of the interval. */
 const BURST_PAUSE = 0.005;
-/** Seconds vary in length by this fraction, so that a probe does not lock to periodic activity in the guest. */
+/** Intervals vary in length by this fraction, so that a probe does not lock to periodic activity in the guest. */
 const JITTER = 0.05;
 
 export type ScheduledTarget = {
@@ -35,12 +35,11 @@ export class ProbeScheduler {
   #burstTimer: NodeJS.Timeout | undefined;
   #secondStartMs = 0;
 
-  /** `everyMs` is the length of a second. */
   constructor(everyMs: number) {
     this.#everyMs = everyMs;
   }
 
-  /** Fires `target` once a second, until the returned function is called. */
+  /** Fires `target` once per interval, until the returned function is called. */
   add(target: ScheduledTarget, address: string): () => void {
     const slot = this.#choose(address);
     slot.set(target, address);

@@ -22,7 +22,7 @@ export type AdvisedGuest = {
 
 export type AdviceStep = {
   readonly code: "HigherLimit" | "AnotherNode" | "MoreVcpus" | "KeptConnections" | "HighAvailability" | "FewerVcpus";
-  readonly says: string;
+  readonly says: string; // The recommendation.
   readonly evidence: string;
   /** The step's impact on protection. */
   readonly cost: string;
@@ -59,7 +59,7 @@ const vcpusOf = ([latest]: readonly UsageDay[]): number => latest?.vcpusCount ??
 const stepOf = (vcpusCount: number): number => Math.max(1, Math.floor(vcpusCount / 4));
 const formatVcpus = (count: number): string => `${count} ${count === 1 ? "vCPU" : "vCPUs"}`;
 
-/** The sentence about the busiest hour of `days`. */
+/** Formats the vCPU demand in the busiest hour of `days`. */
 export const formatPeakUsage = (days: readonly UsageDay[]): string =>
   `In the busiest hour of ${days.length} days it needed ${round(findPeak(days))} of its ${formatVcpus(vcpusOf(days))} (p99).`;
 

@@ -75,7 +75,7 @@ function claimForDependency(
   dependency: readonly TimePart[],
   onPath: readonly TimePart[],
 ): readonly TimePart[] {
-  // A guest that waits for a dependency has less to do. One that has become busy slows its dependency, not the other way round.
+  // A guest that waits for a dependency uses less CPU. A guest whose load has grown is the cause of its dependency's slowdown.
   if (worksMore(comparison) && layerOfOwnWork(comparison) !== undefined) {
     return [];
   }

@@ -68,12 +68,12 @@ function chargeThrottling(
 /** A response may also wait for the checkpoint before its own, so a longer checkpoint delays it up to twice. */
 const CHECKPOINTS_WAITED_MAX = 2;
 
-/** A hold below this multiple of its usual length is within the noise of a busy node. */
+/** A buffering delay below this multiple of its baseline is within the noise of a busy node. */
 const CLEARLY_LONGER = 3;
 
 /**
- * The hold is a mean over checkpoints, but a response is likelier to meet a long one than a short one. `further` is what a hold
- * that is clearly longer may cost for that reason: as much again.
+ * Attributes checkpoint latency. The output buffering delay (`holdMs`) is a mean over checkpoints, but a response is
+ * more likely to wait for a long one. So if the delay has clearly grown, `further` allows the same amount again.
  */
 export function chargeCheckpoints(comparison: Comparison): Claims {
   const { now, before, usual, isOutputBuffered } = comparison;

@@ -21,9 +21,9 @@ const diskLoadOf = ({ primary }: LayerCosts): number =>
   sumOf([...(primary.disks?.values() ?? [])].map(({ ms, perMs }) => ms * perMs));
 
 /**
- * The time whose disk requests belong to one request of the probe. `likely` shares them among the requests of all clients. `most`
- * is three times that, because a request may have been counted twice and may wait behind another. Neither is more than the probe
- * would have alone, or than fits into the time that a request usually spends inside the guest.
+ * Estimates the interval whose disk I/O is charged to one probe request. `likely` divides the I/O among the requests of
+ * all clients. `most` is three times that, because a request may be counted twice and may queue behind another. Both
+ * are capped by the probe interval, and by the I/O that fits into a request's usual time inside the guest.
  */
 function spansOf(usual: LayerCosts): { readonly likely: number; readonly most: number } {
   // The hold is a mean over all packets, and a bare acknowledgement is held while its request is still in progress.

@@ -1,5 +1,5 @@
 /**
- * Latency baseline of a probe: the mean of all rounds outside slowdowns, in which the last hour weighs most.
+ * Latency baseline (healthy window) of a probe: the mean of all rounds outside slowdowns, in which the last hour weighs most.
  *
  * The hour lets the window follow the load of a day, and keeps it from following a service that gets slower within minutes.
  */

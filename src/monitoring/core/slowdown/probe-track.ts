@@ -151,7 +151,7 @@ function findUncertainSinceMs(recent: readonly ProbeRound[], newest: ProbeRound,
   if (isElevated(newest.latencyMs, healthy)) {
     return (recent.length === RECENT_ROUNDS ? recent[1]?.fromMs : undefined) ?? -Infinity;
   }
-  // A slowdown that began within a usual round has reached its last request.
+  // If a slowdown began in a round with a normal mean, the round's last request is slow.
   return isElevated(newest.requestsMs.at(-1) ?? 0, healthy) ? newest.fromMs : Infinity;
 }
 

@@ -123,8 +123,9 @@ function listShares(
 const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Resync"];
 
 /**
- * What a dependency loses to the guest's own node or link is not charged to it: there is one thing to fix. The link's part adds
- * to the link's share. The node's part is in that share already, which scales all the time that a request spends in the guest.
+ * Charges a dependency's delay, except the part caused by the guest's own node or link, which is a common cause. The
+ * link's part is added to the link's share. The node's share already includes its part, because it scales all time
+ * inside the guest.
  */
 function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): readonly TimePart[] {
   const { extraMs = 0, shares = [] } = dependency ?? {};

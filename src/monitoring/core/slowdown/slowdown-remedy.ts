@@ -86,7 +86,7 @@ const REMEDIES: Record<Layer, (share: LayerShare, context: RemedyContext) => Rem
   }),
 };
 
-/** Every round trip but one is avoidable. That is worth reporting if their holds are a tenth of the request. */
+/** Every round trip but one is avoidable. That is worth reporting if their buffering is a tenth of the request. */
 function adviseConnectionReuse({ round, now }: RemedyContext): string | undefined {
   const tripsCount = Math.round(now.roundTripsCount);
   const savedMs = (tripsCount - 1) * (now.holdMs ?? 0);

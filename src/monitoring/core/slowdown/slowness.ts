@@ -33,15 +33,15 @@ export const isSlowRound = (round: ProbeRound, healthy: HealthyWindow): boolean 
 /** Returns true if a latency is at least halfway to the slowdown threshold. */
 export const isElevated = (ms: number, healthy: HealthyWindow): boolean => gradeSlowness(ms, healthy.latencyMs) >= 0.5;
 
-/** The newest rounds as far back as they are slower than usual; none if not one of them is slow. */
+/** Lists the trailing rounds with elevated latency; empty unless at least one of them is slow. */
 export function listSuspects(rounds: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
   const since = rounds.slice(rounds.findLastIndex(({ latencyMs }) => !isElevated(latencyMs, healthy)) + 1);
   return since.some((round) => isSlowRound(round, healthy)) ? since : [];
 }
 
 /**
- * The request from which on the times are nearer to their new level than to the healthy one: the change point by cumulative sums.
- * Latencies vary by factors, so their logarithms are summed.
+ * Finds the index of the request at which the latency changed, by cumulative sums (CUSUM). Latencies vary by factors,
+ * so their logarithms are summed.
  */
 function findChange(requestsMs: readonly number[], healthy: HealthyWindow): number {
   const steps = requestsMs.map((ms) => Math.log((ms + 1) / (healthy.latencyMs + 1)));
@@ -83,7 +83,7 @@ const outweighsBurst = (requestsMs: readonly number[], lastedMs: number, healthy
   lastedMs * gradeSlowness(trimmedMeanOf(requestsMs), healthy.latencyMs) >= BURST_MS;
 
 /**
- * Finds the start of the slowdown in the suspect rounds; undefined if there is none. The milder it is, the longer
+ * Finds the start of the slowdown in the elevated rounds; undefined if there is none. The milder it is, the longer
  * detection takes. `hasNoOtherCause`: the stats show no cause other than the node's CPUs.
  */
 export function findOnset(

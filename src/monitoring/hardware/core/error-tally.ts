@@ -10,7 +10,9 @@ export type Tally = {
 export type TallyInput = {
   readonly value: number;
   readonly windowMs: number;
-  /** A counter of the kernel starts at 0 with its driver. A disk's never does, but falls when a pending sector proves good. */
+  /**
+   * True for kernel counters, which reset with their driver. A disk's never reset, but fall when a pending sector proves good.
+   */
   readonly isVolatile: boolean;
   readonly hasBooted: boolean;
   readonly nowMs: number;
@@ -26,7 +28,7 @@ export function stepTally(tally: Tally | undefined, input: TallyInput): Tally {
   }
   const wasReset = isVolatile && (hasBooted || value < tally.last);
   const count = wasReset ? value : value - tally.last;
-  // A span lies far ahead if the clock was wrong then, and would otherwise stay until that time.
+  // Also drop buckets that a wrong clock dated far in the future.
   const recent = tally.recent.filter(({ atMs }) => Math.abs(nowMs - atMs) < windowMs);
   return { last: value, recent: count > 0 ? addTo(recent, { atMs: nowMs, count }, windowMs / BUCKETS_COUNT) : recent };
 }

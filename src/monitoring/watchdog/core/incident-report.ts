@@ -11,9 +11,9 @@ export type IncidentView = {
   readonly severity: string;
   readonly startedAt: string;
   readonly endedAt?: string | undefined;
-  readonly users: string;
+  readonly users: string; // The impact on VMs.
   readonly failed: string;
-  readonly done: string;
+  readonly done: string; // The action that Twinrun took.
   readonly remedy: string;
 };
 
@@ -21,7 +21,7 @@ export type IncidentReport = {
   /** Time at which the watchdog last saved its state, which it does every minute. */
   readonly writtenAt: string;
   readonly open: readonly IncidentView[];
-  readonly over: readonly IncidentView[];
+  readonly over: readonly IncidentView[]; // Recently resolved.
   /** The expected sources, with the time of their last report; null for never. */
   readonly sources: readonly { readonly source: string; readonly heardAt: string | null }[];
 };

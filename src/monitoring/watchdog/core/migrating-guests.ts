@@ -23,7 +23,7 @@ export function findReportedMigration({ metadata, spec, status }: PairLike): Rep
     return undefined;
   }
   const hasStayed = reports.some(({ node, phase }) => node === request.sourceNode && phase === "Stayed");
-  const isStill = !hasStayed && reports.some(({ phase }) => phase === "Switch");
+  const isStill = !hasStayed && reports.some(({ phase }) => phase === "Switch"); // Paused for the cutover.
   return { guest: metadata.name, node: request.sourceNode, isStill, maxPauseMs: request.maxPauseMs };
 }
 

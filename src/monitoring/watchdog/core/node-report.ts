@@ -18,7 +18,7 @@ export type ReportedGuest = {
 export type NodeFacts = {
   readonly guests: readonly ReportedGuest[];
   readonly peers: readonly { readonly peer: string; readonly alive: boolean }[];
-  readonly isLeaving: boolean;
+  readonly isLeaving: boolean; // The agent is shutting down gracefully.
   /** The most severe first. A node without guests also reports them. */
   readonly hardwareFaults?: readonly HardwareFault[];
   /** Certificates that need renewal. */

@@ -64,7 +64,7 @@ export type WatchInput = {
 
 /** A short delay lets the first notification include the takeover, which takes less than a second. */
 const NOTIFY_AFTER_MS = 5_000;
-/** Reports of a takeover arrive within {@link TELL_EVERY_MS}, from either node first. */
+/** Reports of a takeover arrive within {@link WATCHDOG_REPORT_INTERVAL_MS}, from either node first. */
 const GUEST_WAIT_MS = 15_000;
 const COMPONENT_SILENT_MS = 5 * 60_000;
 const QUORUM_WAIT_MS = 60_000;
