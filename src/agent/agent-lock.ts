@@ -50,15 +50,15 @@ export async function acquireAgentLock({
   isSuccessor,
   log,
 }: AgentLockOptions): Promise<AgentLock> {
-  const free = await tryLock(runDirectory);
-  if (free === undefined && !isSuccessor) {
+  const acquired = await tryLock(runDirectory);
+  if (acquired === undefined && !isSuccessor) {
     const remedy = "stop it, use another runDirectory, or pass --successor to wait for it to exit";
     const message = `another agent runs with the directory ${runDirectory}: ${remedy}`;
     throw new AgentLockFailure({ code: "AlreadyRunning", runDirectory }, message);
   }
   const compiled = { ...program, cacheDirectory: await openEngineCache(program.cacheDirectory, program.path, log) };
   const spares = new SpareEngines(compiled, runDirectory, log);
-  const lock = free ?? (await awaitLock(runDirectory, spares, log));
+  const lock = acquired ?? (await awaitLock(runDirectory, spares, log));
   return {
     program: compiled,
     spares,

@@ -137,7 +137,7 @@ test("exports the recovery point's age, the backlog and its cause; sent bytes ac
     comparison: { completedAtMs: 5_000, mismatchedBytes: 65_536 },
     trouble: { reason: "LinkTooSlow", message: "" },
   };
-  const recovery: GuestRecovery = { guest: "web", order: buildRecoveryOrder(), courierPid: process.pid, report };
+  const recovery: GuestRecovery = { guest: "web", spec: buildRecoveryOrder(), courierPid: process.pid, report };
   const web = { guest: "web" };
   scrape(metrics, [], [recovery]);
   const families = scrape(metrics, [], [{ ...recovery, report: { ...report, sentBytes: 300 } }]);

@@ -189,7 +189,7 @@ class NodeGauges {
     this.#linkRtt.remove({});
     for (const { peer, link, alive, rtt } of links) {
       this.#linkUp.set(alive ? 1 : 0, { peer, link });
-      this.#linkRtt.set(inSeconds(rtt), { peer, link });
+      this.#linkRtt.set(toSecondsSummary(rtt), { peer, link });
     }
   }
 
@@ -204,14 +204,14 @@ class NodeGauges {
 
 /** Per-guest gauges. Every series is removed when its engine exits. */
 class GuestGauges {
-  readonly #registry = new Map<string, Gauge>();
+  readonly #gaugesByName = new Map<string, Gauge>();
   readonly #phases;
   readonly #latency;
   readonly #dirtyPages;
 
   constructor(registry: MetricsRegistry) {
     const gauge = (name: string, help: string, ...labelNames: string[]): void => {
-      this.#registry.set(name, registry.gauge({ name, help, labelNames: ["guest", ...labelNames] }));
+      this.#gaugesByName.set(name, registry.gauge({ name, help, labelNames: ["guest", ...labelNames] }));
     };
     gauge("twinrun_guest_role", "1 for the role this node has for the VM, 0 for the others.", "role");
     gauge("twinrun_guest_state", "1, with the state the engine is in.", "state");
@@ -267,18 +267,18 @@ class GuestGauges {
 
   set(guest: string, report: EngineReport): void {
     this.remove(guest);
-    this.#setPlain(guest, report);
+    this.#setScalars(guest, report);
     this.#setLabelled(guest, report);
     this.#setSummaries(guest, report.checkpoint, report.addedLatency);
   }
 
   remove(guest: string): void {
-    for (const family of [...this.#registry.values(), this.#phases, this.#latency, this.#dirtyPages]) {
+    for (const family of [...this.#gaugesByName.values(), this.#phases, this.#latency, this.#dirtyPages]) {
       family.remove({ guest });
     }
   }
 
-  #setPlain(guest: string, report: EngineReport): void {
+  #setScalars(guest: string, report: EngineReport): void {
     this.#gauge("twinrun_guest_term").set(report.term, { guest });
     this.#gauge("twinrun_guest_epoch").set(report.epoch, { guest });
     this.#gauge("twinrun_guest_held_packets").set(report.heldPacketsCount, { guest });
@@ -308,15 +308,15 @@ class GuestGauges {
   }
 
   #setLabelled(guest: string, report: EngineReport): void {
-    const choose = (name: string, label: string, values: readonly string[], chosen: string): void => {
+    const setStateSet = (name: string, label: string, values: readonly string[], current: string): void => {
       for (const value of values) {
-        this.#gauge(name).set(value === chosen ? 1 : 0, { guest, [label]: value });
+        this.#gauge(name).set(value === current ? 1 : 0, { guest, [label]: value });
       }
     };
-    choose("twinrun_guest_role", "role", ROLES, report.role);
-    choose("twinrun_guest_output_mode", "mode", OUTPUT_MODES, report.outputMode);
-    choose("twinrun_guest_state", "state", [report.state], report.state);
-    choose("twinrun_guest_tracker", "method", [report.tracker], report.tracker);
+    setStateSet("twinrun_guest_role", "role", ROLES, report.role);
+    setStateSet("twinrun_guest_output_mode", "mode", OUTPUT_MODES, report.outputMode);
+    setStateSet("twinrun_guest_state", "state", [report.state], report.state);
+    setStateSet("twinrun_guest_tracker", "method", [report.tracker], report.tracker);
     for (const { type, status } of report.conditions) {
       for (const each of CONDITION_STATUSES) {
         this.#gauge("twinrun_guest_condition").set(each === status ? 1 : 0, { guest, type, status: each });
@@ -336,9 +336,9 @@ class GuestGauges {
 
   #setSummaries(guest: string, checkpoint: CheckpointStats, addedLatency: DurationStats): void {
     for (const [phase, stats] of Object.entries(checkpoint.phases)) {
-      this.#phases.set(inSeconds(stats), { guest, phase });
+      this.#phases.set(toSecondsSummary(stats), { guest, phase });
     }
-    this.#latency.set(inSeconds(addedLatency), { guest });
+    this.#latency.set(toSecondsSummary(addedLatency), { guest });
     this.#dirtyPages.set(
       {
         quantiles: { "0.5": checkpoint.dirtyPagesP50, "1": checkpoint.dirtyPagesMax },
@@ -350,7 +350,7 @@ class GuestGauges {
   }
 
   #gauge(name: string): Pick<Gauge, "set"> {
-    return this.#registry.get(name) ?? { set: () => undefined };
+    return this.#gaugesByName.get(name) ?? { set: () => undefined };
   }
 }
 
@@ -449,16 +449,16 @@ class FaultMetrics {
     this.#states.remove({});
     for (const { guest, faults } of guests) {
       for (const { node, component } of faults) {
-        const ofComponent = faults.filter((each) => each.node === node && each.component === component);
-        const isOut = ofComponent.some(({ state }) => state === "OutOfService");
+        const componentFaults = faults.filter((each) => each.node === node && each.component === component);
+        const isOutOfService = componentFaults.some(({ state }) => state === "OutOfService");
         for (const state of FAULT_STATES) {
-          this.#states.set((state === "OutOfService") === isOut ? 1 : 0, { guest, node, component, state });
+          this.#states.set((state === "OutOfService") === isOutOfService ? 1 : 0, { guest, node, component, state });
         }
       }
     }
   }
 }
 
-function inSeconds({ p50Ms, p99Ms, maxMs, sumMs, count }: DurationStats): SummaryValue {
+function toSecondsSummary({ p50Ms, p99Ms, maxMs, sumMs, count }: DurationStats): SummaryValue {
   return { quantiles: { "0.5": p50Ms / 1000, "0.99": p99Ms / 1000, "1": maxMs / 1000 }, sum: sumMs / 1000, count };
 }

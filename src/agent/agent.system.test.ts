@@ -317,7 +317,7 @@ describe("agent exit", () => {
     return [host, running];
   }
 
-  const listFarewells = (host: AgentHost): readonly string[] =>
+  const listStopMessages = (host: AgentHost): readonly string[] =>
     host.listReceived("web").flatMap(({ message: { tag } }) => (tag === "stop" || tag === "keepGuest" ? [tag] : []));
 
   test("a successor is not started until the agent before it has ended, which leaves the guest where it is", async () => {
@@ -331,7 +331,7 @@ describe("agent exit", () => {
     expect(await host.stop("SIGTERM")).toBe(0);
     host.agent = successor;
     expect(await untilRunning(host)).toMatchObject({ enginePid: spare, qemu: before.qemu });
-    expect(listFarewells(host)).toEqual(["keepGuest"]);
+    expect(listStopMessages(host)).toEqual(["keepGuest"]);
     await until("it has started", () => existsSync(link) || undefined);
     await host.stop("SIGKILL");
     expect(existsSync(link)).toBe(false);
@@ -344,7 +344,7 @@ describe("agent exit", () => {
     successor.kill("SIGKILL");
     await gone(spare);
     await host.stop("SIGTERM");
-    expect(listFarewells(host)).toEqual(["stop"]);
+    expect(listStopMessages(host)).toEqual(["stop"]);
   });
 
   test("a successor takes over from a killed agent, and starts immediately if there is no agent", async () => {

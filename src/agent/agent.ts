@@ -30,7 +30,7 @@ import type { GuestListener, NodeSettings } from "./guest-runner-options.ts";
 import { GuestRunner } from "./guest-runner.ts";
 import type { GuestStatus } from "./guest-status.ts";
 import { HardwareMover } from "./hardware-mover.ts";
-import { HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
+import { HardwareMonitor } from "../monitoring/hardware/hardware-monitor.ts";
 import { LinkMeter } from "./link-meter.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
 import { killMarked } from "../platform/linux/linux-process.ts";
@@ -77,7 +77,7 @@ export class Agent implements NodeControl {
   readonly #options: AgentOptions;
   readonly #log: Log;
   readonly #metrics: AgentMetrics;
-  readonly #layers: LayerStats;
+  readonly #layerStats: LayerStats;
   readonly #linkMeter = new LinkMeter();
   readonly #listener: GuestListener;
   readonly #endpoint: LocalEndpoint;
@@ -87,10 +87,10 @@ export class Agent implements NodeControl {
   onGuestChanged: (guest: string) => void = () => undefined;
   readonly #guests: GuestRegistry;
   #assignmentProblem: string | undefined;
-  #engineChecks: NodeJS.Timeout | undefined;
+  #engineCheckTimer: NodeJS.Timeout | undefined;
   readonly #faults: FaultRecorder;
   readonly #watch: NodeWatch;
-  readonly #hardware: HardwareWatch;
+  readonly #hardware: HardwareMonitor;
   readonly #mover: HardwareMover | undefined;
   readonly #couriers: CourierSupervisor;
   readonly #certificates: CertificateWatch;
@@ -104,7 +104,7 @@ export class Agent implements NodeControl {
     this.#log = log;
     this.#guests = this.#createRegistry();
     this.#metrics = new AgentMetrics(settings.node);
-    this.#layers = new LayerStats({
+    this.#layerStats = new LayerStats({
       node: settings.node,
       guests: this.#guests.runners,
       readRttMs: (peer, link) => this.#heartbeats?.readRecentRttMs(peer, link),
@@ -121,7 +121,7 @@ export class Agent implements NodeControl {
     this.#couriers = new CourierSupervisor({
       node: settings.node,
       runDirectory: settings.runDirectory,
-      markDirectory: options.source.recoveryDirectory,
+      markerDirectory: options.source.recoveryDirectory,
       program: () => ({ ...options.lock.program, path: options.courierPath }),
       log,
       onChanged: (guest) => {
@@ -158,15 +158,15 @@ export class Agent implements NodeControl {
   #listCertificateSources(): readonly CertificateSource[] {
     const { quorum, tls } = this.#settings;
     const assignments = [...this.#guests.runners.values()].map(({ assignment }) => assignment);
-    const orders = assignments.flatMap(({ recovery }) => recovery ?? []);
+    const recoverySpecs = assignments.flatMap(({ recovery }) => recovery ?? []);
     const siteQuorums = assignments.flatMap(({ quorums }) =>
       quorums === undefined ? [] : [...quorums.preferred, ...quorums.alternate],
     );
     return [
       ...[...quorum, ...siteQuorums].map((endpoint) => certificateOfServer("quorum", endpoint, tls)),
-      ...orders.flatMap((order) => [
-        certificateInFiles(order.tls),
-        certificateOfServer("vault", order.vault, order.tls),
+      ...recoverySpecs.flatMap((spec) => [
+        certificateInFiles(spec.tls),
+        certificateOfServer("vault", spec.vault, spec.tls),
       ]),
     ];
   }
@@ -183,9 +183,9 @@ export class Agent implements NodeControl {
     );
   }
 
-  #createHardwareWatch(): HardwareWatch {
+  #createHardwareWatch(): HardwareMonitor {
     const { settings, hardware, log } = this.#options;
-    return new HardwareWatch({
+    return new HardwareMonitor({
       node: settings.node,
       // It may be the run directory, where no guest has a name that begins with a dot.
       statePath: join(hardware.stateDirectory, ".hardware.json"),
@@ -209,7 +209,7 @@ export class Agent implements NodeControl {
       log.warn({ guest, pid }, "QEMU is gone");
       this.#guests.runners.get(guest)?.guestDied(pid);
     };
-    this.#engineChecks = setInterval(() => {
+    this.#engineCheckTimer = setInterval(() => {
       this.#guests.runners.forEach((runner) => runner.checkEngine());
     }, CHECK_ENGINES_MS);
     this.#watch.start();
@@ -233,7 +233,7 @@ export class Agent implements NodeControl {
   async stop(): Promise<void> {
     const { lock, stopTimeoutMs, log } = this.#options;
     this.#isStopping = true;
-    clearInterval(this.#engineChecks);
+    clearInterval(this.#engineCheckTimer);
     this.#watch.close();
     this.#hardware.close();
     this.#mover?.close();
@@ -248,11 +248,11 @@ export class Agent implements NodeControl {
         : "switching over the VMs whose standby is in sync",
     );
     await Promise.all([...this.#guests.runners.values()].map((runner) => runner.stop(stopTimeoutMs, hasSuccessor)));
-    await Promise.all(this.#guests.leaving.values());
+    await Promise.all(this.#guests.removals.values());
     this.#options.launcher.close();
     await Promise.all([this.#heartbeats?.close(), this.#watchdogClient?.close()]);
     await this.#endpoint.close();
-    this.#layers.close();
+    this.#layerStats.close();
     lock.release();
   }
 
@@ -279,11 +279,11 @@ export class Agent implements NodeControl {
       uplinks: this.#watch.uplinks,
       watchdogs: this.#watchdogClient?.listReached() ?? [],
     });
-    return `${metrics}${this.#layers.formatMetrics()}${this.#hardware.formatMetrics()}${this.#certificates.formatMetrics()}`;
+    return `${metrics}${this.#layerStats.formatMetrics()}${this.#hardware.formatMetrics()}${this.#certificates.formatMetrics()}`;
   }
 
   readStats(guests: readonly string[]): Promise<NodeStats> {
-    return this.#layers.read(guests);
+    return this.#layerStats.read(guests);
   }
 
   readStatus(): unknown {
@@ -292,7 +292,7 @@ export class Agent implements NodeControl {
       node: this.#options.settings.node,
       assignmentProblem: this.#assignmentProblem ?? null,
       guests: this.#listGuests(),
-      leaving: [...this.#guests.leaving.keys()],
+      leaving: [...this.#guests.removals.keys()],
       links: this.#heartbeats?.listLinks() ?? [],
       uplinks: this.#watch.uplinks,
       watchdogs: this.#watchdogClient?.listReached() ?? [],
@@ -357,7 +357,7 @@ export class Agent implements NodeControl {
     return {
       reported: (guest, report) => {
         metrics.reported(guest, report);
-        this.#layers.reported(guest, report);
+        this.#layerStats.reported(guest, report);
         this.#linkMeter.record(guest, report.checkpoint.sentBytes, monotonicMs());
         this.#faults.reported(guest, report);
         this.#couriers.onEngineReport(guest, report);
@@ -368,7 +368,7 @@ export class Agent implements NodeControl {
       },
       engineEnded: (guest, ended) => {
         metrics.engineEnded(guest, ended);
-        this.#layers.engineEnded(guest);
+        this.#layerStats.engineEnded(guest);
         this.#linkMeter.forget(guest);
         this.#couriers.onEngineReport(guest, {});
       },
@@ -420,7 +420,7 @@ export class Agent implements NodeControl {
       createRunner: (assignment) => this.#createRunner(assignment),
       onRemoved: (guest) => {
         this.#metrics.guestRemoved(guest);
-        this.#layers.guestRemoved(guest);
+        this.#layerStats.guestRemoved(guest);
         this.#faults.forget(guest);
         this.onGuestChanged(guest);
       },

@@ -87,9 +87,9 @@ export class BootGate {
     engine: EngineProcess,
     { as, fresh }: { readonly as: GuestShape; readonly fresh: boolean },
   ): void {
-    const bringBack = site?.restoreDisks;
-    this.#isBooting = bringBack !== undefined;
-    if (site !== undefined && bringBack === undefined) {
+    const restoreDisks = site?.restoreDisks;
+    this.#isBooting = restoreDisks !== undefined;
+    if (site !== undefined && restoreDisks === undefined) {
       engine.send({ tag: "guestFailed", message: `${site.by} has started the VM at another site (${site.reason})` });
       return;
     }
@@ -98,8 +98,8 @@ export class BootGate {
       fresh,
       isWanted: () => this.#options.isCurrent(engine),
       respond: (response) => {
-        if (bringBack !== undefined && response.tag === "guestFound") {
-          void this.#respondAfterFailback(engine, response, bringBack);
+        if (restoreDisks !== undefined && response.tag === "guestFound") {
+          void this.#respondAfterFailback(engine, response, restoreDisks);
         } else {
           engine.send(response);
         }
@@ -111,12 +111,12 @@ export class BootGate {
   async #respondAfterFailback(
     engine: EngineProcess,
     found: Extract<AgentMessage, { tag: "guestFound" }>,
-    bringBack: NonNullable<BootBlocker["restoreDisks"]>,
+    restoreDisks: NonNullable<BootBlocker["restoreDisks"]>,
   ): Promise<void> {
     const podFailback = new AbortController();
     this.#podFailback = podFailback;
     try {
-      const isComplete = await bringBack(found, podFailback.signal);
+      const isComplete = await restoreDisks(found, podFailback.signal);
       if (!isComplete || podFailback.signal.aborted) {
         throw new Error("the VM's failback from another site was aborted");
       }

@@ -2,7 +2,7 @@
 import type { Log } from "../platform/telemetry/log.ts";
 import type { EngineProcess } from "./engine-process.ts";
 
-export type StopOrder = {
+export type EngineStopOptions = {
   readonly timeoutMs: number;
   /**
    * The treatment of a guest that runs here. `switchover`: switch over. `switchoverOrStay`: the same, but the guest stays if that
@@ -19,10 +19,10 @@ const KEEP_GUEST_MS = 5_000;
 export async function stopEngine(
   engine: EngineProcess,
   ended: Promise<void>,
-  order: StopOrder,
+  options: EngineStopOptions,
   log: Log,
 ): Promise<void> {
-  const { timeoutMs, guest } = order;
+  const { timeoutMs, guest } = options;
   const kill = (): void => {
     log.warn({ timeoutMs }, "the engine did not stop in time; killing it");
     engine.kill();

@@ -24,7 +24,7 @@ import type { EngineReport, GuestAssignment } from "../replication/core/assignme
 import type { Fault } from "../replication/core/faults.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { type EngineEnded, EngineProcess, forkEngine } from "./engine-process.ts";
-import { stopEngine, type StopOrder } from "./engine-stop.ts";
+import { stopEngine, type EngineStopOptions } from "./engine-stop.ts";
 import type { GuestSupply } from "./launch/guest-supply.ts";
 import type { GuestMigration } from "./guest-migration.ts";
 import { tryWriteStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
@@ -59,7 +59,7 @@ export class EngineSupervisor {
   #history = freshHistory;
   #restartsCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
-  #restartAtOnce = false;
+  #skipBackoff = false;
   readonly #exitWaiters = new Set<() => void>();
 
   constructor(options: EngineSupervisorOptions) {
@@ -122,7 +122,7 @@ export class EngineSupervisor {
 
   /** Replaces the engine without a backoff. */
   restart(): void {
-    this.#restartAtOnce = this.#engine !== undefined;
+    this.#skipBackoff = this.#engine !== undefined;
     this.#engine?.kill();
     if (this.#state === "migrating") {
       this.startEngine();
@@ -135,15 +135,15 @@ export class EngineSupervisor {
     return this.#options.migration.finish();
   }
 
-  async stop(order: StopOrder): Promise<void> {
+  async stop(stopOptions: EngineStopOptions): Promise<void> {
     clearTimeout(this.#restartTimer);
     this.#state = "stopping";
     this.#options.supply.cancel();
-    await this.#options.migration.stop(order.timeoutMs);
+    await this.#options.migration.stop(stopOptions.timeoutMs);
     const engine = this.#engine;
     if (engine !== undefined) {
       const ended = new Promise<void>((resolve) => this.#exitWaiters.add(resolve));
-      await stopEngine(engine, ended, order, this.#log);
+      await stopEngine(engine, ended, stopOptions, this.#log);
     }
     await this.#options.supply.settled;
     this.#state = "stopped";
@@ -202,7 +202,7 @@ export class EngineSupervisor {
     this.#engine = undefined;
     this.report = undefined;
     this.#options.onEnded(ended);
-    if (!this.#restartAtOnce) {
+    if (!this.#skipBackoff) {
       this.#recordExit(ended);
     }
     if (ended.reason === "fenced" || ended.reason === "ended") {
@@ -223,7 +223,7 @@ export class EngineSupervisor {
     if (reason === "ended") {
       const shutdown: SideShutdown = { at: new Date().toISOString(), term: this.report?.term ?? 0 };
       tryWriteStateFile(this.#endedPath, { version: 1, message, ...shutdown }, this.#log);
-    } else if (reason === "released" && !this.#restartAtOnce) {
+    } else if (reason === "released" && !this.#skipBackoff) {
       tryWriteStateFile(this.#releasedPath, { version: 1, message }, this.#log);
     }
   }
@@ -240,9 +240,9 @@ export class EngineSupervisor {
 
   #planNext(ended: EngineEnded): void {
     // A new engine would boot a guest that shut itself down just before its engine was to be replaced.
-    const isAtOnce = this.#restartAtOnce && ended.reason !== "ended";
-    this.#restartAtOnce = false;
-    if (isAtOnce) {
+    const skipBackoff = this.#skipBackoff && ended.reason !== "ended";
+    this.#skipBackoff = false;
+    if (skipBackoff) {
       this.#scheduleRestart(0);
       return;
     }

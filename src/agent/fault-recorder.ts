@@ -3,7 +3,7 @@
  * the cluster retains them across a host reboot.
  */
 import { join } from "node:path";
-import { parseSeenFault } from "../api/fault.ts";
+import { parseObservedFault } from "../api/fault.ts";
 import {
   type FaultEffect,
   type FaultEvent,
@@ -43,7 +43,7 @@ export class FaultRecorder {
     }
     const stored = readStateFile(this.#pathOf(guest)) as { version?: unknown; records?: unknown } | undefined;
     const records = stored?.version === VERSION && Array.isArray(stored.records) ? stored.records : [];
-    const readable = records.map(parseSeenFault).filter((record) => record !== undefined);
+    const readable = records.map(parseObservedFault).filter((record) => record !== undefined);
     this.#records.set(guest, readable);
     return readable;
   }

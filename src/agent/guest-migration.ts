@@ -73,7 +73,7 @@ export class GuestMigration {
   }
 
   /** Returns whether `order` keeps an engine from running on this side. */
-  isOrdered(order: MigrationSpec | undefined): boolean {
+  blocksEngine(order: MigrationSpec | undefined): boolean {
     return order !== undefined && this.readReport(order)?.phase !== "Moved";
   }
 
@@ -90,7 +90,7 @@ export class GuestMigration {
   reconcile(order: MigrationSpec | undefined): boolean {
     if (this.#migrator === undefined && this.#backoffTimer === undefined) {
       const next = this.#findUnfinished(order);
-      this.#migrator = next && this.#tryToStart(next);
+      this.#migrator = next && this.#tryStart(next);
     }
     const migrator = this.#migrator;
     const why = migrator && findCancelReason(migrator.order, order);
@@ -98,7 +98,7 @@ export class GuestMigration {
       migrator.cancelReason = why;
       migrator.process.send({ tag: "callOff", why });
     }
-    return migrator !== undefined || this.#backoffTimer !== undefined || this.isOrdered(order);
+    return migrator !== undefined || this.#backoffTimer !== undefined || this.blocksEngine(order);
   }
 
   force(override: Override): void {
@@ -140,16 +140,16 @@ export class GuestMigration {
 
   /** The attempt that has no outcome yet, if any. */
   #findUnfinished(order: MigrationSpec | undefined): MigrationSpec | undefined {
-    const mark = readMigrationJournal(this.#options.runDirectory);
-    if (mark !== undefined && mark.outcome === undefined) {
-      return mark.order.attempt === order?.attempt ? order : mark.order;
+    const journal = readMigrationJournal(this.#options.runDirectory);
+    if (journal !== undefined && journal.outcome === undefined) {
+      return journal.order.attempt === order?.attempt ? order : journal.order;
     }
-    this.#report = mark?.outcome ?? this.#report;
+    this.#report = journal?.outcome ?? this.#report;
     const report = this.readReport(order);
     return report === undefined || hasOutcome(report) ? undefined : order;
   }
 
-  #tryToStart(order: MigrationSpec): Migrator | undefined {
+  #tryStart(order: MigrationSpec): Migrator | undefined {
     try {
       return this.#start(order);
     } catch (error) {
@@ -159,11 +159,11 @@ export class GuestMigration {
     }
   }
 
-  #backOff(forMs: number): void {
+  #backOff(delayMs: number): void {
     this.#backoffTimer = setTimeout(() => {
       this.#backoffTimer = undefined;
       this.#options.onChanged();
-    }, forMs);
+    }, delayMs);
   }
 
   #start(order: MigrationSpec): Migrator {
@@ -240,11 +240,11 @@ export class GuestMigration {
     const { supply, runDirectory, log, onChanged } = this.#options;
     this.#migrator = undefined;
     supply.cancel();
-    const mark = readMigrationJournal(runDirectory);
-    if (mark?.order.attempt !== migrator.order.attempt || mark.outcome === undefined) {
+    const journal = readMigrationJournal(runDirectory);
+    if (journal?.order.attempt !== migrator.order.attempt || journal.outcome === undefined) {
       log.warn({ says: exitStatus }, "the migrator exited without an outcome");
       // A guest that is frozen waits for the next migrator.
-      this.#backOff(mark?.stage === "frozen" && exitStatus.startsWith("SIG") ? 0 : RESTART_MS);
+      this.#backOff(journal?.stage === "frozen" && exitStatus.startsWith("SIG") ? 0 : RESTART_MS);
     }
     migrator.ended.resolve();
     onChanged();

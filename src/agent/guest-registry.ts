@@ -17,7 +17,7 @@ export class GuestRegistry {
   readonly #options: GuestRegistryOptions;
   readonly #runners = new Map<string, GuestRunner>();
   /** Removals in progress. A guest's name must not be reused until its removal has finished. */
-  readonly #leaving = new Map<string, Promise<void>>();
+  readonly #removals = new Map<string, Promise<void>>();
 
   constructor(options: GuestRegistryOptions) {
     this.#options = options;
@@ -28,8 +28,8 @@ export class GuestRegistry {
   }
 
   /** The removals in progress, by guest. */
-  get leaving(): ReadonlyMap<string, Promise<void>> {
-    return this.#leaving;
+  get removals(): ReadonlyMap<string, Promise<void>> {
+    return this.#removals;
   }
 
   apply(action: AssignmentAction): void {
@@ -62,7 +62,7 @@ export class GuestRegistry {
     const { createRunner, log } = this.#options;
     const runner = createRunner(assignment);
     this.#runners.set(assignment.guest, runner);
-    const before = this.#leaving.get(assignment.guest) ?? Promise.resolve();
+    const before = this.#removals.get(assignment.guest) ?? Promise.resolve();
     before
       .then(() => (this.#runners.get(assignment.guest) === runner ? runner.start() : undefined))
       .catch((error: unknown) => {
@@ -88,7 +88,7 @@ export class GuestRegistry {
   /** Kills the QEMU processes of guests that were unassigned while no agent ran. */
   removeUnassigned(assigned: ReadonlySet<string>): void {
     for (const guest of this.#options.launcher.listGuests()) {
-      if (!assigned.has(guest) && !this.#leaving.has(guest)) {
+      if (!assigned.has(guest) && !this.#removals.has(guest)) {
         this.#options.log.warn({ guest }, "killing the QEMU of a VM that is not assigned to this node");
         this.#queueRemoval(guest, () => this.#options.launcher.kill(guest));
       }
@@ -97,15 +97,15 @@ export class GuestRegistry {
 
   /** Serializes removals, because the previous one may still be switching the guest over. */
   #queueRemoval(guest: string, remove: () => Promise<void>): void {
-    const done = (this.#leaving.get(guest)?.then(remove) ?? remove())
+    const done = (this.#removals.get(guest)?.then(remove) ?? remove())
       .catch((error: unknown) => {
         this.#options.log.error({ error, guest }, "cannot remove the VM");
       })
       .finally(() => {
-        if (this.#leaving.get(guest) === done) {
-          this.#leaving.delete(guest);
+        if (this.#removals.get(guest) === done) {
+          this.#removals.delete(guest);
         }
       });
-    this.#leaving.set(guest, done);
+    this.#removals.set(guest, done);
   }
 }

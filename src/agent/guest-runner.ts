@@ -29,7 +29,7 @@ import type { GuestLocation } from "../replication/core/journal/recovery-spec.ts
 import type { Log } from "../platform/telemetry/log.ts";
 import { BootGate } from "./boot-gate.ts";
 import type { EngineProcess } from "./engine-process.ts";
-import type { StopOrder } from "./engine-stop.ts";
+import type { EngineStopOptions } from "./engine-stop.ts";
 import type { EngineView } from "../monitoring/agent/layer-stats.ts";
 import { findFreezeTarget } from "../recovery/freeze/freeze-target.ts";
 import { GuestFreezer } from "../recovery/freeze/guest-freezer.ts";
@@ -60,7 +60,7 @@ export class GuestRunner {
   readonly #freezer: GuestFreezer;
   readonly #migration: GuestMigration;
   readonly #supervisor: EngineSupervisor;
-  readonly #sites: SiteFailover;
+  readonly #siteFailover: SiteFailover;
   #isImpaired = false;
   /** The link share last sent to the engine. */
   #linkShare: number | undefined;
@@ -105,7 +105,7 @@ export class GuestRunner {
       onChanged: () => this.#reconcileMigration(),
     });
     this.#supervisor = this.#createSupervisor();
-    this.#sites = new SiteFailover({
+    this.#siteFailover = new SiteFailover({
       runDirectory: this.#runDirectory,
       supervisor: this.#supervisor,
       supply: this.#supply,
@@ -147,7 +147,7 @@ export class GuestRunner {
       }
     }
     this.#freezer.thawLeftover();
-    this.#sites.scheduleUnblock();
+    this.#siteFailover.scheduleUnblock();
     await this.#supply.discardOutdatedStandby();
     await this.#supervisor.start();
   }
@@ -244,14 +244,14 @@ export class GuestRunner {
     } else if (
       this.#supervisor.engine !== undefined &&
       !hasGuest &&
-      this.#migration.isOrdered(this.#assignment.migration)
+      this.#migration.blocksEngine(this.#assignment.migration)
     ) {
       this.restartEngine(this.#assignment);
     }
   }
 
   setOtherSite(site: GuestLocation | null): void {
-    this.#sites.setOtherSite(site);
+    this.#siteFailover.setOtherSite(site);
   }
 
   /** Sends the engine a step of a consistency group's recovery point. */
@@ -297,9 +297,9 @@ export class GuestRunner {
     return this.#stop({ timeoutMs, guest: stays ? "stay" : "switchoverOrStay" });
   }
 
-  #stop(order: StopOrder): Promise<void> {
-    this.#sites.cancelUnblock();
-    return this.#supervisor.stop(order);
+  #stop(stopOptions: EngineStopOptions): Promise<void> {
+    this.#siteFailover.cancelUnblock();
+    return this.#supervisor.stop(stopOptions);
   }
 
   /**
@@ -361,7 +361,7 @@ export class GuestRunner {
       engineRestartsCount: this.#supervisor.restartsCount,
       qemu: this.#supply.found ?? null,
       changePending: this.#supply.hasPendingChange,
-      wantedShape: this.#supply.awaited ?? null,
+      wantedShape: this.#supply.awaitedShape ?? null,
       trouble: this.#gate.refusal ?? this.#supervisor.lastError ?? null,
       report: this.#supervisor.report ?? null,
       migration: this.#migration.readReport(this.#assignment.migration),
@@ -414,7 +414,7 @@ export class GuestRunner {
     if (this.#linkShare !== undefined) {
       engine.send({ tag: "linkShared", bytesPerSecond: this.#linkShare });
     }
-    this.#sites.notify(engine);
+    this.#siteFailover.notify(engine);
   }
 
   #send(message: AgentMessage): void {
@@ -425,7 +425,7 @@ export class GuestRunner {
     switch (message.tag) {
       case "report":
         this.#supervisor.report = message.report;
-        if (this.#sites.beginFailback()) {
+        if (this.#siteFailover.beginFailback()) {
           return;
         }
         this.#supervisor.lastError = undefined;
@@ -436,7 +436,7 @@ export class GuestRunner {
         // The engine has logged it itself, at the moment it happened.
         this.#log.debug({ transition: message.transition }, "the engine's state changed");
         this.#options.listener.changed(this.#guest, message.transition);
-        this.#thawTakenOver(message.transition);
+        this.#thawAfterTakeover(message.transition);
         break;
       case "groupCutNews":
         this.#options.listener.groupCutUpdated(this.#guest, message.news);
@@ -466,7 +466,7 @@ export class GuestRunner {
    * On Kubernetes the operator thaws the guest, because KubeVirt tells it whether the guest is frozen
    * (cluster/core/sides/thaw.ts).
    */
-  #thawTakenOver({ from, to }: EngineTransition): void {
+  #thawAfterTakeover({ from, to }: EngineTransition): void {
     const hasResumed = from === "activating" && to === "alone";
     const mayBeFrozen = this.#assignment.recovery?.consistency === "Application";
     if (hasResumed && mayBeFrozen && this.#options.launcher.ownsGuests) {

@@ -1,6 +1,6 @@
 import { expect, test } from "@jest/globals";
 import type { HardwareFault } from "../api/hardware-fault.ts";
-import { isHardwareHealthy, markSequence } from "../replication/core/node-heartbeat.ts";
+import { isHardwareHealthy, encodeHealthInSequence } from "../replication/core/node-heartbeat.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import type { GuestStatus } from "./guest-status.ts";
 import { HardwareMover } from "./hardware-mover.ts";
@@ -57,7 +57,12 @@ test("an evacuated host reports itself as unhealthy for six hours after its fail
 });
 
 test("a ping says whether the hardware is healthy, and one of an earlier release never does", () => {
-  const sequences = [markSequence(7, true), markSequence(0xffff_ffff, true), markSequence(0xffff_ffff, false), 7];
+  const sequences = [
+    encodeHealthInSequence(7, true),
+    encodeHealthInSequence(0xffff_ffff, true),
+    encodeHealthInSequence(0xffff_ffff, false),
+    7,
+  ];
   expect(sequences.map(isHardwareHealthy)).toEqual([true, true, false, false]);
   expect(Math.max(...sequences)).toBe(0xffff_ffff);
 });

@@ -7,12 +7,12 @@ import { chooseGuestToMove } from "../monitoring/hardware/core/hardware-hand-ove
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import type { GuestRunner } from "./guest-runner.ts";
-import type { HardwareWatch } from "../monitoring/hardware/hardware-watch.ts";
+import type { HardwareMonitor } from "../monitoring/hardware/hardware-monitor.ts";
 import type { NodeHeartbeats } from "./node-heartbeat.ts";
 
 export type HardwareMoverOptions = {
   readonly movesGuests: boolean;
-  readonly hardware: Pick<HardwareWatch, "faults">;
+  readonly hardware: Pick<HardwareMonitor, "faults">;
   readonly runners: ReadonlyMap<string, Pick<GuestRunner, "readStatus" | "requestSwitchover">>;
   readonly heartbeats: Pick<NodeHeartbeats, "isOwnHardwareHealthy" | "isPeerHealthy">;
   readonly log: Log;

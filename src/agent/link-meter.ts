@@ -5,14 +5,14 @@
 export type GuestTraffic = { readonly bytesPerSecond: number; readonly nodePeakBytesPerSecond: number };
 
 type Sample = { readonly sentBytes: number; readonly atMs: number };
-type Guest = { samples: readonly Sample[]; momentary: number };
+type GuestSamples = { samples: readonly Sample[]; latestRate: number };
 
 const WINDOW_MS = 10_000;
 /** Samples that are closer together give no meaningful rate. */
 const SAMPLE_INTERVAL_MS = 500;
 
 export class LinkMeter {
-  readonly #guests = new Map<string, Guest>();
+  readonly #guests = new Map<string, GuestSamples>();
   #peak = 0;
 
   /** `sentBytes` counts from the start of the guest's engine. */
@@ -20,18 +20,18 @@ export class LinkMeter {
     const known = this.#guests.get(guest);
     const last = known?.samples.at(-1);
     if (known === undefined || last === undefined || sentBytes < last.sentBytes) {
-      this.#guests.set(guest, { samples: [{ sentBytes, atMs }], momentary: 0 });
+      this.#guests.set(guest, { samples: [{ sentBytes, atMs }], latestRate: 0 });
       return;
     }
     if (atMs - last.atMs < SAMPLE_INTERVAL_MS) {
       return;
     }
-    known.momentary = rateOf(last, { sentBytes, atMs });
+    known.latestRate = rateOf(last, { sentBytes, atMs });
     known.samples = [...known.samples.filter((sample) => atMs - sample.atMs <= WINDOW_MS), { sentBytes, atMs }];
     if (known.samples.length === 1) {
       known.samples = [last, ...known.samples]; // An idle engine reports only every few seconds.
     }
-    this.#peak = Math.max(this.#peak, this.#sumOf(atMs));
+    this.#peak = Math.max(this.#peak, this.#totalRate(atMs));
   }
 
   forget(guest: string): void {
@@ -49,13 +49,13 @@ export class LinkMeter {
 
   /** The guest's bandwidth demand: the higher of its ten-second rate and its latest rate. */
   readDemand(guest: string): number {
-    return Math.max(this.read(guest)?.bytesPerSecond ?? 0, this.#guests.get(guest)?.momentary ?? 0);
+    return Math.max(this.read(guest)?.bytesPerSecond ?? 0, this.#guests.get(guest)?.latestRate ?? 0);
   }
 
   /** Adds up the rates of the engines that reported in the last two seconds. */
-  #sumOf(nowMs: number): number {
+  #totalRate(nowMs: number): number {
     const recent = [...this.#guests.values()].filter(({ samples }) => nowMs - (samples.at(-1)?.atMs ?? 0) < 2_000);
-    return recent.reduce((sum, { momentary }) => sum + momentary, 0);
+    return recent.reduce((sum, { latestRate }) => sum + latestRate, 0);
   }
 }
 

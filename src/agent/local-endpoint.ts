@@ -68,11 +68,11 @@ export class LocalEndpoint {
       this.#listener(() => "change"),
     );
     server.maxConnections = CONNECTIONS_MAX;
-    const before = process.umask(0o177); // The socket must never exist with a wider mode, not for a moment.
+    const previousUmask = process.umask(0o177); // The socket must never exist with a wider mode, not for a moment.
     try {
       await this.#open(server, { path });
     } finally {
-      process.umask(before);
+      process.umask(previousUmask);
     }
     chmodSync(path, 0o600);
   }
@@ -107,12 +107,12 @@ export class LocalEndpoint {
     await Promise.all(closing);
   }
 
-  async #open(server: Server | SecureServer, where: Endpoint | { readonly path: string }): Promise<void> {
+  async #open(server: Server | SecureServer, address: Endpoint | { readonly path: string }): Promise<void> {
     server.requestTimeout = TIMEOUT_MS;
     server.headersTimeout = TIMEOUT_MS;
     await new Promise<void>((resolve, reject) => {
       server.once("error", reject);
-      server.listen(where, resolve);
+      server.listen(address, resolve);
     });
     server.on("error", (error: Error) => {
       this.#log.error({ error }, "the HTTP endpoint failed");
@@ -162,11 +162,11 @@ export class LocalEndpoint {
     if (guests.length > GUESTS_MAX) {
       return messageReply(400, `guests: ${guests.length} names are too many; ask for at most ${GUESTS_MAX} at a time`);
     }
-    const badAt = guests.findIndex((guest) => !GUEST_NAME.test(guest));
-    if (badAt !== -1) {
+    const invalidIndex = guests.findIndex((guest) => !GUEST_NAME.test(guest));
+    if (invalidIndex !== -1) {
       return messageReply(
         400,
-        `guests: name ${badAt + 1} must be 1 to 63 lower-case letters, digits, dots or hyphens, as in guests=web,db`,
+        `guests: name ${invalidIndex + 1} must be 1 to 63 lower-case letters, digits, dots or hyphens, as in guests=web,db`,
       );
     }
     return {
@@ -176,15 +176,15 @@ export class LocalEndpoint {
     };
   }
 
-  async #runAction(guest: string, verb: string, query: string): Promise<HttpReply> {
+  async #runAction(guest: string, action: string, query: string): Promise<HttpReply> {
     const runner = this.#control.findGuest(guest);
     if (runner === undefined) {
       return messageReply(404, `no VM ${guest} is assigned to this node`);
     }
-    if (verb === "force-owner") {
+    if (action === "force-owner") {
       return forceOwner(runner, new URLSearchParams(query).get("reason")?.trim() ?? "");
     }
-    const { accepted, message } = verb === "start" ? runner.startEnded() : await runner.requestSwitchover();
+    const { accepted, message } = action === "start" ? runner.startEnded() : await runner.requestSwitchover();
     return messageReply(accepted ? 202 : 409, message);
   }
 

@@ -9,7 +9,7 @@ import { messageOf } from "../lib/failure.ts";
 import {
   encodeNodeHeartbeat,
   isHardwareHealthy,
-  markSequence,
+  encodeHealthInSequence,
   type NodeHeartbeat as Heartbeat,
   NodeHeartbeatDecoder,
 } from "../replication/core/node-heartbeat.ts";
@@ -20,7 +20,7 @@ import { SecureListener } from "../platform/net/secure-listener.ts";
 import type { TlsCredentials } from "../platform/net/tls.ts";
 import type { DurationStats, GuestAssignment, Link } from "../replication/core/assignment.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
-import type { SeenPeer } from "./core/peer-watch.ts";
+import type { ObservedPeer } from "./core/peer-watch.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { SampleWindow } from "../platform/telemetry/sample-window.ts";
 
@@ -146,7 +146,7 @@ export class NodeHeartbeats {
   }
 
   /** Lists the links by peer, for the decision whether a link or a whole peer has failed. */
-  listPeers(): readonly SeenPeer[] {
+  listPeers(): readonly ObservedPeer[] {
     const nowMs = monotonicMs();
     const links = [...this.#links.values()];
     return [...new Set(links.map(({ peer }) => peer))].map((peer) => ({
@@ -305,7 +305,7 @@ export class NodeHeartbeats {
       encodeNodeHeartbeat({
         tag: "ping",
         uplinksUp: this.ownUplinksUp,
-        sequence: markSequence(this.#sequence, this.isOwnHardwareHealthy),
+        sequence: encodeHealthInSequence(this.#sequence, this.isOwnHardwareHealthy),
         sentAtMs: monotonicMs(),
       }),
     ]);

@@ -10,7 +10,7 @@ import type { GuestPairStatus } from "../api/guest-pair.ts";
 import type { PairObject } from "./core/pair-assignment.ts";
 import { blocksRollback } from "./core/rollback.ts";
 import { decideWrite, isInTransientState, planSideStatus, type SideStatus, type SideView } from "./core/side-status.ts";
-import { stepTakeover, type RecordedTakeover, type TakeoverTrack } from "../cluster/core/faults/takeover-track.ts";
+import { stepTakeover, type RecordedTakeover, type PendingTakeover } from "../cluster/core/faults/takeover-tracker.ts";
 import { CrdCompatibility } from "../platform/kube/crd-compatibility.ts";
 import type { EngineTransition } from "../replication/core/assignment.ts";
 import { PROTOCOL_VERSION } from "../replication/core/messages.ts";
@@ -57,7 +57,7 @@ type ReportState = {
   retryMs: number;
   /** The time since which the guest's side has been in a transient state. */
   transientSinceMs: number | undefined;
-  track: TakeoverTrack;
+  track: PendingTakeover;
   takeoversCount: number;
   lastTakeover: (RecordedTakeover & { readonly at: string }) | undefined;
 };
@@ -65,24 +65,24 @@ type ReportState = {
 export class PairReporter {
   readonly #options: PairReporterOptions;
   readonly #guests = new Map<string, ReportState>();
-  readonly #schemaFit: CrdCompatibility;
+  readonly #crdCompatibility: CrdCompatibility;
   #isClosed = false;
   #isProtocolAccepted = true;
   #isBlockingRollback = false;
 
   constructor(options: PairReporterOptions) {
     this.#options = options;
-    this.#schemaFit = new CrdCompatibility(options.log);
+    this.#crdCompatibility = new CrdCompatibility(options.log);
   }
 
   /** To be called with every change of state of an engine. */
   recordTransition(guest: string, transition: EngineTransition): void {
-    const reported = this.#find(guest);
-    const { track, takeover } = stepTakeover(reported.track, transition, monotonicMs());
-    reported.track = track;
+    const state = this.#getOrCreateState(guest);
+    const { pending, takeover } = stepTakeover(state.track, transition, monotonicMs());
+    state.track = pending;
     if (takeover !== undefined) {
-      reported.takeoversCount += 1;
-      reported.lastTakeover = { ...takeover, at: new Date().toISOString() };
+      state.takeoversCount += 1;
+      state.lastTakeover = { ...takeover, at: new Date().toISOString() };
     }
   }
 
@@ -99,9 +99,9 @@ export class PairReporter {
       this.#guests.delete(guest);
       return;
     }
-    const reported = this.#find(guest);
-    if (!reported.isWriting && reported.retry === undefined && this.#options.isListed()) {
-      this.#writeIfDue(guest, { reported, status, object });
+    const state = this.#getOrCreateState(guest);
+    if (!state.isWriting && state.retry === undefined && this.#options.isListed()) {
+      this.#writeIfDue(guest, { state, status, object });
     }
   }
 
@@ -125,8 +125,8 @@ export class PairReporter {
     }
   }
 
-  #writeIfDue(guest: string, { reported, status, object }: Observation): void {
-    reported.written ??= this.#options.readWritten(object);
+  #writeIfDue(guest: string, { state, status, object }: Observation): void {
+    state.written ??= this.#options.readWritten(object);
     const { node, readError, readFaults } = this.#options;
     const view = {
       ...status,
@@ -136,66 +136,66 @@ export class PairReporter {
       trouble: readError(guest) ?? status.trouble,
       faults: readFaults(guest),
       takeovers: {
-        count: reported.takeoversCount,
-        last: reported.lastTakeover,
+        count: state.takeoversCount,
+        last: state.lastTakeover,
       },
     };
-    const side = planSideStatus(view, reported.written, new Date().toISOString());
+    const side = planSideStatus(view, state.written, new Date().toISOString());
     const nowMs = monotonicMs();
     // Rechecked with the engine's next report at the latest, a second later.
-    reported.transientSinceMs = isInTransientState(side) ? (reported.transientSinceMs ?? nowMs) : undefined;
-    const decision = decideWrite(side, reported.written, {
-      sinceMs: nowMs - reported.writtenAtMs,
-      transientMs: nowMs - (reported.transientSinceMs ?? nowMs),
+    state.transientSinceMs = isInTransientState(side) ? (state.transientSinceMs ?? nowMs) : undefined;
+    const decision = decideWrite(side, state.written, {
+      sinceMs: nowMs - state.writtenAtMs,
+      transientMs: nowMs - (state.transientSinceMs ?? nowMs),
     });
     if (decision !== "no") {
-      void this.#write(guest, reported, {
+      void this.#write(guest, state, {
         object,
         side,
-        takeoversCount: reported.takeoversCount,
+        takeoversCount: state.takeoversCount,
       });
     }
   }
 
-  async #write(guest: string, reported: ReportState, { object, side, takeoversCount }: PendingWrite): Promise<void> {
+  async #write(guest: string, state: ReportState, { object, side, takeoversCount }: PendingWrite): Promise<void> {
     const { node, apiVersion, applyStatus, log } = this.#options;
     const { namespace, name } = object;
-    reported.isWriting = true;
+    state.isWriting = true;
     try {
       const status = { sides: [side] };
       const intent: AppliedStatus = { apiVersion, kind: "GuestPair", metadata: { namespace, name }, status };
-      await this.#schemaFit.apply(intent, async (fitted) => {
-        await applyStatus(fitted, `twinrun-agent-${node}`);
-        this.#isProtocolAccepted = fitted.status.sides?.[0]?.protocol !== undefined;
+      await this.#crdCompatibility.apply(intent, async (pruned) => {
+        await applyStatus(pruned, `twinrun-agent-${node}`);
+        this.#isProtocolAccepted = pruned.status.sides?.[0]?.protocol !== undefined;
       });
-      reported.written = side;
-      reported.writtenAtMs = monotonicMs();
-      reported.takeoversCount -= takeoversCount;
-      reported.retryMs = RETRY_FIRST_MS;
+      state.written = side;
+      state.writtenAtMs = monotonicMs();
+      state.takeoversCount -= takeoversCount;
+      state.retryMs = RETRY_FIRST_MS;
     } catch (error) {
       // The backoff limits this to once in 5 s, and it reveals API server and permission errors.
       log.warn({ error, guest }, "the status was not written; trying again later");
-      this.#scheduleRetry(guest, reported);
+      this.#scheduleRetry(guest, state);
     } finally {
-      reported.isWriting = false;
+      state.isWriting = false;
     }
     this.guestChanged(guest); // The status may have changed during the write.
   }
 
-  #scheduleRetry(guest: string, reported: ReportState): void {
-    reported.retry = setTimeout(() => {
-      reported.retry = undefined;
+  #scheduleRetry(guest: string, state: ReportState): void {
+    state.retry = setTimeout(() => {
+      state.retry = undefined;
       this.guestChanged(guest);
-    }, reported.retryMs);
-    reported.retryMs = Math.min(RETRY_LAST_MS, reported.retryMs * 2);
+    }, state.retryMs);
+    state.retryMs = Math.min(RETRY_LAST_MS, state.retryMs * 2);
   }
 
-  #find(guest: string): ReportState {
+  #getOrCreateState(guest: string): ReportState {
     const known = this.#guests.get(guest);
     if (known !== undefined) {
       return known;
     }
-    const reported: ReportState = {
+    const state: ReportState = {
       written: undefined,
       writtenAtMs: -Infinity,
       isWriting: false,
@@ -206,13 +206,13 @@ export class PairReporter {
       takeoversCount: 0,
       lastTakeover: undefined,
     };
-    this.#guests.set(guest, reported);
-    return reported;
+    this.#guests.set(guest, state);
+    return state;
   }
 }
 
 type Observation = {
-  readonly reported: ReportState;
+  readonly state: ReportState;
   readonly status: GuestStatus;
   readonly object: PairObject;
 };

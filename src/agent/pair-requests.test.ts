@@ -11,7 +11,7 @@ import type { GuestStatus } from "./guest-status.ts";
 import type { SwitchoverResponse } from "./guest-runner.ts";
 import { PairRequests, type RequestTarget } from "./pair-requests.ts";
 
-const calm: RoleRequest = {
+const baseline: RoleRequest = {
   guest: "web",
   object: { namespace: "twinrun", name: "web", generation: 1 },
   roles: { term: 1, primary: "host-a" },
@@ -77,7 +77,7 @@ function open(): PairRequests {
 
 test("a switchover is requested once, however often the status is checked", async () => {
   const requests = open();
-  requests.setRequests([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
+  requests.setRequests([{ ...baseline, roles: { term: 4, primary: "host-b" } }]);
   requests.guestChanged("web");
   await turn();
   requests.guestChanged("web");
@@ -92,22 +92,22 @@ test("a refusal is reported until the request is removed", async () => {
   requests.onErrorChanged = (guest): void => {
     reported.push(requests.readError(guest));
   };
-  requests.setRequests([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
+  requests.setRequests([{ ...baseline, roles: { term: 4, primary: "host-b" } }]);
   await turn();
   expect(reported).toEqual([textWith("host-b", "the standby is not in sync: wait")]);
-  requests.setRequests([calm]);
+  requests.setRequests([baseline]);
   expect(reported).toHaveLength(2);
   expect(requests.readError("web")).toBeUndefined();
 });
 
 test("a failover is performed once per request, even across an agent restart", () => {
-  const failing = { ...calm, failoverFrom: "host-a" };
+  const failing = { ...baseline, failoverFrom: "host-a" };
   open().setRequests([failing]);
   expect(existsSync(join(directory, "web", "failover.json"))).toBe(true);
   const next = open();
   next.setRequests([failing]);
   expect(done).toEqual(["fail"]);
-  next.setRequests([calm]);
+  next.setRequests([baseline]);
   next.setRequests([failing]);
   expect(done).toEqual(["fail", "fail"]);
 });
@@ -124,7 +124,7 @@ test("a quorum change and an override are retried at intervals until the engine 
     isCertain: true,
   };
   const { node, isCertain, ...recorded } = override;
-  const request: RoleRequest = { ...calm, activeQuorum: "alternate", override, latestTerm: 5 };
+  const request: RoleRequest = { ...baseline, activeQuorum: "alternate", override, latestTerm: 5 };
   const before = status.report;
   const requests = open();
   Object.assign(status, { report: buildReport({ term: 3, quorums }) });

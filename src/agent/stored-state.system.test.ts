@@ -12,7 +12,7 @@ import { AgentHost, until } from "../../test/fixtures/replication/agent-host.ts"
 import { silentLog } from "../platform/telemetry/log.ts";
 import type { FoundGuest } from "../replication/core/assignment.ts";
 import type { QuorumRecord } from "../replication/core/quorum-record.ts";
-import { takeHolding } from "../replication/engine/guest/holding-file.ts";
+import { takeStandbyPosition } from "../replication/engine/guest/standby-position-file.ts";
 import { VerificationWatch, type VerificationWatchOptions } from "../replication/engine/session/verification-watch.ts";
 import { EtcdStore } from "../replication/quorum/etcd-store.ts";
 import { FileStore } from "../replication/quorum/file-store.ts";
@@ -97,7 +97,7 @@ test("a standby's run directory has its faults and the checkpoint that its QEMU 
   const recorder = new FaultRecorder({ node: "host-a", runDirectory, onChanged: () => undefined, log: silentLog });
   expect({ version: 1, records: recorder.read("web") }).toEqual(JSON.parse(files["web/faults.json"] ?? ""));
   const qemu = JSON.parse(files["web/qemu.json"] ?? "") as FoundGuest;
-  expect(takeHolding(join(runDirectory, "web"), qemu)).toEqual({ session: "2.71b42f51e205.1", epoch: 42 });
+  expect(takeStandbyPosition(join(runDirectory, "web"), qemu)).toEqual({ session: "2.71b42f51e205.1", epoch: 42 });
 });
 
 test(

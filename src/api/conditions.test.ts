@@ -37,6 +37,6 @@ test.each<{ when: string; difference: object; valid: boolean }>([
   { when: "a reason that is missing", difference: { reason: "" }, valid: false },
   { when: "an invalid status", difference: { status: "Maybe" }, valid: false },
 ])("a condition with $when", ({ difference, valid }) => {
-  const calm = { type: "Ready", status: "True", lastTransitionTime: "2026-01-31T08:30:00Z", reason: "Protected" };
-  expect(condition.safeParse({ ...calm, message: "all is well", ...difference }).success).toBe(valid);
+  const baseline = { type: "Ready", status: "True", lastTransitionTime: "2026-01-31T08:30:00Z", reason: "Protected" };
+  expect(condition.safeParse({ ...baseline, message: "all is well", ...difference }).success).toBe(valid);
 });

@@ -7,7 +7,7 @@ import type { z } from "zod";
 import { parseInput } from "./checked-input.ts";
 import { condition, DR_POLICY_CONDITION_TYPES } from "./conditions.ts";
 import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";
-import { counter, listByKey, measure, objectName, setOf, shortName, struct, text, time } from "./fields.ts";
+import { counter, listByKey, measurement, objectName, setOf, shortName, struct, text, time } from "./fields.ts";
 import { rpoSecondsSchema, recoverySettings } from "./recovery-schemas.ts";
 
 const PORT = String.raw`([1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])`;
@@ -62,7 +62,7 @@ const status = struct({
       "The highest reported age of any VM's latest recovery point, in seconds. Updated at most every ten " +
         "seconds; absent while no VM has a recovery point.",
     ),
-  withinObjectivePercent: measure()
+  withinObjectivePercent: measurement()
     .max(100)
     .optional()
     .describe(

@@ -47,5 +47,5 @@ export const failbackStatus = struct({
 export type FailbackStatus = z.output<typeof failbackStatus>;
 
 /** The guest is paused here, with its last point at the vault. */
-export const hasLeft = (status: Pick<FailbackStatus, "phase"> | undefined): boolean =>
+export const isPausedForFailback = (status: Pick<FailbackStatus, "phase"> | undefined): boolean =>
   status?.phase === "Finishing" || status?.phase === "Returned";

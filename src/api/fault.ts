@@ -5,11 +5,11 @@
  * `uplink/NAME`.
  */
 import type { z } from "zod";
-import { counter, oneOf, sequence, shortName, struct, text, time } from "./fields.ts";
+import { counter, oneOf, atomicList, shortName, struct, text, time } from "./fields.ts";
 
 const COMPONENT_PATTERN = /^(host|agent|engine|qemu|devices|memory|(disk|link|uplink)\/[^\s]+)$/;
 
-const shared = {
+const commonFields = {
   node: shortName().describe("The node that the component belongs to."),
   component: text(300, "a component such as host or disk/NAME")
     .regex(COMPONENT_PATTERN, "host, agent, engine, qemu, devices, memory, disk/NAME, link/NAME or uplink/NAME")
@@ -24,7 +24,7 @@ const shared = {
   repairedAt: time()
     .optional()
     .describe("When the component worked again after the fault; absent while it does not work."),
-  incidents: sequence(time(), { max: 16 }).describe(
+  incidents: atomicList(time(), { max: 16 }).describe(
     "When the fault put the component out of service, within the last hour.",
   ),
   done: text(1_024).describe("The action that Twinrun takes."),
@@ -32,18 +32,18 @@ const shared = {
 };
 
 /** A fault as one agent has seen it. */
-export const seenFault = struct({
-  ...shared,
+export const observedFault = struct({
+  ...commonFields,
   state: oneOf(["OutOfService", "InService"]).describe("Whether the component works, as far as this agent knows."),
 });
 
-export type SeenFault = z.output<typeof seenFault>;
+export type ObservedFault = z.output<typeof observedFault>;
 
 const FAULT_STATES = ["Isolated", "OutOfService", "InService"] as const;
 
 /** A fault in a ProtectedVM's status: what the agents have seen, and whether the operator isolates the component. */
 export const fault = struct({
-  ...shared,
+  ...commonFields,
   state: oneOf(FAULT_STATES).describe(
     "OutOfService: the component does not work. InService: it works again. Isolated: it failed repeatedly, and " +
       "is not used for a new replica until a user clears it (kubectl twinrun faults clear).",
@@ -54,7 +54,7 @@ export const fault = struct({
 export type FaultStatus = z.output<typeof fault>;
 
 /** Returns undefined if the value is not a fault record of this version. */
-export function parseSeenFault(value: unknown): SeenFault | undefined {
-  const parsed = seenFault.safeParse(value);
+export function parseObservedFault(value: unknown): ObservedFault | undefined {
+  const parsed = observedFault.safeParse(value);
   return parsed.success ? parsed.data : undefined;
 }

@@ -14,9 +14,9 @@ export function struct<Shape extends z.core.$ZodLooseShape>(shape: Shape): z.Zod
   return z.object(shape, { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : message) });
 }
 
-export function integerInRange(low: number, high: number): z.ZodNumber {
-  const message = `a whole number from ${low} to ${high}`;
-  return z.int(message).min(low, message).max(high, message);
+export function integerInRange(min: number, max: number): z.ZodNumber {
+  const message = `a whole number from ${min} to ${max}`;
+  return z.int(message).min(min, message).max(max, message);
 }
 
 /** A count without an upper bound: terms, epochs, bytes. */
@@ -25,7 +25,7 @@ export function counter(): z.ZodNumber {
 }
 
 /** A measurement, possibly fractional. Status only: specs use integers. */
-export function measure(): z.ZodNumber {
+export function measurement(): z.ZodNumber {
   return z.number("a number").min(0, "a number from 0");
 }
 
@@ -63,7 +63,7 @@ export function time(): z.ZodISODateTime {
 type Lengths = { readonly min?: number; readonly max: number };
 
 /** An ordered list that server-side apply replaces as a whole. */
-export function sequence<Item extends z.ZodType>(item: Item, lengths: Lengths): z.ZodArray<Item> {
+export function atomicList<Item extends z.ZodType>(item: Item, lengths: Lengths): z.ZodArray<Item> {
   return bounded(item, lengths).meta({ "x-kubernetes-list-type": "atomic" });
 }
 
@@ -93,7 +93,7 @@ function bounded<Item extends z.ZodType>(item: Item, { min = 0, max }: Lengths):
 }
 
 /** A string map, for labels, annotations and selectors. */
-export function textMap(entriesMax: number, lengthMax: number): z.ZodRecord<z.ZodString, z.ZodString> {
+export function stringMap(entriesMax: number, lengthMax: number): z.ZodRecord<z.ZodString, z.ZodString> {
   const message = `at most ${entriesMax} texts by name`;
   return z
     .record(z.string(), z.string("a text").max(lengthMax, `a text of at most ${lengthMax} characters`), message)

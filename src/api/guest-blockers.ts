@@ -7,7 +7,7 @@
 
 import { readText } from "../lib/json-merge.ts";
 import { applyKubevirtDefaults } from "./kubevirt-defaults.ts";
-import { isWrittenDisk } from "./written-disk.ts";
+import { isWritableDisk } from "./writable-disk.ts";
 
 /** Unvalidated JSON from the API server; fields are checked when they are read. */
 type Json = Readonly<Record<string, unknown>>;
@@ -50,13 +50,13 @@ export type GuestBlocker = {
 };
 
 /** Lists blockers in field order; empty if the guest can be fully protected. */
-export function listGuestBlockers(given: Json): readonly GuestBlocker[] {
-  const spec = applyKubevirtDefaults(given);
+export function listGuestBlockers(vmiSpec: Json): readonly GuestBlocker[] {
+  const spec = applyKubevirtDefaults(vmiSpec);
   const domain = objectAt(spec, "domain");
   return [
     ...listMachineBlockers(domain),
     ...listDeviceBlockers(objectAt(domain, "devices")),
-    ...listInterfaceBlockers(spec, listAt(given, "networks").length === 0),
+    ...listInterfaceBlockers(spec, listAt(vmiSpec, "networks").length === 0),
     ...listDiskBlockers(spec),
     ...listNamespaceBlockers(spec),
     ...(spec["livenessProbe"] === undefined ? [] : [livenessProbe]),
@@ -233,17 +233,17 @@ export const isBridged = (device: Json): boolean =>
 const useBridge = "use a bridge binding on a multus network";
 
 /** Only packets that leave by a tap can be held. */
-function findBindingRefusal(each: Json): Pick<GuestBlocker, "code" | "message" | "remedy"> | undefined {
-  const plugin = objectAt(each, "binding")["name"];
-  if (isSet(each["sriov"])) {
+function findBindingRefusal(device: Json): Pick<GuestBlocker, "code" | "message" | "remedy"> | undefined {
+  const plugin = objectAt(device, "binding")["name"];
+  if (isSet(device["sriov"])) {
     return { code: "DeviceIsOfTheHost", message: "an SR-IOV device cannot follow to another host", remedy: useBridge };
   }
-  const passt = ["passt", "passtBinding", "slirp", "macvtap"].find((field) => isSet(each[field]));
-  if (passt !== undefined) {
+  const nonTapBinding = ["passt", "passtBinding", "slirp", "macvtap"].find((field) => isSet(device[field]));
+  if (nonTapBinding !== undefined) {
     return {
       code: "OutputCannotBeHeld",
       remedy: useBridge,
-      message: `${passt} does not use a tap device, and only output through a tap can be buffered`,
+      message: `${nonTapBinding} does not use a tap device, and only output through a tap can be buffered`,
     };
   }
   if (typeof plugin === "string" && !TAP_BINDINGS.includes(plugin)) {
@@ -289,7 +289,7 @@ function listDiskBlockers(spec: Json): readonly GuestBlocker[] {
     if (disk["shareable"] === true) {
       return refuse("DiskIsShared", "is shared with other VMs", "give this VM its own disk");
     }
-    const found = findVolumeBlocker(volumes.get(name) ?? {}, isWrittenDisk(disk));
+    const found = findVolumeBlocker(volumes.get(name) ?? {}, isWritableDisk(disk));
     return found === undefined ? [] : [{ ...found, field, message: `disk ${name} ${found.message}` }];
   });
 }

@@ -25,15 +25,15 @@ import { z } from "zod";
 import { parseInput } from "./checked-input.ts";
 import { condition, GUEST_CONDITION_TYPES } from "./conditions.ts";
 import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";
-import { seenFault } from "./fault.ts";
+import { observedFault } from "./fault.ts";
 import { checkpointContract, DETECTION_MS, detectionTimeoutMs } from "./fault-tolerance.ts";
 import {
   counter,
   listByKey,
-  measure,
+  measurement,
   objectName,
   oneOf,
-  sequence,
+  atomicList,
   setOf,
   shortName,
   struct,
@@ -62,8 +62,8 @@ const intent = oneOf(["Protect", "Release"])
 const address = struct({ host: host.describe("The host name or IP address."), port: port.describe("The TCP port.") });
 
 export const ownQuorum = struct({
-  preferred: sequence(address, { min: 1, max: 4 }).describe("Replicas of the VM's initial quorum."),
-  alternate: sequence(address, { max: 4 })
+  preferred: atomicList(address, { min: 1, max: 4 }).describe("Replicas of the VM's initial quorum."),
+  alternate: atomicList(address, { max: 4 })
     .optional()
     .describe("Replicas of a second quorum with its own store. The VM's record may be moved there."),
   inForce: oneOf(["preferred", "alternate"]).describe(
@@ -85,7 +85,7 @@ const specSide = struct({
     namespace: objectName().describe("The namespace of the VMI."),
     name: objectName().describe("The name of the VMI."),
   }).describe("The VirtualMachineInstance of this replica."),
-  links: sequence(
+  links: atomicList(
     struct({
       name: shortName().describe("The link's name, the same on both replicas."),
       host: host.describe("The address of this replica's node on the link."),
@@ -98,7 +98,7 @@ const specSide = struct({
       "The interfaces of the node over which clients reach the VM. Default: the uplinks in the configuration of the " +
         "agent.",
     ),
-  linkMiBPerSecond: measure()
+  linkMiBPerSecond: measurement()
     .optional()
     .describe(
       "The total bandwidth of the node's replication links, in MiB per second, from the node's annotation. " +
@@ -108,18 +108,18 @@ const specSide = struct({
 
 type SpecSide = z.output<typeof specSide>;
 
-const anySides = listByKey(specSide, "node", { min: 2, max: 2 });
+const baseSides = listByKey(specSide, "node", { min: 2, max: 2 });
 const sides = withRule(
-  anySides,
+  baseSides,
   {
     rule: "size(self) != 2 || self[0].links.map(link, link.name) == self[1].links.map(link, link.name)",
     message: "must have the same links on both replicas, in the same order",
   },
-  (given) => areSame(given, ({ links }) => links.map(({ name }) => name)),
+  (value) => areSame(value, ({ links }) => links.map(({ name }) => name)),
 ).describe("The two replicas of the VM. The order does not indicate which is the primary.");
 
-function areSame([one, other]: readonly SpecSide[], namesOf: (side: SpecSide) => readonly string[]): boolean {
-  return one === undefined || other === undefined || namesOf(one).join("\n") === namesOf(other).join("\n");
+function areSame([first, second]: readonly SpecSide[], namesOf: (side: SpecSide) => readonly string[]): boolean {
+  return first === undefined || second === undefined || namesOf(first).join("\n") === namesOf(second).join("\n");
 }
 
 const roles = withTransitionRule(
@@ -142,7 +142,7 @@ const guest = withTransitionRule(
   { rule: "self == oldSelf", message: "cannot change: it names the VM's record in the quorum" },
 ).describe("The VM's name for agents, engines and the quorum. It is unique in the cluster and " + "never reused.");
 
-const anySpec = withRule(
+const baseSpec = withRule(
   struct({
     guest,
     quorum: quorum.optional(),
@@ -174,10 +174,10 @@ const anySpec = withRule(
     message: "must be the node of a replica",
     fieldPath: ".roles.primary",
   },
-  (given) => given.sides.some(({ node }) => node === given.roles.primary),
+  (value) => value.sides.some(({ node }) => node === value.roles.primary),
 );
 
-const spec = withTransitionRule(anySpec, {
+const spec = withTransitionRule(baseSpec, {
   rule: "has(self.quorum) == has(oldSelf.quorum)",
   message: "must keep its quorum, which stores the VM's record",
 }).describe("The VM's configuration for both agents.");
@@ -187,9 +187,9 @@ export const guestState = oneOf(["Paused", "Asleep"]).describe(
 );
 
 const quantiles = struct({
-  p50Ms: measure().describe("The median."),
-  p99Ms: measure().describe("The 99th percentile."),
-  maxMs: measure().describe("The maximum."),
+  p50Ms: measurement().describe("The median."),
+  p99Ms: measurement().describe("The 99th percentile."),
+  maxMs: measurement().describe("The maximum."),
 });
 
 const takeover = struct({
@@ -228,14 +228,14 @@ const statusSide = struct({
         "(standby). Absent while the agent has the QEMU that it needs.",
     ),
   trouble: text(1_024).optional().describe("The error that prevents this replica from working, with the fix."),
-  syncPercent: measure().max(100).describe("How much of memory and disks the standby has, in percent."),
+  syncPercent: measurement().max(100).describe("How much of memory and disks the standby has, in percent."),
   resync: struct({
     leftBytes: counter().describe("How many bytes of memory and disks are still to be copied."),
     secondsLeft: counter().optional().describe("The estimated time remaining; absent while that is unknown."),
   })
     .optional()
     .describe("The resync in progress, if any."),
-  lagMs: measure()
+  lagMs: measurement()
     .optional()
     .describe(
       "The age of the newest state that the standby has acknowledged, in milliseconds; absent while there is none.",
@@ -250,7 +250,7 @@ const statusSide = struct({
   ),
   tracking: struct({
     method: text(64).describe("The tracker in use: dirtyLog, userfaultfd, softDirty, comparison or none."),
-    passedOver: sequence(text(1_024), { max: 8 })
+    passedOver: atomicList(text(1_024), { max: 8 })
       .optional()
       .describe("The preferred trackers that do not work with this QEMU, each with the reason."),
   })
@@ -259,7 +259,7 @@ const statusSide = struct({
   disks: listByKey(
     struct({
       id: text(253).describe("The ID of the disk."),
-      syncPercent: measure().max(100).describe("The share of the disk that is in sync."),
+      syncPercent: measurement().max(100).describe("The share of the disk that is in sync."),
       dirtyBytes: counter().describe("The amount of data that remains to be copied."),
     }),
     "id",
@@ -271,8 +271,11 @@ const statusSide = struct({
     struct({
       name: shortName().describe("The name of the link."),
       alive: z.boolean("true or false").describe("Whether the link is up."),
-      rttMs: measure().optional().describe("The round-trip time."),
-      roundTrip: struct({ p50Ms: measure().describe("The median."), p99Ms: measure().describe("The 99th percentile.") })
+      rttMs: measurement().optional().describe("The round-trip time."),
+      roundTrip: struct({
+        p50Ms: measurement().describe("The median."),
+        p99Ms: measurement().describe("The 99th percentile."),
+      })
         .optional()
         .describe("The round trip between the agents of the two nodes in the last minute."),
       carriesData: z
@@ -289,7 +292,7 @@ const statusSide = struct({
     struct({
       seat: oneOf(["preferred", "alternate"]).describe("The role of the quorum server."),
       reachable: z.boolean("true or false").describe("Whether the server responds."),
-      latencyMs: measure().optional().describe("The server's response time."),
+      latencyMs: measurement().optional().describe("The server's response time."),
       inForce: z.boolean("true or false").describe("Whether this is the active quorum server."),
     }),
     "seat",
@@ -298,9 +301,9 @@ const statusSide = struct({
     .optional()
     .describe("The VM's quorums as seen by this replica, with their latency in milliseconds."),
   checkpoint: struct({
-    perSecond: measure().describe("The checkpoint rate."),
+    perSecond: measurement().describe("The checkpoint rate."),
     pause: quantiles.describe("How long a checkpoint pauses the VM."),
-    dirtyPagesP50: measure().describe("The median number of dirty pages per checkpoint."),
+    dirtyPagesP50: measurement().describe("The median number of dirty pages per checkpoint."),
   })
     .optional()
     .describe("Metrics of recent checkpoints; absent on a replica that takes none."),
@@ -308,13 +311,13 @@ const statusSide = struct({
     .optional()
     .describe("How long the VM's output is buffered; absent on a replica that buffers none."),
   traffic: struct({
-    mibPerSecond: measure().describe(
+    mibPerSecond: measurement().describe(
       "How much the VM's engine sends over the links, in MiB per second, averaged over ten seconds.",
     ),
-    nodePeakMiBPerSecond: measure().describe(
+    nodePeakMiBPerSecond: measurement().describe(
       "The most that all engines of the node have sent together, in MiB per second.",
     ),
-    heldToMiBPerSecond: measure()
+    heldToMiBPerSecond: measurement()
       .optional()
       .describe("The VM's bandwidth share, in MiB per second, while the VM is throttled to it; absent " + "otherwise."),
   })
@@ -333,7 +336,7 @@ const statusSide = struct({
     .describe("The verification of this replica's standby; absent if there was none."),
   takeoversCount: counter().describe("The number of failovers to this replica."),
   lastTakeover: takeover.optional().describe("The last failover to this replica."),
-  faults: sequence(seenFault, { max: 16 })
+  faults: atomicList(observedFault, { max: 16 })
     .optional()
     .describe("Faults of the VM's replicas that this agent has seen, the latest first."),
   hardwareFaults: hardwareFaultsOf(1)
@@ -363,7 +366,7 @@ export function parseGuestPair(value: unknown, subject: string): GuestPair {
   return parseInput(guestPairObject, value, subject);
 }
 
-const ofRole = (role: string, field: string): string => `.status.sides[?(@.role=="${role}")].${field}`;
+const pathByRole = (role: string, field: string): string => `.status.sides[?(@.role=="${role}")].${field}`;
 
 export const guestPairResource: CustomResource = {
   kind: "GuestPair",
@@ -376,15 +379,20 @@ export const guestPairResource: CustomResource = {
   status,
   columns: [
     { name: "Guest", type: "string", description: "Name of the VM.", jsonPath: ".spec.guest" },
-    { name: "Primary", type: "string", description: "Node that runs the VM.", jsonPath: ofRole("primary", "node") },
-    { name: "State", type: "string", description: "State of the primary.", jsonPath: ofRole("primary", "state") },
-    { name: "Term", type: "integer", description: "Term of the primary.", jsonPath: ofRole("primary", "term") },
-    { name: "Standby", type: "string", description: "Node that can take over.", jsonPath: ofRole("standby", "node") },
+    { name: "Primary", type: "string", description: "Node that runs the VM.", jsonPath: pathByRole("primary", "node") },
+    { name: "State", type: "string", description: "State of the primary.", jsonPath: pathByRole("primary", "state") },
+    { name: "Term", type: "integer", description: "Term of the primary.", jsonPath: pathByRole("primary", "term") },
+    {
+      name: "Standby",
+      type: "string",
+      description: "Node that can take over.",
+      jsonPath: pathByRole("standby", "node"),
+    },
     {
       name: "Sync",
       type: "number",
       description: "Percent of memory and disks that the standby has.",
-      jsonPath: ofRole("primary", "syncPercent"),
+      jsonPath: pathByRole("primary", "syncPercent"),
     },
     ageColumn,
   ],

@@ -87,10 +87,10 @@ export function parseStreamRequest(path: string, query: ReadonlyMap<string, stri
 }
 
 function parseGuest(path: string): Pick<GuestStreamRequest, "kind" | "namespace" | "name"> | undefined {
-  const [, namespace = "", name = "", word] = PATH.exec(path) ?? [];
-  const kind = STREAM_KINDS.find((each) => each === word);
-  const isNamed = isName(namespace, NAME_LENGTH_MAX) && isName(name, OBJECT_NAME_LENGTH_MAX);
-  return kind === undefined || !isNamed ? undefined : { kind, namespace, name };
+  const [, namespace = "", name = "", subresource] = PATH.exec(path) ?? [];
+  const kind = STREAM_KINDS.find((each) => each === subresource);
+  const hasValidNames = isName(namespace, NAME_LENGTH_MAX) && isName(name, OBJECT_NAME_LENGTH_MAX);
+  return kind === undefined || !hasValidNames ? undefined : { kind, namespace, name };
 }
 
 const isName = (text: string, lengthMax: number): boolean => NAME_PATTERN.test(text) && text.length <= lengthMax;

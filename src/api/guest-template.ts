@@ -6,35 +6,35 @@
  * protected; others are detected when the guest is created (StalledReason NotProtectable).
  */
 import type { z } from "zod";
-import { sequence, struct, textMap } from "./fields.ts";
+import { atomicList, struct, stringMap } from "./fields.ts";
 import { DEVICE_RULES, livenessProbe as livenessBlocker } from "./guest-blockers.ts";
 import { openObject, withRule } from "./structural.ts";
 
 /** Unsupported devices. An empty list is allowed. */
-const deviceList = sequence(openObject({}), { max: 64 }).optional();
+const deviceList = atomicList(openObject({}), { max: 64 }).optional();
 
 type DeviceLists = Readonly<Record<string, unknown>>;
 
-function refuseDevices<S extends z.ZodType<DeviceLists>>(schema: S, field: string, why: string): S {
+function refuseDevices<S extends z.ZodType<DeviceLists>>(schema: S, field: string, reason: string): S {
   return withRule(
     schema,
     {
       rule: `!has(self.${field}) || size(self.${field}) == 0`,
-      message: `must be empty: ${why}`,
+      message: `must be empty: ${reason}`,
       fieldPath: `.${field}`,
     },
     (devices) => devices[field] === undefined || (devices[field] as readonly unknown[]).length === 0,
   );
 }
 
-const anyDevices = openObject({
+const baseDevices = openObject({
   filesystems: deviceList.describe("Not supported; must be empty."),
   gpus: deviceList.describe("Not supported; must be empty."),
   hostDevices: deviceList.describe("Not supported; must be empty."),
 });
-const devices = DEVICE_RULES.filter(({ field }) => field in anyDevices.shape).reduce(
+const devices = DEVICE_RULES.filter(({ field }) => field in baseDevices.shape).reduce(
   (schema, { field, message }) => refuseDevices(schema, field, message),
-  anyDevices,
+  baseDevices,
 );
 
 const instanceSpec = withRule(
@@ -54,13 +54,13 @@ const instanceSpec = withRule(
 
 export const guestTemplate = struct({
   spec: struct({
-    dataVolumeTemplates: sequence(openObject({}), { max: 64 })
+    dataVolumeTemplates: atomicList(openObject({}), { max: 64 })
       .default([])
       .describe("Volumes to create for the VM. They are populated on the first replica; the other receives a copy."),
     template: struct({
       metadata: openObject({
-        labels: textMap(64, 63).optional().describe("The labels of the VMI."),
-        annotations: textMap(64, 65_536).optional().describe("The annotations of the VMI."),
+        labels: stringMap(64, 63).optional().describe("The labels of the VMI."),
+        annotations: stringMap(64, 65_536).optional().describe("The annotations of the VMI."),
       })
         .optional()
         .describe("Labels and annotations of both VirtualMachineInstances."),

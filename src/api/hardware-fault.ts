@@ -5,7 +5,7 @@
  * object for an unknown component, but ignores an unknown field.
  */
 import { z } from "zod";
-import { sequence, shortName, struct, text, time } from "./fields.ts";
+import { atomicList, shortName, struct, text, time } from "./fields.ts";
 
 /** The first is the default. */
 export const HARDWARE_POLICIES = ["Report", "Move"] as const;
@@ -31,4 +31,4 @@ const hardwareFault = struct({
 export type HardwareFault = z.output<typeof hardwareFault>;
 
 export const hardwareFaultsOf = (nodesCount: number): z.ZodArray<typeof hardwareFault> =>
-  sequence(hardwareFault, { max: nodesCount * HARDWARE_FAULTS_MAX });
+  atomicList(hardwareFault, { max: nodesCount * HARDWARE_FAULTS_MAX });

@@ -1,7 +1,7 @@
 /** Schemas for live protection (protecting a running VirtualMachine without a restart) in GuestPairs and ProtectedVMs. */
 import { z } from "zod";
 import { MIGRATION_ABORT_REASONS } from "../lib/migration-abort-reasons.ts";
-import { counter, measure, oneOf, shortName, struct, text, time, integerInRange } from "./fields.ts";
+import { counter, measurement, oneOf, shortName, struct, text, time, integerInRange } from "./fields.ts";
 import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
 /** QEMU's own default for the pause of a live migration. */
@@ -40,7 +40,10 @@ export const sideLiveProtection = struct({
   machine: text(RUNNING_MACHINE_TEXT_MAX)
     .optional()
     .describe("The CPU and devices of the running VM. The target VMI is created to match."),
-  percent: measure().max(100).optional().describe("How much of disks and memory the other replica has, in percent."),
+  percent: measurement()
+    .max(100)
+    .optional()
+    .describe("How much of disks and memory the other replica has, in percent."),
   leftBytes: counter().optional().describe("How many bytes of disks and memory are still to be copied."),
   secondsLeft: counter().optional().describe("The estimated time remaining; absent while that is unknown."),
   pauseMs: counter().optional().describe("How long the VM was paused for the switch, in milliseconds."),
@@ -89,7 +92,7 @@ export const liveProtectionStatus = struct({
   sourceNode: shortName().optional().describe("The node on which the VM ran when the migration began."),
   targetNode: shortName().optional().describe("The node to which the VM migrates."),
   attempt: counter().optional().describe("The number of the attempt, from 1; absent before the first one."),
-  percent: measure().max(100).optional().describe("How much of disks and memory the second node has, in percent."),
+  percent: measurement().max(100).optional().describe("How much of disks and memory the second node has, in percent."),
   leftBytes: counter().optional().describe("How many bytes of disks and memory are still to be copied."),
   secondsLeft: counter().optional().describe("The estimated time remaining; absent while that is unknown."),
   pauseMs: counter()

@@ -38,8 +38,8 @@ function rule(values: string, children: Readonly<Record<string, FactRule>> = {})
 const identifiedBy = (identity: string, base: FactRule): FactRule => ({ ...base, identity: identity.split(" ") });
 const shared = (base: FactRule): FactRule => ({ ...base, presence: "shared" });
 const backed = (base: FactRule): FactRule => ({ ...base, presence: "backed" });
-const each = (names: string, same: FactRule): Record<string, FactRule> =>
-  Object.fromEntries(names.split(" ").map((name) => [name, same]));
+const sameRuleFor = (names: string, base: FactRule): Record<string, FactRule> =>
+  Object.fromEntries(names.split(" ").map((name) => [name, base]));
 
 const STATE = rule("@state");
 const SIZE = rule("@unit #text");
@@ -55,15 +55,15 @@ const CPU = rule("@mode @match @check @migratable", {
 });
 
 const FEATURES = rule("", {
-  ...each("acpi pae hap pmu pvspinlock vmport vmcoreinfo ps2", STATE),
+  ...sameRuleFor("acpi pae hap pmu pvspinlock vmport vmcoreinfo ps2", STATE),
   apic: rule("@eoi"),
   gic: rule("@version"),
   ioapic: rule("@driver"),
   smm: rule("@state", { tseg: SIZE }),
-  kvm: rule("", each("hidden hint-dedicated poll-control pv-ipi", STATE)),
+  kvm: rule("", sameRuleFor("hidden hint-dedicated poll-control pv-ipi", STATE)),
   hyperv: rule("@mode", {
-    ...each("relaxed vapic vpindex runtime synic reset frequencies reenlightenment ipi evmcs avic", STATE),
-    ...each("stimer tlbflush", rule("@state", each("direct extended", STATE))),
+    ...sameRuleFor("relaxed vapic vpindex runtime synic reset frequencies reenlightenment ipi evmcs avic", STATE),
+    ...sameRuleFor("stimer tlbflush", rule("@state", sameRuleFor("direct extended", STATE))),
     spinlocks: rule("@state @retries"),
     vendor_id: rule("@state @value"),
   }),
@@ -81,7 +81,7 @@ const DISK = device("@device @model", {
   target: shared(rule("@bus @rotation_rate @removable")),
   driver: shared(rule(`@queues @queue_size ${VIRTIO}`)),
   blockio: rule("@logical_block_size @physical_block_size @discard_granularity"),
-  ...each("serial wwn vendor product", rule("#text")),
+  ...sameRuleFor("serial wwn vendor product", rule("#text")),
 });
 
 const INTERFACE = device("", {

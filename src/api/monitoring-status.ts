@@ -3,10 +3,10 @@ import type { z } from "zod";
 import {
   counter,
   listByKey,
-  measure,
+  measurement,
   objectName,
   oneOf,
-  sequence,
+  atomicList,
   setOf,
   shortName,
   struct,
@@ -52,9 +52,9 @@ const probeStatus = struct({
   state: serviceState.describe(
     "Met: responds in time. Slow: responds too late. Failing: responds incorrectly or not at all. Unknown: not measured.",
   ),
-  latencyMs: measure().optional().describe("The mean time of the last requests, in milliseconds."),
-  healthyMs: measure().optional().describe("The same in the last healthy window; absent if there was none."),
-  withinPercent: measure().max(100).optional().describe("The percentage of recent requests that met the SLO."),
+  latencyMs: measurement().optional().describe("The mean time of the last requests, in milliseconds."),
+  healthyMs: measurement().optional().describe("The same in the last healthy window; absent if there was none."),
+  withinPercent: measurement().max(100).optional().describe("The percentage of recent requests that met the SLO."),
   roundTripsCount: counter()
     .optional()
     .describe("The round trips of one request. In FaultTolerant each of them waits for a checkpoint."),
@@ -63,7 +63,7 @@ const probeStatus = struct({
 
 const share = struct({
   layer: oneOf(LAYERS).describe("The source of the latency."),
-  ms: measure().describe("The layer's part of the extra time, in milliseconds."),
+  ms: measurement().describe("The layer's part of the extra time, in milliseconds."),
   subject: text(512).optional().describe("The affected resource, such as: volume orders-data on node-a."),
 });
 
@@ -71,20 +71,22 @@ const slowdown = struct({
   probe: shortName().describe("The probe that is slowed down most."),
   since: time().describe("When the slowdown began."),
   until: time().optional().describe("When it ended; absent while it lasts."),
-  latencyMs: measure().describe("The mean time of a request, in milliseconds."),
-  healthyMs: measure()
+  latencyMs: measurement().describe("The mean time of a request, in milliseconds."),
+  healthyMs: measurement()
     .optional()
     .describe(
       "The same in the last healthy window. Absent if there was none: then shares are parts of the whole time.",
     ),
-  causes: sequence(oneOf(LAYERS), { max: 2 }).describe("The layer that explains it, or two together; empty: unknown."),
+  causes: atomicList(oneOf(LAYERS), { max: 2 }).describe(
+    "The layer that explains it, or two together; empty: unknown.",
+  ),
   shares: listByKey(share, "layer", { max: LAYERS.length }).describe(
     "What each layer explains, the largest part first.",
   ),
-  unexplainedMs: measure().describe("What no layer explains, in milliseconds."),
+  unexplainedMs: measurement().describe("What no layer explains, in milliseconds."),
   unmeasured: setOf(oneOf(LAYERS), { max: LAYERS.length }).optional().describe("Layers whose metrics are missing."),
   says: text(1_024).describe("A human-readable diagnosis."),
-  changes: sequence(text(256), { max: 4 })
+  changes: atomicList(text(256), { max: 4 })
     .optional()
     .describe("What changed within a minute of the onset. These are facts, not causes."),
   remedy: struct({
@@ -99,7 +101,7 @@ const dependencyStatus = struct({
   kind: oneOf(["ProtectedVM", "Service"]).describe("The kind of the object."),
   name: objectName().describe("Its name."),
   state: serviceState.describe("The state of the dependency."),
-  latencyMs: measure().optional().describe("The mean time of its last requests, in milliseconds."),
+  latencyMs: measurement().optional().describe("The mean time of its last requests, in milliseconds."),
   trouble: text(512).optional().describe("Why it fails or is not measured, with the fix."),
 });
 
@@ -107,8 +109,8 @@ const usageDay = struct({
   day: text(10).describe("The day in UTC, such as 2026-01-31."),
   minutesCount: counter().describe("For how many minutes of the day the VM was measured."),
   vcpusCount: counter().describe("The number of vCPUs."),
-  limitCores: measure().optional().describe("The VM's CPU limit, in cores; absent without a limit."),
-  busiestHourVcpus: measure().describe("The 99th percentile of vCPU demand in the VM's busiest hour."),
+  limitCores: measurement().optional().describe("The VM's CPU limit, in cores; absent without a limit."),
+  busiestHourVcpus: measurement().describe("The 99th percentile of vCPU demand in the VM's busiest hour."),
   busySeconds: counter().describe("The total run time of all vCPUs."),
   throttledSeconds: counter().describe("How long the VM was throttled by its CPU limit."),
   slowdowns: listByKey(
@@ -133,7 +135,7 @@ export const monitoringStatus = struct({
     .describe("The target of the probes; absent while no address is known."),
   probes: listByKey(probeStatus, "name", { max: PROBES_MAX }).describe("The result of each probe."),
   slowdown: slowdown.optional().describe("The current or most recent slowdown; absent if there was none."),
-  dependencies: sequence(dependencyStatus, { max: DEPENDENCIES_MAX })
+  dependencies: atomicList(dependencyStatus, { max: DEPENDENCIES_MAX })
     .optional()
     .describe("The state of each entry of dependsOn."),
   usage: listByKey(usageDay, "day", { max: USAGE_DAYS_MAX })

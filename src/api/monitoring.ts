@@ -5,7 +5,7 @@
  * another host.
  */
 import { z } from "zod";
-import { listByKey, objectName, sequence, shortName, struct, text, integerInRange } from "./fields.ts";
+import { listByKey, objectName, atomicList, shortName, struct, text, integerInRange } from "./fields.ts";
 import { notificationLabels } from "./notification-labels.ts";
 import { withRule } from "./structural.ts";
 
@@ -44,7 +44,7 @@ const httpRequest = {
   expectStatus: integerInRange(100, 599).optional().describe("The expected status code. Default: any from 200 to 399."),
 };
 
-const anyProbe = struct({
+const baseProbe = struct({
   name: shortName().describe("The name of the probe in status, metrics and notifications."),
   port: port.describe("The TCP port of the VM."),
   tcp: struct(lineExchange)
@@ -84,12 +84,12 @@ const anyProbe = struct({
 });
 
 export const probe = withRule(
-  anyProbe,
+  baseProbe,
   {
     rule: `[${PROBE_KINDS.map((kind) => `has(self.${kind})`).join(", ")}].filter(given, given).size() <= 1`,
     message: `must hold at most one of ${PROBE_KINDS.join(", ")}`,
   },
-  (given) => PROBE_KINDS.filter((kind) => given[kind] !== undefined).length <= 1,
+  (spec) => PROBE_KINDS.filter((kind) => spec[kind] !== undefined).length <= 1,
 );
 
 const dependency = withRule(
@@ -107,7 +107,7 @@ export const monitoring = struct({
   probes: listByKey(probe, "name", { max: PROBES_MAX })
     .optional()
     .describe("Requests that are sent to the VM from another node, each once a second."),
-  dependsOn: sequence(dependency, { max: DEPENDENCIES_MAX })
+  dependsOn: atomicList(dependency, { max: DEPENDENCIES_MAX })
     .optional()
     .describe("The services that the VM depends on. A slowdown in one of them is attributed to its cause there."),
   network: struct({
@@ -135,5 +135,5 @@ export type MonitoringSpec = z.output<typeof monitoring>;
 export type ProbeSpec = z.output<typeof probe>;
 
 /** The protocol that a probe speaks. */
-export const probeKindOf = (given: ProbeSpec): ProbeKind =>
-  PROBE_KINDS.find((kind) => given[kind] !== undefined) ?? "tcp";
+export const probeKindOf = (spec: ProbeSpec): ProbeKind =>
+  PROBE_KINDS.find((kind) => spec[kind] !== undefined) ?? "tcp";

@@ -1,5 +1,5 @@
 /** Tenant-defined labels for the watchdog's notifications about a guest: `spec.monitoring.notify`. */
-import { textMap } from "./fields.ts";
+import { stringMap } from "./fields.ts";
 import { withRule } from "./structural.ts";
 
 const LABELS_MAX = 8;
@@ -15,7 +15,7 @@ const RESERVED_LABELS = [
 const isAllowedName = (name: string): boolean => new RegExp(LABEL_NAME).test(name) && !RESERVED_LABELS.includes(name);
 
 export const notificationLabels = withRule(
-  textMap(LABELS_MAX, VALUE_LENGTH_MAX),
+  stringMap(LABELS_MAX, VALUE_LENGTH_MAX),
   {
     rule: `self.all(key, key.matches('${LABEL_NAME}') && !(key in [${RESERVED_LABELS.map((name) => `'${name}'`).join(", ")}]))`,
     message: `must have names of up to 63 letters, digits and _ that begin with a letter, and none of ${RESERVED_LABELS.join(", ")}`,
@@ -28,5 +28,5 @@ export function filterNotificationLabels(labels: Readonly<Record<string, string>
   const valid = Object.entries(labels).filter(
     ([name, value]) => isAllowedName(name) && value !== "" && value.length <= VALUE_LENGTH_MAX,
   );
-  return Object.fromEntries(valid.sort(([one], [other]) => (one < other ? -1 : 1)).slice(0, LABELS_MAX));
+  return Object.fromEntries(valid.sort(([left], [right]) => (left < right ? -1 : 1)).slice(0, LABELS_MAX));
 }

@@ -18,15 +18,15 @@ import { checkpointContract, detectionTimeoutMs } from "./fault-tolerance.ts";
 import {
   counter,
   listByKey,
-  measure,
+  measurement,
   objectName,
   oneOf,
-  sequence,
+  atomicList,
   setOf,
   shortName,
   struct,
   text,
-  textMap,
+  stringMap,
   time,
   integerInRange,
 } from "./fields.ts";
@@ -46,13 +46,13 @@ const virtualMachineRef = withTransitionRule(
 ).describe("An existing VirtualMachine to protect.");
 
 const nodes = withRule(
-  sequence(shortName(), { min: 2, max: 2 }),
+  atomicList(shortName(), { min: 2, max: 2 }),
   { rule: "size(self) != 2 || self[0] != self[1]", message: "must name two different nodes" },
   ([first, second]) => first === undefined || first !== second,
 ).describe("The names of the two nodes. The VM starts on the first.");
 
 const nodeSelector = withRule(
-  textMap(32, 63),
+  stringMap(32, 63),
   { rule: "size(self) > 0", message: "must hold at least one label" },
   (labels) => Object.keys(labels).length > 0,
 ).describe("Labels that both nodes must have. A lost node is replaced by another node with these labels.");
@@ -62,7 +62,7 @@ const splitSitePairRef = struct({ name: objectName().describe("The name of the S
 );
 
 const apartFrom = withRule(
-  textMap(32, 63),
+  stringMap(32, 63),
   { rule: "size(self) > 0", message: "must hold at least one label" },
   (labels) => Object.keys(labels).length > 0,
 ).describe(
@@ -149,7 +149,7 @@ const start = struct({
     ),
 }).describe("When the VM starts relative to other VMs. A failover never waits.");
 
-const anySource = struct({
+const baseSpec = struct({
   mode: oneOf(["FaultTolerant", "HighAvailability"]).describe(
     "The level of availability; it may change while the VM runs. FaultTolerant: clients of the VM do not notice " +
       "the loss of a host. HighAvailability: after the loss of a host the VM boots on the other node, with every " +
@@ -172,20 +172,20 @@ const anySource = struct({
   disasterRecovery: disasterRecovery.optional(),
   monitoring: monitoring.optional(),
 });
-const oneSource = withRule(
-  anySource,
+const specWithOneSource = withRule(
+  baseSpec,
   {
     rule: "has(self.recoverFrom) ? !has(self.virtualMachineRef) : has(self.virtualMachineTemplate) != has(self.virtualMachineRef)",
     message:
       "must hold either virtualMachineTemplate or virtualMachineRef or recoverFrom (beside which a virtualMachineTemplate may " +
       "change the machine)",
   },
-  (given) =>
-    given.virtualMachineRef === undefined
-      ? given.virtualMachineTemplate !== undefined || given.recoverFrom !== undefined
-      : given.virtualMachineTemplate === undefined && given.recoverFrom === undefined,
+  (value) =>
+    value.virtualMachineRef === undefined
+      ? value.virtualMachineTemplate !== undefined || value.recoverFrom !== undefined
+      : value.virtualMachineTemplate === undefined && value.recoverFrom === undefined,
 );
-const spec = withTransitionRule(oneSource, {
+const spec = withTransitionRule(specWithOneSource, {
   rule: "has(self.virtualMachineRef) == has(oldSelf.virtualMachineRef) && has(self.recoverFrom) == has(oldSelf.recoverFrom)",
   message:
     "cannot change between virtualMachineTemplate, virtualMachineRef and recoverFrom: create another ProtectedVM",
@@ -200,8 +200,8 @@ const side = struct({
 });
 
 const quantiles = struct({
-  p50Ms: measure().describe("The median, in milliseconds."),
-  p99Ms: measure().describe("The 99th percentile, in milliseconds."),
+  p50Ms: measurement().describe("The median, in milliseconds."),
+  p99Ms: measurement().describe("The 99th percentile, in milliseconds."),
 });
 
 const link = struct({
@@ -211,7 +211,7 @@ const link = struct({
     .boolean("true or false")
     .optional()
     .describe("Whether checkpoints use this link; heartbeats use all links."),
-  rttMs: measure()
+  rttMs: measurement()
     .optional()
     .describe(
       "The shortest of the last round trips, in milliseconds; absent in HighAvailability, where the status is written only " +
@@ -258,7 +258,7 @@ const status = struct({
   guestState: guestState.optional(),
   standby: side
     .extend({
-      lagMs: measure()
+      lagMs: measurement()
         .optional()
         .describe(
           "The age in milliseconds of the newest state that the standby has acknowledged; absent while that is unknown.",
@@ -271,17 +271,17 @@ const status = struct({
     .describe("The replication links between the two nodes, as the primary sees them."),
   checkpoint: struct({
     epoch: counter().optional().describe("The number of the newest checkpoint."),
-    perSecond: measure().describe("Checkpoints per second."),
+    perSecond: measurement().describe("Checkpoints per second."),
     pause: quantiles.describe("How long the VM is paused for a checkpoint."),
     addedLatency: quantiles.describe("How long the VM's output is buffered."),
-    dirtyPagesP50: measure().describe("The median number of memory pages that change between two checkpoints."),
+    dirtyPagesP50: measurement().describe("The median number of memory pages that change between two checkpoints."),
   })
     .optional()
     .describe("Metrics of recent checkpoints, updated at most every ten seconds."),
   disks: listByKey(
     struct({
       name: text(253).describe("The name of the disk in the VM's spec."),
-      syncPercent: measure().max(100).describe("How much of the disk the standby has, in percent."),
+      syncPercent: measurement().max(100).describe("How much of the disk the standby has, in percent."),
     }),
     "name",
     { max: 64 },
@@ -289,7 +289,7 @@ const status = struct({
     .optional()
     .describe("The VM's disks."),
   resync: struct({
-    percent: measure().max(100).describe("How much of memory and disks the standby has, in percent."),
+    percent: measurement().max(100).describe("How much of memory and disks the standby has, in percent."),
     leftBytes: counter().describe("The number of bytes that remain to be copied."),
     secondsLeft: counter().optional().describe("The estimated time remaining; absent while unknown."),
   })
@@ -311,7 +311,7 @@ const status = struct({
   })
     .optional()
     .describe("The last failover."),
-  history: sequence(historyEntry, { max: HISTORY_LENGTH_MAX })
+  history: atomicList(historyEntry, { max: HISTORY_LENGTH_MAX })
     .optional()
     .describe("The history of the VM's nodes and protection state, the latest change first."),
   group: struct({
@@ -330,7 +330,7 @@ const status = struct({
     .describe("The group that failover.group names; absent without a group."),
   liveProtection: liveProtectionStatus.optional(),
   recovery: recoveryStatus.optional(),
-  faults: sequence(fault, { max: 32 })
+  faults: atomicList(fault, { max: 32 })
     .optional()
     .describe("Components of the VM's replicas that failed: those out of service first, then the latest faults."),
   hardwareFaults: hardwareFaultsOf(2)

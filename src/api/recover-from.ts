@@ -124,5 +124,5 @@ type WithVmSource = {
 };
 
 /** The VirtualMachine that a ProtectedVM protects; undefined where it protects none. */
-export const machineNameOf = ({ metadata, spec }: WithVmSource): string | undefined =>
+export const virtualMachineNameOf = ({ metadata, spec }: WithVmSource): string | undefined =>
   spec?.recoverFrom?.use === "Takeover" ? metadata.name : spec?.virtualMachineRef?.name;

@@ -3,7 +3,7 @@
  * of recovery-spec.ts; the compiler compares them where agents convert between the two.
  */
 import { z } from "zod";
-import { counter, measure, oneOf, sequence, shortName, struct, text, time, integerInRange } from "./fields.ts";
+import { counter, measurement, oneOf, atomicList, shortName, struct, text, time, integerInRange } from "./fields.ts";
 import { withRule } from "./structural.ts";
 import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../lib/time-zone.ts";
 
@@ -39,7 +39,7 @@ const hours = withRule(
 const recoveryBandwidth = withRule(
   struct({
     mibPerSecond: rate.optional().describe("The limit outside of hours, in MiB per second. Default: no limit."),
-    hours: sequence(hours, { min: 1, max: 16 })
+    hours: atomicList(hours, { min: 1, max: 16 })
       .optional()
       .describe("Time windows with their own limit. The first match applies."),
   }),
@@ -66,14 +66,14 @@ const machine = struct({
   memoryMiB: integerInRange(1, 2_147_483_647).describe("The memory size."),
   firmware: oneOf(["BIOS", "UEFI"]).describe("The firmware type."),
   chipset: oneOf(["pc", "q35"]).describe("The QEMU machine type."),
-  disks: sequence(
+  disks: atomicList(
     struct({
       id: text(253).describe("The ID of the disk."),
       bus: oneOf(["virtio", "sata", "scsi"]).describe("The bus of the disk."),
     }),
     { max: 64 },
   ).describe("The VM's disks."),
-  nics: sequence(
+  nics: atomicList(
     struct({
       mac: text(64).describe("The MAC address."),
       model: oneOf(["virtio", "e1000", "e1000e", "rtl8139"]).describe("The device model."),
@@ -211,7 +211,7 @@ const notTogether = struct({
     "it does, and without a group.",
 );
 
-const points = sequence(point, { max: LISTED_POINTS_MAX });
+const points = atomicList(point, { max: LISTED_POINTS_MAX });
 export type ListedPoint = z.output<typeof point>;
 
 /** An agent's report about the courier that sends recovery points from its node. */
@@ -237,7 +237,7 @@ export const courierStatus = struct({
   notFrozen: notFrozen.optional(),
   notTogether: notTogether.optional(),
   ...vaultHealthFields,
-  neededMiBPerSecond: measure().optional().describe("The WAN bandwidth needed to meet the RPO."),
+  neededMiBPerSecond: measurement().optional().describe("The WAN bandwidth needed to meet the RPO."),
   points: points.describe("Up to 64 points, the newest first, as the vault listed them last."),
 }).describe("The DR sender that sends recovery points of the VM from this node; absent where none runs.");
 
@@ -278,7 +278,7 @@ export const disasterRecoveryStatus = struct({
     .describe(
       "The start of the RPO history: the first recovery point, or the end of the violations that were dropped.",
     ),
-  lapses: sequence(rpoViolation, { max: RPO_VIOLATIONS_MAX })
+  lapses: atomicList(rpoViolation, { max: RPO_VIOLATIONS_MAX })
     .optional()
     .describe(
       "RPO violations: periods in which the latest point was too old or its age unknown, the latest first. " +

@@ -47,7 +47,7 @@ const CPU_SET_PATTERN = /^[0-9,^-]{1,256}$/;
  */
 export function describeRunningMachine(domainXml: string): string {
   const domain = parseXml(domainXml);
-  requireMovable(domain);
+  requireMigratable(domain);
   const facts = collectFacts(domainXml, domain, DOMAIN_FACTS);
   const text = JSON.stringify(facts);
   const problem = findLengthProblem(text) ?? findMachineProblem(facts);
@@ -57,7 +57,7 @@ export function describeRunningMachine(domainXml: string): string {
   return text;
 }
 
-function requireMovable(domain: XmlElement): void {
+function requireMigratable(domain: XmlElement): void {
   if (domain.name !== "domain") {
     throw notDescribable(`libvirt printed <${shorten(domain.name)}> in place of the VM's domain`);
   }

@@ -9,19 +9,19 @@ import { ageColumn, type CustomResource, objectOf } from "./custom-resource.ts";
 import {
   counter,
   listByKey,
-  measure,
+  measurement,
   oneOf,
-  sequence,
+  atomicList,
   shortName,
   struct,
   text,
-  textMap,
+  stringMap,
   integerInRange,
 } from "./fields.ts";
 import { withRule } from "./structural.ts";
 
 const nodeSelector = withRule(
-  textMap(32, 63),
+  stringMap(32, 63),
   { rule: "size(self) > 0", message: "must hold at least one label" },
   (labels) => Object.keys(labels).length > 0,
 ).describe("Labels that all nodes of this site have, and no node of the other site.");
@@ -42,12 +42,13 @@ const sites = withRule(
     rule: "size(self) != 2 || self[0].nodeSelector != self[1].nodeSelector",
     message: "must not select the same nodes twice",
   },
-  ([one, other]) => one === undefined || other === undefined || !hasSameEntries(one.nodeSelector, other.nodeSelector),
+  ([first, second]) =>
+    first === undefined || second === undefined || !hasSameEntries(first.nodeSelector, second.nodeSelector),
 ).describe("The two sites. A VM starts in the first.");
 
-function hasSameEntries(one: Readonly<Record<string, string>>, other: Readonly<Record<string, string>>): boolean {
-  const names = Object.keys(one);
-  return names.length === Object.keys(other).length && names.every((name) => one[name] === other[name]);
+function hasSameEntries(first: Readonly<Record<string, string>>, second: Readonly<Record<string, string>>): boolean {
+  const names = Object.keys(first);
+  return names.length === Object.keys(second).length && names.every((name) => first[name] === second[name]);
 }
 
 const endpoint = text(261, "HOST:PORT").regex(
@@ -56,10 +57,10 @@ const endpoint = text(261, "HOST:PORT").regex(
 );
 
 const quorum = struct({
-  preferred: sequence(endpoint, { min: 1, max: 4 }).describe(
+  preferred: atomicList(endpoint, { min: 1, max: 4 }).describe(
     "The address of the quorum server at a witness site. Several addresses are replicas with one store.",
   ),
-  alternate: sequence(endpoint, { min: 1, max: 4 })
+  alternate: atomicList(endpoint, { min: 1, max: 4 })
     .optional()
     .describe(
       "A second quorum server with its own store. A VM's record is moved there when a site does not reach the " +
@@ -99,7 +100,7 @@ const status = struct({
           reachable: z
             .boolean("true or false")
             .describe("Whether all VMs with a replica in this site reach the quorum."),
-          latencyMs: measure()
+          latencyMs: measurement()
             .optional()
             .describe("The longest time that a request to the quorum takes, in milliseconds."),
           guestsCount: counter().describe("How many VMs with a replica in this site have their record in the quorum."),
@@ -122,7 +123,10 @@ const status = struct({
       guestsCount: counter().describe("How many VMs have this link."),
       aliveCount: counter().describe("For how many of these VMs the link works."),
       dataCount: counter().describe("For how many of these VMs checkpoints use the link."),
-      roundTrip: struct({ p50Ms: measure().describe("The median."), p99Ms: measure().describe("The 99th percentile.") })
+      roundTrip: struct({
+        p50Ms: measurement().describe("The median."),
+        p99Ms: measurement().describe("The 99th percentile."),
+      })
         .optional()
         .describe("The longest round trip of any VM in the last minute, in milliseconds."),
     }),
@@ -131,7 +135,7 @@ const status = struct({
   )
     .optional()
     .describe("The replication links between the sites."),
-  roundTripMs: measure()
+  roundTripMs: measurement()
     .optional()
     .describe(
       "The median round trip of each VM over its best link, and of these the longest, in milliseconds. Absent while " +

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "@jest/globals";
 import { z } from "zod";
 import { failureWith, type Names, textWith } from "../../test/fixtures/messages.ts";
-import { listByKey, sequence, struct, text, textMap, time, integerInRange } from "./fields.ts";
+import { listByKey, atomicList, struct, text, stringMap, time, integerInRange } from "./fields.ts";
 import { encodeStructural, openObject, withRule, withTransitionRule } from "./structural.ts";
 
 test("limits, defaults, descriptions and requirements are converted", () => {
   const schema = struct({
     cores: integerInRange(1, 8).default(2).describe("Processors."),
     since: time(),
-    labels: textMap(4, 63).optional(),
+    labels: stringMap(4, 63).optional(),
   });
   expect(encodeStructural(schema)).toEqual({
     type: "object",
@@ -34,7 +34,7 @@ test("an open object preserves unknown fields and validates named ones", () => {
 test("a default of {} is expanded, because the API server applies rules to it as is", () => {
   const inner = struct({ size: integerInRange(1, 9).default(3), name: text(9).optional() });
   const schema = struct({
-    outer: struct({ inner: inner.prefault({}), list: sequence(inner, { max: 2 }) })
+    outer: struct({ inner: inner.prefault({}), list: atomicList(inner, { max: 2 }) })
       .partial()
       .prefault({}),
   });
@@ -69,7 +69,7 @@ test("a rule is enforced by zod and by CEL; rules add up and survive defaults an
 test("lists declare their merge strategy", () => {
   const item = struct({ node: text(63) });
   expect(
-    encodeStructural(struct({ order: sequence(item, { max: 2 }), sides: listByKey(item, "node", { max: 2 }) })),
+    encodeStructural(struct({ order: atomicList(item, { max: 2 }), sides: listByKey(item, "node", { max: 2 }) })),
   ).toMatchObject({
     properties: {
       order: { "x-kubernetes-list-type": "atomic", maxItems: 2 },
@@ -96,7 +96,7 @@ describe("a schema that the API server would reject or silently prune fails with
       message: "/list/items",
     },
   ])("$when", ({ schema, message }) => {
-    expect(() => encodeStructural(struct({ list: sequence(schema, { max: 3 }) }))).toThrow(
+    expect(() => encodeStructural(struct({ list: atomicList(schema, { max: 3 }) }))).toThrow(
       failureWith("AssertionFailed", message),
     );
   });

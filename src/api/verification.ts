@@ -1,6 +1,6 @@
 /** The result of verifying a standby against its primary, in the status of GuestPairs and ProtectedVMs. */
 import type { z } from "zod";
-import { counter, measure, struct, text, time } from "./fields.ts";
+import { counter, measurement, struct, text, time } from "./fields.ts";
 
 const asked = text(253)
   .optional()
@@ -9,7 +9,7 @@ const asked = text(253)
   );
 
 export const verification = struct({
-  percent: measure()
+  percent: measurement()
     .max(100)
     .optional()
     .describe("The progress of the comparison under way, in percent; absent while there is none."),

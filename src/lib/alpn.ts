@@ -3,10 +3,12 @@
 export const REVISION_PREFIX = "twinrun/";
 
 /**
- * The revision of a connection. `agreed` is the protocol that TLS negotiated; it is not a string if one end offered none.
+ * The revision of a connection. `negotiated` is the protocol that TLS negotiated; it is not a string if one end offered none.
  */
-export function parseRevision(agreed: string | false | null | undefined): number {
+export function parseRevision(negotiated: string | false | null | undefined): number {
   const revision =
-    typeof agreed === "string" && agreed.startsWith(REVISION_PREFIX) ? Number(agreed.slice(REVISION_PREFIX.length)) : 0;
+    typeof negotiated === "string" && negotiated.startsWith(REVISION_PREFIX)
+      ? Number(negotiated.slice(REVISION_PREFIX.length))
+      : 0;
   return Number.isSafeInteger(revision) ? revision : 0;
 }

@@ -13,7 +13,7 @@ const EXPIRING_MAX = 5;
 
 /** One entry for each name, the earliest first. Of several certificates with one name, the earliest counts. */
 export function mergeExpiries(certificates: readonly CertificateExpiry[]): CertificateExpiry[] {
-  const sorted = certificates.toSorted((one, other) => one.expiresAtMs - other.expiresAtMs);
+  const sorted = certificates.toSorted((a, b) => a.expiresAtMs - b.expiresAtMs);
   return sorted.filter(({ name }, index) => sorted.findIndex((each) => each.name === name) === index);
 }
 

@@ -9,9 +9,9 @@ export const decodeText = (bytes: Uint8Array): string => decodeAs(findUtf16(byte
 /** Decodes XML, whose declaration may name another encoding. */
 export function decodeXml(bytes: Uint8Array): string {
   const declaration = decodeAs("latin1", bytes.subarray(0, 200));
-  const [, named = "utf-8"] = /^<\?xml[^>]*?\sencoding\s*=\s*["']([\w.-]+)["']/.exec(declaration) ?? [];
+  const [, declared = "utf-8"] = /^<\?xml[^>]*?\sencoding\s*=\s*["']([\w.-]+)["']/.exec(declaration) ?? [];
   // If "UTF-16" can be read in single bytes, the text was saved as UTF-8 after its declaration was written.
-  return decodeAs(findUtf16(bytes) ?? (/^utf-?16/i.test(named) ? "utf-8" : named), bytes);
+  return decodeAs(findUtf16(bytes) ?? (/^utf-?16/i.test(declared) ? "utf-8" : declared), bytes);
 }
 
 /** Both formats begin with an ASCII character, so a zero beside it shows UTF-16 without a mark. */

@@ -63,15 +63,15 @@ export function diffJson(from: Json, to: Json): Json {
 }
 
 /** Compares two values. The order of fields does not count, and an undefined field counts as missing. */
-export function isSameJson(one: unknown, other: unknown): boolean {
-  if (isJson(one) && isJson(other)) {
-    const names = new Set([...Object.keys(one), ...Object.keys(other)]);
-    return [...names].every((name) => isSameJson(one[name], other[name]));
+export function isSameJson(a: unknown, b: unknown): boolean {
+  if (isJson(a) && isJson(b)) {
+    const names = new Set([...Object.keys(a), ...Object.keys(b)]);
+    return [...names].every((name) => isSameJson(a[name], b[name]));
   }
-  if (Array.isArray(one) && Array.isArray(other)) {
-    return one.length === other.length && one.every((item, index) => isSameJson(item, other[index]));
+  if (Array.isArray(a) && Array.isArray(b)) {
+    return a.length === b.length && a.every((item, index) => isSameJson(item, b[index]));
   }
-  return one === other;
+  return a === b;
 }
 
 /** Checks that `superset` contains `subset`. Objects may have extra fields, but lists must have the same length. */

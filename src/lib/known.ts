@@ -5,5 +5,5 @@ export type Known<Value> =
   | { readonly tag: "unknown"; readonly why: string };
 
 export const known = <Value>(value: Value): Known<Value> => ({ tag: "known", value });
-export const valueOr = <Value, Otherwise>(fact: Known<Value>, otherwise: Otherwise): Value | Otherwise =>
-  fact.tag === "known" ? fact.value : otherwise;
+export const valueOr = <Value, Otherwise>(result: Known<Value>, fallback: Otherwise): Value | Otherwise =>
+  result.tag === "known" ? result.value : fallback;

@@ -52,9 +52,9 @@ export const aNumber: Parse<number> = (value, path) => {
   return value;
 };
 
-export const aText = aTextOf(CHARACTERS_MAX);
+export const aString = aStringOf(CHARACTERS_MAX);
 
-export function aTextOf(charactersMax: number): Parse<string> {
+export function aStringOf(charactersMax: number): Parse<string> {
   return (value, path) => {
     if (typeof value !== "string" || value.length > charactersMax) {
       throw badMessage(path, `is not a string of up to ${charactersMax} characters`);
@@ -67,7 +67,7 @@ export const aName = aNameOf(CHARACTERS_MAX);
 
 /** A string that is not empty. */
 export function aNameOf(charactersMax: number): Parse<string> {
-  return refined(aTextOf(charactersMax), (text) => text !== "", "is empty");
+  return refined(aStringOf(charactersMax), (text) => text !== "", "is empty");
 }
 
 /** Also rejects the values that fail `isValid`. In the error, `problem` follows the path of the field. */
@@ -92,10 +92,10 @@ export function orNull<Value>(parse: Parse<Value>): Parse<Value | null> {
   return (value, path) => (value === null ? null : parse(value, path));
 }
 
-export function anEnum<const Words extends readonly string[]>(...words: Words): Parse<Words[number]> {
+export function anEnum<const Words extends readonly string[]>(...choices: Words): Parse<Words[number]> {
   return (value, path) => {
-    if (typeof value !== "string" || !words.includes(value)) {
-      throw badMessage(path, `is none of ${words.join(", ")}`);
+    if (typeof value !== "string" || !choices.includes(value)) {
+      throw badMessage(path, `is none of ${choices.join(", ")}`);
     }
     return value;
   };
@@ -154,7 +154,7 @@ export function aVariant<Variants extends Readonly<Record<string, FieldParsers>>
 ): Parse<ParsedVariants<Variants>> {
   const parsers = new Map<unknown, Parse<object>>();
   for (const [tag, fieldParsers] of Object.entries(variants)) {
-    parsers.set(tag, createParser({ tag: aText, ...fieldParsers }));
+    parsers.set(tag, createParser({ tag: aString, ...fieldParsers }));
   }
   return (value, path) => {
     const parse = parsers.get(parseFields(value, path)["tag"]);

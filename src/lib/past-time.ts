@@ -56,7 +56,7 @@ export function listUpTo<Item extends Timed>(items: readonly Item[], atMs: numbe
   const earlier = items.filter(({ at }) => Date.parse(at) <= atMs);
   const [listed] = earlier
     .filter(({ at }) => secondOf(at) === secondOf(atMs))
-    .sort((one, other) => Date.parse(other.at) - Date.parse(one.at));
+    .sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
   return listed === undefined ? earlier : [listed];
 }
 

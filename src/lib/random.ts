@@ -44,9 +44,9 @@ export class Random {
     return Math.floor(this.fraction() * limit);
   }
 
-  /** An integer between `low` and `high`, inclusive. */
-  between(low: number, high: number): number {
-    return low + this.below(high - low + 1);
+  /** An integer between `min` and `max`, inclusive. */
+  between(min: number, max: number): number {
+    return min + this.below(max - min + 1);
   }
 
   /** True with the given probability. */

@@ -4,8 +4,8 @@ import { type Column, measureTable, oneLine, formatTable } from "./table.ts";
 
 type Row = { readonly name: string; readonly state: string };
 const columns: readonly Column<Row>[] = [
-  { head: "NAME", cell: ({ name }) => name },
-  { head: "STATE", cell: ({ state }) => state, paint: ({ state }) => (state === "up" ? "good" : undefined) },
+  { header: "NAME", cell: ({ name }) => name },
+  { header: "STATE", cell: ({ state }) => state, color: ({ state }) => (state === "up" ? "good" : undefined) },
 ];
 
 test("columns are aligned, without trailing spaces", () => {
@@ -18,7 +18,7 @@ test("columns are aligned, without trailing spaces", () => {
 
 test("colours do not count for widths", () => {
   const rows = [{ name: "a", state: "up" }];
-  expect(formatTable(columns, rows, { paint: colorPalette })).toEqual([
+  expect(formatTable(columns, rows, { palette: colorPalette })).toEqual([
     "\u001b[1mNAME\u001b[0m   \u001b[1mSTATE\u001b[0m",
     "a      \u001b[32mup\u001b[0m",
   ]);

@@ -2,14 +2,14 @@
 import { type Palette, plainPalette } from "./colors.ts";
 
 export type Column<Row> = {
-  readonly head: string;
+  readonly header: string;
   readonly cell: (row: Row) => string;
   /** The cell's color, if colors are enabled. */
-  readonly paint?: (row: Row) => keyof Palette | undefined;
+  readonly color?: (row: Row) => keyof Palette | undefined;
 };
 
 export type TableStyle = {
-  readonly paint?: Palette;
+  readonly palette?: Palette;
   readonly noHeaders?: boolean;
   /** Widths from an earlier part of the same table, so that later rows stay aligned. */
   readonly widths?: readonly number[];
@@ -23,19 +23,19 @@ export function formatTable<Row>(
   rows: readonly Row[],
   style: TableStyle = {},
 ): readonly string[] {
-  const { paint = plainPalette } = style;
+  const { palette = plainPalette } = style;
   const widths = measureTable(columns, rows, style.widths);
   const body = rows.map((row) =>
     formatLine(
-      columns.map((column) => ({ text: oneLine(column.cell(row)), color: column.paint?.(row) })),
+      columns.map((column) => ({ text: oneLine(column.cell(row)), color: column.color?.(row) })),
       widths,
-      paint,
+      palette,
     ),
   );
   const headers = formatLine(
-    columns.map(({ head }) => ({ text: head, color: "strong" as const })),
+    columns.map(({ header }) => ({ text: header, color: "strong" as const })),
     widths,
-    paint,
+    palette,
   );
   return style.noHeaders === true ? body : [headers, ...body];
 }
@@ -46,20 +46,20 @@ export function measureTable<Row>(
   rows: readonly Row[],
   before: readonly number[] = [],
 ): readonly number[] {
-  return columns.map(({ head, cell }, index) =>
-    Math.max(before[index] ?? 0, head.length, ...rows.map((row) => oneLine(cell(row)).length)),
+  return columns.map(({ header, cell }, index) =>
+    Math.max(before[index] ?? 0, header.length, ...rows.map((row) => oneLine(cell(row)).length)),
   );
 }
 
 type Cell = { readonly text: string; readonly color: keyof Palette | undefined };
 
-function formatLine(cells: readonly Cell[], widths: readonly number[], paint: Palette): string {
+function formatLine(cells: readonly Cell[], widths: readonly number[], palette: Palette): string {
   const last = cells.findLastIndex(({ text }) => text !== "");
   return cells
     .slice(0, last + 1)
     .map(({ text, color }, index) => {
-      const painted = color === undefined ? text : paint[color](text);
-      return index === last ? painted : painted + " ".repeat((widths[index] ?? 0) - text.length);
+      const colored = color === undefined ? text : palette[color](text);
+      return index === last ? colored : colored + " ".repeat((widths[index] ?? 0) - text.length);
     })
     .join(GAP);
 }

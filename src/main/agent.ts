@@ -57,32 +57,34 @@ function readConfig(flags: Flags): AgentConfig {
     logLevel: flags["log-level"],
     stopTimeoutMs: parseNumber(flags["stop-timeout-ms"]),
   };
-  const given = Object.fromEntries(Object.entries(overrides).filter(([, value]) => value !== undefined));
-  const config = isObject ? { ...fromFile, ...given } : fromFile;
+  const explicit = Object.fromEntries(Object.entries(overrides).filter(([, value]) => value !== undefined));
+  const config = isObject ? { ...fromFile, ...explicit } : fromFile;
   return parseAgentConfig(config, flags.config ?? "the command line");
 }
 
 /** Each flag overrides only its own field of the file. */
 function readKubernetes(flags: Flags, fromFile: { readonly kubernetes?: unknown }): unknown {
   const { namespace, kubeconfig, context } = flags;
-  const given = Object.entries({ namespace, kubeconfig, context }).filter(([, value]) => value !== undefined);
-  if (given.length === 0) {
+  const explicit = Object.entries({ namespace, kubeconfig, context }).filter(([, value]) => value !== undefined);
+  if (explicit.length === 0) {
     return undefined;
   }
   const { kubernetes } = fromFile;
-  return { ...(typeof kubernetes === "object" ? kubernetes : {}), ...Object.fromEntries(given) };
+  return { ...(typeof kubernetes === "object" ? kubernetes : {}), ...Object.fromEntries(explicit) };
 }
 
 /** Passes non-numeric text through, so that the schema reports the error. */
-function parseNumber(given: string | undefined): number | string | undefined {
-  return given === undefined || given.trim() === "" || Number.isNaN(Number(given)) ? given : Number(given);
+function parseNumber(explicit: string | undefined): number | string | undefined {
+  return explicit === undefined || explicit.trim() === "" || Number.isNaN(Number(explicit))
+    ? explicit
+    : Number(explicit);
 }
 
 const unlessEmpty = (list: readonly unknown[]): unknown => (list.length === 0 ? undefined : list);
 
-function parseEndpoint(given: string): unknown {
-  const match = /^\[?(.+?)\]?:(\d+)$/.exec(given);
-  return match === null ? given : { host: match[1], port: Number(match[2]) };
+function parseEndpoint(explicit: string): unknown {
+  const match = /^\[?(.+?)\]?:(\d+)$/.exec(explicit);
+  return match === null ? explicit : { host: match[1], port: Number(match[2]) };
 }
 
 /** Platform-specific parts: the source of assignments, the QEMU launcher and the transition listener. */

@@ -31,15 +31,15 @@ if (process.send === undefined) {
   process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
-let freezing: FreezeSession | undefined;
+let session: FreezeSession | undefined;
 process.on("disconnect", () => {
-  freezing?.thaw();
+  session?.thaw();
 });
 process.on("SIGTERM", () => undefined); // The guest must be thawed first.
 process.on("message", (message: ToFreezer) => {
-  if (freezing === undefined) {
-    freezing = start(message);
+  if (session === undefined) {
+    session = start(message);
   } else if (message.tag === "thaw") {
-    freezing.thaw();
+    session.thaw();
   }
 });

@@ -98,7 +98,7 @@ async function runOperator(flags: OperatorFlags, log: ProcessLog): Promise<numbe
     process.kill(process.pid, "SIGKILL");
   });
   const { settings, identity } = flags;
-  const usesCertManager = flags.authority === "cert-manager";
+  const usesCertManager = flags.caSource === "cert-manager";
   const stopping = new AbortController();
   const openCredentials = provideCredentials(flags, { cluster, stop: stopping.signal }, log);
   const { quorum: endpoints, quorumService: service } = flags;

@@ -80,17 +80,17 @@ async function checkUpgrade(flags: Flags): Promise<Finding[]> {
   const desired = { cpu: flags.cpu, memory: flags.memory, pods: 1 };
   const cluster = openCluster(flags);
   const nodes = await cluster.list<KubeObject & AllocatableNode>(kindOf("v1", "Node"));
-  const claims: PodRequests[] = [];
+  const podRequests: PodRequests[] = [];
   const unfinished = { kind: kindOf("v1", "Pod"), fieldSelector: "status.phase!=Succeeded,status.phase!=Failed" };
   await cluster.listPages<KubeObject & RequestingPod>(unfinished, ({ items }) => {
-    claims.push(...items.map(readPodRequests));
+    podRequests.push(...items.map(readPodRequests));
   });
-  const crowded = listNodesWithoutSurgeCapacity(nodes.items, claims, desired);
-  if (crowded.length === 0) {
+  const fullNodes = listNodesWithoutSurgeCapacity(nodes.items, podRequests, desired);
+  if (fullNodes.length === 0) {
     return [{ isOk: true, message: "every node has capacity for its next agent" }];
   }
   const remedy = "free capacity for agent.resources.requests there, or upgrade with --set agent.surge=false";
-  return [{ isOk: false, message: `the next agent would preempt other pods on ${crowded.join(", ")}: ${remedy}` }];
+  return [{ isOk: false, message: `the next agent would preempt other pods on ${fullNodes.join(", ")}: ${remedy}` }];
 }
 
 const removableKinds: Readonly<Record<string, ResourceKind>> = {

@@ -14,7 +14,7 @@ import { oneLine } from "../lib/table.ts";
 import { choosePalette } from "../lib/colors.ts";
 import { ConfigFile, readCopiesConfig } from "../recovery/vault/config-file.ts";
 import { ControlFailure } from "../recovery/vault/cli/control-client.ts";
-import { NotConfirmed, openVerbTerminal, runVaultVerb } from "../recovery/vault/cli/run-vault-verb.ts";
+import { NotConfirmed, openVaultTerminal, runVaultSubcommand } from "../recovery/vault/cli/run-vault-subcommand.ts";
 import {
   isCopyCommand,
   parseVaultCommand,
@@ -49,13 +49,13 @@ try {
   if (command.tag === "serve") {
     await (await import("./vault-service.ts")).serveVault(command.configPath);
   } else if (isCopyCommand(command)) {
-    const terminal = openVerbTerminal(choosePalette(process.stdout.isTTY, process.env));
-    const runCopyVerb = (await import("../recovery/vault/cli/run-copy-verb.ts")).runCopyVerb;
+    const terminal = openVaultTerminal(choosePalette(process.stdout.isTTY, process.env));
+    const runCopyVerb = (await import("../recovery/vault/cli/run-copy-subcommand.ts")).runCopySubcommand;
     await runCopyVerb({ command, config: readCopiesConfig(command.configPath), terminal });
   } else {
     const { runDirectory } = ConfigFile.open(command.configPath).config;
-    const terminal = openVerbTerminal(choosePalette(process.stdout.isTTY, process.env));
-    process.exitCode = await runVaultVerb({ command, runDirectory, terminal });
+    const terminal = openVaultTerminal(choosePalette(process.stdout.isTTY, process.env));
+    process.exitCode = await runVaultSubcommand({ command, runDirectory, terminal });
   }
 } catch (error) {
   const usage = error instanceof FlagFailure ? "\n`twinrun vault help` lists all commands and flags" : "";

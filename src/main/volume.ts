@@ -20,17 +20,17 @@ import { assert } from "../lib/assert.ts";
 import { VOLUME_PROGRAM } from "../transfer/volume/volume-flags.ts";
 
 /** This file is touched at every request; it is in the pod's own memory. */
-const USED_PATH = "/tmp/used";
+const LAST_USED_PATH = "/tmp/used";
 /** The pod exits after this idle time. Until then, a repeated command resumes the transfer. */
 const IDLE_TIMEOUT_MS = 15 * 60_000;
 
-async function hold(): Promise<void> {
+async function waitUntilIdle(): Promise<void> {
   process.once("SIGTERM", () => {
     process.exit(0);
   });
-  await writeFile(USED_PATH, "");
+  await writeFile(LAST_USED_PATH, "");
   for (;;) {
-    const { mtimeMs } = await stat(USED_PATH);
+    const { mtimeMs } = await stat(LAST_USED_PATH);
     const leftMs = mtimeMs + IDLE_TIMEOUT_MS - Date.now();
     if (leftMs <= 0) {
       return;
@@ -50,15 +50,15 @@ async function serve(access: string, path: string): Promise<boolean> {
       const nowMs = Date.now();
       if (elapsedSince(touchedAtMs, nowMs) > 10_000) {
         touchedAtMs = nowMs;
-        void utimes(USED_PATH, new Date(), new Date()).catch(() => undefined);
+        void utimes(LAST_USED_PATH, new Date(), new Date()).catch(() => undefined);
       }
     },
   });
 }
 
 /** Restores a recovery point into the volume. The operator reads the progress and errors (`trouble`) from the pod's log. */
-async function fill(words: readonly string[]): Promise<void> {
-  const { command, args, flags } = parseSubcommand(VOLUME_PROGRAM, words);
+async function fill(argv: readonly string[]): Promise<void> {
+  const { command, args, flags } = parseSubcommand(VOLUME_PROGRAM, argv);
   assert(command === "fill", "the caller has checked the command");
   const { tls, since, guest, point, disk, bytes, "vault-host": host, "vault-port": port } = flags;
   const files = { certPath: join(tls, "tls.crt"), keyPath: join(tls, "tls.key"), caPath: join(tls, "ca.crt") };
@@ -79,12 +79,12 @@ async function fill(words: readonly string[]): Promise<void> {
 
 const USAGE = formatProgramUsage(VOLUME_PROGRAM);
 exitIfHelpRequested(USAGE);
-const [verb, access = "", path = ""] = process.argv.slice(2);
-if (verb === "hold") {
-  await hold();
-} else if (verb === "serve" && ["read", "write"].includes(access) && path !== "") {
+const [subcommand, access = "", path = ""] = process.argv.slice(2);
+if (subcommand === "hold") {
+  await waitUntilIdle();
+} else if (subcommand === "serve" && ["read", "write"].includes(access) && path !== "") {
   process.exitCode = (await serve(access, path)) ? 0 : 1;
-} else if (verb === "fill") {
+} else if (subcommand === "fill") {
   await fill(process.argv.slice(2)).catch(async (error: unknown) => {
     const message = messageOf(error);
     process.stderr.write(`${message}\n`);

@@ -19,7 +19,7 @@ import { openMetricsEndpoint } from "../platform/net/metrics-endpoint.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { HealthFiles } from "../platform/telemetry/health-files.ts";
 import { createLog, type ProcessLog } from "../platform/telemetry/log.ts";
-import { NoWatchdogFailure, runWatchdogVerb } from "../monitoring/watchdog/run-watchdog-verb.ts";
+import { NoWatchdogFailure, runWatchdogSubcommand } from "../monitoring/watchdog/run-watchdog-subcommand.ts";
 import { openWatchdogServer } from "../monitoring/watchdog/watchdog-server.ts";
 import {
   parseWatchdogCommand,
@@ -111,7 +111,7 @@ try {
     process.on("uncaughtException", (error) => exitWithError(error, log));
     await serve(config, log).catch((error: unknown) => exitWithError(error, log));
   } else {
-    process.exitCode = await runWatchdogVerb(command, config, {
+    process.exitCode = await runWatchdogSubcommand(command, config, {
       paint: choosePalette(process.stdout.isTTY, process.env),
       print: (line) => void process.stdout.write(`${line}\n`),
       warn: (line) => void process.stderr.write(`${line}\n`),

@@ -34,8 +34,10 @@ export async function authorizeDataVolume(
 ): Promise<ClusterObject> {
   const { namespace = "" } = dataVolume.metadata;
   const account = readServiceAccount(owner);
-  const { sourceRef, ...given } = readObject(dataVolume, "spec");
-  const spec = isJson(sourceRef) ? { ...given, source: await resolveDataSource(cluster, sourceRef, namespace) } : given;
+  const { sourceRef, ...baseSpec } = readObject(dataVolume, "spec");
+  const spec = isJson(sourceRef)
+    ? { ...baseSpec, source: await resolveDataSource(cluster, sourceRef, namespace) }
+    : baseSpec;
   for (const source of listCloneSources(spec, namespace, isJson(sourceRef))) {
     if (source.namespace !== account.namespace && !(await mayClone(cluster, account, source))) {
       throw refuse(
@@ -53,10 +55,10 @@ export async function authorizeDataVolume(
 
 function readServiceAccount({ metadata: { namespace = "" }, spec }: ProtectedVm): ObjectName {
   const instance = readObject(spec, "virtualMachineTemplate", "spec", "template", "spec");
-  const [ofVolume] = readObjects(instance, "volumes").flatMap(
+  const [volumeAccount] = readObjects(instance, "volumes").flatMap(
     (volume) => readText(volume, "serviceAccount", "serviceAccountName") ?? [],
   );
-  return { namespace, name: readText(instance, "serviceAccountName") ?? ofVolume ?? "default" };
+  return { namespace, name: readText(instance, "serviceAccountName") ?? volumeAccount ?? "default" };
 }
 
 const readReference = (reference: unknown, defaultNamespace: string): ObjectName => ({

@@ -31,7 +31,7 @@ import { Failure } from "../lib/failure.ts";
 import type { Json } from "../lib/json-merge.ts";
 import { QuorumFailure } from "../replication/quorum/client/quorum-link.ts";
 import { cachedKinds, type ObjectCaches, findCachedPair } from "../cluster/informers/object-caches.ts";
-import { type ReconcileMemo, Outdated, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
+import { type ReconcileMemo, StalePlanFailure, type ProtectedVmCluster } from "./protected-vm-reconciler.ts";
 import { authorizeDataVolume, CloneRefused } from "./clone-authorization.ts";
 import { explainSidecarGate, isSidecarGateRefusal } from "./sidecar-gate.ts";
 import type { QuorumRecords } from "./quorum-records.ts";
@@ -47,7 +47,7 @@ import { takeOverFields } from "../platform/kube/field-ownership.ts";
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}
 
 export type KubeClusterOptions = {
-  readonly schemaFit: CrdCompatibility;
+  readonly crdCompatibility: CrdCompatibility;
   readonly cluster: Cluster;
   readonly caches: ObjectCaches;
   readonly events: Pick<EventRecorder, "record">;
@@ -64,7 +64,7 @@ type Applied = { readonly pair: GuestPair; readonly atMs: number };
 /** After this time the cache has what was applied, or somebody has deleted it. */
 const APPLIED_FOR_MS = 30_000;
 
-const CHANGEABLE: Readonly<Record<DeletableKind | "VirtualMachine", ResourceKind>> = {
+const WRITABLE_KINDS: Readonly<Record<DeletableKind | "VirtualMachine", ResourceKind>> = {
   VirtualMachine: cachedKinds.machine,
   VirtualMachineInstance: cachedKinds.vmi,
   PersistentVolumeClaim: cachedKinds.claim,
@@ -83,34 +83,34 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     this.#options = options;
   }
 
-  observe(key: string, remembered: ReconcileMemo, nowMs: number): Observed | undefined {
+  observe(key: string, memo: ReconcileMemo, nowMs: number): Observed | undefined {
     const { caches, settings } = this.#options;
     const stored = caches.protectedVms.get(key);
     if (stored === undefined) {
       return undefined;
     }
-    const given = parseProtectedVm(stored, key);
-    const protectedVm = viewRecovered(given);
+    const parsed = parseProtectedVm(stored, key);
+    const protectedVm = viewRecovered(parsed);
     const { uid } = protectedVm.metadata;
-    const previous = remembered.previous ?? protectedVm.status;
-    const namesakes = {
+    const previous = memo.previous ?? protectedVm.status;
+    const sameName = {
       pairs: caches.pairs.listBy("owner", key),
       volumes: [...caches.dataVolumes.listBy("owner", key), ...caches.claims.listBy("owner", key)],
     };
-    const guest = chooseGuestName({ protectedVm, previous, sameName: namesakes }, (name) => this.#findNewest(name));
-    const machineKey = this.#machineKeyOf(protectedVm);
-    const own = machineKey === undefined ? undefined : caches.vmis.get(machineKey);
-    const find = ({ namespace, name: of }: ObjectName): string => keyOf({ namespace, name: of });
+    const guest = chooseGuestName({ protectedVm, previous, sameName }, (name) => this.#findNewest(name));
+    const vmKey = this.#vmKeyOf(protectedVm);
+    const own = vmKey === undefined ? undefined : caches.vmis.get(vmKey);
+    const find = ({ namespace, name }: ObjectName): string => keyOf({ namespace, name });
     const listNeighbours = (): readonly Neighbour[] => this.#listNeighbours(protectedVm);
     const others = (): readonly GuestPair[] => this.#listPairs().filter((pair) => pair.metadata.name !== guest);
     return {
       protectedVm,
       previous,
       guest,
-      sameName: namesakes,
+      sameName,
       settings,
-      virtualMachine: machineKey === undefined ? undefined : caches.machines.get(machineKey),
-      conflictingVms: this.#listConflicting(protectedVm, machineKey),
+      virtualMachine: vmKey === undefined ? undefined : caches.machines.get(vmKey),
+      conflictingVms: this.#listConflicting(protectedVm, vmKey),
       splitSitePair: this.#findSites(protectedVm),
       drPolicy: this.#findPolicy(protectedVm),
       nodes: caches.nodes.list(),
@@ -146,9 +146,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       get neighbours() {
         return listNeighbours();
       },
-      recovery: this.#options.recoveries.observe(given),
+      recovery: this.#options.recoveries.observe(parsed),
       monitoring: this.#options.readMonitoring?.(protectedVm),
-      refusal: remembered.refusal,
+      refusal: memo.refusal,
       nowMs,
       leadingSinceMs: this.#leadingSinceMs,
     };
@@ -166,16 +166,16 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     return stored === undefined ? undefined : parseDrPolicy(stored, `DRPolicy ${stored.metadata.name}`);
   }
 
-  #machineKeyOf({ metadata, spec }: ProtectedVm): string | undefined {
+  #vmKeyOf({ metadata, spec }: ProtectedVm): string | undefined {
     const name = spec.virtualMachineRef?.name;
     return name === undefined ? undefined : keyOf({ namespace: metadata.namespace, name });
   }
 
-  #listConflicting({ metadata }: ProtectedVm, machineKey: string | undefined): readonly ProtectedVm[] {
-    const rivals = machineKey === undefined ? [] : this.#options.caches.protectedVms.listBy("machine", machineKey);
-    return rivals
-      .filter((rival) => rival.metadata.uid !== metadata.uid)
-      .map((rival) => parseProtectedVm(rival, keyOf(rival.metadata)));
+  #listConflicting({ metadata }: ProtectedVm, vmKey: string | undefined): readonly ProtectedVm[] {
+    const conflicting = vmKey === undefined ? [] : this.#options.caches.protectedVms.listBy("machine", vmKey);
+    return conflicting
+      .filter((other) => other.metadata.uid !== metadata.uid)
+      .map((other) => parseProtectedVm(other, keyOf(other.metadata)));
   }
 
   /** Lists only the neighbours that can matter: for most guests these are the few with anti-affinity rules. */
@@ -233,10 +233,10 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   async writeStatus({ apiVersion, kind, metadata }: ProtectedVm, status: ProtectedVmStatus): Promise<void> {
     this.#assertLeader();
     const { namespace, name } = metadata;
-    const { cluster, schemaFit } = this.#options;
+    const { cluster, crdCompatibility } = this.#options;
     const intent = { apiVersion, kind, metadata: { namespace, name }, status };
-    await schemaFit
-      .apply(intent, (fitted) => cluster.applyStatus(fitted, OPERATOR_FIELD_MANAGER))
+    await crdCompatibility
+      .apply(intent, (pruned) => cluster.applyStatus(pruned, OPERATOR_FIELD_MANAGER))
       .catch((error: unknown) => {
         if (!hasKubeCode(error, "NotFound")) {
           throw error; // NotFound is ignored: the object is gone, and nobody will read its status.
@@ -336,7 +336,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
 
   #assertLeader(): void {
     if (!this.#options.isLeader()) {
-      throw new Outdated({ code: "Outdated" }, "another operator may lead by now; nothing is written");
+      throw new StalePlanFailure({ code: "Outdated" }, "another operator may lead by now; nothing is written");
     }
   }
 
@@ -370,19 +370,19 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const used = listUsedPorts(this.#listPairs().filter(({ metadata }) => metadata.name !== name));
     const nodes = sides.map(({ node }) => node);
     if (!isFree(port, used, nodes)) {
-      throw new Outdated({ code: "Outdated" }, `port ${port} was given to another VM in the same moment`);
+      throw new StalePlanFailure({ code: "Outdated" }, `port ${port} was given to another VM in the same moment`);
     }
     const taken = findPlacementRace(observed, nodes);
     if (taken !== undefined) {
-      throw new Outdated({ code: "Outdated" }, taken);
+      throw new StalePlanFailure({ code: "Outdated" }, taken);
     }
     const before = this.#applied.get(name);
     // Seen by others from now on, so that none of them takes the same port.
     this.#applied.set(name, before ?? { pair, atMs: nowMs });
     try {
-      const { cluster, schemaFit } = this.#options;
+      const { cluster, crdCompatibility } = this.#options;
       const apply = (): Promise<KubeObject> =>
-        schemaFit.apply(pair, (fitted) => cluster.apply<KubeObject>(fitted, OPERATOR_FIELD_MANAGER));
+        crdCompatibility.apply(pair, (pruned) => cluster.apply<KubeObject>(pruned, OPERATOR_FIELD_MANAGER));
       const applied = await apply();
       // `spec.guest` cannot change, so only the pair's creator has written it.
       const wasRestored = await takeOverFields(cluster, applied, { field: "guest", manager: OPERATOR_FIELD_MANAGER });
@@ -416,7 +416,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
 
   async #patch({ kind, name, patch }: Extract<Action, { tag: "patchObject" }>): Promise<void> {
     const options = { fieldManager: OPERATOR_FIELD_MANAGER };
-    await ignore("NotFound", this.#options.cluster.patch({ kind: CHANGEABLE[kind], ...name }, patch, options));
+    await ignore("NotFound", this.#options.cluster.patch({ kind: WRITABLE_KINDS[kind], ...name }, patch, options));
   }
 
   /** Checks that the pair is unchanged first, because an agent's request may be newer and deletion is irreversible. */
@@ -427,13 +427,13 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       await this.#assertUnchanged(pair);
     }
     this.#applied.delete(kind === "GuestPair" ? name.name : "");
-    await ignore("Conflict", cluster.remove({ kind: CHANGEABLE[kind], ...name }, { uid, resourceVersion }));
+    await ignore("Conflict", cluster.remove({ kind: WRITABLE_KINDS[kind], ...name }, { uid, resourceVersion }));
   }
 
   async #assertUnchanged({ metadata: { namespace, name, resourceVersion } }: GuestPair): Promise<void> {
     const newest = await this.#options.cluster.read<KubeObject>({ kind: cachedKinds.pair, namespace, name });
     if (newest?.metadata.resourceVersion !== resourceVersion) {
-      throw new Outdated({ code: "Outdated" }, "the VM's agents have reported something new");
+      throw new StalePlanFailure({ code: "Outdated" }, "the VM's agents have reported something new");
     }
   }
 

@@ -3,11 +3,11 @@ import { failureWith } from "../../test/fixtures/messages.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { parseOperatorFlags } from "./operator-flags.ts";
 
-const calm = ["--namespace=twinrun", "--identity=operator-0", "--hook-image=twinrun:1"];
+const baseline = ["--namespace=twinrun", "--identity=operator-0", "--hook-image=twinrun:1"];
 
 describe("the operator's flags", () => {
   test("omitted flags have defaults", () => {
-    expect(parseOperatorFlags(calm)).toEqual({
+    expect(parseOperatorFlags(baseline)).toEqual({
       settings: {
         namespace: "twinrun",
         guestsNamespace: "twinrun-guests",
@@ -20,7 +20,7 @@ describe("the operator's flags", () => {
         renewsLaunchers: true,
         hardwarePolicy: "Report",
       },
-      authority: "operator",
+      caSource: "operator",
       quorumService: undefined,
       quorum: [],
       watchdogs: [],
@@ -35,7 +35,7 @@ describe("the operator's flags", () => {
 
   test("addresses, ports and certificates", () => {
     const flags = [
-      ...calm,
+      ...baseline,
       "--health=[::1]:81",
       "--metrics=0.0.0.0:9443",
       "--cert=c",
@@ -57,14 +57,14 @@ describe("the operator's flags", () => {
 
   test.each([
     { args: ["--identity=a", "--hook-image=i"], message: "--namespace" },
-    { args: [...calm, "--max-replicas-per-node=many"], message: "--max-replicas-per-node" },
-    { args: [...calm, "--hook-mode=Webhook"], message: "Sidecar, NetworkBinding, Plugin" },
-    { args: [...calm, "--ports=9-1"], message: "LOW-HIGH" },
-    { args: [...calm, "--metrics=9443"], message: "HOST:PORT" },
-    { args: [...calm, "--quorum=q"], message: "HOST:PORT" },
-    { args: [...calm, "--cert=c"], message: "--key" },
-    { args: [...calm, "--guests-namespace=twinrun"], message: [] },
-    { args: [...calm, "--what"], message: "--what" },
+    { args: [...baseline, "--max-replicas-per-node=many"], message: "--max-replicas-per-node" },
+    { args: [...baseline, "--hook-mode=Webhook"], message: "Sidecar, NetworkBinding, Plugin" },
+    { args: [...baseline, "--ports=9-1"], message: "LOW-HIGH" },
+    { args: [...baseline, "--metrics=9443"], message: "HOST:PORT" },
+    { args: [...baseline, "--quorum=q"], message: "HOST:PORT" },
+    { args: [...baseline, "--cert=c"], message: "--key" },
+    { args: [...baseline, "--guests-namespace=twinrun"], message: [] },
+    { args: [...baseline, "--what"], message: "--what" },
   ])("$args is refused", ({ args, message }) => {
     expect(() => parseOperatorFlags(args)).toThrow(FlagFailure);
     expect(() => parseOperatorFlags(args)).toThrow(failureWith("BadFlag", message));

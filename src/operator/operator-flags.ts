@@ -22,7 +22,7 @@ import { parseFlags } from "../platform/linux/flag-parser.ts";
 export type OperatorFlags = {
   readonly settings: OperatorSettings;
   /** The issuer of the installation's CAs. */
-  readonly authority: CaSource;
+  readonly caSource: CaSource;
   /** The Service and other addresses of the quorum, where records of guests are removed; none if the records are Leases. */
   readonly quorumService: string | undefined;
   readonly quorum: readonly Address[];
@@ -103,7 +103,7 @@ export function parseOperatorFlags(args: readonly string[], environment: NodeJS.
       renewsLaunchers: values["renew-launchers"] === "true",
       hardwarePolicy: values["hardware-policy"],
     },
-    authority: values.authority,
+    caSource: values.authority,
     quorumService: values["quorum-service"],
     quorum: values.quorum,
     watchdogs: values.watchdog,

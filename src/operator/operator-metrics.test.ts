@@ -7,7 +7,7 @@ import { OperatorMetrics, type OperatorView } from "./operator-metrics.ts";
 
 const at = "2026-12-22T12:00:00Z";
 const nodes = ["node-a", "node-b"].map((name) => buildNode(name));
-const calm: OperatorView = {
+const baseline: OperatorView = {
   waitingCount: 0,
   failingCount: 0,
   protectedVms: [],
@@ -18,7 +18,7 @@ const calm: OperatorView = {
 };
 
 function read(view: Partial<OperatorView>, family: string): readonly string[] {
-  const text = new OperatorMetrics().write({ ...calm, ...view });
+  const text = new OperatorMetrics().format({ ...baseline, ...view });
   const { samples = [] } = parsePrometheusText(text).get(family) ?? {};
   return samples
     .filter(({ value, labels }) => value > 0 || labels["state"] === undefined)

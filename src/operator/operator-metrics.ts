@@ -102,7 +102,7 @@ export class OperatorMetrics {
     }
   }
 
-  write(view: OperatorView): string {
+  format(view: OperatorView): string {
     const { waitingCount, failingCount, protectedVms } = view;
     this.#waiting.set(waitingCount);
     this.#failing.set(failingCount);

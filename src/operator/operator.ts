@@ -14,8 +14,8 @@ import { encodeOperatorReport } from "../monitoring/watchdog/core/operator-repor
 import type { Log } from "../platform/telemetry/log.ts";
 import { type Certificates, startCertificates } from "../cluster/certificates/certificates.ts";
 import { DrPolicyReconciler, NO_POLICY } from "../recovery/operator/dr-policy-reconciler.ts";
-import { runAgentRollout } from "./agent-roller.ts";
-import { runEtcdRollout } from "./etcd-roller.ts";
+import { runAgentRollout } from "./agent-rollout-controller.ts";
+import { runEtcdRollout } from "./etcd-rollout-controller.ts";
 import { runDrainController } from "./released-vmi-drains.ts";
 import { KubeProtectedVmCluster } from "./kube-protected-vm-cluster.ts";
 import { MonitoringLoop } from "../monitoring/operator/monitoring-loop.ts";
@@ -132,7 +132,7 @@ export class Operator {
     const monitoring = this.#openMonitoring(leadership, certificates, events);
     const view = new KubeProtectedVmCluster({
       cluster,
-      schemaFit: new CrdCompatibility(log),
+      crdCompatibility: new CrdCompatibility(log),
       caches: this.#caches,
       events,
       settings,
@@ -162,12 +162,12 @@ export class Operator {
     queue.start();
     const sitesQueue = this.#startSites(() => leadership.isCertain());
     const policiesQueue = this.#startPolicies(() => leadership.isCertain());
-    const roller = { cluster, namespace: settings.namespace, log, signal: leadership.signal };
+    const shared = { cluster, namespace: settings.namespace, log, signal: leadership.signal };
     const controllers = [
-      new ServiceRouter({ ...roller, caches: this.#caches, leadership }).run(),
-      runEtcdRollout(roller),
-      runAgentRollout({ ...roller, caches: this.#caches }),
-      runDrainController({ ...roller, caches: this.#caches, events }),
+      new ServiceRouter({ ...shared, caches: this.#caches, leadership }).run(),
+      runEtcdRollout(shared),
+      runAgentRollout({ ...shared, caches: this.#caches }),
+      runDrainController({ ...shared, caches: this.#caches, events }),
       monitoring?.run(leadership.signal) ?? Promise.resolve(),
     ];
     await new Promise<void>((resolve) => {
@@ -226,7 +226,7 @@ export class Operator {
     const { cluster, settings, log } = this.#options;
     const { namespace } = settings;
     const reconciler = new SplitSitePairReconciler({
-      cluster: fitStatuses(cluster, log),
+      cluster: withCrdCompatibility(cluster, log),
       caches: this.#caches,
       namespace,
       isLeader,
@@ -246,7 +246,7 @@ export class Operator {
     const credentials = new RecoveryCredentials({ ...shared, hasVault: this.#options.recoveries.hasVault });
     const reconciler = new DrPolicyReconciler({
       ...shared,
-      cluster: fitStatuses(cluster, log),
+      cluster: withCrdCompatibility(cluster, log),
       caches: this.#caches,
       credentials,
     });
@@ -260,15 +260,20 @@ export class Operator {
   /** Only the leader reports to the watchdog, because the other replicas may know less. */
   encodeWatchdogReport(): string | undefined {
     const { nodes, agents, pairs, splitSitePairs, protectedVms } = this.#caches;
-    const facts = { nodes: nodes.list(), agents: agents.list(), pairs: pairs.list(), sitePairs: splitSitePairs.list() };
+    const objects = {
+      nodes: nodes.list(),
+      agents: agents.list(),
+      pairs: pairs.list(),
+      sitePairs: splitSitePairs.list(),
+    };
     const certificates = this.#options.certificateWatch?.expiring ?? [];
     return this.#queue === undefined
       ? undefined
-      : encodeOperatorReport({ ...facts, certificates, protectedVms: protectedVms.list() });
+      : encodeOperatorReport({ ...objects, certificates, protectedVms: protectedVms.list() });
   }
 
   formatMetrics(): string {
-    const own = this.metrics.write({
+    const own = this.metrics.format({
       waitingCount: this.#queue?.waitingCount ?? 0,
       failingCount: this.#queue?.failingCount ?? 0,
       protectedVms: this.#caches.protectedVms.list(),
@@ -281,10 +286,10 @@ export class Operator {
   }
 }
 
-function fitStatuses(cluster: Cluster, log: Log): Pick<Cluster, "applyStatus"> {
-  const schemaFit = new CrdCompatibility(log);
+function withCrdCompatibility(cluster: Cluster, log: Log): Pick<Cluster, "applyStatus"> {
+  const crdCompatibility = new CrdCompatibility(log);
   return {
     applyStatus: <T extends KubeObject>(intent: T, fieldManager: string): Promise<T> =>
-      schemaFit.apply(intent, (fitted) => cluster.applyStatus(fitted, fieldManager)),
+      crdCompatibility.apply(intent, (pruned) => cluster.applyStatus(pruned, fieldManager)),
   };
 }

@@ -20,14 +20,14 @@ export type ReconcileMemo = {
 };
 
 /** The cluster has changed since the plan was made, so a new plan is needed. */
-export class Outdated extends Failure<{ readonly code: "Outdated" }> {}
+export class StalePlanFailure extends Failure<{ readonly code: "Outdated" }> {}
 
 /** The reconciler's interface to the cluster; implemented over src/platform/kube, and by a simulated cluster in tests. */
 export interface ProtectedVmCluster {
   /** Reads from caches; undefined if the ProtectedVM does not exist. `key` is NAMESPACE/NAME. */
   observe(key: string, memo: ReconcileMemo, nowMs: number): Observed | undefined;
   writeStatus(protectedVm: ProtectedVm, status: ProtectedVmStatus): Promise<void>;
-  /** Throws {@link Outdated} when the action is no longer right. */
+  /** Throws {@link StalePlanFailure} when the action is no longer right. */
   perform(action: Action, observed: Observed): Promise<void>;
   /** Never fails, because nothing depends on an event. */
   record(protectedVm: ProtectedVm, event: PlannedEvent): void;
@@ -68,7 +68,7 @@ const EVENT_DEDUP_MS = 60_000;
 
 export class ProtectedVmReconciler {
   readonly #options: ReconcilerOptions;
-  readonly #states = new Map<string, ReconcileState>();
+  readonly #state = new Map<string, ReconcileState>();
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
@@ -79,12 +79,12 @@ export class ProtectedVmReconciler {
     const { cluster, log } = this.#options;
     const observed = this.#observe(key);
     if (observed === undefined) {
-      this.#states.delete(key);
+      this.#state.delete(key);
       return undefined;
     }
-    const states = this.#getState(key);
+    const state = this.#getState(key);
     const plan = planProtectedVm(observed);
-    const statusAfterMs = await this.#report(observed, states, plan);
+    const statusAfterMs = await this.#report(observed, state, plan);
     try {
       for (const action of plan.actions) {
         log.info({ protectedVm: key, ...describe(action) }, "performing an action");
@@ -92,57 +92,57 @@ export class ProtectedVmReconciler {
         this.#options.afterAction?.(action.tag);
       }
     } catch (error) {
-      if (error instanceof Outdated) {
+      if (error instanceof StalePlanFailure) {
         log.debug({ protectedVm: key, why: error.message }, "the plan is stale; replanning");
         return OUTDATED_RECHECK_MS;
       }
-      return await this.#refuse(key, states, error);
+      return await this.#refuse(key, state, error);
     }
-    states.refusal = undefined;
+    state.refusal = undefined;
     const soonestMs = Math.min(plan.recheckAfterMs ?? Infinity, statusAfterMs ?? Infinity);
     return Number.isFinite(soonestMs) ? soonestMs : undefined;
   }
 
   #getState(key: string): ReconcileState {
-    const states = this.#states.get(key) ?? emptyState();
-    this.#states.set(key, states);
-    return states;
+    const state = this.#state.get(key) ?? emptyState();
+    this.#state.set(key, state);
+    return state;
   }
 
   #observe(key: string): Observed | undefined {
     const { cluster, nowMs } = this.#options;
-    const states = this.#getState(key);
-    const observed = cluster.observe(key, { previous: states.status, refusal: states.refusal }, nowMs());
+    const state = this.#getState(key);
+    const observed = cluster.observe(key, { previous: state.status, refusal: state.refusal }, nowMs());
     const uid = observed?.protectedVm.metadata.uid;
-    if (observed === undefined || states.uid === undefined || states.uid === uid) {
-      states.uid = uid;
+    if (observed === undefined || state.uid === undefined || state.uid === uid) {
+      state.uid = uid;
       return observed;
     }
-    this.#states.set(key, { ...emptyState(), uid });
+    this.#state.set(key, { ...emptyState(), uid });
     return cluster.observe(key, { previous: undefined, refusal: undefined }, nowMs());
   }
 
   /** Returns the delay after which a rate-limited change of messages or metrics may be written. */
   async #report(
     { protectedVm, previous, nowMs }: Observed,
-    states: ReconcileState,
+    state: ReconcileState,
     { status, events, changes }: Plan,
   ): Promise<number | undefined> {
-    const decision = decideStatusWrite({ status: previous, atMs: states.statusAtMs }, status, {
+    const decision = decideStatusWrite({ status: previous, atMs: state.statusAtMs }, status, {
       withoutMetrics,
       nowMs,
     });
     if (decision.tag === "write") {
       await this.#options.cluster.writeStatus(protectedVm, status);
-      states.status = status;
-      states.statusAtMs = nowMs;
+      state.status = status;
+      state.statusAtMs = nowMs;
       this.#options.afterAction?.("writeStatus");
       for (const change of changes) {
         this.#options.cluster.record(protectedVm, change);
       }
     }
     for (const event of events) {
-      this.#recordOnce(protectedVm, states, { event, nowMs });
+      this.#recordOnce(protectedVm, state, { event, nowMs });
     }
     return decision.tag === "later" ? decision.afterMs : undefined;
   }
@@ -166,15 +166,15 @@ export class ProtectedVmReconciler {
     }
   }
 
-  async #refuse(key: string, states: ReconcileState, error: unknown): Promise<number> {
+  async #refuse(key: string, state: ReconcileState, error: unknown): Promise<number> {
     const refusal = await this.#options.cluster.explainRefusal(error);
     if (refusal === undefined) {
       throw error;
     }
     this.#options.log.warn({ protectedVm: key, refusal }, "refused by the API server");
-    states.refusal = refusal;
+    state.refusal = refusal;
     const observed = this.#observe(key);
-    const laterMs = observed && (await this.#report(observed, states, planProtectedVm(observed)));
+    const laterMs = observed && (await this.#report(observed, state, planProtectedVm(observed)));
     return Math.min(REFUSED_RECHECK_MS, laterMs ?? Infinity);
   }
 }

@@ -59,7 +59,7 @@ const hostState = (node: Node, guest: string, state = "OutOfService"): string =>
 const ofRecovery = (name: string): Labels => ({ namespace: "shop", name, policy: "far-away" });
 const ofCopy: Labels = { site: "hamburg", guest: "shop/web" };
 const guests = Array.from({ length: 10 }, (_, index) => `guest-${index}`);
-const calm: Series = {
+const baseline: Series = {
   ...join(guests.map(buildGuest)),
   ...join(
     nodes.map((node) => ({
@@ -83,8 +83,8 @@ const calm: Series = {
 
 /** The series of an unresponsive agent. Prometheus reports the target as down while its pod exists. */
 function silence(node: Node, hasPod = true): Series {
-  const own = Object.keys(calm).filter((name) => name.includes(`instance="${node}:9443"`));
-  const silent = Object.fromEntries(own.map((name) => [name, calm[name]?.replace("x60", "x9 stale") ?? vanishes]));
+  const own = Object.keys(baseline).filter((name) => name.includes(`instance="${node}:9443"`));
+  const silent = Object.fromEntries(own.map((name) => [name, baseline[name]?.replace("x60", "x9 stale") ?? vanishes]));
   return { ...silent, [ofAgent(node, "up")]: hasPod ? ends : vanishes };
 }
 
@@ -129,7 +129,7 @@ const ofNodes: readonly AlertCase[] = [
     series: {
       ...silence("node-a", false),
       ...takenOver,
-      ...Object.fromEntries(Object.keys(calm).flatMap((name) => (name.includes("operator:") ? [[name, "_"]] : []))),
+      ...Object.fromEntries(Object.keys(baseline).flatMap((name) => (name.includes("operator:") ? [[name, "_"]] : []))),
     },
     atMinute: 7,
     fires: {
@@ -157,7 +157,9 @@ const ofNodes: readonly AlertCase[] = [
   })),
   {
     when: "[alert-all-lost] everything is lost but Prometheus",
-    series: Object.fromEntries(Object.entries(calm).map(([name, values]) => [name, values.replace("x60", "x9 stale")])),
+    series: Object.fromEntries(
+      Object.entries(baseline).map(([name, values]) => [name, values.replace("x60", "x9 stale")]),
+    ),
     atMinute: 15,
     fires: {
       TwinrunAllAgentsMissing: [
@@ -550,7 +552,7 @@ const ofServices: readonly AlertCase[] = [
 test("each alert fires for the node that it is about, and no other does", () => {
   const cases = [...ofNodes, ...ofOneCases, ...ofServices].map((each) => ({
     ...each,
-    series: { ...calm, ...each.series },
+    series: { ...baseline, ...each.series },
   }));
   expect(evaluateAlerts(cases)).toBe("");
   const tried = new Set(cases.flatMap(({ fires }) => Object.keys(fires)));

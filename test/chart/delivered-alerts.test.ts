@@ -41,7 +41,7 @@ function buildOperatorPod(lost: readonly string[]): ScrapedPod {
     const primary = lost.includes("node-b") ? undefined : { node: "node-b", vmi: { namespace: "shop", name } };
     return { metadata: { namespace: "shop", name }, status: { guest: guestOf(name), term: 3, primary } };
   });
-  const own = metrics.write({
+  const own = metrics.format({
     waitingCount: 0,
     failingCount: 0,
     drPolicies: [],
@@ -83,15 +83,15 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
     ({ kind }) => kind === "PodMonitor",
   );
   const directory = mkdtempSync(join(tmpdir(), "twinrun-delivered-"));
-  const person = await WebReceiver.open();
+  const webhook = await WebReceiver.open();
   const alertmanager = await planAlertmanager(directory, {
     route: { receiver: "person", group_by: ["..."], group_wait: "1s" },
-    receivers: [{ name: "person", webhook_configs: [{ url: person.url, send_resolved: false }] }],
+    receivers: [{ name: "person", webhook_configs: [{ url: webhook.url, send_resolved: false }] }],
   });
   const prometheus = await Prometheus.start(monitors, pods, readRules(), alertmanager.port);
   cleanups.push(async () => {
     await Promise.all([prometheus.stop(), alertmanager.kill()]);
-    person.close();
+    webhook.close();
     rmSync(directory, { recursive: true });
   });
   // Until every pod is scraped other alerts fire, because the rules do not wait here. So Alertmanager starts later.
@@ -105,8 +105,10 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
       : undefined;
   });
   await alertmanager.start();
-  await waitToSee("the receiver is notified", () => person.posts[expected.length - 1]);
-  const delivered = person.posts.flatMap(({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts);
+  await waitToSee("the receiver is notified", () => webhook.posts[expected.length - 1]);
+  const delivered = webhook.posts.flatMap(
+    ({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts,
+  );
   const delivery = { prometheus, summaries: listSummaries(delivered) };
   // On a busy machine a scrape can miss its one second. Other alerts rightly fire then, so the scenario is repeated.
   const isDisturbed =

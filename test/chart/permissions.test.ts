@@ -296,11 +296,11 @@ async function waitForPolicies(): Promise<void> {
           usages: ["digital signature", "client auth"],
         },
       };
-      const made = await send(agent, "POST", requests, { body });
-      expectSuccess(made);
-      const { metadata } = made.body as { readonly metadata: { readonly name: string } };
+      const created = await send(agent, "POST", requests, { body });
+      expectSuccess(created);
+      const { metadata } = created.body as { readonly metadata: { readonly name: string } };
       const condition = { type: "Approved", status: "True", reason: "Mine", message: "" };
-      const granted = { ...(made.body as Json), status: { conditions: [condition] } };
+      const granted = { ...(created.body as Json), status: { conditions: [condition] } };
       expectRefused(await send(agent, "PUT", `${requests}/${metadata.name}/approval`, { body: granted }), rbac);
       expectRefused(await send(agent, "PUT", `${requests}/${metadata.name}/status`, { body: granted }), rbac);
       expectSuccess(await send(operator, "PUT", `${requests}/${metadata.name}/approval`, { body: granted }));
@@ -469,9 +469,9 @@ async function waitForPolicies(): Promise<void> {
           usages: ["digital signature", "client auth"],
         },
       };
-      const made = (await requestAsAdmin("POST", requests, body)) as { readonly metadata: Json };
+      const created = (await requestAsAdmin("POST", requests, body)) as { readonly metadata: Json };
       const condition = { type: "Approved", status: "True", reason: "Mine", message: "" };
-      const granted = { ...made, status: { conditions: [condition] } };
+      const granted = { ...created, status: { conditions: [condition] } };
       expectRefused(
         await send(operator, "PUT", `${requests}/kubelet/approval`, { body: granted }),
         /not permitted to approve/,
@@ -703,9 +703,9 @@ async function waitForPolicies(): Promise<void> {
     test("writes the data that reverts an adoption", async () => {
       const message = byPolicy("guest-marks");
       const original = { "twinrun.dev/original": JSON.stringify({ template: { metadata: guestMarks } }) };
-      const made = { ...vm("web-o"), metadata: { name: "web-o", annotations: original } };
-      expectRefused(await send(tenant, "POST", vms, { body: made }), rbac);
-      expectRefused(await send(administrator, "POST", vms, { body: made }), message);
+      const created = { ...vm("web-o"), metadata: { name: "web-o", annotations: original } };
+      expectRefused(await send(tenant, "POST", vms, { body: created }), rbac);
+      expectRefused(await send(administrator, "POST", vms, { body: created }), message);
       expectSuccess(await send(administrator, "POST", vms, { body: vm("web-o") }));
       const patch = { body: { metadata: { annotations: original } }, type: jsonMergePatch };
       expectRefused(await send(administrator, "PATCH", `${vms}/web-o`, patch), message);
@@ -854,8 +854,8 @@ async function waitForPolicies(): Promise<void> {
     test("changes hotpluggable fields of a protected VirtualMachine; other fields and VMs are unaffected", async () => {
       const spec = { volumes: [{ name: "a" }], domain: { cpu: { sockets: 1 } } };
       for (const name of ["web-m", "plain-m"]) {
-        const made = { ...vm(name), spec: { runStrategy: "Manual", template: { metadata: {}, spec } } };
-        expectSuccess(await send(administrator, "POST", vms, { body: made }));
+        const created = { ...vm(name), spec: { runStrategy: "Manual", template: { metadata: {}, spec } } };
+        expectSuccess(await send(administrator, "POST", vms, { body: created }));
       }
       const adopt = { body: { spec: { template: { metadata: guestMarks } } }, type: jsonMergePatch };
       expectSuccess(await send(operator, "PATCH", `${vms}/web-m`, adopt));
@@ -950,8 +950,8 @@ async function waitForPolicies(): Promise<void> {
     test("changes the template of a running VM, or the volumes of a stopped one", async () => {
       const own = `${twinrun}/namespaces/${shop}/protectedvms`;
       const volumes = [{ name: "system", dataVolume: { name: "web" } }];
-      const made = buildProtectedVm(buildTemplate({ volumes }));
-      await requestAsAdmin("POST", own, { ...made, metadata: { name: "shelf", namespace: shop } });
+      const created = buildProtectedVm(buildTemplate({ volumes }));
+      await requestAsAdmin("POST", own, { ...created, metadata: { name: "shelf", namespace: shop } });
       const change = async (instance: Json, more: Json = {}): Promise<ApiResponse> => {
         const spec = { virtualMachineTemplate: { spec: { ...more, template: { spec: instance } } } };
         return send(tenant, "PATCH", `${own}/shelf?dryRun=All`, { body: { spec }, type: jsonMergePatch });

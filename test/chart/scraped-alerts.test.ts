@@ -54,7 +54,7 @@ function formatOperatorMetrics(): string {
   };
   const protectedVm = { metadata: { namespace: "shop", name: "orders" }, status: { faults: [fault] } };
   const nothing = { waitingCount: 0, failingCount: 0, drPolicies: [], pairs: [], nodes: [], agents: [] };
-  return metrics.write({ ...nothing, protectedVms: [protectedVm] });
+  return metrics.format({ ...nothing, protectedVms: [protectedVm] });
 }
 
 (remedy === undefined ? describe : describe.skip)("with the chart's PodMonitors", () => {

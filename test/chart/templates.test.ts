@@ -301,13 +301,13 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
           }),
         ),
       );
-    const letIn = ofKind(objects, "NetworkPolicy").flatMap(({ metadata, spec }) =>
+    const allowedPorts = ofKind(objects, "NetworkPolicy").flatMap(({ metadata, spec }) =>
       (spec?.["ingress"] as { readonly ports: readonly { readonly port: number }[] }[]).flatMap(({ ports }) =>
         ports.map(({ port }) => `${metadata.name.replace("twinrun-", "")} ${port}`),
       ),
     );
-    expect([...new Set(letIn)].sort()).toEqual([...new Set(listening)].sort());
-    expect(letIn.length).toBeGreaterThanOrEqual(5);
+    expect([...new Set(allowedPorts)].sort()).toEqual([...new Set(listening)].sort());
+    expect(allowedPorts.length).toBeGreaterThanOrEqual(5);
   });
 
   test("bounds the memory of everything that is not a guest's", () => {

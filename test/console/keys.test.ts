@@ -47,21 +47,21 @@ async function openVnc(browser: ConsoleBrowser) {
   const received: Buffer[] = [];
   sockets[0]?.on("message", (data: Buffer) => void received.push(data));
   /** The RFB KeyEvent for a key release. */
-  const isLetGo = (keysym: number): boolean =>
+  const isReleased = (keysym: number): boolean =>
     Buffer.concat(received).includes(Buffer.of(4, 0, 0, 0, 0, 0, keysym >> 8, keysym & 0xff));
-  return { page, errors, sockets, isLetGo, listKeys: () => screens.flatMap(({ keys }) => keys) };
+  return { page, errors, sockets, isLetGo: isReleased, listKeys: () => screens.flatMap(({ keys }) => keys) };
 }
 
 describePages("the console by keyboard", (browser) => {
   test("the VNC console gets every key until Ctrl+], also across a failover, and no key stays down", async () => {
-    const { page, errors, sockets, isLetGo, listKeys } = await openVnc(browser());
+    const { page, errors, sockets, isLetGo: isReleased, listKeys } = await openVnc(browser());
     await see(page, "Ctrl+] releases the keyboard.");
     const enter = findButton(page, "Use the keyboard");
     await tabAndEnter(enter);
     await page.keyboard.type("gn/");
     await page.keyboard.press("Tab");
     await page.keyboard.press("Control+]");
-    await waitForCondition(() => isLetGo(CTRL));
+    await waitForCondition(() => isReleased(CTRL));
     expect(listKeys()).toEqual([0x67, 0x6e, 0x2f, TAB, CTRL]);
     expect(await hasFocus(enter)).toBe(true);
 
@@ -79,14 +79,14 @@ describePages("the console by keyboard", (browser) => {
   });
 
   test("keys that a browser intercepts are sent by buttons", async () => {
-    const { page, isLetGo, listKeys } = await openVnc(browser());
+    const { page, isLetGo: isReleased, listKeys } = await openVnc(browser());
     for (const name of ["Ctrl Alt Del", "Ctrl Alt F1", "Ctrl Alt F2", "Ctrl Alt F7", "Alt Tab", "Windows key"]) {
       await tabAndEnter(findButton(page, name));
     }
-    await waitForCondition(() => isLetGo(0xffeb));
+    await waitForCondition(() => isReleased(0xffeb));
     const withCtrlAlt = [0xffff, 0xffbe, 0xffbf, 0xffc4].flatMap((last) => [CTRL, ALT, last]);
     expect(listKeys()).toEqual([...withCtrlAlt, ALT, TAB, 0xffeb]);
-    expect(listKeys().filter((keysym) => !isLetGo(keysym))).toEqual([]);
+    expect(listKeys().filter((keysym) => !isReleased(keysym))).toEqual([]);
   });
 
   test("the serial console gets every key until Ctrl+]", async () => {

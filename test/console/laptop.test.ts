@@ -11,9 +11,9 @@ import { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 
 const root = join(import.meta.dirname, "../..");
 const directory = mkdtempSync(join(tmpdir(), "twinrun-console-"));
-const ended = new AbortController();
+const abort = new AbortController();
 afterEach(() => {
-  ended.abort();
+  abort.abort();
   rmSync(directory, { recursive: true, force: true });
 });
 
@@ -33,11 +33,11 @@ test("the printed address opens every cluster of the kubeconfig, the browser get
   writeFileSync(opener, '#!/bin/sh\nprintf %s "$*" >"$0.new" && mv "$0.new" "$0.args"\n', { mode: 0o700 });
   const command = spawn(program, ["console", "--kubeconfig", path], {
     env: { ...process.env, DISPLAY: ":0", PATH: `${directory}:${process.env["PATH"] ?? ""}` },
-    signal: ended.signal,
+    signal: abort.signal,
     stdio: ["ignore", "pipe", "pipe"],
   });
   command.on("error", () => undefined);
-  ended.signal.addEventListener("abort", () => void api.close());
+  abort.signal.addEventListener("abort", () => void api.close());
   const [address] = (await once(createInterface({ input: command.stdout }), "line")) as [string];
   const { origin, hash } = new URL(address);
   expect(origin).toMatch(/^http:\/\/127[.]0[.]0[.]1:\d+$/);

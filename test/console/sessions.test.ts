@@ -31,8 +31,9 @@ const ID_TOKEN_MS = ID_TOKEN_SECONDS * 1_000;
 const TOKEN = "a-pasted-token";
 const directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
 const logged: string[] = [];
-const note = (fields: object, message: string): void => void logged.push(`${message} ${inspect(fields, { depth: 9 })}`);
-const log: Log = { debug: note, info: note, warn: note, error: note, child: () => log };
+const record = (fields: object, message: string): void =>
+  void logged.push(`${message} ${inspect(fields, { depth: 9 })}`);
+const log: Log = { debug: record, info: record, warn: record, error: record, child: () => log };
 
 let certificate: Certificate;
 let ca: Buffer;
@@ -75,9 +76,9 @@ async function openReplica(port: number): Promise<ConsoleServer> {
 }
 
 beforeAll(async () => {
-  const authority = await LabCa.create(directory, "ca");
-  certificate = await authority.issue({ name: "loopback", subject: "/CN=loopback", hosts: ["127.0.0.1"] });
-  ca = readFileSync(authority.certPath);
+  const labCa = await LabCa.create(directory, "ca");
+  certificate = await labCa.issue({ name: "loopback", subject: "/CN=loopback", hosts: ["127.0.0.1"] });
+  ca = readFileSync(labCa.certPath);
   await Promise.all([redirecting, canary].map((server) => once(server.listen(0, "127.0.0.1"), "listening")));
   api = await FakeApiServer.open({ [TOKEN]: "tenant" });
   api.put(buildVmView());
@@ -122,7 +123,7 @@ async function pasteToken(): Promise<ConsoleClient> {
 }
 
 /** The provider's address for a new attempt of this user. */
-const begin = async (user: ConsoleClient): Promise<URL> =>
+const startSignIn = async (user: ConsoleClient): Promise<URL> =>
   new URL(String((await user.post("sign-in", { cluster: "berlin", returnTo: "/" })).body["address"]));
 
 describe("signing in at the provider", () => {
@@ -138,7 +139,7 @@ describe("signing in at the provider", () => {
 
   test("the browser gets no token that it can read, in no address and in no cookie", async () => {
     const user = visit();
-    const address = await begin(user);
+    const address = await startSignIn(user);
     expect(address.searchParams.get("code_challenge_method")).toBe("S256");
     const response = await user.post("sign-in", { answer: await user.visitProvider(address.href, "tenant") });
     const { id_token: idToken, refresh_token: refreshToken = "" } = present(provider.granted.at(-1), "tokens");
@@ -152,10 +153,10 @@ describe("signing in at the provider", () => {
 
   test("state: a response for another browser does not sign in", async () => {
     const [first, second] = [visit(), visit()];
-    const response = await first.visitProvider((await begin(first)).href, "tenant");
+    const response = await first.visitProvider((await startSignIn(first)).href, "tenant");
     const refusal = { status: 401, body: { says: expect.stringContaining("started in another browser") } };
     expect(await second.post("sign-in", { answer: response })).toMatchObject(refusal);
-    await begin(second);
+    await startSignIn(second);
     expect(await second.post("sign-in", { answer: response })).toMatchObject(refusal);
     setClock(Date.now() + 11 * MINUTE_MS);
     expect(await first.post("sign-in", { answer: response })).toMatchObject(refusal);
@@ -166,7 +167,7 @@ describe("signing in at the provider", () => {
     ["code_challenge", "A".repeat(43), /invalid_grant/],
   ])("a code that was requested with another %s is refused", async (field, value, message) => {
     const user = visit();
-    const address = await begin(user);
+    const address = await startSignIn(user);
     address.searchParams.set(field, value);
     const response = await user.post("sign-in", { answer: await user.visitProvider(address.href, "tenant") });
     expect(response.body["says"]).toMatch(message);
@@ -283,7 +284,7 @@ describe("well-known providers", () => {
       await restartWith(quirks);
       const user = await signIn();
       expect(await user.list("berlin", "ProtectedVM")).toEqual(["web"]);
-      const scope = (await begin(user)).searchParams.get("scope");
+      const scope = (await startSignIn(user)).searchParams.get("scope");
       expect(scope).toBe(`openid email profile${quirks.omitsOfflineScope === true ? "" : " offline_access"}`);
     },
   );
@@ -364,9 +365,9 @@ describe("guards", () => {
     api.onStream = () => (socket) => {
       socket.pause();
     };
-    const talker = await user.openWatches();
-    const ends = [await visit().openWatches(), talker, user.openStream(screen)].map(awaitEnd);
-    talker.send("x".repeat(5_000));
+    const oversizedSender = await user.openWatches();
+    const ends = [await visit().openWatches(), oversizedSender, user.openStream(screen)].map(awaitEnd);
+    oversizedSender.send("x".repeat(5_000));
     const [, tooLong, broken] = await Promise.all(ends);
     expect([tooLong?.code, broken?.code]).toEqual([1_009, 1_011]);
   });
@@ -402,8 +403,8 @@ const chromium = findChromium();
       const context = await browser.newContext();
       context.setDefaultTimeout(240_000);
       const page = await context.newPage();
-      const wanted = `${replica.address}/berlin/machines?text=web`;
-      await page.goto(wanted);
+      const requestedUrl = `${replica.address}/berlin/machines?text=web`;
+      await page.goto(requestedUrl);
       const button = page.getByRole("button", { name: /^Sign in at 127/ });
       await button.waitFor();
       await page.getByLabel("Token").fill("nobodys-token");
@@ -418,12 +419,12 @@ const chromium = findChromium();
       await page.getByLabel("Name").fill("tenant");
       await page.getByRole("button", { name: "Go on" }).click();
       await page.getByRole("link", { name: "web", exact: true }).waitFor();
-      expect([page.url(), await page.evaluate("document.cookie.includes('twinrun')")]).toEqual([wanted, false]);
+      expect([page.url(), await page.evaluate("document.cookie.includes('twinrun')")]).toEqual([requestedUrl, false]);
       // The next tab is opened after the token has expired.
       const { length } = provider.granted;
       setClock(Date.now() + 2 * ID_TOKEN_MS);
       const second = await context.newPage();
-      await second.goto(wanted);
+      await second.goto(requestedUrl);
       await second.getByRole("link", { name: "web", exact: true }).waitFor();
       expect(provider.granted.length).toBe(length + 1);
       await second.getByRole("button", { name: "Sign out" }).click();

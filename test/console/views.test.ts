@@ -9,7 +9,7 @@ import { fakeWatchdog } from "./sample-installation.ts";
 
 const NOT_KNOWN = "Current state unknown.";
 const now = () => ({ nowMs: Date.now() });
-const readSentence = (page: Page): Promise<string> => page.locator(".tw-head__sentence").innerText();
+const readSummary = (page: Page): Promise<string> => page.locator(".tw-head__sentence").innerText();
 /** A page's watches end one by one, so its alert may appear before its summary changes. */
 const awaitNotKnown = (page: Page): Promise<void> =>
   page.locator(".tw-head__sentence", { hasText: NOT_KNOWN }).filter({ visible: true }).waitFor();
@@ -84,7 +84,7 @@ describePages("the console's views", (browser) => {
     await others.getByText("1 needs attention, 3 protected.").waitFor();
     await second.close();
     await others.locator(".tw-cluster--unseen", { hasText: /Not responding[.] \d+s ago: 1 needs attention/ }).waitFor();
-    expect(await readSentence(page)).toBe("2 of 5 would stop if their node failed now.");
+    expect(await readSummary(page)).toBe("2 of 5 would stop if their node failed now.");
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
     await see(page, NOT_KNOWN);
     await others.getByText("1 needs attention, 1 not protected yet").waitFor();
@@ -207,7 +207,7 @@ describePages("the console's views", (browser) => {
     };
     const { page } = await browser().openPage("incidents");
     await page.getByRole("alert").waitFor();
-    expect(await readSentence(page)).toBe(NOT_KNOWN);
+    expect(await readSummary(page)).toBe(NOT_KNOWN);
   });
 
   test("a node lists its VMs and the state of its agent", async () => {

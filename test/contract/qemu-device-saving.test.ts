@@ -35,7 +35,7 @@ type Options = { readonly hasShim: boolean; readonly queuesCount: number; readon
 /** The VM stays paused and its clocks are fixed, so that two processes have the same state. */
 async function start(build: QemuBuild, { hasShim, queuesCount, extra = [] }: Options): Promise<Qemu> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-saving-"));
-  const words = [
+  const args = [
     ..."-S -nodefaults -display none -machine q35 -accel tcg -m 64 -rtc base=2020-01-01,clock=vm".split(" "),
     ...addKubevirtDevices(["-device", "virtio-net-pci,romfile="], "null"),
     ...["-blockdev", "null-co,node-name=disk,read-zeroes=on"],
@@ -44,7 +44,7 @@ async function start(build: QemuBuild, { hasShim, queuesCount, extra = [] }: Opt
     ...["-qtest", `unix:${directory}/qtest,server=on,wait=off`, "-D", `${directory}/log`, ...extra],
   ];
   const env = { ...process.env, LD_PRELOAD: hasShim ? SHIM_PATH : "" };
-  const child = spawn("setpriv", ["--pdeathsig", "KILL", build.binary, ...words], { env, stdio: "ignore" });
+  const child = spawn("setpriv", ["--pdeathsig", "KILL", build.binary, ...args], { env, stdio: "ignore" });
   const exited = once(child, "exit");
   cleanUps.push(async () => {
     child.kill("SIGKILL");

@@ -50,8 +50,8 @@ async function inspect(
   name: string,
   output: string[] = [],
 ): Promise<Pick<ImageSource, "machine"> & { readonly disks: readonly SourceDisk[] }> {
-  const looking = { expectedFormat: undefined, virtualBytesMax: undefined, configuration: undefined };
-  const source = await findImages([file(name)], looking);
+  const searchOptions = { expectedFormat: undefined, virtualBytesMax: undefined, configuration: undefined };
+  const source = await findImages([file(name)], searchOptions);
   return { ...source, disks: await inspectImages(source, { signal, print: (line) => output.push(line) }) };
 }
 
@@ -101,7 +101,7 @@ describe("every supported format converts to the same raw disk", () => {
 });
 
 describe("invalid images", () => {
-  const makes: Readonly<Record<string, () => void>> = {
+  const creators: Readonly<Record<string, () => void>> = {
     "backing.qcow2": () => {
       qemuImg("create", "-q", "-f", "qcow2", "-b", "/etc/passwd", "-F", "raw", file("backing.qcow2"));
     },
@@ -157,7 +157,7 @@ describe("invalid images", () => {
     { name: "other.vhdx", code: "FormatRefused", names: "qemu-img convert" },
     { name: "missing.qcow2", code: "ENOENT", names: "ENOENT" },
   ])("$name", async ({ name, ...refusal }) => {
-    makes[name]?.();
+    creators[name]?.();
     await expectRefusal(name, refusal);
   });
 });

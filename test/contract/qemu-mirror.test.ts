@@ -72,7 +72,7 @@ describe.each(builds)("$name", (build) => {
       exportName: "disk0",
       isTargetFull: () => target?.isFull === true,
     });
-  const listRemains = async (): Promise<readonly string[]> => {
+  const listLeftovers = async (): Promise<readonly string[]> => {
     const jobs = (await guest.qmp.execute("query-block-jobs", {})).map(({ device }) => device);
     const nodes = await guest.qmp.execute("query-named-block-nodes", { flat: true });
     return [...jobs, ...nodes.map((node) => node["node-name"] ?? "").filter((name) => name.startsWith("twinrun"))];
@@ -111,7 +111,7 @@ describe.each(builds)("$name", (build) => {
     }
     await mirror.stop();
     expect(await mirror.ended).toEqual({ tag: "stopped" });
-    expect(await listRemains()).toEqual([]);
+    expect(await listLeftovers()).toEqual([]);
     await checkpointer.close();
   });
 
@@ -130,7 +130,7 @@ describe.each(builds)("$name", (build) => {
       }
       await mirror.stop();
       server.close();
-      expect(await listRemains()).toEqual([]);
+      expect(await listLeftovers()).toEqual([]);
     }
     expect(events).toEqual([]); // Neither an error of the disk nor a stop that is not ours.
     await guest.waitForTick(guest.lastTick() + 5);
@@ -151,7 +151,7 @@ describe.each(builds)("$name", (build) => {
     }
     server.close();
     await mirror.stop({ cut: true });
-    expect(await listRemains()).toEqual([]);
+    expect(await listLeftovers()).toEqual([]);
     await guest.waitForTick(tick + 5);
   });
 
@@ -172,7 +172,7 @@ describe.each(builds)("$name", (build) => {
     sink = new Sink(sink.bytes.length / 2);
     await listen();
     await expect(startMirror()).rejects.toMatchObject({ detail: { code: "MirrorNotStarted", device: "disk0" } });
-    expect(await listRemains()).toEqual([]);
+    expect(await listLeftovers()).toEqual([]);
     await guest.waitForTick(guest.lastTick() + 5);
   });
 
@@ -242,7 +242,7 @@ describe.each(builds)("$name", (build) => {
     }
     target?.close();
     await failed;
-    expect(await listRemains()).toEqual([]);
+    expect(await listLeftovers()).toEqual([]);
     await guest.waitForTick(guest.lastTick() + 5);
   });
 });

@@ -39,10 +39,10 @@ describe.each(builds)("$name", (build) => {
     const { size: bytes } = statSync(guest.diskPath);
     const unseen = watch(bytes);
     const found: UnmirroredWrite[] = [];
-    const note = (write: UnmirroredWrite): void => {
+    const record = (write: UnmirroredWrite): void => {
       found.push(write);
     };
-    expect(await unseen.take(note)).toBe(false); // Recording was never started.
+    expect(await unseen.collect(record)).toBe(false); // Recording was never started.
     await guest.waitForTick(guest.lastTick() + 5);
 
     const path = join(directory, "nbd");
@@ -56,13 +56,13 @@ describe.each(builds)("$name", (build) => {
       exportName: "disk0",
       isTargetFull: () => target.isFull,
     });
-    expect(await unseen.take(note)).toBe(true);
+    expect(await unseen.collect(record)).toBe(true);
     expect(found).toEqual([{ disk: 0, offset: 0, bytes: 64 * 1024 }]);
-    await unseen.renew();
+    await unseen.rotate();
     await guest.waitForTick(guest.lastTick() + 5);
     await mirror.stop();
     target.close();
-    await unseen.end();
+    await unseen.stopRecording();
     expect(await countBitmaps()).toBe(0);
   });
 
@@ -71,7 +71,7 @@ describe.each(builds)("$name", (build) => {
     { when: "while it read", isExported: true },
   ])("the server of an engine that died $when does not block the next one", async ({ isExported }) => {
     const unseen = watch(statSync(guest.diskPath).size);
-    await unseen.note();
+    await unseen.startRecording();
     const addr = { type: "unix", data: { path: join(directory, "unseen.sock") } } as const;
     await guest.qmp.execute("nbd-server-start", { addr, "max-connections": 1 });
     if (isExported) {
@@ -80,22 +80,22 @@ describe.each(builds)("$name", (build) => {
       const exported = { type: "nbd", id, "node-name": "disk0", name: id, writable: false, bitmaps: [name] } as const;
       await guest.qmp.execute("block-export-add", exported);
     }
-    expect(await unseen.take(() => {})).toBe(!isExported);
-    expect(await unseen.take(() => {})).toBe(true);
+    expect(await unseen.collect(() => {})).toBe(!isExported);
+    expect(await unseen.collect(() => {})).toBe(true);
     expect(await countBitmaps()).toBe(1);
   });
 
   test("a disk whose size QEMU does not know yet has no bitmap, which would crash QEMU", async () => {
     const { size: bytes } = statSync(guest.diskPath);
-    await watch(bytes).note();
+    await watch(bytes).startRecording();
     expect(await countBitmaps()).toBe(1);
-    await watch(bytes + 1024 * 1024).note();
+    await watch(bytes + 1024 * 1024).startRecording();
     expect(await countBitmaps()).toBe(0);
-    expect(await watch(bytes + 1024 * 1024).take(() => {})).toBe(false);
-    await watch(bytes).note();
-    expect(await watch(bytes + 1024 * 1024).take(() => {})).toBe(false);
-    await watch(bytes).note();
-    await watch(bytes + 1024 * 1024).renew();
+    expect(await watch(bytes + 1024 * 1024).collect(() => {})).toBe(false);
+    await watch(bytes).startRecording();
+    expect(await watch(bytes + 1024 * 1024).collect(() => {})).toBe(false);
+    await watch(bytes).startRecording();
+    await watch(bytes + 1024 * 1024).rotate();
     expect(await countBitmaps()).toBe(0);
   });
 });

@@ -61,6 +61,6 @@ export class MigrationWatch {
 }
 
 function formatReport(report: SideLiveProtection | undefined): string {
-  const words = [report?.phase, report?.reason, report?.message].filter((word) => word !== undefined);
-  return report === undefined ? "" : `, attempt ${report.attempt}: ${words.join(", ")}`;
+  const parts = [report?.phase, report?.reason, report?.message].filter((part) => part !== undefined);
+  return report === undefined ? "" : `, attempt ${report.attempt}: ${parts.join(", ")}`;
 }

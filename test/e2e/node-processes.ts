@@ -29,7 +29,7 @@ export class NodeProcess {
       each
         .read("cmdline")
         .split("\0")
-        .some((word) => argument.test(word)),
+        .some((arg) => argument.test(arg)),
     );
   }
 

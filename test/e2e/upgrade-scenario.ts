@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { requestAnnotations } from "../../src/api/requests.ts";
 import { parseGuestPair } from "../../src/api/guest-pair.ts";
 import type { ProtectedVm } from "../../src/api/protected-vm.ts";
-import { SUCCESSOR_LOAD_MS } from "../../src/operator/core/agent-roll.ts";
+import { SUCCESSOR_LOAD_MS } from "../../src/operator/core/agent-rollout.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { mergeJson } from "../../src/lib/json-merge.ts";

@@ -136,27 +136,27 @@ const listEvents = (sites: FakeSites): WatchdogEvent[] => [
 /** Returns the notifications that the page's receiver gets for these incidents, in order. */
 async function deliverAll(page: string, rounds: readonly (readonly Incident[])[]): Promise<string[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-notices-"));
-  const person = await WebReceiver.open();
+  const webhook = await WebReceiver.open();
   const receiver = present(/^```yaml\n(.*?)^```/ms.exec(page)?.[1], "the page has a receiver");
-  const receivers = [parse(receiver.replace(/https:\S+/, person.url)) as object];
+  const receivers = [parse(receiver.replace(/https:\S+/, webhook.url)) as object];
   const alertmanager = await planAlertmanager(directory, { route: STRICT_ROUTE, receivers });
   try {
     await alertmanager.start();
     const tls = { certPath: "/none", keyPath: "/none", caPath: "/none" };
     const alertmanagers = [{ url: `http://127.0.0.1:${alertmanager.port}` }];
     const config = parseWatchdogConfig({ listen: { host: "127.0.0.1" }, tls, alertmanagers }, "the test");
-    const notices: string[] = [];
+    const notifications: string[] = [];
     for (const incidents of rounds) {
       const notified = incidents.map((incident) => ({ incident, isTaken: false }));
       expect((await deliverNotifications(config, notified, Date.now())).problems).toEqual([]);
       for (const incident of incidents) {
-        notices.push(await waitToSee(`${incident.code} is delivered`, () => findNotification(person, incident)));
+        notifications.push(await waitToSee(`${incident.code} is delivered`, () => findNotification(webhook, incident)));
       }
     }
-    return notices;
+    return notifications;
   } finally {
     await alertmanager.kill();
-    person.close();
+    webhook.close();
     rmSync(directory, { recursive: true });
   }
 }
@@ -180,9 +180,9 @@ const wrap = (text: string): string => text.replaceAll(/(?=.{111})(.{1,110}) /g,
     const over = simulate(failures.NodeLost, ({ dead }) => {
       dead.clear();
     });
-    const notices = await deliverAll(page, [INCIDENT_CODES.map((code) => simulate(failures[code])), [over]]);
+    const notifications = await deliverAll(page, [INCIDENT_CODES.map((code) => simulate(failures[code])), [over]]);
     const sections = [...INCIDENT_CODES, "Resolved incident"].map(
-      (heading, index) => `## ${heading}\n\n\`\`\`text\n${wrap(notices[index] ?? "")}\n\`\`\`\n`,
+      (heading, index) => `## ${heading}\n\n\`\`\`text\n${wrap(notifications[index] ?? "")}\n\`\`\`\n`,
     );
     const written = page.slice(0, page.indexOf("\n## ") + 1) + sections.join("\n");
     if (process.env["UPDATE"] === "1") {

@@ -7,7 +7,7 @@ import { parse } from "yaml";
 import { textWith } from "../fixtures/messages.ts";
 import { monitoring } from "../../src/api/monitoring.ts";
 import { run } from "../../src/ui/cli/run.ts";
-import { COMPLETE_WORD } from "../../src/ui/cli/shell/completion.ts";
+import { COMPLETE_COMMAND } from "../../src/ui/cli/shell/completion.ts";
 import type { Terminal } from "../../src/ui/cli/shell/terminal.ts";
 import { readPath } from "../../src/lib/json-merge.ts";
 import { plainPalette } from "../../src/lib/colors.ts";
@@ -140,6 +140,6 @@ test("describe has the sentence and the condition, and a slow guest is ready all
 });
 
 test.each(["slow", "advise"])("%s completes the names of guests, and takes one", async (command) => {
-  expect(await type(`${COMPLETE_WORD} ${command} ord`)).toContain("orders-db");
+  expect(await type(`${COMPLETE_COMMAND} ${command} ord`)).toContain("orders-db");
   expect(await type(`${command} web cache`)).toMatch(/exit status 2$/);
 });

@@ -16,7 +16,7 @@ const waitTimeoutMs = 300_000;
  */
 const failover = { detectionTimeoutMs: 10_000 };
 
-type Variety = {
+type Variant = {
   readonly name: string;
   readonly request?: Partial<GuestRequest>;
   readonly options?: Partial<ClusterOptions>;
@@ -29,7 +29,7 @@ const firmware = ["_4M", ""]
   .filter((code) => existsSync(code))
   .map((code) => ({ code, variables: code.replace("CODE", "VARS") }));
 
-const varieties: readonly Variety[] = [
+const variants: readonly Variant[] = [
   { name: "full comparison as its tracker", options: { tracker: "comparison" } },
   {
     name: "UEFI and its variables",
@@ -39,7 +39,7 @@ const varieties: readonly Variety[] = [
   },
 ];
 
-test.each(varieties)(
+test.each(variants)(
   "a guest with $name survives a kill of its QEMU",
   async ({ request = {}, options = {}, check }) => {
     await withLab({}, async (lab) => {

@@ -3,7 +3,7 @@
  * its disks and connect through a directory of its pod, and reports appear in the pair's status.
  */
 import { expect, test } from "@jest/globals";
-import { PLANNED } from "../../src/cluster/core/faults/takeover-track.ts";
+import { SWITCHOVER_CAUSE } from "../../src/cluster/core/faults/takeover-tracker.ts";
 import { withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
@@ -30,14 +30,14 @@ if (remedy !== undefined) {
       const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
       const cluster = await createPodCluster(lab, plane, guest);
       const run = async (): Promise<void> => {
-        const whole = await cluster.readPair();
-        expect([whole.a?.wantedShape, whole.b?.wantedShape, whole.a?.trouble]).toEqual([
+        const initial = await cluster.readPair();
+        expect([initial.a?.wantedShape, initial.b?.wantedShape, initial.a?.trouble]).toEqual([
           undefined,
           undefined,
           undefined,
         ]);
         expect(cluster.shapes.toSorted()).toEqual(["primary on a", "standby on b"]);
-        expect(whole.a?.disks.map(({ id }) => id)).toEqual(["disk0"]);
+        expect(initial.a?.disks.map(({ id }) => id)).toEqual(["disk0"]);
         const witnesses = startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 20, stallMs: 60_000 });
         const expectReplies = (): Promise<void> => waitForReplies(witnesses, 20, waitTimeoutMs / 4);
         await expectReplies();
@@ -61,7 +61,7 @@ if (remedy !== undefined) {
         // A switchover requested by the operator.
         await cluster.patchPair({ spec: { roles: { term: 3, primary: "host-a" } } });
         const back = await cluster.waitUntilProtected("a", waitTimeoutMs / 4);
-        expect(back.a).toMatchObject({ term: 3, lastTakeover: { cause: PLANNED } });
+        expect(back.a).toMatchObject({ term: 3, lastTakeover: { cause: SWITCHOVER_CAUSE } });
 
         // A requested failover happens once.
         await cluster.patchPair({ metadata: { annotations: { "twinrun.dev/failover-from": "host-a" } } });

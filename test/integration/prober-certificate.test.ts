@@ -30,7 +30,7 @@ const listen = { host, port: 0 };
 const links = [{ name: "direct", localHost: host, peerHost: host }];
 const opened = new Map<PeerService, TlsCredentials>();
 const of = (service: PeerService): TlsCredentials => present(opened.get(service), service);
-const endings: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 
 beforeAll(async () => {
   for (const service of ["prober", "node", "operator", "monitor"] as const) {
@@ -38,7 +38,7 @@ beforeAll(async () => {
   }
 });
 afterAll(async () => {
-  for (const end of endings.reverse()) {
+  for (const end of cleanups.reverse()) {
     await end();
   }
   for (const credentials of opened.values()) {
@@ -47,7 +47,7 @@ afterAll(async () => {
 });
 
 function closeLater<T extends { close(): unknown }>(server: T): T {
-  endings.push(() => server.close());
+  cleanups.push(() => server.close());
   return server;
 }
 
@@ -56,7 +56,7 @@ test.each<[string, (log: Log) => Promise<number>]>([
     "the quorum",
     async (log) => {
       const directory = mkdtempSync(join(tmpdir(), "twinrun-quorum-"));
-      endings.push(() => {
+      cleanups.push(() => {
         rmSync(directory, { recursive: true });
       });
       const store = closeLater(await FileStore.open(directory));
@@ -104,8 +104,9 @@ test.each<[string, (log: Log) => Promise<number>]>([
   ],
 ])("%s rejects a prober", async (_name, open) => {
   const lines: string[] = [];
-  const note = (fields: { error?: Error }, message: string): void => void lines.push(fields.error?.message ?? message);
-  const target = { host, port: await open({ ...silentLog, warn: note, debug: note }) };
+  const record = (fields: { error?: Error }, message: string): void =>
+    void lines.push(fields.error?.message ?? message);
+  const target = { host, port: await open({ ...silentLog, warn: record, debug: record }) };
   const options = { target, credentials: of("prober"), expected: { service: "node" }, timeoutMs: 20_000 } as const;
   const { socket } = await until("it listens", () => connectSecurely(options).catch(() => undefined));
   socket.resume();

@@ -33,9 +33,9 @@ class PointWatch {
   readonly #cluster: Cluster;
   readonly #guest: PlacedGuest;
   readonly #client: ChildProcess;
-  readonly #words: AlternatingEvent[] = [];
+  readonly #events: AlternatingEvent[] = [];
   #failure: Error | undefined;
-  readonly taker = new MinimalCourier();
+  readonly courier = new MinimalCourier();
   #host: PairHost | undefined;
 
   constructor(lab: Lab, cluster: Cluster, guest: PlacedGuest) {
@@ -46,8 +46,8 @@ class PointWatch {
     this.#client = lab.spawn("c", [process.execPath, program, guest.address], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
-    this.#client.on("message", (word) => {
-      this.#words.push(word as AlternatingEvent);
+    this.#client.on("message", (event) => {
+      this.#events.push(event as AlternatingEvent);
     });
     this.#client.on("exit", () => {
       this.#failure = new Error("the client has ended: its guest did not answer, or answered wrongly");
@@ -72,7 +72,7 @@ class PointWatch {
       }
       await sleep(50);
       const sender = await this.connect();
-      const point = sender === undefined ? undefined : await this.taker.takePoint();
+      const point = sender === undefined ? undefined : await this.courier.takePoint();
       if (point !== undefined) {
         await this.#check(point);
         if (host === "either" || sender === host) {
@@ -92,7 +92,7 @@ class PointWatch {
 
   /** A sender that dies before it has notified the other side of its newest point causes a comparison of whole disks. */
   async waitUntilBothKnowNewest(): Promise<void> {
-    const id = JSON.stringify(this.taker.vault.newestPoint);
+    const id = JSON.stringify(this.courier.vault.newestPoint);
     const knows = (host: PairHost): boolean =>
       readFileSync(join(this.#lab.runDirectory(host), this.#guest.name, CHANGED_BLOCKS_HEADER_FILE), "utf8").includes(
         id,
@@ -104,36 +104,36 @@ class PointWatch {
   async connect(): Promise<PairHost | undefined> {
     const { sides } = await this.#cluster.readGuest(this.#guest.name);
     const sender = pairHosts.find((host) => sides[host]?.report?.recovery?.hasDuty === true);
-    if (sender !== undefined && (sender !== this.#host || !this.taker.isConnected)) {
+    if (sender !== undefined && (sender !== this.#host || !this.courier.isConnected)) {
       this.#host = sender;
-      await this.taker.connect(join(this.#lab.runDirectory(sender), this.#guest.name, SOURCE_SOCKET));
+      await this.courier.connect(join(this.#lab.runDirectory(sender), this.#guest.name, SOURCE_SOCKET));
     }
-    return this.taker.isConnected ? sender : undefined;
+    return this.courier.isConnected ? sender : undefined;
   }
 
   async #check({ atMs }: CommittedPoint): Promise<void> {
     await this.#cluster.waitFor(
       "the client has reported all that it did up to the point",
-      () => this.#failure !== undefined || (this.#words.at(-1)?.atMs ?? 0) > atMs + CLOCK_MS,
+      () => this.#failure !== undefined || (this.#events.at(-1)?.atMs ?? 0) > atMs + CLOCK_MS,
       waitTimeoutMs / 4,
     );
     const [first = 0, second = 0] = DISKS.map((disk) => {
       const held = this.#readNumber(disk);
-      expect(held).toBeGreaterThanOrEqual(this.#countWords("answered", disk, atMs - CLOCK_MS));
-      expect(held).toBeLessThanOrEqual(this.#countWords("asked", disk, atMs + CLOCK_MS));
+      expect(held).toBeGreaterThanOrEqual(this.#countEvents("answered", disk, atMs - CLOCK_MS));
+      expect(held).toBeLessThanOrEqual(this.#countEvents("asked", disk, atMs + CLOCK_MS));
       return held;
     });
     expect([first, first - 1]).toContain(second);
   }
 
-  #countWords(tag: AlternatingEvent["tag"], disk: number, untilMs: number): number {
-    const last = this.#words.findLast((word) => word.tag === tag && word.disk === disk && word.atMs <= untilMs);
+  #countEvents(tag: AlternatingEvent["tag"], disk: number, untilMs: number): number {
+    const last = this.#events.findLast((event) => event.tag === tag && event.disk === disk && event.atMs <= untilMs);
     return last?.number ?? 0;
   }
 
   /** The last number that a disk of the point holds, with all before it. */
   #readNumber(disk: number): number {
-    const image = present(this.taker.images[disk], "an image");
+    const image = present(this.courier.images[disk], "an image");
     const start = syncedRange(disk, 0, DISKS.length).firstSector * syncedLayout.sectorBytes;
     const sectors = image.subarray(start, start + syncedLayout.sectorsEach * syncedLayout.sectorBytes);
     const held = findNewestNumber(sectors, disk);
@@ -175,14 +175,14 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       await watch.expectPoint("b", hasLogOnly);
 
       // A courier dies after the vault has received a complete point, but before the confirmation.
-      await watch.taker.takePoint({ diesWhen: "sent" });
+      await watch.courier.takePoint({ diesWhen: "sent" });
       expect((await watch.expectPoints("b", 2)).every(({ wasKnown }) => wasKnown)).toBe(true);
 
       // The log's volume is full after a while: blocks are copied instead.
       await cluster.waitFor(
         "the log is full",
         // The agent's report alone could still be about a log before the last cut.
-        ([view]) => view?.sides.b?.report?.recovery?.isLogFull === true && watch.taker.backlog.markedBytes > 0,
+        ([view]) => view?.sides.b?.report?.recovery?.isLogFull === true && watch.courier.backlog.markedBytes > 0,
         waitTimeoutMs / 4,
       );
       expect((await watch.expectPoints("b", 1)).some(hasLogOnly)).toBe(false);
@@ -222,10 +222,10 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       while (point === undefined) {
         await sleep(100);
         // An engine that is still starting may end the connection.
-        point = (await watch.connect()) === owner ? await watch.taker.takePoint() : undefined;
+        point = (await watch.connect()) === owner ? await watch.courier.takePoint() : undefined;
       }
       expect(point).toMatchObject({ wasKnown: true });
-      watch.taker.close();
+      watch.courier.close();
     });
   },
   waitTimeoutMs,

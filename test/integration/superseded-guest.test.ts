@@ -49,7 +49,7 @@ test(
       await waitForReplies(witnesses, 20, waitTimeoutMs / 4);
 
       await send({ tag: "superseded", by: "ann", reason: "the site was flooded" });
-      const expectStill = async (): Promise<void> => {
+      const expectPaused = async (): Promise<void> => {
         await cluster.waitFor(
           "the status explains why the guest is paused",
           ([view]) =>
@@ -60,7 +60,7 @@ test(
         await sleep(2_500);
         expect(countReplies(witnesses)).toBe(before);
       };
-      await expectStill();
+      await expectPaused();
       // The next engine knows it too, and lets nobody take the guest over.
       const killed = (await cluster.readGuest(guest.name)).sides.a?.enginePid;
       await cluster.killEngine("a", guest.name);
@@ -69,7 +69,7 @@ test(
         ([view]) => (view?.sides.a?.enginePid ?? killed) !== killed,
         waitTimeoutMs / 4,
       );
-      await expectStill();
+      await expectPaused();
       expect((await cluster.readGuest(guest.name)).primary).toBe("a");
 
       await send({ tag: "superseded", by: null, reason: "" });

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
-import { type AgentRollerOptions, runAgentRollout } from "../../src/operator/agent-roller.ts";
+import { type AgentRolloutOptions, runAgentRollout } from "../../src/operator/agent-rollout-controller.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { buildPairOn } from "../fixtures/cluster/pairs-on.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
@@ -45,7 +45,7 @@ const daemonSet = (image: string): KubeObject =>
 describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.filename)("agents", () => {
   let plane: ControlPlane;
   let cluster: Cluster;
-  const play = new AbortController();
+  const stopKubelets = new AbortController();
   let beforeAgentStarts: (() => void) | undefined;
   let fakeKubelet: Promise<void> = Promise.resolve();
 
@@ -57,11 +57,11 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
       await cluster.create({ apiVersion: "v1", kind: "Node", metadata: { name } });
     }
     await cluster.apply(daemonSet("agent:1"), "test");
-    fakeKubelet = playKubelets();
+    fakeKubelet = runFakeKubelets();
   });
 
   afterAll(async () => {
-    play.abort();
+    stopKubelets.abort();
     await fakeKubelet;
     (cluster as Cluster | undefined)?.close();
     await (plane as ControlPlane | undefined)?.stop();
@@ -69,17 +69,17 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
 
   const listPods = async (): Promise<readonly Pod[]> => (await cluster.list<Pod>(podKind, { namespace })).items;
 
-  async function playKubelets(): Promise<void> {
-    while (!play.signal.aborted) {
+  async function runFakeKubelets(): Promise<void> {
+    while (!stopKubelets.signal.aborted) {
       for (const pod of await listPods()) {
-        await playKubelet(pod);
+        await syncPod(pod);
       }
       await sleep(200);
     }
   }
 
   /** The node of a DaemonSet's pod is in its affinity; a scheduler would bind it. */
-  async function playKubelet({ metadata, spec }: Pod): Promise<void> {
+  async function syncPod({ metadata, spec }: Pod): Promise<void> {
     const ref = { kind: podKind, namespace, name: metadata.name };
     const name = nodes.find((node) => JSON.stringify(spec.affinity).includes(node));
     if (metadata.deletionTimestamp !== undefined) {
@@ -125,7 +125,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
       namespace,
       log: silentLog,
       signal: stop.signal,
-    } as unknown as AgentRollerOptions);
+    } as unknown as AgentRolloutOptions);
     await waitForAgents(["node-a agent:1", "node-b agent:2"]);
     beforeAgentStarts = undefined;
     await sleep(6_000); // The operator polls every five seconds.

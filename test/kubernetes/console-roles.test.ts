@@ -43,15 +43,15 @@ type Action = {
   readonly what: string;
   readonly kubectl: string;
   /** Resolves to true if the console performed the action. */
-  readonly console: (visit: ConsoleClient) => Promise<boolean>;
+  readonly console: (client: ConsoleClient) => Promise<boolean>;
   readonly may: readonly User[];
 };
 
 const seeing = (kind: string, plural: string, namespace: string | undefined, may: readonly User[]): Action => ({
   what: `see ${plural} in ${namespace ?? "the cluster"}`,
   kubectl: `get ${plural} ${namespace === undefined ? "--all-namespaces" : `--namespace ${namespace}`}`,
-  console: async (visit) => {
-    const seen = await visit.list(cluster, kind, namespace);
+  console: async (client) => {
+    const seen = await client.list(cluster, kind, namespace);
     expect(seen).toEqual(typeof seen === "string" ? "Forbidden" : expect.any(Array));
     return seen !== "Forbidden";
   },
@@ -60,8 +60,8 @@ const seeing = (kind: string, plural: string, namespace: string | undefined, may
 
 const calling =
   (call: object): Action["console"] =>
-  async (visit) => {
-    const { status, body } = await visit.post("call", { cluster, ...call });
+  async (client) => {
+    const { status, body } = await client.post("call", { cluster, ...call });
     expect({ status, body }).toMatchObject({ status: status === 403 ? 403 : 200 });
     return status === 200;
   };
@@ -69,8 +69,8 @@ const calling =
 /** For actions that cannot succeed because nothing runs: an authorized user gets `failure` instead of a refusal. */
 const trying =
   (call: object, failure: RegExp): Action["console"] =>
-  async (visit) => {
-    const { body } = await visit.post("call", { cluster, ...call });
+  async (client) => {
+    const { body } = await client.post("call", { cluster, ...call });
     const output = JSON.stringify(body);
     const isRefused = /forbidden/i.test(output);
     expect(output).toMatch(isRefused ? /cannot (list|get|create|update|patch) resource/ : failure);
@@ -79,10 +79,10 @@ const trying =
 
 const importing =
   (namespace: string): Action["console"] =>
-  async (visit) => {
+  async (client) => {
     const disks = [{ virtualBytes: 2 ** 20, identity: "0".repeat(16), isBlank: true }];
     const options = { texts: { name: "disk", image: "twinrun" }, isOverwriting: false, isVolumeOnly: true, disks };
-    const end = await visit.transfer({ tag: "import", step: "check", cluster, namespace, ...options });
+    const end = await client.transfer({ tag: "import", step: "check", cluster, namespace, ...options });
     expect(end).toMatchObject(
       end.tag === "done" ? {} : { code: "Refused", says: expect.stringMatching(/pods.*twinrun-transfer/) },
     );
@@ -140,8 +140,8 @@ const inNamespace = (namespace: string, may: readonly User[]): readonly Action[]
   ...["screen", "serial"].map((stream) => ({
     what: `open the ${stream} in ${namespace}`,
     kubectl: `get --raw /apis/${STREAM_API_VERSION}/namespaces/${namespace}/protectedvms/web/${stream}`,
-    console: async (visit: ConsoleClient) => {
-      const { code } = await awaitEnd(visit.openStream({ stream, cluster, namespace, name: "web" }));
+    console: async (client: ConsoleClient) => {
+      const { code } = await awaitEnd(client.openStream({ stream, cluster, namespace, name: "web" }));
       expect([4_403, 4_404]).toContain(code);
       return code === 4_404;
     },
@@ -238,7 +238,7 @@ const programs = ["etcd", "kube-apiserver", "kube-controller-manager", "kubectl"
 
 describeWith(programs, import.meta.filename)("the console and kubectl allow the same", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
-  const endings: (() => Promise<unknown>)[] = [() => rm(directory, { recursive: true })];
+  const cleanups: (() => Promise<unknown>)[] = [() => rm(directory, { recursive: true })];
   let plane: ControlPlane;
   let admin: Cluster;
   let provider: LoopbackProvider;
@@ -251,11 +251,11 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     ca = readFileSync(authority.certPath);
     const port = await findFreePort();
     provider = await LoopbackProvider.open(certificate, `https://127.0.0.1:${port}${SIGNED_IN_PATH}`);
-    endings.push(() => provider.close());
+    cleanups.push(() => provider.close());
     const oidc = { issuer: provider.issuer, clientId: providerClient.id, caPath: authority.certPath };
     plane = await startControlPlane({ with: ["kube-controller-manager"], oidc });
     admin = Cluster.fromKubeconfig(plane.kubeconfigPath);
-    endings.push(() => {
+    cleanups.push(() => {
       admin.close();
       return plane.stop();
     });
@@ -264,12 +264,12 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     const clusters = [{ name: cluster, server: plane.url, caPath: plane.ca.certPath, trustsOidc: true }];
     const config = { clusters, oidc: { ...oidc, clientSecretPath }, logLevel: "debug" };
     server = await ConsoleProcess.start({ port, certificate, config });
-    endings.push(() => server.stop());
+    cleanups.push(() => server.stop());
     await fillCluster();
   }, waitTimeoutMs);
 
   afterAll(async () => {
-    for (const end of endings.toReversed()) {
+    for (const end of cleanups.toReversed()) {
       await end();
     }
   }, waitTimeoutMs);
@@ -349,15 +349,15 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
   test.each(USERS)(
     "to the %s",
     async (user) => {
-      const visit = new ConsoleClient(server.address, ca);
+      const client = new ConsoleClient(server.address, ca);
       // The API server fetches the provider's keys some time after its start.
       await retry(async () => {
-        expect((await visit.signInAtProvider(cluster, user)).body).toHaveProperty("returnTo");
+        expect((await client.signInAtProvider(cluster, user)).body).toHaveProperty("returnTo");
       });
       const token = provider.granted.at(-1)?.id_token ?? "";
       const seen = [];
       for (const { what, kubectl, console: tryConsole } of actions) {
-        seen.push({ what, kubectl: await runKubectl(token, kubectl), console: await tryConsole(visit) });
+        seen.push({ what, kubectl: await runKubectl(token, kubectl), console: await tryConsole(client) });
       }
       expect(seen).toEqual(
         actions.map(({ what, may }) => ({ what, kubectl: may.includes(user), console: may.includes(user) })),
@@ -365,7 +365,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
       // The pages ask this to tell whether a button can be used.
       const resourceAttributes = { group: "twinrun.dev", resource: "protectedvms", verb: "patch", namespace: "shop" };
       const review = { verb: "create", cluster, kind: "SelfSubjectAccessReview", spec: { resourceAttributes } };
-      expect((await visit.post("call", review)).body).toMatchObject({ status: { allowed: user !== "viewer" } });
+      expect((await client.post("call", review)).body).toMatchObject({ status: { allowed: user !== "viewer" } });
       expect(server.output).not.toContain(token);
     },
     waitTimeoutMs,
@@ -380,14 +380,14 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
       const subjects = [{ kind: "ServiceAccount", namespace: "shop", name: "default" }];
       const binding = { ...bind("viewer", "view", "shop"), metadata: { name: "account", namespace: "shop" } };
       await admin.apply({ ...binding, subjects } as KubeObject, "test");
-      const visit = new ConsoleClient(server.address, ca);
-      expect((await visit.post("sign-in", { cluster, token: issued?.status.token })).status).toBe(200);
+      const client = new ConsoleClient(server.address, ca);
+      expect((await client.post("sign-in", { cluster, token: issued?.status.token })).status).toBe(200);
       await retry(async () => {
-        expect(await visit.list(cluster, "ProtectedVM", "shop")).toEqual(["web"]);
+        expect(await client.list(cluster, "ProtectedVM", "shop")).toEqual(["web"]);
       });
       await admin.apply({ ...binding, subjects: [] } as KubeObject, "test");
       await retry(async () => {
-        expect(await visit.list(cluster, "ProtectedVM", "shop")).toBe("Forbidden");
+        expect(await client.list(cluster, "ProtectedVM", "shop")).toBe("Forbidden");
       });
       expect(await server.stop()).toBe(0);
     },

@@ -96,7 +96,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with the definit
       log: silentLog,
     });
     reporter.guestChanged(name);
-    for (let looks = 0; looks < 150 && (await readPair())?.status === undefined; looks += 1) {
+    for (let polls = 0; polls < 150 && (await readPair())?.status === undefined; polls += 1) {
       await sleep(100);
     }
     reporter.close();
@@ -107,7 +107,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with the definit
   test("the operator still changes a pair", async () => {
     const operator = new KubeProtectedVmCluster({
       cluster,
-      schemaFit: new CrdCompatibility(silentLog),
+      crdCompatibility: new CrdCompatibility(silentLog),
       caches: { pairs: { list: () => [] } },
       isLeader: () => true,
     } as unknown as KubeClusterOptions);

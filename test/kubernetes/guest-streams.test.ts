@@ -100,7 +100,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
       await admin.create({ apiVersion: "v1", kind: "Namespace", metadata: { name } });
     }
     await installKinds();
-    kubevirt = await playKubeVirt();
+    kubevirt = await startFakeKubeVirt();
     await startOperators();
     [alice, bob] = await Promise.all([openUser("alice"), openUser("bob")]);
     await grant("alice", { kind: "Role", name: "looks" });
@@ -151,7 +151,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
     await admin.apply({ apiVersion: "v1", kind: "Service", metadata: { name, namespace }, spec } as KubeObject, "test");
   }
 
-  async function playKubeVirt(): Promise<KubeVirtStreams> {
+  async function startFakeKubeVirt(): Promise<KubeVirtStreams> {
     await createService("kubevirt", "virt-api");
     const hosts = ["virt-api.kubevirt.svc"];
     const certificate = await plane.ca.issue({ name: "virt-api", subject: "/CN=virt-api", hosts });
@@ -392,17 +392,17 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
       expect(serial.output()).toContain("Press Ctrl+] to leave");
       await until("the port is printed", () => /127[.]0[.]0[.]1::[0-9]+/.test(proxy.output()));
       const port = Number(/::([0-9]+)/.exec(proxy.output())?.[1]);
-      const look = (): { readonly text: () => string; readonly closed: Promise<unknown> } => {
+      const connectViewer = (): { readonly text: () => string; readonly closed: Promise<unknown> } => {
         const viewer = connect(port, "127.0.0.1");
         let text = "";
         viewer.on("data", (part: Buffer) => (text += part.toString())).on("error", () => undefined);
         return { text: () => text, closed: new Promise((resolve) => viewer.once("close", resolve)) };
       };
-      const before = look();
+      const before = connectViewer();
       await until("the viewer sees the screen", () => before.text().includes("shop/web-node-a vnc"));
       await runOn("node-b");
       await before.closed;
-      const after = look();
+      const after = connectViewer();
       await until("the viewer sees the screen again", () => after.text().includes("shop/web-node-b vnc"));
       await until("the serial console resumes", () => serial.output().includes("shop/web-node-b console"));
       serial.child.stdin?.write(Buffer.from([0x1d]));

@@ -54,33 +54,33 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
   };
 
   describe("a reflector", () => {
-    let way: LossyProxy;
+    let proxy: LossyProxy;
     let cluster: Cluster;
     let reflector: Reflector<KubeObject> | undefined;
     const changes: string[] = [];
 
     const follow = async (timing: Partial<ReflectorTiming> = {}): Promise<Reflector<KubeObject>> => {
-      const made = new Reflector<KubeObject>({
+      const created = new Reflector<KubeObject>({
         cluster,
         kind: configMaps,
         scope: { namespace: "default" },
         timing: { backoffMaxMs: 500, responseTimeoutMs: 2_000, ...timing },
       });
-      made.onChange(({ key, before, after }) => {
+      created.onChange(({ key, before, after }) => {
         const what = before === undefined ? "made" : after === undefined ? "gone" : "changed";
         changes.push(`${key.replace("default/", "")} ${what}`);
       });
-      made.start();
-      await made.synced();
+      created.start();
+      await created.synced();
       changes.length = 0;
-      reflector = made;
-      return made;
+      reflector = created;
+      return created;
     };
 
     beforeEach(async () => {
-      way = await openLossyProxy(plane.url);
+      proxy = await openLossyProxy(plane.url);
       const path = join(plane.kubeconfigPath, "../swallowed.kubeconfig");
-      writeFileSync(path, readFileSync(plane.kubeconfigPath, "utf8").replace(plane.url, way.url));
+      writeFileSync(path, readFileSync(plane.kubeconfigPath, "utf8").replace(plane.url, proxy.url));
       cluster = Cluster.fromKubeconfig(path);
       await direct.create(configMap("kept"));
     });
@@ -88,7 +88,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
     afterEach(async () => {
       await reflector?.stop();
       cluster.close();
-      way.close();
+      proxy.close();
       for (const { metadata } of (await direct.list(configMaps, { namespace: "default" })).items) {
         await direct.remove(refOf(metadata.name));
       }
@@ -96,11 +96,11 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
 
     test("resumes after the connection was cut, without listing again", async () => {
       const { listedCount } = await follow();
-      way.dropsResponses = true;
+      proxy.dropsResponses = true;
       await direct.create(configMap("meanwhile"));
       await sleep(1_500);
       expect(changes).toEqual([]);
-      way.dropsResponses = false;
+      proxy.dropsResponses = false;
       await until(() => changes.length > 0);
       expect(changes).toEqual(["meanwhile made"]);
       expect(present(reflector, "reflector").listedCount).toBe(listedCount);
@@ -108,7 +108,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
 
     test("finds a connection that is silently dead", async () => {
       await follow({ idleTimeoutMs: 1_000 });
-      way.freeze();
+      proxy.freeze();
       await direct.remove(refOf("kept"));
       await until(() => changes.length > 0);
       expect(changes).toEqual(["kept gone"]);
@@ -134,7 +134,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
         const replaced = await direct.create(configMap("replaced"));
         await until(() => changes.includes("replaced made"));
         changes.length = 0;
-        way.dropsResponses = true;
+        proxy.dropsResponses = true;
         await direct.remove(refOf("kept"));
         await direct.remove(refOf("replaced"));
         await direct.create(configMap("replaced"));
@@ -142,7 +142,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
         // The watch cache is empty after a restart.
         await restartApiServer();
         await sleep(500);
-        way.dropsResponses = false;
+        proxy.dropsResponses = false;
         await until(() => changes.length === 3);
         expect([...changes].sort()).toEqual(["kept gone", "new made", "replaced changed"]);
         const { listedCount } = present(reflector, "reflector");
@@ -155,14 +155,14 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
     );
 
     test("waits for a server that is not there yet, and can be stopped while it waits", async () => {
-      way.dropsResponses = true;
+      proxy.dropsResponses = true;
       const waiting = new Reflector<KubeObject>({ cluster, kind: configMaps });
       waiting.start();
       await sleep(300);
       expect(waiting.isSynced).toBe(false);
       await waiting.stop();
       await waiting.synced();
-      way.dropsResponses = false;
+      proxy.dropsResponses = false;
       expect((await follow()).isSynced).toBe(true);
     });
   });

@@ -59,15 +59,15 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
     }, startMsMax);
 
     test("an object is created, read, applied, patched, replaced and removed", async () => {
-      const made = await cluster.create(configMap("a", { one: "1" }));
-      expect(await cluster.read<ConfigMap>(refOf("a"))).toEqual(made);
+      const created = await cluster.create(configMap("a", { one: "1" }));
+      expect(await cluster.read<ConfigMap>(refOf("a"))).toEqual(created);
       expect(await codeOf(cluster.create(configMap("a")))).toBe("AlreadyExists");
       const applied = await cluster.apply(configMap("a", { two: "2" }), "twinrun-test");
       expect(applied.data).toEqual({ one: "1", two: "2" });
       expect(await codeOf(cluster.apply(configMap("a", { one: "9" }), "other", { force: false }))).toBe("Conflict");
       const patched = await cluster.patch<ConfigMap>(refOf("a"), { data: { one: null } });
       expect(patched.data).toEqual({ two: "2" });
-      expect(await codeOf(cluster.replace(made))).toBe("Conflict");
+      expect(await codeOf(cluster.replace(created))).toBe("Conflict");
       const replaced = await cluster.replace({ ...patched, data: {} });
       expect(replaced.data).toBeUndefined();
       expect(await codeOf(cluster.remove(refOf("a"), { uid: "another" }))).toBe("Conflict");
@@ -130,18 +130,18 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       }
       const pairs = kindOf("twinrun.dev/v1alpha1", "GuestPair");
       await until(() => cluster.hasResource(pairs));
-      const made = await cluster.create(pair as unknown as KubeObject);
+      const created = await cluster.create(pair as unknown as KubeObject);
       const intent = (node: string, state = "protected"): KubeObject & { status: object } => ({
-        apiVersion: made.apiVersion,
-        kind: made.kind,
-        metadata: { name: made.metadata.name, namespace },
+        apiVersion: created.apiVersion,
+        kind: created.kind,
+        metadata: { name: created.metadata.name, namespace },
         status: { sides: [{ ...buildReportedSide(node, buildReport()), state }] },
       });
       const first = await cluster.applyStatus(intent("node-a"), "twinrun-agent-node-a");
       const second = await cluster.applyStatus(intent("node-b"), "twinrun-agent-node-b");
       expect(first.status).toMatchObject({ sides: [{ node: "node-a" }] });
       expect(second.status).toMatchObject({ sides: [{ node: "node-a" }, { node: "node-b" }] });
-      expect(second.metadata.generation).toBe(made.metadata.generation);
+      expect(second.metadata.generation).toBe(created.metadata.generation);
       const again = await cluster.applyStatus(intent("node-b"), "twinrun-agent-node-b");
       expect(again.metadata.resourceVersion).toBe(second.metadata.resourceVersion);
       const conflict: unknown = await cluster
@@ -170,7 +170,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       ]);
       const spec = { request: pem.toString("base64"), signerName: "twinrun.dev/node", usages: ["client auth"] };
       const metadata = { name: "node-a" };
-      const made = await cluster.create<Request>({
+      const created = await cluster.create<Request>({
         apiVersion: requests.apiVersion,
         kind: requests.kind,
         metadata,
@@ -179,7 +179,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       const ref = { kind: requests, name: "node-a" };
       const condition = { type: "Approved", status: "True", reason: "ByOperator", message: "It is an agent's." };
       const approved = await cluster.putSubresource<Request>(ref, "approval", {
-        ...made,
+        ...created,
         status: { conditions: [condition] },
       });
       const certificate = readFileSync(plane.ca.certPath).toString("base64");

@@ -118,7 +118,7 @@ const condition = (type: string, status: string, reason: string, message: string
 });
 const ready = condition("Ready", "True", "Protected", "the standby on node-b is in sync");
 const side = (node: string, name = "web"): Json => ({ node, vmi: { namespace: "shop", name } });
-const calmStatus = {
+const healthyStatus = {
   observedGeneration: 1,
   guest: "web-0a1b2c3d",
   term: 3,
@@ -324,7 +324,7 @@ async function readMark(node: string): Promise<string> {
       await createInstallation();
       await createVirtualMachine("web", {});
       await send("POST", vmPath, buildProtectedVm());
-      await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
+      await setStatus(`${vmPath}/web`, buildProtectedVm({}, healthyStatus));
       const pair = { ...buildGuestPair(), metadata: { name: "web-0a1b2c3d", namespace: "twinrun" } };
       await send("POST", pairPath, pair);
       const sides = [
@@ -370,10 +370,13 @@ async function readMark(node: string): Promise<string> {
       const ended = new Promise((resolve) => child.once("close", resolve));
       try {
         await waitFor(() => out.includes("node-a"));
-        const conditions = [condition("Ready", "False", "Synchronising", "copying"), ...calmStatus.conditions.slice(1)];
-        await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...calmStatus, conditions }));
+        const conditions = [
+          condition("Ready", "False", "Synchronising", "copying"),
+          ...healthyStatus.conditions.slice(1),
+        ];
+        await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...healthyStatus, conditions }));
         await waitFor(() => out.includes("Synchronising"));
-        await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
+        await setStatus(`${vmPath}/web`, buildProtectedVm({}, healthyStatus));
         await waitFor(() => out.trimEnd().split("\n").length === 4);
       } finally {
         child.kill("SIGINT");
@@ -476,8 +479,8 @@ async function readMark(node: string): Promise<string> {
       expect(dry).toMatchObject({ status: 0 });
       expect(dry.out).toContain("maxAddedLatencyMs: 80");
       expect((await plane.admin.send("GET", `${vmPath}/db`)).status).toBe(404);
-      const made = await twinrun("protect", ...args);
-      expect(made).toMatchObject({ status: 0, out: "protectedvm.twinrun.dev/db created\n" });
+      const created = await twinrun("protect", ...args);
+      expect(created).toMatchObject({ status: 0, out: "protectedvm.twinrun.dev/db created\n" });
       expect(await send("GET", `${vmPath}/db`)).toMatchObject({
         metadata: { annotations: { "twinrun.dev/allow-restart": "true" } },
         spec: { virtualMachineRef: { name: "db" }, placement: { nodes: ["node-b", "node-a"] } },
@@ -534,7 +537,7 @@ async function readMark(node: string): Promise<string> {
 
     test("switchover writes the annotation and waits until the sides have changed", async () => {
       const requested = fulfillRequest("twinrun.dev/switchover-to", async () => {
-        const status = { ...calmStatus, primary: side("node-b"), standby: side("node-a") };
+        const status = { ...healthyStatus, primary: side("node-b"), standby: side("node-a") };
         await setStatus(`${vmPath}/web`, buildProtectedVm({}, status));
       });
       expect(await twinrun("switchover", "web", "-n", "shop")).toMatchObject({
@@ -572,7 +575,7 @@ async function readMark(node: string): Promise<string> {
       expect(await twinrun("failover", "web", "-n", "shop")).toMatchObject({ status: 3 });
       const lastFailover = { cause: "asked for", at: "2026-01-31T08:30:00Z", durationMs: 35, epoch: 41 };
       const requested = fulfillRequest("twinrun.dev/failover-from", async () => {
-        await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...calmStatus, lastFailover }));
+        await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...healthyStatus, lastFailover }));
       });
       const done = await twinrun("failover", "web", "-n", "shop", "--yes");
       expect(done).toMatchObject({ status: 0, out: expect.stringMatching(/node-a.*35 ms/) });
@@ -656,7 +659,7 @@ async function readMark(node: string): Promise<string> {
         `${vmPath}/web`,
         buildProtectedVm(
           {},
-          { ...calmStatus, conditions: [condition("Stalled", "True", "NodesMissing", "node-b is gone: add one")] },
+          { ...healthyStatus, conditions: [condition("Stalled", "True", "NodesMissing", "node-b is gone: add one")] },
         ),
       );
       const { out, status } = await twinrun("doctor", "web", "-n", "shop", "-o", "json");
@@ -668,12 +671,12 @@ async function readMark(node: string): Promise<string> {
         check: "Stalled",
         message: "NodesMissing: node-b is gone: add one",
       });
-      await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
+      await setStatus(`${vmPath}/web`, buildProtectedVm({}, healthyStatus));
     });
 
     test("faults shows what failed with what to do, and clear asks the operator", async () => {
       const record = buildSeenFault({ state: "Isolated" });
-      await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...calmStatus, faults: [record] }));
+      await setStatus(`${vmPath}/web`, buildProtectedVm({}, { ...healthyStatus, faults: [record] }));
       const table = await twinrun("faults", "-A");
       expect(table.out).toMatch(
         /^NAMESPACE +NAME +NODE +COMPONENT +STATE +FAULT +COUNT +LAST SEEN +REPAIRED +MESSAGE$/m,
@@ -696,7 +699,7 @@ async function readMark(node: string): Promise<string> {
       expect(await response).toBe("node-a/disk/system");
       const typed = ["faults", "clear", "-n", "shop", "web", ""];
       expect((await kubectl("__complete", "twinrun", ...typed)).out).toContain("node-a/disk/system\n");
-      await setStatus(`${vmPath}/web`, buildProtectedVm({}, calmStatus));
+      await setStatus(`${vmPath}/web`, buildProtectedVm({}, healthyStatus));
       expect(await twinrun("faults", "-n", "shop")).toMatchObject({
         status: 0,
         out: "",
@@ -737,8 +740,8 @@ async function readMark(node: string): Promise<string> {
     test("support-bundle creates a tar of objects, events and logs, without any secret", async () => {
       const directory = mkdtempSync(join(tmpdir(), "twinrun-bundle-"));
       try {
-        const made = await twinrun("logs", "-f", join(directory, "a.tar"));
-        expect(made).toMatchObject({ status: 0, out: "" });
+        const created = await twinrun("logs", "-f", join(directory, "a.tar"));
+        expect(created).toMatchObject({ status: 0, out: "" });
         const tar = (...args: string[]): string => spawnSync("tar", args, { cwd: directory, encoding: "utf8" }).stdout;
         const names = tar("-tf", "a.tar").trimEnd().split("\n");
         const find = (end: string): string => names.find((name) => name.endsWith(end)) ?? `nothing ends in ${end}`;

@@ -100,28 +100,28 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
   });
 
   test("the outcome is unknown if every response is lost, and a later read shows that it was stored", async () => {
-    const way = await openLossyProxy(plane.url);
-    const store = openStore({ url: way.url, timing: { attemptTimeoutMs: 1_000, timeoutMs: 2_000 } });
+    const proxy = await openLossyProxy(plane.url);
+    const store = openStore({ url: proxy.url, timing: { attemptTimeoutMs: 1_000, timeoutMs: 2_000 } });
     await store.read("warm");
-    way.dropsResponses = true;
+    proxy.dropsResponses = true;
     expect(await store.compareAndSet("lost", undefined, aRecord({ guest: "lost" }))).toMatchObject({ tag: "unknown" });
     expect(await codeOf(store.read("lost"))).toBe("StoreUnavailable");
-    way.dropsResponses = false;
+    proxy.dropsResponses = false;
     expect((await store.read("lost"))?.record).toEqual(aRecord({ guest: "lost" }));
-    way.close();
+    proxy.close();
     await store.close();
   });
 
   test("a silently dead connection is dropped, together with the idle ones", async () => {
-    const way = await openLossyProxy(plane.url);
+    const proxy = await openLossyProxy(plane.url);
     // Trying each in turn would use up the timeout.
-    const store = openStore({ url: way.url, timing: { attemptTimeoutMs: 3_000, timeoutMs: 12_000 } });
+    const store = openStore({ url: proxy.url, timing: { attemptTimeoutMs: 3_000, timeoutMs: 12_000 } });
     await Promise.all(["a", "b", "c", "d"].map((guest) => store.read(guest)));
-    way.freeze();
+    proxy.freeze();
     expect(await store.compareAndSet("frozen", undefined, aRecord({ guest: "frozen" }))).toMatchObject({
       tag: "stored",
     });
-    way.close();
+    proxy.close();
     await store.close();
   });
 

@@ -221,8 +221,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       startOperator();
       await createAccount(plane, { namespace, name: account, rules: agentRules });
       const requester = await openAgent(from, account);
-      const made = await submitCsr(requester, node);
-      expect(await awaitVerdict(made)).toMatchObject({ type: "Denied", reason });
+      const created = await submitCsr(requester, node);
+      expect(await awaitVerdict(created)).toMatchObject({ type: "Denied", reason });
     });
 
     test("is denied one with a token that is bound to no pod", async () => {
@@ -234,18 +234,18 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
 
     test("gets none for what somebody else has approved by hand", async () => {
       await createAccount(plane, { namespace, name: "intruder", rules: agentRules });
-      const made = await submitCsr(await openAgent("node-1", "intruder"), "node-1");
-      const path = `/apis/certificates.k8s.io/v1/certificatesigningrequests/${made}`;
+      const created = await submitCsr(await openAgent("node-1", "intruder"), "node-1");
+      const path = `/apis/certificates.k8s.io/v1/certificatesigningrequests/${created}`;
       const request = (await plane.admin.send("GET", path)).body as object;
       const approval = { type: "Approved", status: "True", reason: "ByHand", message: "" };
       const body = { ...request, status: { conditions: [approval] } };
       expect(await plane.admin.send("PUT", `${path}/approval`, { body })).toMatchObject({ status: 200 });
       startOperator();
       const failed = await waitFor("verdict", async () =>
-        (await readRequestStatus(made)).conditions?.find(({ type }) => type === "Failed"),
+        (await readRequestStatus(created)).conditions?.find(({ type }) => type === "Failed"),
       );
       expect(failed).toMatchObject({ reason: "ForeignAccount" });
-      expect((await readRequestStatus(made)).certificate).toBeUndefined();
+      expect((await readRequestStatus(created)).certificate).toBeUndefined();
     });
 
     test("cannot read the CA's key", async () => {
@@ -517,9 +517,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     const [authority, server, client] = await Promise.all(
       ["twinrun-etcd-ca", "twinrun-etcd-tls", "twinrun-etcd-client-tls"].map(readSecret),
     );
-    const authorityPem = textOf(authority, "tls.crt");
-    expect(authorityPem).not.toBe(textOf(await readSecret("twinrun-ca"), "tls.crt"));
-    expect([server, client].map((secret) => isIssuedBy(textOf(secret, "tls.crt"), authorityPem))).toEqual([true, true]);
+    const caPem = textOf(authority, "tls.crt");
+    expect(caPem).not.toBe(textOf(await readSecret("twinrun-ca"), "tls.crt"));
+    expect([server, client].map((secret) => isIssuedBy(textOf(secret, "tls.crt"), caPem))).toEqual([true, true]);
     expect(server?.metadata.annotations?.["twinrun.dev/issued-for"]).toMatch(
       new RegExp(`^twinrun://quorum/etcd,10[.]96[.][0-9.]+,twinrun-etcd-0[.]${namespace}[.]svc$`),
     );

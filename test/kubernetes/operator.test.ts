@@ -165,8 +165,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   ): Promise<{ readonly guest: string; readonly marks: readonly [string, string] }> {
     const sample = parse(readFileSync(join(root, "config/samples/protected-vm.yaml"), "utf8")) as Stored;
     const object = { ...sample, metadata: { ...sample.metadata, name }, spec: mergeJson(sample.spec ?? {}, spec) };
-    const made = await cluster.apply<KubeObject>(object, "kubectl");
-    const uid = made.metadata.uid ?? "";
+    const created = await cluster.apply<KubeObject>(object, "kubectl");
+    const uid = created.metadata.uid ?? "";
     return { guest: guestNameOf(name, uid), marks: [sideSuffix(uid, "node-a"), sideSuffix(uid, "node-b")] };
   }
 
@@ -590,8 +590,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       output = "";
       const names = Array.from({ length: 8 }, (_, index) => `crowd-${index}`);
       const guests = await Promise.all(names.map((name) => applySample(name)));
-      const made = await Promise.all(guests.map(({ guest }) => waitFor(pairs, "twinrun", guest)));
-      expect(new Set(made.map(({ spec }) => spec?.["port"])).size).toBe(names.length);
+      const created = await Promise.all(guests.map(({ guest }) => waitFor(pairs, "twinrun", guest)));
+      expect(new Set(created.map(({ spec }) => spec?.["port"])).size).toBe(names.length);
       expect(output).not.toMatch(/reconcile failed/);
       for (const [index, name] of names.entries()) {
         await cluster.remove({ kind: protectedVms, namespace: "shop", name });

@@ -1,6 +1,6 @@
 /** Alarms during a control period, in which nothing was injected, each with the probe's actual latency. */
 import type { MonitorEffect } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
-import { gradeSlowness, medianOf, sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
+import { scoreSlowness, medianOf, sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import type { Machine, RecordedRound, Recording } from "./lab/recording.ts";
 import { collectRounds, replayRounds } from "./replay.ts";
 
@@ -50,7 +50,7 @@ function measureAround(
   const around = requests.filter(({ endedAtMs }) => Math.abs(endedAtMs - atMs) <= AROUND_MS).map(({ ms }) => ms);
   const aroundMs = sumOf(around) / around.length;
   const usualMs = medianOf(requests.map(({ ms }) => ms)) ?? NaN;
-  return { aroundMs, usualMs, isReal: gradeSlowness(aroundMs, usualMs) >= 1 };
+  return { aroundMs, usualMs, isReal: scoreSlowness(aroundMs, usualMs) >= 1 };
 }
 
 export function evaluateControlPeriod({ head }: Recording, rounds: readonly RecordedRound[]): ControlPeriod {

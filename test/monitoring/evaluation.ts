@@ -3,7 +3,7 @@
  */
 import type { Slowdown } from "../../src/api/monitoring-status.ts";
 import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
-import { gradeSlowness, trimmedMeanOf } from "../../src/monitoring/core/slowdown/request-window.ts";
+import { scoreSlowness, trimmedMeanOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import { encodeTime } from "../../src/lib/encode-time.ts";
 import { ABLATIONS } from "./layer-ablation.ts";
 import { type ControlPeriod, evaluateControlPeriod } from "./control-alarms.ts";
@@ -126,9 +126,9 @@ function evaluateRun({ head }: Recording, rounds: readonly RecordedRound[], run:
     expected,
     healthyMs,
     injectedMs,
-    isNoticeable: gradeSlowness(injectedMs, healthyMs) >= 1,
+    isNoticeable: scoreSlowness(injectedMs, healthyMs) >= 1,
     isNoticeableToProbe:
-      gradeSlowness(
+      scoreSlowness(
         average(rounds, run.injected, run.over, listProbes),
         average(rounds, run.healthy, run.injected, listProbes),
       ) >= 1,

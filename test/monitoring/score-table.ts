@@ -23,8 +23,8 @@ function formatRows(heads: readonly string[], rows: readonly Row[]): readonly st
     "BLAMED BLIND": ({ ablatedFindingsCount }) => ablatedFindingsCount,
   };
   const columns = [
-    ...heads.map((head, index) => ({ head, cell: ({ names }: Row) => names[index] ?? "" })),
-    ...Object.entries(stats).map(([head, read]) => ({ head, cell: ({ score }: Row) => String(read(score)) })),
+    ...heads.map((header, index) => ({ header, cell: ({ names }: Row) => names[index] ?? "" })),
+    ...Object.entries(stats).map(([header, read]) => ({ header, cell: ({ score }: Row) => String(read(score)) })),
   ];
   return formatTable(columns, rows);
 }

@@ -18,11 +18,11 @@ const GROUPS = [
 ];
 
 describe.each(GROUPS)("on the recordings that $name", (group) => {
-  const judgements = listCommittedRecordings()
+  const evaluations = listCommittedRecordings()
     .filter((path) => basename(path).startsWith("development") === group.isDevelopment)
     .map((path) => evaluateRecording(loadRecording(path)));
-  const runs = judgements.flatMap((judgement) => judgement.runs);
-  const alarms = judgements
+  const runs = evaluations.flatMap((evaluation) => evaluation.runs);
+  const alarms = evaluations
     .flatMap(({ controls }) => controls.flatMap((calm) => calm.alarms))
     .filter(({ isReal }) => !isReal);
 
@@ -39,7 +39,7 @@ describe.each(GROUPS)("on the recordings that $name", (group) => {
     expect(scoreRuns(runs).ablatedFindingsCount).toBeLessThanOrEqual(group.blamedBlindCount);
   });
 
-  if (judgements.some(({ controls }) => controls.length > 0)) {
+  if (evaluations.some(({ controls }) => controls.length > 0)) {
     test("there is no false alarm", () => {
       expect(alarms).toEqual([]);
     });
@@ -58,8 +58,8 @@ describe("the evaluation", () => {
     const entries: Recording["entries"] = recording.entries.map((entry) =>
       entry.kind === "mark" ? { ...entry, expected: "StandbyDisk" } : entry,
     );
-    const judgement = evaluateRecording({ ...recording, entries });
-    const runs: readonly EvaluatedRun[] = judgement.runs.filter(({ cause }) => cause === "clientLink");
+    const evaluation = evaluateRecording({ ...recording, entries });
+    const runs: readonly EvaluatedRun[] = evaluation.runs.filter(({ cause }) => cause === "clientLink");
     expect(scoreRuns(runs)).toMatchObject({
       noticeableCount: 1,
       wrong: 1,
@@ -67,7 +67,7 @@ describe("the evaluation", () => {
       points: -2,
       ablatedFindingsCount: 1,
     });
-    expect(formatScores(judgement)).toContainEqual(
+    expect(formatScores(evaluation)).toContainEqual(
       expect.stringMatching(/^wrong: clientLink, strong, busy: users had/),
     );
   });

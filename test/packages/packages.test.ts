@@ -31,8 +31,8 @@ const findArchive = (kind: string): string => {
 
 describe("the npm package", () => {
   const installation = join(directory, "installation");
-  const npx = (...words: string[]) => {
-    const { status, stdout, stderr } = spawnSync("npx", ["--offline", ...words], {
+  const npx = (...args: string[]) => {
+    const { status, stdout, stderr } = spawnSync("npx", ["--offline", ...args], {
       cwd: installation,
       encoding: "utf8",
     });

@@ -13,7 +13,7 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-const runInFolder: RunCommand = (command) =>
+const runInDirectory: RunCommand = (command) =>
   runCommand(
     command.map((word) =>
       word
@@ -29,7 +29,7 @@ async function runSamples(samples: Record<string, string>) {
     writeFileSync(join(directory, `${name}.test.js`), `${countRun}\n${code}`);
   }
   const names = Object.keys(samples).map((name) => `${name}.test.js`);
-  const files = await runTestFiles({ name: "samples", files: [], workers: 1 }, names, runInFolder);
+  const files = await runTestFiles({ name: "samples", files: [], workers: 1 }, names, runInDirectory);
   return {
     passed: files.map(hasPassed),
     runs: names.map((name) => readFileSync(join(directory, `${name}.runs`)).length),

@@ -6,7 +6,7 @@ import type { Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import type { HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/agent/core/peer-watch.ts";
-import { PLANNED } from "../../src/cluster/core/faults/takeover-track.ts";
+import { SWITCHOVER_CAUSE } from "../../src/cluster/core/faults/takeover-tracker.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
 import type { Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
@@ -413,7 +413,7 @@ export class SimulatedAgents {
     const isBoot = cause !== undefined && record.mode === "HighAvailability";
     this.#start(pair, next, side, isBoot ? "boots the guest from its disks" : undefined);
     side.takeover = {
-      cause: cause ?? PLANNED,
+      cause: cause ?? SWITCHOVER_CAUSE,
       at: this.#cluster.iso(),
       durationMs: 900,
       term: record.term,

@@ -387,7 +387,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
           status,
           pair: this.listPairs().find((pair) => pair.metadata.name === status?.guest),
         }));
-      const usable = { tag: "usable", endsAtMs: START_MS + 90 * 86_400_000 } as const;
+      const usable = { tag: "usable", expiresAtMs: START_MS + 90 * 86_400_000 } as const;
       const status = planDrPolicyStatus({
         drPolicy,
         previous: drPolicy.status,

@@ -94,7 +94,7 @@ import {
   encodeMaintenanceStart,
   encodeMaintenanceEnd,
   evaluatePowerOff,
-  type MaintenanceFacts,
+  type MaintenanceSnapshot,
 } from "../../src/ui/core/node-maintenance.ts";
 import { diffJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import type { FaultCode, FaultComponent } from "../../src/replication/core/faults.ts";
@@ -799,7 +799,7 @@ export class OperatorScenario {
     }
   }
 
-  #readFacts(node: string): MaintenanceFacts {
+  #readFacts(node: string): MaintenanceSnapshot {
     const nodes = this.#cluster.listKind("Node") as unknown as readonly Node[];
     return { node: this.#find("Node", node) as unknown as Node, nodes, pairs: this.#cluster.listPairs() };
   }

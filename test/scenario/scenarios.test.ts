@@ -35,9 +35,9 @@ describe.each(names)("%s", (name) => {
   });
 
   test("ends the same with an operator that dies after every action", async () => {
-    const calm = await runWithoutCrashes();
-    const deadly = await runScenario(new OperatorScenario(true), commands);
-    expect(deadly.names()).toEqual(calm.names());
-    expect(deadly.finalStates()).toEqual(calm.finalStates());
+    const withoutCrashes = await runWithoutCrashes();
+    const withCrashes = await runScenario(new OperatorScenario(true), commands);
+    expect(withCrashes.names()).toEqual(withoutCrashes.names());
+    expect(withCrashes.finalStates()).toEqual(withoutCrashes.finalStates());
   });
 });

@@ -4,7 +4,7 @@
 import { type HeartbeatLimits, Heartbeats } from "../../src/replication/engine/session/heartbeats.ts";
 import { DIAL_TIMING, planPauseMs } from "../../src/replication/engine/session/peer-links.ts";
 import type { Message } from "../../src/replication/core/messages.ts";
-import type { LostBy } from "../../src/replication/core/side-state.ts";
+import type { LinkLossCause } from "../../src/replication/core/side-state.ts";
 import { connect, type Data, type Endpoint, type Frame, type LinkName, LINKS, type NodeName } from "./network.ts";
 import type { SimProcess } from "./process.ts";
 import type { World } from "./world.ts";
@@ -14,7 +14,7 @@ export type SimLinksOptions = {
   readonly node: NodeName;
   readonly process: SimProcess;
   readonly onUp: (link: string) => void;
-  readonly onDown: (link: string, by: LostBy) => void;
+  readonly onDown: (link: string, by: LinkLossCause) => void;
   readonly onEchoed: (sinceMs: number) => void;
   readonly onMessage: (link: string, message: Message) => void;
   readonly onData: (link: string, data: Data) => void;
@@ -173,7 +173,7 @@ export class SimLinks {
     }
   }
 
-  #remove(link: LinkName, endpoint: Endpoint, by: LostBy): void {
+  #remove(link: LinkName, endpoint: Endpoint, by: LinkLossCause): void {
     if (this.#endpoints.get(link) === endpoint) {
       this.#endpoints.delete(link);
       this.#heartbeats.remove(link);

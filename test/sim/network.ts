@@ -5,7 +5,7 @@
  * appears as delay, as with TCP. A dying process closes its connections; a host that loses power does not.
  */
 import type { Message } from "../../src/replication/core/messages.ts";
-import type { LostBy } from "../../src/replication/core/side-state.ts";
+import type { LinkLossCause } from "../../src/replication/core/side-state.ts";
 import type { Cell, History } from "./history.ts";
 import type { ScheduledTask } from "./clock.ts";
 import type { World } from "./world.ts";
@@ -58,7 +58,7 @@ export class Endpoint {
   isOpen = true;
   #isClosing = false;
   #onFrame: ((frame: Frame) => void) | undefined;
-  #onClosed: (by: LostBy) => void = () => undefined;
+  #onClosed: (by: LinkLossCause) => void = () => undefined;
   #early: Frame[] = [];
 
   constructor(connection: Connection, node: NodeName, link: LinkName) {
@@ -68,7 +68,7 @@ export class Endpoint {
   }
 
   /** Attaches the receiver and delivers the frames that arrived earlier. */
-  attach(onFrame: (frame: Frame) => void, onClosed: (by: LostBy) => void): void {
+  attach(onFrame: (frame: Frame) => void, onClosed: (by: LinkLossCause) => void): void {
     this.#onFrame = onFrame;
     this.#onClosed = onClosed;
     for (const frame of this.#early.splice(0)) {
@@ -108,7 +108,7 @@ export class Endpoint {
   }
 
   /** Destroys the connection and notifies its owner immediately. */
-  abandon(by: LostBy): void {
+  abandon(by: LinkLossCause): void {
     if (this.isOpen) {
       this.destroy();
       this.#onClosed(by);
@@ -129,7 +129,7 @@ export class Endpoint {
   }
 
   /** Marks it as closed and notifies its owner. */
-  end(by: LostBy): void {
+  end(by: LinkLossCause): void {
     if (this.isOpen) {
       this.isOpen = false;
       this.#onClosed(by);

@@ -103,11 +103,11 @@ class Side {
     this.senderRole = initialSenderRole(as);
     this.epoch = 0;
     this.inbox = [];
-    this.changedBlocks.forgetEpochs();
+    this.changedBlocks.resetEpochs();
   }
 
   listChanged(): number[] {
-    const bits = this.changedBlocks.sum().encode();
+    const bits = this.changedBlocks.allMarks().encode();
     return granules.filter((granule) => ((bits[granule >> 3] ?? 0) & (1 << (granule & 7))) !== 0);
   }
 }

@@ -58,7 +58,7 @@ const environment = { TWINRUN_FAIL_POINTS: "1" };
 /** A plain guest, which reads its disk all the time, and one with more of everything: vCPUs, disks, NICs and a display. */
 async function placeGuests(lab: Lab): Promise<PlacedGuest[]> {
   const image = await provideImage("busybox", log);
-  // A QEMU that goes through the page cache never gets past a flush that failed (src/replication/engine/disks/disk-stop.ts).
+  // A QEMU that goes through the page cache never gets past a flush that failed (src/replication/engine/disks/io-error-retry.ts).
   const options = { directDisk: true, secondMonitor: true };
   const rich = { disksCount: 2, nicsCount: 2, options: { ...options, vcpuCount: 2, display: true } };
   return [

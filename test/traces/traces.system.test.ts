@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { encodeTraceHead, parseTraceLine, TraceFailure } from "../../src/replication/core/trace.ts";
+import { encodeTraceHeader, parseTraceLine, TraceFailure } from "../../src/replication/core/trace.ts";
 import { startSide, step } from "../../src/replication/core/side.ts";
 import type { Effect, SideEvent } from "../../src/replication/core/side-state.ts";
 import type { StepFunction } from "./replay.ts";
@@ -82,7 +82,7 @@ describe("good traces", () => {
 
   test("a cut line may be followed by the head of the next process", () => {
     const lines = good.a.trimEnd().split("\n");
-    const head = encodeTraceHead(
+    const head = encodeTraceHeader(
       startSide({ guest: "web", node: "a", peer: "b", createsRecord: true, mode: "FaultTolerant", nonce: "n" }),
       0,
     );
@@ -206,7 +206,7 @@ function dropLastHeld(text: string, session: string): string {
 }
 
 describe("lines", () => {
-  const head = encodeTraceHead(
+  const head = encodeTraceHeader(
     startSide({ guest: "g", node: "a", peer: "b", createsRecord: true, mode: "FaultTolerant", nonce: "n" }),
     5,
   );

@@ -4,7 +4,7 @@ import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { parseAssignments } from "./assignment-file.ts";
 import { InputFailure } from "../../api/checked-input.ts";
 
-const calm = {
+const baseline = {
   guest: "web",
   peerNode: "host-b",
   firstPrimary: "host-a",
@@ -15,10 +15,10 @@ const calm = {
 };
 
 test("defaults are filled in, and the result is what the agent hands to engines", () => {
-  const [guest] = parseAssignments({ guests: [calm] }, "file");
+  const [guest] = parseAssignments({ guests: [baseline] }, "file");
   expect(guest satisfies Omit<GuestAssignment, "qemu" | "recovery"> | undefined).toBeDefined();
   expect(guest).toEqual({
-    ...calm,
+    ...baseline,
     mode: "FaultTolerant",
     checkpoint: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1_000 },
     failover: { detectionTimeoutMs: 500 },
@@ -34,7 +34,10 @@ const recovery = {
 
 test("the default RPO is one minute, and parsing is idempotent", () => {
   const hours = [{ from: "22:00", to: "06:00", mibPerSecond: 0.5 }];
-  const guests = parseAssignments({ guests: [{ ...calm, recovery: { ...recovery, bandwidth: { hours } } }] }, "file");
+  const guests = parseAssignments(
+    { guests: [{ ...baseline, recovery: { ...recovery, bandwidth: { hours } } }] },
+    "file",
+  );
   expect(guests[0]?.recovery).toEqual({ ...recovery, objectiveSeconds: 60, bandwidth: { hours } });
   expect(parseAssignments({ guests }, "file")).toEqual(guests);
 });
@@ -44,7 +47,7 @@ test.each([
   { when: "a mistake would cost it its memory", guest: { mode: "HighAvailability" }, ms: 2_000 },
   { when: "the user says so", guest: { mode: "HighAvailability", failover: { detectionTimeoutMs: 300 } }, ms: 300 },
 ])("the other side counts as lost after $ms ms of silence when $when", ({ guest, ms }) => {
-  const [parsed] = parseAssignments({ guests: [{ ...calm, ...guest }] }, "file");
+  const [parsed] = parseAssignments({ guests: [{ ...baseline, ...guest }] }, "file");
   expect(parsed?.failover).toEqual({ detectionTimeoutMs: ms });
 });
 
@@ -75,12 +78,12 @@ test.each<{ when: string; guest?: object; file?: unknown; message: Names }>([
   },
   {
     when: "the args hold -incoming",
-    guest: { qemu: { ...calm.qemu, args: ["-incoming", "defer"] } },
+    guest: { qemu: { ...baseline.qemu, args: ["-incoming", "defer"] } },
     message: ["qemu.args[0]", "-incoming"],
   },
   {
     when: "the args hold --daemonize",
-    guest: { qemu: { ...calm.qemu, args: ["-m", "1", "--daemonize"] } },
+    guest: { qemu: { ...baseline.qemu, args: ["-m", "1", "--daemonize"] } },
     message: /qemu\.args\[2\]: remove --daemonize/,
   },
   {
@@ -100,7 +103,7 @@ test.each<{ when: string; guest?: object; file?: unknown; message: Names }>([
   },
   {
     when: "two guests share a port",
-    file: { guests: [calm, { ...calm, guest: "mail" }] },
+    file: { guests: [baseline, { ...baseline, guest: "mail" }] },
     message: ["guests[1].port", "7100"],
   },
   {
@@ -145,13 +148,13 @@ test.each<{ when: string; guest?: object; file?: unknown; message: Names }>([
   },
 ])("$when => a line that names it", ({ guest, file, message }) => {
   const parse = (): unknown =>
-    parseAssignments(file === undefined ? { guests: [{ ...calm, ...guest }] } : file, "a.yaml");
+    parseAssignments(file === undefined ? { guests: [{ ...baseline, ...guest }] } : file, "a.yaml");
   expect(parse).toThrow(InputFailure);
   expect(parse).toThrow(failureWith("InputInvalid", message));
 });
 
 test("all errors are reported together", () => {
   const parse = (): unknown =>
-    parseAssignments({ guests: [{ ...calm, port: 0, tracker: "magic" }], more: 1 }, "a.yaml");
+    parseAssignments({ guests: [{ ...baseline, port: 0, tracker: "magic" }], more: 1 }, "a.yaml");
   expect(parse).toThrow(failureWith("InputInvalid", "a.yaml", "3"));
 });

@@ -17,9 +17,9 @@ const host = (what: string): z.ZodString => z.string(what).min(1, what).max(253,
 const path = (what: string): z.ZodString =>
   z.string(`${what}, an absolute path`).regex(/^\/[^\0]*$/, `${what}, an absolute path`);
 
-const integer = (what: string, low: number, high: number): z.ZodNumber => {
-  const message = `${what}, a whole number from ${low} to ${high}`;
-  return z.int(message).min(low, message).max(high, message);
+const integer = (what: string, min: number, max: number): z.ZodNumber => {
+  const message = `${what}, a whole number from ${min} to ${max}`;
+  return z.int(message).min(min, message).max(max, message);
 };
 
 const capacity = (what: string): z.ZodNumber => {
@@ -66,9 +66,9 @@ const qemuArgs = z
   .superRefine((args, context) => {
     args.forEach((arg, index) => {
       const option = /^--?(.+)$/.exec(arg)?.[1] ?? "";
-      const why = Object.hasOwn(RESERVED_ARGS, option) ? RESERVED_ARGS[option] : undefined;
-      if (why !== undefined) {
-        context.addIssue({ code: "custom", path: [index], message: `remove ${arg}: ${why}` });
+      const reason = Object.hasOwn(RESERVED_ARGS, option) ? RESERVED_ARGS[option] : undefined;
+      if (reason !== undefined) {
+        context.addIssue({ code: "custom", path: [index], message: `remove ${arg}: ${reason}` });
       }
     });
   });
@@ -81,7 +81,7 @@ const vaultAddressHint = "the vault's HOST:PORT, such as vault.example.org:7443"
 const recovery = object("an object with vault, tls and directory", {
   vault: z
     .string(vaultAddressHint)
-    .refine((given) => (parseHostPort(given)?.port ?? 0) > 0, `must be ${vaultAddressHint}`)
+    .refine((input) => (parseHostPort(input)?.port ?? 0) > 0, `must be ${vaultAddressHint}`)
     .describe("The vault's address, as HOST:PORT."),
   tls: object("an object with certPath, keyPath and caPath", {
     certPath: path("the certificate of this site (PEM)").describe("The certificate file (PEM)."),
@@ -135,9 +135,9 @@ const recovery = object("an object with vault, tls and directory", {
     .describe("The VM's ID in the vault. Change it for a different VM with the same name. Default: the VM's name."),
 });
 
-const anyGuest = object("a VM", {
+const baseGuest = object("a VM", {
   guest: name("the name of the VM")
-    .refine((given) => !given.endsWith(".sock"), {
+    .refine((input) => !input.endsWith(".sock"), {
       message: "must not end in .sock, because it names a directory beside the agent's socket",
     })
     .describe("The name of the VM."),
@@ -210,9 +210,9 @@ const anyGuest = object("a VM", {
   rejectDuplicates(context, "links", assignment.links, ["name", "peerHost"]);
   rejectDuplicates(context, "disks", assignment.disks, ["id", "path"]);
 });
-const guest = anyGuest.transform((given) => ({
-  ...given,
-  failover: { detectionTimeoutMs: decideDetectionMs(given) },
+const guest = baseGuest.transform((input) => ({
+  ...input,
+  failover: { detectionTimeoutMs: decideDetectionMs(input) },
 }));
 
 export const assignmentFile = object("an object with the field guests", {

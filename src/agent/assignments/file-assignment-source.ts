@@ -83,7 +83,7 @@ export class FileAssignmentSource implements AssignmentSource {
     }
     this.#saveLastGood(guests);
     this.#listener?.onProblem(undefined);
-    this.#listener?.onAssignments(guests.map((guest) => this.#encode(guest)));
+    this.#listener?.onAssignments(guests.map((guest) => this.#toAssignment(guest)));
     return true;
   }
 
@@ -124,7 +124,7 @@ export class FileAssignmentSource implements AssignmentSource {
     }
   }
 
-  #encode(guest: AssignmentFile["guests"][number]): GuestAssignment {
+  #toAssignment(guest: AssignmentFile["guests"][number]): GuestAssignment {
     const recovery = planRecovery(guest, this.#options.log);
     return { ...guest, qemu: { tag: "local", ...guest.qemu }, recovery };
   }
@@ -133,7 +133,7 @@ export class FileAssignmentSource implements AssignmentSource {
     const cached = readStateFile(this.#lastGoodPath);
     const guests = cached === undefined ? undefined : this.#parse(JSON.stringify(cached));
     if (guests !== undefined && !(guests instanceof Error)) {
-      listener.onAssignments(guests.map((guest) => this.#encode(guest)));
+      listener.onAssignments(guests.map((guest) => this.#toAssignment(guest)));
     }
   }
 

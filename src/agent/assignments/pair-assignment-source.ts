@@ -143,8 +143,8 @@ export class PairAssignmentSource implements AssignmentSource {
         }
       } catch (error) {
         const before = this.#valid.get(key);
-        const until = before === undefined ? "" : "; until then its last valid version applies";
-        problems.push(`${messageOf(error)}${until}`);
+        const fallbackHint = before === undefined ? "" : "; until then its last valid version applies";
+        problems.push(`${messageOf(error)}${fallbackHint}`);
         if (known !== undefined) {
           next.set(key, known);
         }
@@ -185,11 +185,11 @@ function keyOf(raw: unknown): string {
 
 /** The generation covers only the spec, so annotations and the existence of a quorum record are compared separately. */
 function isUnchanged(known: unknown, raw: unknown): boolean {
-  const [one, other] = [known, raw].map((pair) => (pair as RawPair).metadata ?? {});
+  const [previous, current] = [known, raw].map((pair) => (pair as RawPair).metadata ?? {});
   return (
-    one?.generation !== undefined &&
-    one.generation === other?.generation &&
-    JSON.stringify(one.annotations ?? {}) === JSON.stringify(other.annotations ?? {}) &&
+    previous?.generation !== undefined &&
+    previous.generation === current?.generation &&
+    JSON.stringify(previous.annotations ?? {}) === JSON.stringify(current.annotations ?? {}) &&
     hasTerm(known) === hasTerm(raw)
   );
 }
@@ -200,8 +200,8 @@ const hasTerm = (pair: unknown): boolean => (pair as RawPair).status?.sides?.som
 function rejectConflict({ key, assignment }: ValidPair, taken: ReadonlyMap<string, ValidPair>): void {
   for (const other of taken.values()) {
     if (other.assignment.guest === assignment.guest || other.assignment.port === assignment.port) {
-      const what = other.assignment.guest === assignment.guest ? "guest" : "port";
-      throw new Error(`GuestPair ${key} has the ${what} of ${other.key}: give it another one`);
+      const field = other.assignment.guest === assignment.guest ? "guest" : "port";
+      throw new Error(`GuestPair ${key} has the ${field} of ${other.key}: give it another one`);
     }
   }
 }

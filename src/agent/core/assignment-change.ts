@@ -30,10 +30,10 @@ export function planAssignmentChange(
     .filter(({ guest }) => !desiredNames.has(guest))
     .map(({ guest }): AssignmentAction => ({ tag: "removeGuest", guest }));
   // Removals first: a port or a disk may pass from a removed guest to a new one.
-  return [...removals, ...desired.flatMap((assignment) => planOne(byName.get(assignment.guest), assignment))];
+  return [...removals, ...desired.flatMap((assignment) => planGuestChange(byName.get(assignment.guest), assignment))];
 }
 
-function planOne(before: GuestAssignment | undefined, assignment: GuestAssignment): AssignmentAction[] {
+function planGuestChange(before: GuestAssignment | undefined, assignment: GuestAssignment): AssignmentAction[] {
   if (before === undefined) {
     return [{ tag: "startGuest", assignment }];
   }
@@ -41,10 +41,10 @@ function planOne(before: GuestAssignment | undefined, assignment: GuestAssignmen
 }
 
 function planEngineChange(before: GuestAssignment, assignment: GuestAssignment): AssignmentAction[] {
-  if (differs(engineStartOf(before), engineStartOf(assignment))) {
+  if (differs(engineStartupConfigOf(before), engineStartupConfigOf(assignment))) {
     return [{ tag: "restartEngine", assignment }];
   }
-  if (differs(qemuStartOf(before), qemuStartOf(assignment))) {
+  if (differs(qemuStartupConfigOf(before), qemuStartupConfigOf(assignment))) {
     return [{ tag: "awaitNextStart", assignment }];
   }
   return differs(liveSettingsOf(before), liveSettingsOf(assignment)) ? [{ tag: "reconfigureGuest", assignment }] : [];
@@ -61,7 +61,7 @@ function liveSettingsOf(assignment: GuestAssignment): unknown {
   return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, launcherPods, ...requests];
 }
 
-function qemuStartOf({ qemu, disks }: GuestAssignment): unknown {
+function qemuStartupConfigOf({ qemu, disks }: GuestAssignment): unknown {
   return [qemu, disks];
 }
 
@@ -82,7 +82,7 @@ const NO_RESTART_FIELDS = new Set([
   "launcherPods",
 ]);
 
-function engineStartOf(assignment: GuestAssignment): unknown {
+function engineStartupConfigOf(assignment: GuestAssignment): unknown {
   const { firstPrimary, qemu } = assignment;
   const rest = Object.entries(assignment).filter(([field]) => !NO_RESTART_FIELDS.has(field));
   return { ...Object.fromEntries(rest), firstPrimary: qemu.tag === "pod" ? null : firstPrimary };

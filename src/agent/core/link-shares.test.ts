@@ -64,7 +64,7 @@ test("a link of unknown capacity sets no limit", () => {
 
 const someDemands = fc
   .array(fc.oneof(fc.double({ min: 0, max: 300, noNaN: true }), fc.constant(Infinity)), { minLength: 1, maxLength: 12 })
-  .map((wanted) => wanted.map((bytesPerSecond, index) => demand(`guest-${index}`, bytesPerSecond)));
+  .map((desired) => desired.map((bytesPerSecond, index) => demand(`guest-${index}`, bytesPerSecond)));
 
 test("for any demands: an idle guest is not throttled, none starves, and the shares exactly fill the link", () => {
   fc.assert(
@@ -73,9 +73,9 @@ test("for any demands: an idle guest is not throttled, none starves, and the sha
       const equalShare = 100 / demands.length;
       const used = demands.map(({ guest, bytesPerSecond }) => Math.min(bytesPerSecond, limits.get(guest) ?? Infinity));
       const total = used.reduce((sum, each) => sum + each, 0);
-      const wanted = demands.reduce((sum, { bytesPerSecond }) => sum + bytesPerSecond, 0);
+      const desired = demands.reduce((sum, { bytesPerSecond }) => sum + bytesPerSecond, 0);
       expect(Math.min(...limits.values())).toBeGreaterThanOrEqual(equalShare - 1e-6);
-      expect(total).toBeCloseTo(Math.min(100, wanted));
+      expect(total).toBeCloseTo(Math.min(100, desired));
       // A throttled guest gets as much as any other.
       const slowed = used.filter((each, index) => each < (demands[index]?.bytesPerSecond ?? 0) - 1e-6);
       slowed.forEach((each) => {

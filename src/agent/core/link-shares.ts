@@ -39,30 +39,33 @@ export function shareLinks(
  * Progressive filling: raises all shares together. A guest is saturated once its demand is met or one of its links is full.
  */
 function fillLinks(demands: readonly LinkDemand[], capacities: ReadonlyMap<string, number>): Map<string, number> {
-  const left = new Map(capacities);
+  const remaining = new Map(capacities);
   const allocated = new Map<string, number>();
-  let rising = demands;
-  while (rising.length > 0) {
-    const full = findLevels(rising, left);
-    const levels = rising.map(({ bytesPerSecond, nodes }) =>
-      Math.min(bytesPerSecond, ...nodes.map((node) => full.get(node) ?? Infinity)),
+  let unsaturated = demands;
+  while (unsaturated.length > 0) {
+    const fairShares = computeFairShares(unsaturated, remaining);
+    const levels = unsaturated.map(({ bytesPerSecond, nodes }) =>
+      Math.min(bytesPerSecond, ...nodes.map((node) => fairShares.get(node) ?? Infinity)),
     );
     const lowest = Math.min(...levels);
-    const stopped = rising.filter((_, index) => (levels[index] ?? 0) <= lowest);
-    for (const { guest, nodes } of stopped) {
+    const saturated = unsaturated.filter((_, index) => (levels[index] ?? 0) <= lowest);
+    for (const { guest, nodes } of saturated) {
       allocated.set(guest, lowest);
-      nodes.forEach((node) => left.set(node, Math.max(0, (left.get(node) ?? Infinity) - lowest)));
+      nodes.forEach((node) => remaining.set(node, Math.max(0, (remaining.get(node) ?? Infinity) - lowest)));
     }
-    rising = rising.filter((_, index) => (levels[index] ?? 0) > lowest);
+    unsaturated = unsaturated.filter((_, index) => (levels[index] ?? 0) > lowest);
   }
   return allocated;
 }
 
 /** Divides each node's remaining capacity equally among the unsaturated guests that use it. */
-function findLevels(rising: readonly LinkDemand[], left: ReadonlyMap<string, number>): ReadonlyMap<string, number> {
+function computeFairShares(
+  unsaturated: readonly LinkDemand[],
+  remaining: ReadonlyMap<string, number>,
+): ReadonlyMap<string, number> {
   const counts = new Map<string, number>();
-  rising.flatMap(({ nodes }) => nodes).forEach((node) => counts.set(node, (counts.get(node) ?? 0) + 1));
-  return new Map([...counts].map(([node, count]) => [node, (left.get(node) ?? Infinity) / count]));
+  unsaturated.flatMap(({ nodes }) => nodes).forEach((node) => counts.set(node, (counts.get(node) ?? 0) + 1));
+  return new Map([...counts].map(([node, count]) => [node, (remaining.get(node) ?? Infinity) / count]));
 }
 
 /** A guest that has an engine on this node. */
@@ -99,8 +102,8 @@ export function planLinkShares(guests: readonly SharingGuest[], node: string): R
 /** Shares fluctuate with other guests' traffic, so engines are notified only of changes larger than this fraction. */
 const MIN_CHANGE_RATIO = 0.05;
 
-export function hasShareChanged(lastSent: number | undefined, now: number | undefined): boolean {
-  return lastSent === undefined || now === undefined
-    ? lastSent !== now
-    : Math.abs(now - lastSent) > MIN_CHANGE_RATIO * lastSent;
+export function hasShareChanged(lastSent: number | undefined, current: number | undefined): boolean {
+  return lastSent === undefined || current === undefined
+    ? lastSent !== current
+    : Math.abs(current - lastSent) > MIN_CHANGE_RATIO * lastSent;
 }

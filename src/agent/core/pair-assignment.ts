@@ -113,7 +113,7 @@ export function planPair(
       ...encodeCapacity(own, peer),
       fullResync: spec.fullResync,
       verify: spec.verify,
-      recovery: encodeRecoveryOrder(spec.recovery, recoveryDirectory),
+      recovery: encodeRecoverySpec(spec.recovery, recoveryDirectory),
       ...encodeMigration({ spec, status }, node),
     },
     request: {
@@ -133,7 +133,7 @@ export function planPair(
 const readLauncherPods = (notes: GuestNotes | undefined, node: string): GuestAssignment["launcherPods"] =>
   notes?.launcherPods && (notes.launcherPods[node] ?? []);
 
-function encodeRecoveryOrder(recovery: GuestPair["spec"]["recovery"], directory: string): RecoverySpec | undefined {
+function encodeRecoverySpec(recovery: GuestPair["spec"]["recovery"], directory: string): RecoverySpec | undefined {
   if (recovery === undefined) {
     return undefined;
   }

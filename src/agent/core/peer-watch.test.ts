@@ -1,12 +1,12 @@
 import { describe, expect, test } from "@jest/globals";
-import { type PeerWatch, type SeenLink, stepPeers } from "./peer-watch.ts";
+import { type PeerWatch, type ObservedLink, stepPeers } from "./peer-watch.ts";
 
-const up = (name: string): SeenLink => ({ name, alive: true, wasClosed: false });
-const silent = (name: string): SeenLink => ({ name, alive: false, wasClosed: false });
-const closed = (name: string): SeenLink => ({ name, alive: false, wasClosed: true });
+const up = (name: string): ObservedLink => ({ name, alive: true, wasClosed: false });
+const silent = (name: string): ObservedLink => ({ name, alive: false, wasClosed: false });
+const closed = (name: string): ObservedLink => ({ name, alive: false, wasClosed: true });
 
 /** Polls once a second; each part lasts the given number of seconds. Repairs are listed only after a fault. */
-function watch(parts: readonly (readonly [seconds: number, links: readonly SeenLink[]])[]): readonly string[] {
+function watch(parts: readonly (readonly [seconds: number, links: readonly ObservedLink[]])[]): readonly string[] {
   const reported: string[] = [];
   let state: PeerWatch = [];
   let second = 0;

@@ -12,13 +12,13 @@
 import type { Fault, FaultComponent } from "../../replication/core/faults.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
 
-export type SeenLink = {
+export type ObservedLink = {
   readonly name: string;
   readonly alive: boolean;
   /** The peer closed the connection, so its host was alive at that time. */
   readonly wasClosed: boolean;
 };
-export type SeenPeer = { readonly peer: string; readonly links: readonly SeenLink[] };
+export type ObservedPeer = { readonly peer: string; readonly links: readonly ObservedLink[] };
 
 /** A link's state, and the time of its last change. */
 type WatchedLink = {
@@ -46,7 +46,7 @@ const AGENT_DOWN_MS = 30_000;
 /** Call about once a second. `node` is the observing node. */
 export function stepPeers(
   watch: PeerWatch,
-  seen: readonly SeenPeer[],
+  seen: readonly ObservedPeer[],
   { node, nowMs }: { readonly node: string; readonly nowMs: number },
 ): PeerStep {
   const steps = seen.map((each) => {
@@ -57,7 +57,7 @@ export function stepPeers(
   return { watch: steps.map((step) => step.after), events: steps.flatMap(({ events }) => events) };
 }
 
-function watchLink(before: WatchedPeer | undefined, link: SeenLink, nowMs: number): WatchedLink {
+function watchLink(before: WatchedPeer | undefined, link: ObservedLink, nowMs: number): WatchedLink {
   const known = before?.links.find(({ name }) => name === link.name);
   const isSame = known?.alive === link.alive;
   return {
@@ -99,19 +99,23 @@ function evaluate(
 
 function listVerdicts(peer: WatchedPeer, { node, nowMs }: Context): readonly Verdict[] {
   const ageOf = ({ sinceMs }: WatchedLink): number => nowMs - sinceMs;
-  const works = peer.links.some((link) => link.alive && ageOf(link) >= SETTLE_MS);
+  const isStable = peer.links.some((link) => link.alive && ageOf(link) >= SETTLE_MS);
   const isDown = peer.links.every(({ alive }) => !alive) && peer.links.some(({ wasEverAlive }) => wasEverAlive);
   const closedCleanly = peer.links.some(({ wasClosed }) => wasClosed);
   const isDownFor = (ms: number): boolean => isDown && peer.links.every((link) => ageOf(link) >= ms);
-  const verdictOf = (hasFailed: boolean): Verdict["outcome"] => (hasFailed ? "failed" : works ? "repaired" : "unclear");
+  const verdictOf = (hasFailed: boolean): Verdict["outcome"] =>
+    hasFailed ? "failed" : isStable ? "repaired" : "unclear";
   return [
     { fault: hostFault(peer), outcome: verdictOf(!closedCleanly && isDownFor(HOST_SILENT_MS)) },
     { fault: agentFault(peer), outcome: verdictOf(closedCleanly && isDownFor(AGENT_DOWN_MS)) },
     ...peer.links.map((link): Verdict => {
-      const other = peer.links.some((each) => each !== link && each.alive && ageOf(each) >= LINK_DOWN_MS);
-      const hasFailed = !link.alive && ageOf(link) >= LINK_DOWN_MS && other;
-      const isBack = link.alive && ageOf(link) >= SETTLE_MS;
-      return { fault: linkFault(peer, link, node), outcome: hasFailed ? "failed" : isBack ? "repaired" : "unclear" };
+      const hasOtherLiveLink = peer.links.some((each) => each !== link && each.alive && ageOf(each) >= LINK_DOWN_MS);
+      const hasFailed = !link.alive && ageOf(link) >= LINK_DOWN_MS && hasOtherLiveLink;
+      const hasRecovered = link.alive && ageOf(link) >= SETTLE_MS;
+      return {
+        fault: linkFault(peer, link, node),
+        outcome: hasFailed ? "failed" : hasRecovered ? "repaired" : "unclear",
+      };
     }),
   ];
 }

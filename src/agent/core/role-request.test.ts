@@ -12,7 +12,7 @@ const request: RoleRequest = {
   latestTerm: 3,
 };
 const toPeer: RoleRequest = { ...request, roles: { term: 4, primary: "host-b" } };
-const calm: RoleRequestView = {
+const baseline: RoleRequestView = {
   node: "host-a",
   peerNode: "host-b",
   request,
@@ -119,5 +119,5 @@ test.each<{ when: string; view: Partial<RoleRequestView>; tags: string[] }>([
     tags: [],
   },
 ])("$when => $tags", ({ view, tags }) => {
-  expect(planRoleRequest({ ...calm, ...view }).map(({ tag }) => tag)).toEqual(tags);
+  expect(planRoleRequest({ ...baseline, ...view }).map(({ tag }) => tag)).toEqual(tags);
 });

@@ -9,7 +9,7 @@ import { decideWrite, planSideStatus, type SideStatus, type SideView } from "./s
 
 const EARLY = "2026-01-31T08:30:00Z";
 const LATE = "2026-01-31T08:30:30Z";
-const calm: SideView = {
+const baseline: SideView = {
   node: "node-a",
   observedGeneration: 4,
   supervision: "running",
@@ -22,7 +22,7 @@ const calm: SideView = {
   takeovers: { count: 0, last: undefined },
 };
 const plan = (difference: Partial<SideView> = {}, before?: SideStatus, now = EARLY): SideStatus =>
-  planSideStatus({ ...calm, ...difference }, before, now);
+  planSideStatus({ ...baseline, ...difference }, before, now);
 
 test("term and primary that were known stay known while a new engine has not read the record", () => {
   const before = plan();

@@ -19,7 +19,7 @@ import type { CourierReport } from "../../replication/core/journal/recovery-spec
 import type { SideLiveProtection } from "../../api/live-protection.ts";
 import type { HardwareFault } from "../../api/hardware-fault.ts";
 import type { FaultRecord } from "../../cluster/core/faults/fault-log.ts";
-import type { RecordedTakeover } from "../../cluster/core/faults/takeover-track.ts";
+import type { RecordedTakeover } from "../../cluster/core/faults/takeover-tracker.ts";
 import { encodeCourierStatus } from "../../recovery/core/node/courier-status.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 
@@ -114,8 +114,8 @@ function planMigration({ migration }: SideView, before: SideStatus | undefined):
   }
   const { machine, pauseMs } = before?.liveProtection?.attempt === migration.attempt ? before.liveProtection : {};
   const all = { ...migration, machine: migration.machine ?? machine, pauseMs: migration.pauseMs ?? pauseMs };
-  const given = Object.entries(all).filter(([field, value]) => value !== undefined && field !== "override");
-  return { liveProtection: Object.fromEntries(given) as SideLiveProtection };
+  const definedEntries = Object.entries(all).filter(([field, value]) => value !== undefined && field !== "override");
+  return { liveProtection: Object.fromEntries(definedEntries) as SideLiveProtection };
 }
 
 const planHardware = ({ hardwareFaults = [] }: SideView): Pick<SideStatus, "hardwareFaults"> =>
@@ -451,12 +451,12 @@ const listMeasures = ({ checkpoint, addedLatency, traffic }: Measured): readonly
   ].map((measure) => measure ?? 0);
 
 function haveChanged(now: Stats, before: Stats): boolean {
-  const isFar = (factor: number) => (pair: readonly [number, number]) =>
+  const differsBy = (factor: number) => (pair: readonly [number, number]) =>
     Math.max(...pair) - Math.min(...pair) >= CHANGE_MIN && Math.max(...pair) >= factor * Math.min(...pair);
-  const pairUp = (some: readonly number[], others: readonly number[]): readonly (readonly [number, number])[] =>
-    some.map((value, index) => [value, others[index] ?? 0] as const);
+  const zip = (values: readonly number[], others: readonly number[]): readonly (readonly [number, number])[] =>
+    values.map((value, index) => [value, others[index] ?? 0] as const);
   return (
-    pairUp(now.percents, before.percents).some(isFar(1)) ||
-    pairUp(now.measures, before.measures).some(isFar(CHANGE_FACTOR))
+    zip(now.percents, before.percents).some(differsBy(1)) ||
+    zip(now.measures, before.measures).some(differsBy(CHANGE_FACTOR))
   );
 }

@@ -1,7 +1,12 @@
 import { expect, test } from "@jest/globals";
 import { type GuestOnUplink, planUplinkHandOver } from "./uplink-hand-over.ts";
 
-const calm: GuestOnUplink = { guest: "web", isProtectedPrimary: true, peerUplinksUp: true, sinceRequestMs: Infinity };
+const baseline: GuestOnUplink = {
+  guest: "web",
+  isProtectedPrimary: true,
+  peerUplinksUp: true,
+  sinceRequestMs: Infinity,
+};
 
 test.each<{ when: string; downForMs?: number; guest?: Partial<GuestOnUplink>; moves: boolean }>([
   { when: "its uplink is down and the peer's is up", moves: true },
@@ -13,5 +18,5 @@ test.each<{ when: string; downForMs?: number; guest?: Partial<GuestOnUplink>; mo
   { when: "it was asked a moment ago", guest: { sinceRequestMs: 9_999 }, moves: false },
   { when: "it was asked long ago", guest: { sinceRequestMs: 10_000 }, moves: true },
 ])("when $when: moves $moves", ({ downForMs = 500, guest, moves }) => {
-  expect(planUplinkHandOver({ downForMs, guests: [{ ...calm, ...guest }] })).toEqual(moves ? ["web"] : []);
+  expect(planUplinkHandOver({ downForMs, guests: [{ ...baseline, ...guest }] })).toEqual(moves ? ["web"] : []);
 });

@@ -2,15 +2,15 @@
 import { FLAP_MS } from "./uplink-hand-over.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
 
-export type SeenUplink = { readonly name: string; readonly up: boolean };
+export type ObservedUplink = { readonly name: string; readonly up: boolean };
 /** An uplink's state, and the time of its last change. */
-type WatchedUplink = SeenUplink & { readonly sinceMs: number; readonly isReported: boolean };
+type WatchedUplink = ObservedUplink & { readonly sinceMs: number; readonly isReported: boolean };
 export type UplinkWatch = readonly WatchedUplink[];
 export type UplinkStep = { readonly watch: UplinkWatch; readonly events: readonly FaultEvent[] };
 
 export function stepUplinks(
   watch: UplinkWatch,
-  seen: readonly SeenUplink[],
+  seen: readonly ObservedUplink[],
   { node, nowMs }: { readonly node: string; readonly nowMs: number },
 ): UplinkStep {
   const events: FaultEvent[] = [];
@@ -30,7 +30,7 @@ export function stepUplinks(
   return { watch: after, events: [...events, ...repairs] };
 }
 
-function encodeEvent(node: string, { name, up }: SeenUplink): FaultEvent {
+function encodeEvent(node: string, { name, up }: ObservedUplink): FaultEvent {
   const component = `uplink/${name}` as const;
   return up
     ? { tag: "repaired", node, component, code: "UplinkDown" }

@@ -55,9 +55,9 @@ export class GuestSupply {
   readonly #options: GuestSupplyOptions;
   #launched: LaunchedGuest | undefined;
   /** The origin given to the latest engine. */
-  #pinned: Origin | undefined;
+  #pinnedOrigin: Origin | undefined;
   #launching: AbortController | undefined;
-  #awaited: GuestShape | undefined;
+  #awaitedShape: GuestShape | undefined;
   /** The QEMU that was killed on request. */
   #failedPid: number | undefined;
   #queue: Promise<void> = Promise.resolve();
@@ -73,15 +73,15 @@ export class GuestSupply {
 
   /** The configuration of the running QEMU, or else of the next one. An engine's disks must match those of its QEMU. */
   get origin(): Origin {
-    const { qemu, disks } = this.#launched ?? this.#pinned ?? this.#options.assignment();
+    const { qemu, disks } = this.#launched ?? this.#pinnedOrigin ?? this.#options.assignment();
     return { qemu, disks };
   }
 
   /** Returns the origin for a new engine, which applies to every QEMU that it requests. */
   pinOrigin(): Origin {
     const { qemu, disks } = this.#launched ?? this.#options.assignment();
-    this.#pinned = { qemu, disks };
-    return this.#pinned;
+    this.#pinnedOrigin = { qemu, disks };
+    return this.#pinnedOrigin;
   }
 
   /** True if the assigned QEMU arguments or disks differ from those of the running QEMU. */
@@ -100,8 +100,8 @@ export class GuestSupply {
   }
 
   /** The shape of the QEMU pod that is being waited for. */
-  get awaited(): GuestShape | undefined {
-    return this.#awaited;
+  get awaitedShape(): GuestShape | undefined {
+    return this.#awaitedShape;
   }
 
   /** True from a requested kill until the guest has a new QEMU. */
@@ -204,8 +204,8 @@ export class GuestSupply {
     const launching = new AbortController();
     this.#launching = launching;
     const onWaiting = (): void => {
-      if (this.#awaited !== as) {
-        this.#awaited = as;
+      if (this.#awaitedShape !== as) {
+        this.#awaitedShape = as;
         onChanged();
       }
     };
@@ -223,7 +223,7 @@ export class GuestSupply {
       this.#onStartFailed(error, respond);
     } finally {
       this.#launching = undefined;
-      this.#awaited = undefined;
+      this.#awaitedShape = undefined;
       onChanged();
     }
   }

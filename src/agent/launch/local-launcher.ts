@@ -100,7 +100,7 @@ export class LocalLauncher implements GuestLauncher {
       this.#forget(guest);
       return undefined;
     }
-    const found = this.#foundOf(guest, identity, state.startedAs);
+    const found = this.#toFoundGuest(guest, identity, state.startedAs);
     const launched: LaunchedGuest = {
       found,
       qemu: { tag: "local", ...state.qemu },
@@ -141,7 +141,7 @@ export class LocalLauncher implements GuestLauncher {
       throw error;
     }
     const started = identity ?? (await this.#throwStartFailure(guest, child));
-    const launched: LaunchedGuest = { found: this.#foundOf(guest, started, as), qemu, disks };
+    const launched: LaunchedGuest = { found: this.#toFoundGuest(guest, started, as), qemu, disks };
     this.#known.set(guest, launched);
     child.once("exit", () => this.#poll());
     return launched;
@@ -300,7 +300,7 @@ export class LocalLauncher implements GuestLauncher {
     );
   }
 
-  #foundOf(guest: string, identity: ProcessIdentity, startedAs: GuestShape): FoundGuest {
+  #toFoundGuest(guest: string, identity: ProcessIdentity, startedAs: GuestShape): FoundGuest {
     const sharedDirectory = join(this.#options.runDirectory, guest);
     return {
       ...identity,

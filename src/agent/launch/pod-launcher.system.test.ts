@@ -25,10 +25,10 @@ let launcher: PodLauncher;
 const pods: LauncherPod[] = [];
 const deaths: [string, number][] = [];
 /** Processes in pods of another namespace. */
-const strangers = new Set<number>();
+const foreignPids = new Set<number>();
 
 const findPod = (pid: number): NodePod => ({
-  namespace: strangers.has(pid) ? "elsewhere" : "shop",
+  namespace: foreignPids.has(pid) ? "elsewhere" : "shop",
   name: "v",
   uid: `uid-${pid}`,
 });
@@ -113,7 +113,7 @@ beforeEach(() => {
   mkdirSync(join(directory, guest));
   launcher = openLauncher();
   deaths.length = 0;
-  strangers.clear();
+  foreignPids.clear();
 });
 afterEach(async () => {
   jest.restoreAllMocks();
@@ -149,7 +149,7 @@ describe("an engine that requests a QEMU", () => {
 
   test("waits for one in a pod of the guest's namespace: another one that claims the guest's name is left alone", async () => {
     const posing = startPod("primary");
-    strangers.add(posing.pid);
+    foreignPids.add(posing.pid);
     const wait = newWait();
     const starting = start("primary", wait);
     await until("it has polled repeatedly", () => wait.waitsCount > 5 || undefined);
@@ -306,7 +306,7 @@ describe("a restarted agent", () => {
 
   test("adopts no guest that runs in a foreign pod", async () => {
     const pod = startPod("primary");
-    strangers.add(pod.pid);
+    foreignPids.add(pod.pid);
     await waitForMonitor(pod, "cont");
     expect(await launcher.adopt(web)).toBeUndefined();
     expect(pod.hasExited).toBe(false);

@@ -97,11 +97,11 @@ export class PodLauncher implements GuestLauncher {
   readonly #bootId = readBootId();
   /** The QEMUs that were returned to callers and have not been seen to exit. */
   readonly #known = new Map<string, FoundGuest>();
-  readonly #watch: NodeJS.Timeout;
+  readonly #pollTimer: NodeJS.Timeout;
 
   constructor(options: PodLauncherOptions) {
     this.#options = options;
-    this.#watch = setInterval(() => this.#checkKnown(), WATCH_MS);
+    this.#pollTimer = setInterval(() => this.#checkKnown(), WATCH_MS);
   }
 
   /** Lists no guests, because the agent does not clean up pods: their creator removes them. */
@@ -115,13 +115,13 @@ export class PodLauncher implements GuestLauncher {
       return this.#claim(guest, state, { ...state, origin });
     }
     removeStateFile(this.#statePath(guest));
-    let silent: ProcessIdentity | undefined;
+    let unresponsive: ProcessIdentity | undefined;
     const qemus =
       origin.tag === "pod" ? await this.#listQemus(guest, { namespace: origin.namespace, uids: launcherPods }) : [];
     for (const qemu of qemus) {
       const runState = await this.#readRunState(qemu);
       if (runState === undefined) {
-        silent = mayHaveRun(qemu.identity) ? qemu.identity : silent;
+        unresponsive = mayHaveRun(qemu.identity) ? qemu.identity : unresponsive;
       } else if (hasRunGuest(runState)) {
         // An engine may have died while it had the guest stopped for a checkpoint.
         this.#options.log.warn(
@@ -135,11 +135,11 @@ export class PodLauncher implements GuestLauncher {
         });
       }
     }
-    if (silent !== undefined) {
+    if (unresponsive !== undefined) {
       const message =
-        `QEMU ${silent.pid} of ${guest} does not answer on its monitor, and may be running the VM: ` +
+        `QEMU ${unresponsive.pid} of ${guest} does not answer on its monitor, and may be running the VM: ` +
         "retrying; if it stays hung, delete its VirtualMachineInstance";
-      throw new LaunchFailure({ code: "MonitorSilent", pid: silent.pid }, message);
+      throw new LaunchFailure({ code: "MonitorSilent", pid: unresponsive.pid }, message);
     }
     return undefined;
   }
@@ -182,7 +182,7 @@ export class PodLauncher implements GuestLauncher {
   }
 
   close(): void {
-    clearInterval(this.#watch);
+    clearInterval(this.#pollTimer);
   }
 
   /** Returns a fresh QEMU, if any, and kills those that can never become one. */

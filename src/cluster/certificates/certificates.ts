@@ -18,7 +18,7 @@
  * startup.
  */
 import { FAILBACK_SECRET } from "../../api/failback.ts";
-import { FAILBACK_POLICY } from "../../api/failback-order.ts";
+import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import type { Log } from "../../platform/telemetry/log.ts";

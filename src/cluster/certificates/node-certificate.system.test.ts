@@ -23,22 +23,22 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-const away: NodeCertificateCluster = {
+const unreachable: NodeCertificateCluster = {
   read: () => Promise.reject(new Error("the API server is away")),
   create: () => Promise.reject(new Error("the API server is away")),
 };
 
 async function putCertificate(name: string): Promise<void> {
-  const authority = await generateCa("A", 86_400);
-  const pair = await generateCertificate(authority, { identity: { service: "node", name }, seconds: 86_400 });
-  new CertificateDirectory(directory).replace({ ...pair, caPem: authority.certPem });
+  const ca = await generateCa("A", 86_400);
+  const pair = await generateCertificate(ca, { identity: { service: "node", name }, seconds: 86_400 });
+  new CertificateDirectory(directory).replace({ ...pair, caPem: ca.certPem });
 }
 
 const options = () => ({ node: "node-1", directory, namespace: "twinrun", log: silentLog }) as const;
 
 test("with a certificate on the disk a node needs neither API server nor operator", async () => {
   await putCertificate("node-1");
-  certificate = await ensureNodeCertificate(away, options());
+  certificate = await ensureNodeCertificate(unreachable, options());
   const credentials = await TlsCredentials.open(certificate.files);
   expect(credentials.identity).toEqual({ service: "node", name: "node-1" });
   credentials.close();
@@ -48,7 +48,7 @@ test("with a certificate on the disk a node needs neither API server nor operato
 
 test("an expired certificate is used until it is replaced", async () => {
   await putCertificate("node-1");
-  certificate = await ensureNodeCertificate(away, { ...options(), nowMs: () => Date.now() + 1e12 });
+  certificate = await ensureNodeCertificate(unreachable, { ...options(), nowMs: () => Date.now() + 1e12 });
   expect(certificate.files.certPath).toContain(directory);
 });
 
@@ -58,7 +58,11 @@ test.each([
 ])("$when: waits until aborted", async ({ put }) => {
   await put();
   const stopping = new AbortController();
-  const waiting = ensureNodeCertificate(away, { ...options(), signal: stopping.signal, timing: { retryMsMin: 10 } });
+  const waiting = ensureNodeCertificate(unreachable, {
+    ...options(),
+    signal: stopping.signal,
+    timing: { retryMsMin: 10 },
+  });
   const outcome = waiting.then(
     () => "resolved",
     (error: unknown) => (error as Error).name,

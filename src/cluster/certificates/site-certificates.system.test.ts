@@ -41,9 +41,9 @@ test("the operator populates the Secret with a one-year site certificate and ign
   await controller.reconcile(await listSiteLeaves(cluster, "twinrun"));
   const secret = objects.get("twinrun-site-hamburg") as SecretObject;
   const certificate = readCertificate(readSecretText(secret, "tls.crt"));
-  const authority = await controller.read();
+  const ca = await controller.read();
   expect(secret.metadata.labels).toMatchObject({ [SITE_LABEL]: "hamburg" });
-  expect(readSecretText(secret, "ca.crt")).toBe(`${authority?.current.info.pem.trim() ?? ""}\n`);
+  expect(readSecretText(secret, "ca.crt")).toBe(`${ca?.current.info.pem.trim() ?? ""}\n`);
   expect(Math.round(((certificate?.notAfterMs ?? 0) - Date.now()) / dayMs)).toBe(365);
   expect(secret.metadata.annotations).toMatchObject({ "twinrun.dev/issued-for": "twinrun://site/hamburg" });
   expect(objects.get("odd")).not.toHaveProperty("data");

@@ -56,10 +56,10 @@ const STOCK_EMULATOR = /^\/usr\/(libexec\/qemu-kvm|bin\/qemu-system-\w+)$/;
 const QEMU_COPY_DIRECTORY = "/var/run/kubevirt-private/twinrun-qemu";
 
 /** The domain for QEMU's start; throws a {@link DomainFailure}, a MachineEditFailure or an XmlFailure. */
-export function planDomainEdit(given: string, request: DomainEditRequest): string {
-  requireProtectable(parseXml(given));
+export function planDomainEdit(originalXml: string, request: DomainEditRequest): string {
+  requireProtectable(parseXml(originalXml));
   const { runningMachine } = request;
-  const xml = runningMachine === undefined ? given : planMachineEdit(given, runningMachine);
+  const xml = runningMachine === undefined ? originalXml : planMachineEdit(originalXml, runningMachine);
   const domain = parseXml(xml);
   const edits = new XmlEdits(xml);
   editMemory(domain, edits);

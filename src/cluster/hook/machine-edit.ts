@@ -24,8 +24,8 @@ import {
 export class MachineEditFailure extends Failure<{ readonly code: "MachineDiffers" }> {}
 
 /** Throws a {@link MachineEditFailure} if the pod was created for another machine, or an XmlFailure. */
-export function planMachineEdit(given: string, { facts }: RunningMachine): string {
-  const xml = removePlaceholders(given);
+export function planMachineEdit(originalXml: string, { facts }: RunningMachine): string {
+  const xml = removePlaceholders(originalXml);
   const domain = parseXml(xml);
   const edit = new MachineEdit(xml);
   edit.conform(domain, facts, DOMAIN_FACTS);

@@ -1,6 +1,6 @@
 /** Index functions of the object caches: the keys under which each object can be looked up. */
 import { type ProtectedVm, hasProbes } from "../../api/protected-vm.ts";
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
 import type { ClusterObject } from "../core/objects/cluster-objects.ts";
 import { keyOf, type KubeObject } from "../../platform/kube/kube-object.ts";
@@ -21,8 +21,8 @@ export const ownerKeyOf = (object: WithMetadata | undefined): string | undefined
 
 export const ownerKeysOf = (object: WithMetadata): readonly string[] => [ownerKeyOf(object) ?? []].flat();
 
-export function machineKeysOf(object: IndexedVm | undefined): readonly string[] {
-  const name = object && machineNameOf(object);
+export function virtualMachineKeysOf(object: IndexedVm | undefined): readonly string[] {
+  const name = object && virtualMachineNameOf(object);
   return name === undefined ? [] : [inNamespace({ namespace: object?.metadata.namespace, name })];
 }
 
@@ -44,7 +44,7 @@ const outOfSyncKeysOf = ({ status }: IndexedVm): readonly string[] =>
 export const VM_INDEXES = {
   probed: (object: IndexedVm): readonly string[] => (hasProbes(object) ? [""] : []),
   incomplete: outOfSyncKeysOf,
-  machine: machineKeysOf,
+  machine: virtualMachineKeysOf,
   sites: sitePairKeysOf,
   namespace: listNamespaces,
   apart: antiAffinityKeysOf,

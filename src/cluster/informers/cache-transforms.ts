@@ -22,7 +22,7 @@ import {
   VMI_CONDITION_TYPES,
   type Volume,
 } from "../core/objects/cluster-objects.ts";
-import { outlineInstance } from "../core/objects/instance-outline.ts";
+import { summarizeInstance } from "../core/objects/instance-summary.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
@@ -107,7 +107,7 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL] }),
-    outline: isProtected ? undefined : outlineInstance(object.spec ?? {}, readObject(object, "status")),
+    outline: isProtected ? undefined : summarizeInstance(object.spec ?? {}, readObject(object, "status")),
     spec: isProtected ? trimVmiSpec(object.spec) : {},
     status: {
       phase,

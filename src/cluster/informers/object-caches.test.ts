@@ -63,19 +63,19 @@ const buildVm = (name: string, inSync: "True" | "False" | undefined): KubeObject
 test("a node that becomes ready enqueues only the VMs that wait for one", async () => {
   const vms = [buildVm("whole", "True"), buildVm("alone", "False"), buildVm("new", undefined)];
   const { cluster, change } = createFakeServer([buildNode("node-a", false), ...vms]);
-  const looked: string[] = [];
+  const enqueued: string[] = [];
   const caches = new ObjectCaches({
     cluster,
     namespace: "twinrun",
     log: silentLog,
     onSitesChange: () => undefined,
     onPolicyChange: () => undefined,
-    onChange: (key) => looked.push(key),
+    onChange: (key) => enqueued.push(key),
   });
   await caches.start();
-  looked.length = 0;
+  enqueued.length = 0;
   await change(buildNode("node-a", true));
-  expect(looked.sort()).toEqual(["shop/alone", "shop/new"]);
+  expect(enqueued.sort()).toEqual(["shop/alone", "shop/new"]);
   await caches.stop();
 });
 

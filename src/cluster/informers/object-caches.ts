@@ -47,7 +47,7 @@ import {
   guestKeysOf,
   ownerKeyOf,
   ownerKeysOf,
-  machineKeysOf,
+  virtualMachineKeysOf,
   groupKeysOf,
   VM_INDEXES,
   sitePairKeysOf,
@@ -78,7 +78,7 @@ const MISSING_RETRY_MS = 30_000;
 const DISCOVERY_RETRY_MS = 1_000;
 
 export type StoredVm = KubeObject & Pick<ProtectedVm, "spec" | "status">;
-export type StoredSites = KubeObject & Pick<SplitSitePair, "spec" | "status">;
+export type StoredSitePair = KubeObject & Pick<SplitSitePair, "spec" | "status">;
 export type StoredPolicy = KubeObject & Pick<DrPolicy, "spec" | "status">;
 
 export type CachesOptions = {
@@ -103,7 +103,7 @@ export class ObjectCaches {
   readonly #optional = new Map<ResourceKind, { readonly reflector: Startable; timer: NodeJS.Timeout | undefined }>();
   readonly protectedVms: Reflector<StoredVm>;
   readonly pairs: Reflector<KubeObject & GuestPair>;
-  readonly splitSitePairs: Reflector<StoredSites>;
+  readonly splitSitePairs: Reflector<StoredSitePair>;
   readonly drPolicies: Reflector<StoredPolicy>;
   readonly vmis: Reflector<RawObject, Vmi>;
   /** Pods of the instances of protected guests. */
@@ -135,7 +135,7 @@ export class ObjectCaches {
       indexes: { node: ({ spec }) => spec.sides.map(({ node }) => node), owner: ownerKeysOf },
       onChange: this.#pairChanged,
     });
-    this.splitSitePairs = this.#open<StoredSites, StoredSites>({
+    this.splitSitePairs = this.#open<StoredSitePair, StoredSitePair>({
       kind: cachedKinds.splitSitePair,
       isOptional: true,
       transform: stripApplyMetadata,
@@ -160,7 +160,7 @@ export class ObjectCaches {
       kind: cachedKinds.machine,
       isOptional: true,
       transform: trimVirtualMachine,
-      onChange: this.#machineChanged,
+      onChange: this.#virtualMachineChanged,
     });
     this.dataVolumes = this.#open<RawObject, DataVolume>({
       kind: cachedKinds.dataVolume,
@@ -343,12 +343,14 @@ export class ObjectCaches {
         this.#enqueue(this.protectedVms.listBy("group", group));
       });
       // Another ProtectedVM for the same VirtualMachine may be waiting for this one's deletion.
-      [...machineKeysOf(before), ...machineKeysOf(after)].forEach((machine) => this.#enqueueForMachine(machine));
+      [...virtualMachineKeysOf(before), ...virtualMachineKeysOf(after)].forEach((machine) =>
+        this.#enqueueForVirtualMachine(machine),
+      );
     }
   };
 
   /** Changes of the status are ignored, because the operator writes the status itself. */
-  readonly #sitesChanged = ({ key, before, after }: Change<StoredSites>): void => {
+  readonly #sitesChanged = ({ key, before, after }: Change<StoredSitePair>): void => {
     if (!isSameJson(before?.spec, after?.spec)) {
       this.#options.onSitesChange(key);
       this.#enqueue(this.protectedVms.listBy("sites", key));
@@ -391,10 +393,10 @@ export class ObjectCaches {
 
   readonly #vmiChanged = (change: Change<Vmi>): void => {
     this.#ownedChanged(change);
-    this.#enqueueForMachine(change.key);
+    this.#enqueueForVirtualMachine(change.key);
   };
 
-  readonly #machineChanged = ({ key }: Change<VirtualMachine>): void => this.#enqueueForMachine(key);
+  readonly #virtualMachineChanged = ({ key }: Change<VirtualMachine>): void => this.#enqueueForVirtualMachine(key);
 
   readonly #nodeChanged = ({ key }: Change<ClusterNode>): void => this.#enqueueForNode(key);
 
@@ -411,7 +413,7 @@ export class ObjectCaches {
     }
   };
 
-  #enqueueForMachine(machine: string): void {
+  #enqueueForVirtualMachine(machine: string): void {
     this.#enqueue(this.protectedVms.listBy("machine", machine));
   }
 

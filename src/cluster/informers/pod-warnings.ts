@@ -31,4 +31,4 @@ export function trimPodWarning(event: KubeObject): PodWarning {
 }
 
 export const findLatestWarning = (warnings: readonly PodWarning[]): string | undefined =>
-  warnings.toSorted((one, other) => (one.at ?? "").localeCompare(other.at ?? "")).at(-1)?.message;
+  warnings.toSorted((left, right) => (left.at ?? "").localeCompare(right.at ?? "")).at(-1)?.message;

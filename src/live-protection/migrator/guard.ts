@@ -15,11 +15,11 @@ import type { Log } from "../../platform/telemetry/log.ts";
 /** libvirt drops the command of a client that has disconnected, so the shell stays for a moment. */
 const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';
 /** The node's cgroup root: as mounted by the chart, and on a plain host. */
-const CONTROL_GROUPS = ["/host/cgroup", "/sys/fs/cgroup"];
+const CGROUP_ROOTS = ["/host/cgroup", "/sys/fs/cgroup"];
 
 /** Returns a function that stops the guard. */
-export async function startGuard(place: LibvirtTarget, qemuPid: number, log: Log): Promise<() => void> {
-  const monitor = await LibvirtMonitor.open(place);
+export async function startGuard(target: LibvirtTarget, qemuPid: number, log: Log): Promise<() => void> {
+  const monitor = await LibvirtMonitor.open(target);
   try {
     const { socket, bytes } = monitor.prepareCommands([
       { command: "migrate_cancel", args: {} },
@@ -36,7 +36,7 @@ export async function startGuard(place: LibvirtTarget, qemuPid: number, log: Log
     await once(guard, "spawn");
     guard.stdin.on("error", () => undefined);
     try {
-      joinControlGroups(guard.pid ?? 0, qemuPid);
+      joinCgroups(guard.pid ?? 0, qemuPid);
     } catch (error) {
       log.warn(
         { error },
@@ -54,17 +54,17 @@ export async function startGuard(place: LibvirtTarget, qemuPid: number, log: Log
 }
 
 /** The container runtime kills every process in the container's cgroups, so the guard joins QEMU's. */
-function joinControlGroups(pid: number, qemuPid: number): void {
+function joinCgroups(pid: number, qemuPid: number): void {
   const list = (member: number): readonly string[] => (readProcText(`/proc/${member}/cgroup`) ?? "").split("\n");
   const own = list(pid);
   for (const line of list(qemuPid).filter((each) => !own.includes(each))) {
-    writeFileSync(join(findGroup(line), "cgroup.procs"), String(pid), { flag: "r+" });
+    writeFileSync(join(findCgroupDirectory(line), "cgroup.procs"), String(pid), { flag: "r+" });
   }
 }
 
 /** The directory of the group in a line of /proc/PID/cgroup. */
-function findGroup(line: string): string {
-  const root = CONTROL_GROUPS.find((path) => existsSync(path)) ?? "";
+function findCgroupDirectory(line: string): string {
+  const root = CGROUP_ROOTS.find((path) => existsSync(path)) ?? "";
   const [, controllers = "", path = ""] = /^\d+:(?:name=)?([^:]*):(.*)$/.exec(line) ?? [];
   if (path.split("/").includes("..")) {
     throw new Error(`QEMU's control group ${path} is outside of the agent's namespace`);

@@ -108,7 +108,7 @@ export class MigratorContext {
   }
 
   report(update: MigrationUpdate): void {
-    const report = this.#complete(update);
+    const report = this.#buildReport(update);
     const reportJson = JSON.stringify(report);
     if (reportJson !== this.#reportJson) {
       this.#reportJson = reportJson;
@@ -130,7 +130,7 @@ export class MigratorContext {
 
   /** Persists the outcome and exits: no migrator runs in this attempt again. */
   async end(update: MigrationUpdate): Promise<void> {
-    const outcome = this.#complete(update);
+    const outcome = this.#buildReport(update);
     writeMigrationJournal(this.config.runDirectory, { ...this.#journal, outcome });
     this.log.info({ ...outcome, machine: undefined }, "the migration has finished on this node");
     await this.#options.sendToAgent({ tag: "report", report: outcome });
@@ -161,7 +161,7 @@ export class MigratorContext {
     }
   }
 
-  #complete(update: MigrationUpdate): MigrationReport {
+  #buildReport(update: MigrationUpdate): MigrationReport {
     const { attempt } = this.config.order;
     return { ...update, attempt, message: update.message?.slice(0, TEXT_MAX), override: this.record?.override };
   }

@@ -22,7 +22,7 @@ import {
   trackCopy,
 } from "../core/switch/progress.ts";
 import type { LibvirtMonitor } from "../../platform/qemu/libvirt-monitor.ts";
-import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
+import { compareMachineInventories, listMachineInventory } from "../../platform/qemu/machine-comparison.ts";
 import { parseDisks } from "../../platform/qemu/machine.ts";
 import type { QmpEvent } from "../../platform/qemu/qmp-client.ts";
 import { QmpFailure } from "../../platform/qemu/qmp-failure.ts";
@@ -151,7 +151,7 @@ export class OutgoingCopy {
     } catch (error) {
       throw this.#abort("MachineDiffers", messageOf(error));
     }
-    const { link, response: answer } = await this.#dialer.offer({
+    const { link, response } = await this.#dialer.offer({
       readOffer: () => this.#readOffer(),
       onMessage: (message) => {
         if (message.tag === "loaded") {
@@ -167,8 +167,8 @@ export class OutgoingCopy {
       },
     });
     this.#link = link;
-    if (answer.tag === "refused") {
-      throw this.#abort("MachineDiffers", answer.message);
+    if (response.tag === "refused") {
+      throw this.#abort("MachineDiffers", response.message);
     }
     void link.closed.then((why) => {
       this.#fail("TargetLost", `the connection to ${context.config.peerNode} has ended: ${why}`);
@@ -213,7 +213,7 @@ export class OutgoingCopy {
       throw this.#abort("MachineDiffers", `the running machine has a disk that would not be copied: ${uncopied.qdev}`);
     }
     this.#memoryBytes = (await monitor.execute("query-memory-size-summary", {}))["base-memory"];
-    this.#facts = await listMachineFacts(monitor);
+    this.#facts = await listMachineInventory(monitor);
     const disks = this.#disks.map(({ name, bytes }) => ({ device: name, bytes }));
     return { tag: "offer", attempt: context.config.order.attempt, facts: this.#facts, disks };
   }
@@ -275,7 +275,7 @@ export class OutgoingCopy {
     const { context, qemu, monitor } = this.#options;
     // QEMU refuses changes of the machine only while it migrates, so one may have come during the copy of the disks.
     await this.#assertMigratable();
-    const change = compareMachineFacts(await listMachineFacts(monitor), this.#facts);
+    const change = compareMachineInventories(await listMachineInventory(monitor), this.#facts);
     if (change !== undefined) {
       throw this.#abort("MachineDiffers", `the machine was changed during the copy: ${change}`);
     }

@@ -22,10 +22,10 @@ function collectBuffers({ length }: Buffer): void {
 }
 
 /** Each socket gets what the other one sends, and ends with it. */
-export function joinSockets(one: Socket, other: Socket): void {
+export function joinSockets(first: Socket, second: Socket): void {
   for (const [from, to] of [
-    [one, other],
-    [other, one],
+    [first, second],
+    [second, first],
   ] as const) {
     from.pipe(to);
     from.on("data", collectBuffers).on("error", () => to.destroy());

@@ -13,7 +13,7 @@ import { connectPinned, removeEntry } from "../../platform/linux/pinned-files.ts
 import { pinDisk } from "../../platform/linux/pod-descriptors.ts";
 import type { OfferedDisk } from "../core/switch/link-messages.ts";
 import type { MigratorConfig } from "../../replication/core/migration-spec.ts";
-import { compareMachineFacts, listMachineFacts } from "../../platform/qemu/machine-comparison.ts";
+import { compareMachineInventories, listMachineInventory } from "../../platform/qemu/machine-comparison.ts";
 import { type Machine, readMachine } from "../../platform/qemu/machine.ts";
 import { QmpClient } from "../../platform/qemu/qmp-client.ts";
 import { announceGuest, type ResizedNode, notifyResizedDisks } from "../../platform/qemu/standby.ts";
@@ -50,7 +50,7 @@ export class TargetQemu {
   async prepare(offer: Offer, configured: MigratorConfig["disks"]): Promise<string | undefined> {
     const [qmp, files] = [this.#qmp, this.#files];
     this.#shim.setMayRun(false);
-    const difference = compareMachineFacts(offer.facts, await listMachineFacts(qmp));
+    const difference = compareMachineInventories(offer.facts, await listMachineInventory(qmp));
     if (difference !== undefined) {
       return difference;
     }

@@ -32,8 +32,8 @@ export function findCpuGroups(pid: number, membership: string, proc: string): Cp
   for (const mount of listMounts(join(proc, "self/mountinfo"), version)) {
     const names = findBelow(mount, splitPath(path), (directory) => hasThread(directory, version, pid));
     if (names !== undefined) {
-      const above = names.map((_, index) => join(mount.directory, ...names.slice(0, names.length - index)));
-      return { version, directories: [...above, mount.directory] };
+      const ancestors = names.map((_, index) => join(mount.directory, ...names.slice(0, names.length - index)));
+      return { version, directories: [...ancestors, mount.directory] };
     }
   }
   return undefined;
@@ -43,7 +43,7 @@ function listMounts(mountinfo: string, version: 1 | 2): readonly Mount[] {
   const lines = (readProcText(mountinfo) ?? "").matchAll(/^\S+ \S+ \S+ (\S+) (\S+) .*? - (cgroup2?) \S+ (\S+)$/gm);
   return [...lines]
     .filter(([, , , type, options = ""]) => (version === 2 ? type === "cgroup2" : type === "cgroup" && hasCpu(options)))
-    .map(([, root = "", point = ""]) => ({ root: splitPath(root), directory: point }));
+    .map(([, root = "", mountPoint = ""]) => ({ root: splitPath(root), directory: mountPoint }));
 }
 
 /** Returns the names that lead from the mount's directory to the process's group; undefined if the mount does not show it. */
@@ -60,7 +60,7 @@ function findBelow(
     return undefined;
   }
   return listGroups(directory, unnamed.length)
-    .map((above) => [...above, ...named])
+    .map((ancestors) => [...ancestors, ...named])
     .find((names) => isMatch(join(directory, ...names)));
 }
 

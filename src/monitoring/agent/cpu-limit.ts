@@ -31,7 +31,7 @@ export class CpuLimit {
     for (const group of this.#groups) {
       const reading = group.read();
       cores = Math.min(cores, reading.cores ?? Infinity);
-      this.#throttledMs += reading.throttledSinceMs;
+      this.#throttledMs += reading.throttledDeltaMs;
     }
     return { throttledMs: this.#throttledMs, cores: cores === Infinity ? undefined : cores };
   }
@@ -81,8 +81,8 @@ class GroupLimit {
     this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? 0;
   }
 
-  /** `throttledSinceMs` is the throttled time since the previous reading. */
-  read(): { readonly cores: number | undefined; readonly throttledSinceMs: number } {
+  /** `throttledDeltaMs` is the throttled time since the previous reading. */
+  read(): { readonly cores: number | undefined; readonly throttledDeltaMs: number } {
     const cores = this.#readCores();
     const before = this.#throttled;
     // Reading cpu.stat makes the kernel sum all descendants, which is wasted on a group without a limit.
@@ -90,7 +90,7 @@ class GroupLimit {
       this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? before;
     }
     this.#wasLimited = cores !== undefined;
-    return { cores, throttledSinceMs: Math.max(0, this.#throttled - before) / this.#format.perMs };
+    return { cores, throttledDeltaMs: Math.max(0, this.#throttled - before) / this.#format.perMs };
   }
 
   close(): void {

@@ -18,12 +18,12 @@ export class SideProcesses {
   #qemu: QemuProcess | undefined;
 
   constructor(enginePid: number, qemu: QemuThreads | undefined, proc: string) {
-    this.#engine = openSchedule(proc, enginePid, enginePid);
+    this.#engine = openSchedstat(proc, enginePid, enginePid);
     this.#qemu = qemu === undefined ? undefined : new QemuProcess(qemu, proc);
   }
 
   read(): SideProcessStats {
-    return { engine: readSchedule(this.#engine), ...this.#qemu?.read() };
+    return { engine: readSchedstat(this.#engine), ...this.#qemu?.read() };
   }
 
   close(): void {
@@ -42,9 +42,9 @@ class QemuProcess {
 
   constructor({ pid, startTime, vcpuThreads }: QemuThreads, proc: string) {
     this.#startTime = startTime;
-    this.#mainLoop = openSchedule(proc, pid, pid);
+    this.#mainLoop = openSchedstat(proc, pid, pid);
     // Under single-threaded emulation all virtual CPUs name the same thread.
-    this.#vcpus = [...new Set(vcpuThreads)].map((tid) => openSchedule(proc, pid, tid));
+    this.#vcpus = [...new Set(vcpuThreads)].map((tid) => openSchedstat(proc, pid, tid));
     this.#limit = new CpuLimit(pid, proc);
     this.#stat = new KernelFile(join(proc, `${pid}/stat`));
   }
@@ -57,7 +57,7 @@ class QemuProcess {
     }
     return {
       vcpus: this.#readVcpus(),
-      mainLoop: readSchedule(this.#mainLoop),
+      mainLoop: readSchedstat(this.#mainLoop),
       limit: this.#limit.read(),
       memory: { majorFaultsCount: Number(stat[MAJOR_FAULTS]) },
     };
@@ -73,7 +73,7 @@ class QemuProcess {
   #readVcpus(): SideStats["vcpus"] {
     const sum = { count: this.#vcpus.length, runMs: 0, waitMs: 0 };
     for (const file of this.#vcpus) {
-      const schedule = readSchedule(file);
+      const schedule = readSchedstat(file);
       if (schedule === undefined) {
         return undefined;
       }
@@ -84,7 +84,7 @@ class QemuProcess {
   }
 }
 
-const openSchedule = (proc: string, pid: number, tid: number): KernelFile =>
+const openSchedstat = (proc: string, pid: number, tid: number): KernelFile =>
   new KernelFile(join(proc, `${pid}/task/${tid}/schedstat`));
 
-const readSchedule = (file: KernelFile): ThreadSchedule | undefined => parseSchedstat(file.read() ?? "");
+const readSchedstat = (file: KernelFile): ThreadSchedule | undefined => parseSchedstat(file.read() ?? "");

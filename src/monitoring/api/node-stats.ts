@@ -7,12 +7,12 @@
  */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
-import { counter, measure, struct, text } from "../../api/fields.ts";
+import { counter, measurement, struct, text } from "../../api/fields.ts";
 
 /** Event count and total duration. */
-const total = struct({ count: counter(), ms: measure() });
+const total = struct({ count: counter(), ms: measurement() });
 /** CPU time and run queue wait. The wait includes throttled time. */
-const schedule = struct({ runMs: measure(), waitMs: measure() });
+const schedule = struct({ runMs: measurement(), waitMs: measurement() });
 
 const sideStats = struct({
   guest: text(63),
@@ -28,7 +28,7 @@ const sideStats = struct({
   /** The engine's main thread. */
   engine: schedule.optional(),
   /** Throttled time and CPU limit of QEMU's cgroup. Without a limit they are 0 and absent. */
-  limit: struct({ throttledMs: measure(), cores: measure().optional() }).optional(),
+  limit: struct({ throttledMs: measurement(), cores: measurement().optional() }).optional(),
   /** On a primary, the requests of the guest; on a standby, the engine's writes and flushes to its copy. */
   disks: z
     .array(total.extend({ id: text(253) }))
@@ -54,7 +54,7 @@ const sideStats = struct({
   }).optional(),
   /** The links to the other side, with the median of the last five round trips between the two agents, a second apart. */
   links: z
-    .array(struct({ name: text(63), carriesData: z.boolean(), rttMs: measure().optional() }))
+    .array(struct({ name: text(63), carriesData: z.boolean(), rttMs: measurement().optional() }))
     .max(8)
     .optional(),
   /** QEMU's major page faults, and the stats from the guest's balloon driver. */
@@ -68,10 +68,10 @@ const sideStats = struct({
 const nodeStats = struct({
   node: text(63),
   /** The agent's monotonic clock. */
-  atMs: measure(),
+  atMs: measurement(),
   coresCount: counter(),
   /** Total time that some task of the node has stalled on the resource (/proc/pressure). */
-  pressure: struct({ cpuMs: measure(), ioMs: measure(), memoryMs: measure() }).optional(),
+  pressure: struct({ cpuMs: measurement(), ioMs: measurement(), memoryMs: measurement() }).optional(),
   /** Number of guests running on the node, requested or not. */
   runningCount: counter(),
   /** Full copies that the node is sending or receiving, and the total bytes sent for full copies of any guest. */

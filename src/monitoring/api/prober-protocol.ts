@@ -11,7 +11,7 @@
  */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
-import { counter, measure, oneOf, struct, text } from "../../api/fields.ts";
+import { counter, measurement, oneOf, struct, text } from "../../api/fields.ts";
 import { probe } from "../../api/monitoring.ts";
 
 export const PROBER_PORT = 7800;
@@ -44,7 +44,7 @@ export const PROBE_FAILURES = [
 ] as const;
 
 /** A tenant can impersonate a prober, and absurd durations would corrupt the OTLP export that all tenants share. */
-const durationMs = measure().max(1e9, "a number from 0 to 1000000000");
+const durationMs = measurement().max(1e9, "a number from 0 to 1000000000");
 
 const probeSample = struct({
   /** Time from the end of the probe request to this response. */
@@ -68,7 +68,7 @@ const probeResults = struct({
   /** The completed round trips, in milliseconds. */
   paths: z.array(struct({ address, roundTripsMs: z.array(durationMs).max(SAMPLES_MAX) })).max(TARGETS_MAX),
   /** The prober's own run queue wait and CPU time since the last response, and the age of that response. */
-  own: struct({ waitMs: measure(), runMs: measure(), sinceMs: measure() }).optional(),
+  own: struct({ waitMs: measurement(), runMs: measurement(), sinceMs: measurement() }).optional(),
 });
 
 export type ProbeAssignment = z.output<typeof probeAssignment>;

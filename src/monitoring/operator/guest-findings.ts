@@ -8,7 +8,7 @@ import {
   encodeGuestRound,
   type GuestResponses,
   listRoundChanges,
-  type RoundSetting,
+  type RoundSettings,
 } from "../core/probing/guest-round.ts";
 import { encodeMonitorEvent, shouldPublishFindings } from "../core/probing/status-changes.ts";
 import type { ProbedVm } from "../core/probing/probed-guest.ts";
@@ -20,7 +20,7 @@ type Finding = {
   readonly metadata: ProbedVm["metadata"];
   readonly monitor: GuestMonitor;
   readonly usage: UsageRecord;
-  readonly setting: RoundSetting | undefined;
+  readonly setting: RoundSettings | undefined;
   readonly newest: MonitoringStatus | undefined;
   readonly published: MonitoringStatus | undefined;
 };

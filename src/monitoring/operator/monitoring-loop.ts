@@ -62,8 +62,8 @@ export class MonitoringLoop {
     this.#options = options;
     this.#findings = new GuestFindings(metrics);
     const probed = caches.protectedVms.list().filter(({ status }) => status?.monitoring !== undefined);
-    const former = probed.map(({ metadata }) => metadata.namespace ?? "");
-    this.#probers = new ProberController({ ...options, findNode }, former);
+    const previousNamespaces = probed.map(({ metadata }) => metadata.namespace ?? "");
+    this.#probers = new ProberController({ ...options, findNode }, previousNamespaces);
     this.#services = new ServiceAddresses(options);
     this.#collector = new RoundCollector({ ...options, findNode });
   }
@@ -102,7 +102,9 @@ export class MonitoringLoop {
     }
     const guests = this.#viewGuests();
     const stats = this.#collector.queryAgents([...guests.values()].flat());
-    await Promise.all([...guests].map(([namespace, own]) => this.#collectNamespace(namespace, own, stats)));
+    await Promise.all(
+      [...guests].map(([namespace, namespaceGuests]) => this.#collectNamespace(namespace, namespaceGuests, stats)),
+    );
   }
 
   async #repeat(work: () => Promise<void>, signal: AbortSignal): Promise<void> {

@@ -17,7 +17,7 @@ export type OtlpExporterOptions = {
   readonly everyMs?: number;
 };
 
-const EXPORT_EVERY_MS = 30_000;
+const EXPORT_INTERVAL_MS = 30_000;
 
 export class OtlpExporter {
   readonly histograms = new OtlpHistograms();
@@ -36,7 +36,7 @@ export class OtlpExporter {
     this.#options = options;
     this.#exports.add(0, { result: "taken" });
     this.#exports.add(0, { result: "failed" });
-    this.#timer = setInterval(() => void this.#export(), options.everyMs ?? EXPORT_EVERY_MS).unref();
+    this.#timer = setInterval(() => void this.#export(), options.everyMs ?? EXPORT_INTERVAL_MS).unref();
   }
 
   /** Returns Prometheus text. */

@@ -20,9 +20,9 @@ const DAY_MS = 86_400_000;
 const directory = mkdtempSync(join(tmpdir(), "twinrun-peers-"));
 const stored = new Map<string, SecretObject>();
 const store = ({ kind, ...object }: KubeObject): Promise<KubeObject> => {
-  const whole = { ...object, kind, metadata: { ...object.metadata, uid: "uid-1", resourceVersion: "1" } };
-  stored.set(`${kind} ${keyOf(object.metadata)}`, whole);
-  return Promise.resolve(whole);
+  const persisted = { ...object, kind, metadata: { ...object.metadata, uid: "uid-1", resourceVersion: "1" } };
+  stored.set(`${kind} ${keyOf(object.metadata)}`, persisted);
+  return Promise.resolve(persisted);
 };
 const read = (ref: ObjectRef) => Promise.resolve(stored.get(`${ref.kind.kind} ${keyOf(ref)}`));
 let aheadMs = 0;

@@ -7,7 +7,7 @@ import {
   countProberAttempt,
   listProberStates,
   planProbers,
-  type ProberFacts,
+  type ProberPlanInput,
   type ProberState,
   type ProberAttempts,
 } from "../core/probing/prober-plan.ts";
@@ -61,10 +61,10 @@ export class ProberController {
   /** Pods are watched only while there is a tenant. */
   #pods: Reflector<RawProberPod, ProberPod> | undefined;
 
-  /** `former` are the namespaces in which an earlier leader has probed. */
-  constructor(options: ProberControllerOptions, former: Iterable<string>) {
+  /** `previousNamespaces` are the namespaces in which an earlier leader has probed. */
+  constructor(options: ProberControllerOptions, previousNamespaces: Iterable<string>) {
     this.#options = options;
-    for (const namespace of former) {
+    for (const namespace of previousNamespaces) {
       this.#tenants.set(namespace, { attempts: new Map() });
     }
   }
@@ -75,7 +75,7 @@ export class ProberController {
   }
 
   listStates(namespace: string, guests: readonly ProbedGuest[]): readonly ProberState[] {
-    return listProberStates(this.#readFacts(namespace, guests));
+    return listProberStates(this.#readPlanInput(namespace, guests));
   }
 
   /** Reconciles all namespaces. Never rejects: an error in one is logged, and the others continue. */
@@ -116,7 +116,7 @@ export class ProberController {
     return this.#pods;
   }
 
-  #readFacts(namespace: string, guests: readonly ProbedGuest[]): ProberFacts {
+  #readPlanInput(namespace: string, guests: readonly ProbedGuest[]): ProberPlanInput {
     const { settings, findNode, nowMs } = this.#options;
     return {
       desired: listDesiredProbers(guests, settings),
@@ -131,8 +131,8 @@ export class ProberController {
     if (!this.#options.isLeader()) {
       return;
     }
-    const facts = this.#readFacts(namespace, guests);
-    const { create, remove } = planProbers(facts);
+    const input = this.#readPlanInput(namespace, guests);
+    const { create, remove } = planProbers(input);
     for (const pod of remove) {
       await this.#remove(pod);
     }
@@ -143,13 +143,13 @@ export class ProberController {
     const tenant = this.#tenants.get(namespace) ?? { attempts: new Map<string, ProberAttempts>() };
     this.#tenants.set(namespace, tenant);
     [...tenant.attempts.keys()]
-      .filter((name) => !facts.desired.some((each) => each.name === name))
+      .filter((name) => !input.desired.some((each) => each.name === name))
       .forEach((name) => tenant.attempts.delete(name));
     for (const desired of create) {
       await this.#create(desired, tenant, owners);
     }
     const { atMs = -Infinity, owners: before } = tenant.secret ?? {};
-    if (before !== JSON.stringify(owners) || elapsedSince(atMs, facts.nowMs) >= SECRET_CHECK_MS) {
+    if (before !== JSON.stringify(owners) || elapsedSince(atMs, input.nowMs) >= SECRET_CHECK_MS) {
       await this.#reconcileSecret(namespace, tenant, owners);
     }
   }

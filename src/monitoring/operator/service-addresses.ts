@@ -13,7 +13,7 @@ export type ServiceAddressesOptions = {
   readonly log: Log;
 };
 
-const READ_EVERY_MS = 30_000;
+const POLL_INTERVAL_MS = 30_000;
 const serviceKind = kindOf("v1", "Service");
 
 export class ServiceAddresses {
@@ -35,7 +35,7 @@ export class ServiceAddresses {
     const desired = new Map(names.map((each) => [keyOf(each), each]));
     [...this.#cache.keys()].filter((key) => !desired.has(key)).forEach((key) => this.#cache.delete(key));
     for (const [key, { namespace, name }] of desired) {
-      if (signal.aborted || elapsedSince(this.#cache.get(key)?.atMs ?? -Infinity, nowMs()) < READ_EVERY_MS) {
+      if (signal.aborted || elapsedSince(this.#cache.get(key)?.atMs ?? -Infinity, nowMs()) < POLL_INTERVAL_MS) {
         continue;
       }
       const found = await cluster

@@ -6,11 +6,11 @@ import { connect, type Socket } from "node:net";
 import { SAMPLES_MAX } from "../api/prober-protocol.ts";
 import { hasErrorCode } from "../../lib/failure.ts";
 import type { HostPort } from "../../lib/host-port.ts";
-import { toMicroseconds } from "./stopwatch.ts";
-import { WORK } from "./probe-scheduler.ts";
+import { roundToMicroseconds } from "./stopwatch.ts";
+import { REQUEST_COST } from "./probe-scheduler.ts";
 
 export class PathTarget {
-  readonly work = WORK.newConnection;
+  readonly work = REQUEST_COST.newConnection;
   readonly #endpoint: HostPort;
   readonly #timeoutMs: number;
   #roundTripsMs: number[] = [];
@@ -32,7 +32,7 @@ export class PathTarget {
     this.#socket = socket;
     this.#startedAtMs = performance.now();
     const record = (): void => {
-      this.#roundTripsMs.push(toMicroseconds(performance.now() - this.#startedAtMs));
+      this.#roundTripsMs.push(roundToMicroseconds(performance.now() - this.#startedAtMs));
       this.#roundTripsMs = this.#roundTripsMs.slice(-SAMPLES_MAX);
       socket.destroy();
     };

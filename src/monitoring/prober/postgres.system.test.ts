@@ -20,13 +20,13 @@ const REUSED = "processing transfer, 1";
 const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
 
 (initdb === undefined ? describe.skip : describe)("with a real PostgreSQL", () => {
-  const program = (name: string): string => join(dirname(initdb ?? ""), name);
+  const binaryPath = (name: string): string => join(dirname(initdb ?? ""), name);
   let [directory, port] = ["", 0];
   let server: ChildProcess | undefined;
 
   async function runSql(statement: string): Promise<string> {
     const address = ["-h", directory, "-p", String(port), "-U", "postgres"];
-    return (await run(program("psql"), [...address, "-XAtc", statement])).stdout.trim();
+    return (await run(binaryPath("psql"), [...address, "-XAtc", statement])).stdout.trim();
   }
 
   function probe(username: string, postgres: object = {}, more: ProberOptions & { password?: string } = {}): Probing {
@@ -48,7 +48,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     }
     const [data, options] = [join(directory, "data"), { ...owner, cwd: directory }];
     await run(
-      program("initdb"),
+      binaryPath("initdb"),
       ["--no-sync", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", data],
       options,
     );
@@ -58,7 +58,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     port = await findFreePort();
     const tls = [`--ssl_cert_file=${directory}/cert`, `--ssl_key_file=${directory}/key`, "--ssl_ecdh_curve=prime256v1"];
     const flags = ["-D", data, "-h", "127.0.0.1", "-p", String(port), "-k", directory, "-F", ...tls];
-    server = spawn(program("postgres"), flags, { ...options, stdio: "ignore" });
+    server = spawn(binaryPath("postgres"), flags, { ...options, stdio: "ignore" });
     await until("PostgreSQL answers", () => runSql("SELECT 1").catch(() => undefined));
     const create = (user: string): string => `CREATE USER ${user} PASSWORD '${PASSWORD}';`;
     await runSql(

@@ -8,15 +8,15 @@
 const SLOT_BITS = 6;
 const SLOTS_COUNT = 2 ** SLOT_BITS;
 /** Relative CPU cost of a request, and the maximum cost that is started at once. */
-export const WORK = { nothing: 0, reusedConnection: 1, newConnection: 5, handshake: 25 } as const;
-const BURST_WORK_MAX = 25;
+export const REQUEST_COST = { nothing: 0, reusedConnection: 1, newConnection: 5, handshake: 25 } as const;
+const BURST_COST_MAX = 25;
 /** Pause between bursts while targets wait, as a fraction of the interval. */
 const BURST_PAUSE = 0.005;
 /** Intervals vary in length by this fraction, so that a probe does not lock to periodic activity in the guest. */
 const JITTER = 0.05;
 
 export type ScheduledTarget = {
-  /** The current cost of `fire`, as one of {@link WORK}. */
+  /** The current cost of `fire`, as one of {@link REQUEST_COST}. */
   readonly work: number;
   fire(): void;
 };
@@ -27,16 +27,16 @@ const FILLING_ORDER = Array.from({ length: SLOTS_COUNT }, (_, index) =>
 );
 
 export class ProbeScheduler {
-  readonly #everyMs: number;
+  readonly #intervalMs: number;
   /** Each slot has the addresses of its targets. */
   readonly #slots = Array.from({ length: SLOTS_COUNT }, () => new Map<ScheduledTarget, string>());
   readonly #due = new Set<ScheduledTarget>();
   #slotTimer: NodeJS.Timeout | undefined;
   #burstTimer: NodeJS.Timeout | undefined;
-  #secondStartMs = 0;
+  #cycleStartMs = 0;
 
-  constructor(everyMs: number) {
-    this.#everyMs = everyMs;
+  constructor(intervalMs: number) {
+    this.#intervalMs = intervalMs;
   }
 
   /** Fires `target` once per interval, until the returned function is called. */
@@ -44,7 +44,7 @@ export class ProbeScheduler {
     const slot = this.#choose(address);
     slot.set(target, address);
     if (this.#slotTimer === undefined) {
-      this.#secondStartMs = performance.now();
+      this.#cycleStartMs = performance.now();
       this.#scheduleFrom(0);
     }
     return () => {
@@ -60,21 +60,21 @@ export class ProbeScheduler {
   /** The first slot with capacity and without the address, or else the emptiest one. */
   #choose(address: string): Map<ScheduledTarget, string> {
     const slots = FILLING_ORDER.flatMap((index) => this.#slots[index] ?? []);
-    const free = slots.find((slot) => slot.size < BURST_WORK_MAX && ![...slot.values()].includes(address));
+    const free = slots.find((slot) => slot.size < BURST_COST_MAX && ![...slot.values()].includes(address));
     return free ?? slots.reduce((emptiest, slot) => (slot.size < emptiest.size ? slot : emptiest));
   }
 
   #scheduleFrom(first: number): void {
     let index = this.#slots.findIndex(({ size }, at) => at >= first && size > 0);
     if (index < 0) {
-      this.#secondStartMs += this.#everyMs * (1 + JITTER * (2 * Math.random() - 1));
+      this.#cycleStartMs += this.#intervalMs * (1 + JITTER * (2 * Math.random() - 1));
       index = this.#slots.findIndex(({ size }) => size > 0);
     }
-    const slotMs = this.#everyMs / SLOTS_COUNT;
-    const atMs = this.#secondStartMs + index * slotMs;
+    const slotMs = this.#intervalMs / SLOTS_COUNT;
+    const atMs = this.#cycleStartMs + index * slotMs;
     const wake = (): void => {
       // After a stall the later slots are postponed too, instead of catching up.
-      this.#secondStartMs += Math.max(0, performance.now() - atMs - slotMs);
+      this.#cycleStartMs += Math.max(0, performance.now() - atMs - slotMs);
       this.#scheduleFrom(index + 1);
       for (const target of this.#slots[index]?.keys() ?? []) {
         this.#due.add(target);
@@ -91,8 +91,8 @@ export class ProbeScheduler {
     let work = 0;
     for (const target of this.#due) {
       work += target.work;
-      if (work > BURST_WORK_MAX) {
-        this.#burstTimer = setTimeout(this.#fireBurst, BURST_PAUSE * this.#everyMs);
+      if (work > BURST_COST_MAX) {
+        this.#burstTimer = setTimeout(this.#fireBurst, BURST_PAUSE * this.#intervalMs);
         return;
       }
       this.#due.delete(target);

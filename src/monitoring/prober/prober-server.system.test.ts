@@ -23,20 +23,20 @@ import { parseProberFlags } from "./prober-flags.ts";
 import { openProberServer } from "./prober-server.ts";
 
 const NOTHING = { targets: [], paths: [] };
-const endings: (() => unknown)[] = [];
+const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
-  await Promise.all(endings.splice(0).map((end) => end()));
+  await Promise.all(cleanups.splice(0).map((end) => end()));
 });
 
 async function openCredentials(files: TlsFiles | Promise<TlsFiles>): Promise<TlsCredentials> {
   const credentials = await TlsCredentials.open(await files);
-  endings.push(credentials.close.bind(credentials));
+  cleanups.push(credentials.close.bind(credentials));
   return credentials;
 }
 
 function createDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-prober-"));
-  endings.push(() => {
+  cleanups.push(() => {
     rmSync(directory, { recursive: true });
   });
   return directory;
@@ -46,7 +46,7 @@ async function openClient(port: number, options: Partial<KeepAliveClientOptions>
   const credentials = await openCredentials(issueShared("main", "operator"));
   const [endpoint, expected] = [{ host: "127.0.0.1", port }, { service: "prober", name: "shop" } as const];
   const client = new KeepAliveClient({ endpoint, credentials, expected, timeoutMs: 50_000, ...options });
-  endings.push(client.close.bind(client));
+  cleanups.push(client.close.bind(client));
   return client;
 }
 
@@ -58,7 +58,7 @@ async function openServer(files: TlsFiles | Promise<TlsFiles> = issueShared("sho
     prober,
     log: silentLog,
   });
-  endings.push(server.close);
+  cleanups.push(server.close);
   return { port: server.port, credentials, round: jest.spyOn(prober, "round") };
 }
 
@@ -87,7 +87,7 @@ describe("the prober's server", () => {
   });
 
   /** Sends the assignment with the last message of the handshake. Resolves with the response. */
-  async function orderAs(port: number, certificate: object): Promise<string> {
+  async function assignAs(port: number, certificate: object): Promise<string> {
     const body = JSON.stringify(NOTHING);
     const socket = connect({ host: "127.0.0.1", port, ...certificate, rejectUnauthorized: false });
     let received = "";
@@ -102,7 +102,7 @@ describe("the prober's server", () => {
 
   test.each(PEER_SERVICES)("accepts an assignment from a %s only if that is the operator", async (service) => {
     const { port, round } = await openServer();
-    const response = await orderAs(port, readPair(await issueShared("shop", service)));
+    const response = await assignAs(port, readPair(await issueShared("shop", service)));
     expect([response, round.mock.calls.length]).toEqual(service === "operator" ? ["HTTP/1.1 200", 1] : ["", 0]);
   });
 
@@ -110,7 +110,7 @@ describe("the prober's server", () => {
     const [{ port, round }, directory] = [await openServer(), createDirectory()];
     await ensureCaDirectory(directory);
     const foreign = await issueCertificate(directory, { identity: { service: "operator", name: "main" } });
-    expect([await orderAs(port, {}), await orderAs(port, readPair(foreign)), round.mock.calls]).toEqual(["", "", []]);
+    expect([await assignAs(port, {}), await assignAs(port, readPair(foreign)), round.mock.calls]).toEqual(["", "", []]);
   });
 
   test("presents a new certificate without a restart", async () => {
@@ -209,7 +209,7 @@ describe("twinrun prober", () => {
       "--ca",
       caPath,
     ]);
-    endings.push(() => child.kill("SIGKILL"));
+    cleanups.push(() => child.kill("SIGKILL"));
     const [started] = (await once(child.stdout, "data")) as [Buffer];
     const client = await openClient((JSON.parse(started.toString()) as { port: number }).port);
     const guest = await serveAsGuest(createScriptedServer(() => undefined));

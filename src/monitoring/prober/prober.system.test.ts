@@ -16,7 +16,7 @@ import { parseProbeAssignment, SAMPLES_MAX } from "../api/prober-protocol.ts";
 import { decideAddressRefusal } from "./address-guard.ts";
 import { parseSocketFailure } from "./probe-failure.ts";
 import { SecretFiles } from "./secret-files.ts";
-import { ProbeScheduler, WORK } from "./probe-scheduler.ts";
+import { ProbeScheduler, REQUEST_COST } from "./probe-scheduler.ts";
 
 const line = { tcp: { send: "ping" } };
 const serveEcho = () => serveAsGuest(createServer((socket) => socket.pipe(socket)));
@@ -79,8 +79,8 @@ describe("failures", () => {
       address: "127.0.0.1",
       probe: { name: "a", port, ...line },
     }));
-    const [prober, order] = [openProber(), parseProbeAssignment({ targets, paths: [] })];
-    const sample = await until("the second target answers", () => prober.round(order).targets[1]?.samples[0]);
+    const [prober, assignment] = [openProber(), parseProbeAssignment({ targets, paths: [] })];
+    const sample = await until("the second target answers", () => prober.round(assignment).targets[1]?.samples[0]);
     expect(sample.failure).toBeUndefined();
   });
 });
@@ -107,10 +107,10 @@ describe("assignments", () => {
   test("only the newest samples are kept, the oldest of them first", async () => {
     let count = 0;
     const { port } = await serveAsGuest(createScriptedServer((socket) => socket.write(`${(count += 1)}\n`)));
-    const [prober, order] = [openProber({ timing: { everyMs: 1 } }), buildProbeAssignment(port, line)];
-    prober.round(order);
+    const [prober, assignment] = [openProber({ timing: { everyMs: 1 } }), buildProbeAssignment(port, line)];
+    prober.round(assignment);
     await until("many requests were made", () => count > SAMPLES_MAX + 2 || undefined);
-    const { targets, own } = prober.round(order);
+    const { targets, own } = prober.round(assignment);
     const samples = targets[0]?.samples ?? [];
     expect(samples.map(outline)).toEqual(Array(SAMPLES_MAX).fill("processing transfer, 1"));
     expect(samples).toEqual(samples.toSorted((one, other) => other.ageMs - one.ageMs));
@@ -119,19 +119,19 @@ describe("assignments", () => {
 
   test("probing stops without assignments, and resumes with the next one", async () => {
     const { port, sockets } = await serveEcho();
-    const [prober, order] = [openProber({ timing: { assignmentTtlMs: 200 } }), buildProbeAssignment(port, line)];
-    await until("the prober has connected", () => prober.round(order).targets[0]?.samples[0]);
+    const [prober, assignment] = [openProber({ timing: { assignmentTtlMs: 200 } }), buildProbeAssignment(port, line)];
+    await until("the prober has connected", () => prober.round(assignment).targets[0]?.samples[0]);
     await until("all is closed", () => sockets.every(({ destroyed }) => destroyed) || undefined);
-    const sample = await until("there is a sample", () => prober.round(order).targets[0]?.samples[0]);
+    const sample = await until("there is a sample", () => prober.round(assignment).targets[0]?.samples[0]);
     expect(outline(sample)).toBe("connect processing transfer, 2");
   });
 
   test("a refused connection to a path is a round trip", async () => {
     const prober = openProber({ pathPort: await holdClosedPort() });
-    const order = parseProbeAssignment({ targets: [], paths: ["127.0.0.1"] });
-    expect(await until("there is a round trip", () => prober.round(order).paths[0]?.roundTripsMs[0])).toBeGreaterThan(
-      0,
-    );
+    const assignment = parseProbeAssignment({ targets: [], paths: ["127.0.0.1"] });
+    expect(
+      await until("there is a round trip", () => prober.round(assignment).paths[0]?.roundTripsMs[0]),
+    ).toBeGreaterThan(0);
   });
 });
 
@@ -169,9 +169,9 @@ describe("addresses", () => {
   test("a refused address is neither a target nor a path", async () => {
     const { port, sockets } = await serveEcho();
     const prober = openProber({ allowsLoopback: false, pathPort: port });
-    const order = { ...buildProbeAssignment(port, line), paths: ["127.0.0.1"] };
-    const sample = await until("there is a sample", () => prober.round(order).targets[0]?.samples[0]);
-    expect([outline(sample), prober.round(order).paths, sockets]).toEqual(["Unreachable, 0", [], []]);
+    const assignment = { ...buildProbeAssignment(port, line), paths: ["127.0.0.1"] };
+    const sample = await until("there is a sample", () => prober.round(assignment).targets[0]?.samples[0]);
+    expect([outline(sample), prober.round(assignment).paths, sockets]).toEqual(["Unreachable, 0", [], []]);
   });
 });
 
@@ -202,37 +202,39 @@ describe("the scheduler", () => {
   });
 
   /** The moments at which each target is fired within ten seconds. */
-  function play(addresses: readonly string[], work: number): number[][] {
+  function simulate(addresses: readonly string[], work: number): number[][] {
     jest.useFakeTimers();
-    const timetable = new ProbeScheduler(1_000);
-    const moments = addresses.map((address) => {
+    const scheduler = new ProbeScheduler(1_000);
+    const fireTimes = addresses.map((address) => {
       const fired: number[] = [];
-      timetable.add({ work, fire: () => fired.push(performance.now()) }, address);
+      scheduler.add({ work, fire: () => fired.push(performance.now()) }, address);
       return fired;
     });
     jest.advanceTimersByTime(10_000);
-    return moments;
+    return fireTimes;
   }
   const guests = Array.from({ length: 50 }, (_, at) => `10.0.0.${at}`);
-  const listGaps = (moments: number[][]): number[] =>
-    moments
+  const listGaps = (fireTimes: number[][]): number[] =>
+    fireTimes
       .flat()
       .sort((one, other) => one - other)
       .map((atMs, at, all) => atMs - (all[at - 1] ?? -Infinity));
 
   test("50 persistent connections are each probed once a second, in two wake-ups", () => {
-    const moments = play(guests, WORK.reusedConnection);
-    expect(moments.filter(({ length }) => length < 9 || length > 11)).toEqual([]);
-    expect(new Set(moments.map((fired) => fired[3])).size).toBe(2);
+    const fireTimes = simulate(guests, REQUEST_COST.reusedConnection);
+    expect(fireTimes.filter(({ length }) => length < 9 || length > 11)).toEqual([]);
+    expect(new Set(fireTimes.map((fired) => fired[3])).size).toBe(2);
   });
 
   test("50 TLS handshakes a second are started one by one", () => {
-    const moments = play(guests, WORK.handshake);
-    expect(moments.filter(({ length }) => length < 9)).toEqual([]);
-    expect(Math.min(...listGaps(moments))).toBeGreaterThanOrEqual(5);
+    const fireTimes = simulate(guests, REQUEST_COST.handshake);
+    expect(fireTimes.filter(({ length }) => length < 9)).toEqual([]);
+    expect(Math.min(...listGaps(fireTimes))).toBeGreaterThanOrEqual(5);
   });
 
   test("the eight probes of one guest are far apart", () => {
-    expect(Math.min(...listGaps(play(Array<string>(8).fill("10.0.0.1"), WORK.reusedConnection)))).toBeGreaterThan(70);
+    expect(
+      Math.min(...listGaps(simulate(Array<string>(8).fill("10.0.0.1"), REQUEST_COST.reusedConnection))),
+    ).toBeGreaterThan(70);
   });
 });

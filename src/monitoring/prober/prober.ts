@@ -3,7 +3,7 @@ import type { ProbeSpec } from "../../api/monitoring.ts";
 import { PATH_PORT, type ProbeAssignment, type ProbeResults } from "../api/prober-protocol.ts";
 import { type Log, silentLog } from "../../platform/telemetry/log.ts";
 import { decideAddressRefusal } from "./address-guard.ts";
-import { OwnSchedule } from "./own-schedule.ts";
+import { ProberSchedstat } from "./prober-schedstat.ts";
 import { PathTarget } from "./path-target.ts";
 import { RunningProbe, type ProbeTiming } from "./running-probe.ts";
 import { SecretFiles } from "./secret-files.ts";
@@ -41,7 +41,7 @@ export class Prober {
   readonly #timing: ProberTiming;
   readonly #scheduler: ProbeScheduler;
   readonly #secrets: SecretFiles;
-  readonly #own = new OwnSchedule();
+  readonly #schedstat = new ProberSchedstat();
   readonly #targets = new Map<string, Running<RunningProbe>>();
   readonly #paths = new Map<string, Running<PathTarget>>();
   #assignment: ProbeAssignment | undefined;
@@ -74,7 +74,7 @@ export class Prober {
     return {
       targets: [...this.#targets].map(([id, { target }]) => ({ id, samples: target.takeSamples(nowMs) })),
       paths: [...this.#paths].map(([address, { target }]) => ({ address, roundTripsMs: target.takeRoundTrips() })),
-      own: this.#own.take(),
+      own: this.#schedstat.take(),
     };
   }
 

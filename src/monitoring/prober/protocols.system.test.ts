@@ -149,10 +149,10 @@ describe("http and https", () => {
         socket.write(rest.charAt(0), () => setImmediate(drip, socket, rest.slice(1)));
       }
     };
-    const talker = createScriptedServer((socket) => {
+    const scripted = createScriptedServer((socket) => {
       drip(socket, response);
     });
-    expect(await outlineProbe((await serveAsGuest(talker)).port, { http: {} })).toEqual([FIRST, REUSED]);
+    expect(await outlineProbe((await serveAsGuest(scripted)).port, { http: {} })).toEqual([FIRST, REUSED]);
   });
 
   test.each<[string, (socket: Socket) => void]>([
@@ -167,10 +167,10 @@ describe("http and https", () => {
   test.each(["end", "resetAndDestroy"] as const)(
     "a reused connection that meets its %s as a request is sent is replaced",
     async (ending) => {
-      const talker = createScriptedServer((socket, _received, turn) =>
+      const scripted = createScriptedServer((socket, _received, turn) =>
         turn === 0 ? socket.write(EMPTY) : socket[ending](),
       );
-      const { port } = await serveAsGuest(talker);
+      const { port } = await serveAsGuest(scripted);
       expect(await outlineProbe(port, { http: {} })).toEqual([FIRST, "processing connect transfer, 3"]);
     },
   );
@@ -186,10 +186,10 @@ describe("http and https", () => {
 
 describe("redis", () => {
   /** Its password is "right"; the user is "default" or "probe". */
-  async function playRedis(): Promise<{ port: number; logins: string[] }> {
+  async function startFakeRedis(): Promise<{ port: number; logins: string[] }> {
     const logins: string[] = [];
     const admitted = new Set<Socket>();
-    const talker = createScriptedServer((socket, received) => {
+    const scripted = createScriptedServer((socket, received) => {
       const [command, ...words] = received.split("\r\n").filter((_line, at) => at > 0 && at % 2 === 0);
       if (command !== "AUTH") {
         socket.write(admitted.has(socket) ? "+PONG\r\n" : "-NOAUTH Authentication required.\r\n");
@@ -199,7 +199,7 @@ describe("redis", () => {
       const isRight = ["right", "probe right"].includes(words.join(" ")) && admitted.add(socket).size > 0;
       socket.write(isRight ? "+OK\r\n" : `-WRONGPASS ${words.join(" ")} is wrong\r\n`);
     });
-    return { port: (await serveAsGuest(talker)).port, logins };
+    return { port: (await serveAsGuest(scripted)).port, logins };
   }
 
   test("PING needs no login", async () => {
@@ -209,14 +209,14 @@ describe("redis", () => {
   test.each([{ password: "right\n" }, { username: "probe\r\n", password: "right" }])(
     "logs in once with %j",
     async (entries) => {
-      const { port, logins } = await playRedis();
+      const { port, logins } = await startFakeRedis();
       const samples = await startProbing(port, { redis: { credentialsSecretRef } }, createSecret(entries)).take(2);
       expect([samples.map(outline), logins.length]).toEqual([["connect login processing transfer, 3", REUSED], 1]);
     },
   );
 
   test("a refused password is not tried again, but a corrected one at once", async () => {
-    const { port, logins } = await playRedis();
+    const { port, logins } = await startFakeRedis();
     const secret = createSecret({ password: "mistyped" });
     const probing = startProbing(
       port,
@@ -234,7 +234,7 @@ describe("redis", () => {
   });
 
   test("a refused password is tried again after the pause", async () => {
-    const { port, logins } = await playRedis();
+    const { port, logins } = await startFakeRedis();
     startProbing(
       port,
       { redis: { credentialsSecretRef } },
@@ -244,7 +244,7 @@ describe("redis", () => {
   });
 
   test("without credentials the message says where they belong", async () => {
-    const { port } = await playRedis();
+    const { port } = await startFakeRedis();
     const [unnamed] = await startProbing(port, { redis: {} }).take(1);
     const [missing] = await startProbing(port, { redis: { credentialsSecretRef } }, createSecret({})).take(1);
     expect([unnamed?.failure, missing?.failure]).toEqual([
@@ -274,10 +274,10 @@ describe("a hostile guest", () => {
     ["an error of its own making", { redis: {} }, "-PRIVATE words\r\n", filler, ["PING", "ERR"]],
     ["another protocol than PostgreSQL", postgres, "", filler, "PostgreSQL"],
   ])("%s is a wrong response that quotes nothing", async (...[, probe, beginning, rest, message]) => {
-    const talker = createScriptedServer((socket) => {
+    const scripted = createScriptedServer((socket) => {
       flood(socket, beginning, rest);
     });
-    const [sample] = await startProbing((await serveAsGuest(talker)).port, probe, createSecret(secret)).take(1);
+    const [sample] = await startProbing((await serveAsGuest(scripted)).port, probe, createSecret(secret)).take(1);
     expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(message) });
     expect(sample?.failure?.message).not.toContain("PRIVATE");
   });
@@ -292,13 +292,13 @@ describe("a hostile guest", () => {
       "SQLSTATE",
     ],
   ])("PostgreSQL that sends %s gives a wrong response", async (_name, result, message) => {
-    const talker = createScriptedServer((socket, _received, turn) => {
+    const scripted = createScriptedServer((socket, _received, turn) => {
       socket.write(fakePostgresResponse(turn, result));
       if (turn === 2) {
         flood(socket, "", filler);
       }
     });
-    const [sample] = await startProbing((await serveAsGuest(talker)).port, postgres, createSecret(secret)).take(1);
+    const [sample] = await startProbing((await serveAsGuest(scripted)).port, postgres, createSecret(secret)).take(1);
     expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith(message) });
   });
 
@@ -307,11 +307,11 @@ describe("a hostile guest", () => {
     ["cannot prove that it knows the password", 1, []],
   ])("a SCRAM server that %s is not logged in to", async (_name, iterations, message) => {
     const demand = (code: number, data: string): Buffer => encodePostgresMessage("R", encodeInt32(code), data);
-    const talker = createScriptedServer((socket, received, turn) => {
+    const scripted = createScriptedServer((socket, received, turn) => {
       const challenge = `r=${received.split("r=").slice(1).join("r=")}more,s=c2FsdA==,i=${iterations}`;
       socket.write(["N", demand(10, "SCRAM-SHA-256\0\0"), demand(11, challenge)][turn] ?? demand(12, "v=AAAA"));
     });
-    const [sample] = await startProbing((await serveAsGuest(talker)).port, postgres, createSecret(secret)).take(1);
+    const [sample] = await startProbing((await serveAsGuest(scripted)).port, postgres, createSecret(secret)).take(1);
     expect(sample?.failure).toEqual({ code: "LoginFailed", message: textWith(message) });
   });
 });

@@ -10,8 +10,8 @@ import { createPostgresProbe } from "./postgres-probe.ts";
 import { IdleFailure, ProbeFailure } from "./probe-failure.ts";
 import { createRedisProbe } from "./redis-probe.ts";
 import type { SecretFiles } from "./secret-files.ts";
-import { type Measured, Stopwatch, toMicroseconds } from "./stopwatch.ts";
-import { WORK } from "./probe-scheduler.ts";
+import { type TimedSample, Stopwatch, roundToMicroseconds } from "./stopwatch.ts";
+import { REQUEST_COST } from "./probe-scheduler.ts";
 
 export type ProbeTiming = {
   /** Interval between the requests to a target. */
@@ -42,7 +42,7 @@ type RefusedLogin = {
 export class RunningProbe {
   readonly #options: TargetOptions;
   readonly #protocol: ProbeProtocol;
-  #samples: Measured[] = [];
+  #samples: TimedSample[] = [];
   #connection: GuestConnection | undefined;
   #login: ProbeLogin | undefined;
   #refused: RefusedLogin | undefined;
@@ -62,13 +62,13 @@ export class RunningProbe {
 
   get work(): number {
     if (this.#stopwatch !== undefined) {
-      return WORK.nothing;
+      return REQUEST_COST.nothing;
     }
     if (this.#connection?.isOpen === true) {
-      return WORK.reusedConnection;
+      return REQUEST_COST.reusedConnection;
     }
     const { tls, https, postgres } = this.#options.probe;
-    return (tls ?? https ?? postgres) === undefined ? WORK.newConnection : WORK.handshake;
+    return (tls ?? https ?? postgres) === undefined ? REQUEST_COST.newConnection : REQUEST_COST.handshake;
   }
 
   /** Sends a request unless one is in flight. */
@@ -88,10 +88,10 @@ export class RunningProbe {
 
   /** The samples since the last call, the oldest first, and one more for a request that hangs. */
   takeSamples(nowMs: number): ProbeSample[] {
-    const measured = [...this.#samples, ...this.#readHanging(nowMs)].slice(-SAMPLES_MAX);
+    const measured = [...this.#samples, ...this.#readPending(nowMs)].slice(-SAMPLES_MAX);
     this.#samples = [];
     return measured.map(({ endedAtMs, ...sample }) =>
-      Object.assign(sample, { ageMs: toMicroseconds(Math.max(0, nowMs - endedAtMs)) }),
+      Object.assign(sample, { ageMs: roundToMicroseconds(Math.max(0, nowMs - endedAtMs)) }),
     );
   }
 
@@ -100,7 +100,7 @@ export class RunningProbe {
     this.#abort(undefined);
   }
 
-  #readHanging(nowMs: number): Measured[] {
+  #readPending(nowMs: number): TimedSample[] {
     const { probe, timing } = this.#options;
     const stopwatch = this.#stopwatch;
     const waitedMs = nowMs - (stopwatch?.startedAtMs ?? nowMs);

@@ -27,14 +27,14 @@ export class ScramClient {
       throw new ProbeFailure("LoginFailed", message);
     }
     const salted = await this.#salt(password, salt, Number(count));
-    const unproven = `c=biws,r=${nonce}`;
-    const transcript = `n=,r=${this.#nonce},${challenge},${unproven}`;
+    const finalWithoutProof = `c=biws,r=${nonce}`;
+    const authMessage = `n=,r=${this.#nonce},${challenge},${finalWithoutProof}`;
     const clientKey = sign(salted, "Client Key");
-    const signature = sign(createHash("sha256").update(clientKey).digest(), transcript);
-    const ownProof = Buffer.from(clientKey.map((byte, index) => byte ^ (signature[index] ?? 0)));
+    const signature = sign(createHash("sha256").update(clientKey).digest(), authMessage);
+    const clientProof = Buffer.from(clientKey.map((byte, index) => byte ^ (signature[index] ?? 0)));
     return {
-      final: `${unproven},p=${ownProof.toString("base64")}`,
-      proof: `v=${sign(sign(salted, "Server Key"), transcript).toString("base64")}`,
+      final: `${finalWithoutProof},p=${clientProof.toString("base64")}`,
+      proof: `v=${sign(sign(salted, "Server Key"), authMessage).toString("base64")}`,
     };
   }
 

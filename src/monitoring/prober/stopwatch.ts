@@ -1,10 +1,10 @@
 import type { ProbePhase, ProbeSample } from "../api/prober-protocol.ts";
 
 /** A sample before it is sent. `endedAtMs` is of `performance.now()`. */
-export type Measured = Omit<ProbeSample, "ageMs"> & { readonly endedAtMs: number };
+export type TimedSample = Omit<ProbeSample, "ageMs"> & { readonly endedAtMs: number };
 
 /** Microseconds are enough, and keep a response short. */
-export const toMicroseconds = (ms: number): number => Math.round(ms * 1_000) / 1_000;
+export const roundToMicroseconds = (ms: number): number => Math.round(ms * 1_000) / 1_000;
 
 /** Times one request. Every moment belongs to one phase, so the phases add up to the whole. */
 export class Stopwatch {
@@ -27,18 +27,18 @@ export class Stopwatch {
   }
 
   /** Returns the measurement so far; the stopwatch keeps running. */
-  read(failure?: ProbeSample["failure"]): Measured {
+  read(failure?: ProbeSample["failure"]): TimedSample {
     const endedAtMs = performance.now();
     const phases = { ...this.#phases };
     this.#addRunning(phases, endedAtMs);
-    const ms = toMicroseconds(Object.values(phases).reduce((sum, part) => sum + part, 0));
+    const ms = roundToMicroseconds(Object.values(phases).reduce((sum, part) => sum + part, 0));
     const measured = { endedAtMs, ms, phases, roundTripsCount: this.roundTripsCount };
     return failure === undefined ? measured : { ...measured, failure };
   }
 
   #addRunning(phases: ProbeSample["phases"], nowMs: number): void {
     if (this.#phase !== undefined) {
-      phases[this.#phase] = toMicroseconds((phases[this.#phase] ?? 0) + nowMs - this.#sinceMs);
+      phases[this.#phase] = roundToMicroseconds((phases[this.#phase] ?? 0) + nowMs - this.#sinceMs);
     }
   }
 }

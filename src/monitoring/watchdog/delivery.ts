@@ -4,7 +4,7 @@
  * until accepted.
  */
 import type { WatchdogConfig } from "../api/watchdog-config.ts";
-import { type Alert, encodeAlert, encodeSilence, encodeTest, parseAlert } from "./core/alerts.ts";
+import { type Alert, encodeAlert, encodeSilence, encodeTestAlert, parseAlert } from "./core/alerts.ts";
 import type { QueuedNotification } from "./core/notification-queue.ts";
 import type { Incident } from "./core/watch-state.ts";
 import { messageOf } from "../../lib/failure.ts";
@@ -29,7 +29,7 @@ export function deliverNotifications(
 }
 
 export const deliverTest = (config: DeliveryConfig, nowMs: number): Promise<DeliveryOutcome> =>
-  deliver(config, [encodeTest(nowMs)]);
+  deliver(config, [encodeTestAlert(nowMs)]);
 
 /** Posts to Alertmanagers even without alerts, so that a delivery failure is detected in advance. */
 async function deliver({ alertmanagers, webhook }: DeliveryConfig, alerts: readonly Alert[]): Promise<DeliveryOutcome> {
@@ -55,7 +55,7 @@ export async function findOpenIncidents({ alertmanagers }: DeliveryConfig): Prom
 }
 
 /** Throws a {@link WebFailure} where there is only a webhook. */
-export async function silence(
+export async function createSilence(
   config: DeliveryConfig,
   subject: string,
   options: { readonly by: string; readonly forMs: number },

@@ -28,7 +28,7 @@ const FILES = ["watchdog.json", "watchdog.copy.json"];
 
 const incident = z.object({ subject: z.string(), startedAtMs: z.number(), notice: z.object({}) });
 /** Only the watchdog writes the files, so a shallow schema is enough to recognize them. */
-const outline = z.object({
+const recordSchema = z.object({
   version: z.literal(1),
   state: z.object({
     sources: z.array(z.object({ name: z.string() })),
@@ -54,7 +54,7 @@ export function readWatchFile(directory: string): StoredWatch {
   for (const path of FILES.map((file) => join(directory, file))) {
     try {
       const record: unknown = JSON.parse(readFileSync(path, "utf8"));
-      if (outline.safeParse(record).success) {
+      if (recordSchema.safeParse(record).success) {
         return { found: { record: record as WatchRecord, writtenAtMs: statSync(path).mtimeMs }, unreadable };
       }
       unreadable.push({ path, why: "it is not a state file of version 1" });

@@ -32,7 +32,7 @@ export class WatchdogMetrics {
     }
   }
 
-  delivered({
+  recordDelivery({
     acceptedBy,
     problems,
   }: {

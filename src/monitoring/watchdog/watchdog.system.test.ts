@@ -90,18 +90,18 @@ if (!hasAlertmanager()) {
 }
 
 (hasAlertmanager() ? describe : describe.skip)("with a real Alertmanager", () => {
-  let person: WebReceiver;
+  let recipient: WebReceiver;
   let alertmanager: ServerProcess;
 
   beforeAll(async () => {
-    person = await WebReceiver.open();
-    const receivers = [{ name: "person", webhook_configs: [{ url: person.url }] }];
+    recipient = await WebReceiver.open();
+    const receivers = [{ name: "person", webhook_configs: [{ url: recipient.url }] }];
     alertmanager = await planAlertmanager(directory, { route: STRICT_ROUTE, receivers });
     await alertmanager.start();
   }, WAIT_MS);
   afterAll(async () => {
     await alertmanager.kill();
-    person.close();
+    recipient.close();
   });
 
   test(
@@ -111,25 +111,25 @@ if (!hasAlertmanager()) {
       const watchdog = new Watchdog(config, silentLog, fast());
       await watchdog.start();
       const nodes = new FakeNodes(watchdog, { small: 10, large: 100 });
-      type Notice = { readonly status: string; readonly alerts: readonly Alert[] };
-      const listNotices = (): readonly string[] =>
-        person.posts.map(({ body }) => {
-          const { status, alerts } = JSON.parse(body) as Notice;
+      type Notification = { readonly status: string; readonly alerts: readonly Alert[] };
+      const listNotifications = (): readonly string[] =>
+        recipient.posts.map(({ body }) => {
+          const { status, alerts } = JSON.parse(body) as Notification;
           return `${status} ${alerts.map(({ labels }) => labels["incident"] ?? "").join()}`;
         });
       const expected: string[] = [];
       for (const node of ["small", "large"]) {
         nodes.lost.add(node);
         expected.push(`firing node/${node}`);
-        await waitToSee(`people are notified that ${node} is lost`, () => listNotices()[expected.length - 1]);
+        await waitToSee(`people are notified that ${node} is lost`, () => listNotifications()[expected.length - 1]);
         nodes.lost.delete(node);
         expected.push(`resolved node/${node}`);
-        await waitToSee(`people are notified that ${node} is back`, () => listNotices()[expected.length - 1]);
+        await waitToSee(`people are notified that ${node} is back`, () => listNotifications()[expected.length - 1]);
       }
       nodes.close();
       await watchdog.close();
-      expect(listNotices()).toEqual(expected);
-      const [first] = (JSON.parse(person.posts[0]?.body ?? "") as Notice).alerts;
+      expect(listNotifications()).toEqual(expected);
+      const [first] = (JSON.parse(recipient.posts[0]?.body ?? "") as Notification).alerts;
       expect(first?.annotations["summary"]).toEqual(textWith("10", "small"));
     },
     2 * WAIT_MS,

@@ -121,8 +121,8 @@ export class Watchdog {
     this.receiveReport("monitoring", present(parseWatchdogReport("{}"), "a report may be empty"));
   }
 
-  #repeat(everyMs: number, act: () => void): void {
-    this.#timers.push(setInterval(act, everyMs));
+  #repeat(intervalMs: number, callback: () => void): void {
+    this.#timers.push(setInterval(callback, intervalMs));
   }
 
   #nowMs(): number {
@@ -176,7 +176,7 @@ export class Watchdog {
     this.#delivering = this.#delivering.then(async () => {
       const sent = this.#notifications;
       const outcome = await deliverNotifications(this.#config, sent, this.#nowMs());
-      this.metrics.delivered(outcome);
+      this.metrics.recordDelivery(outcome);
       this.#recordOutcome(outcome.problems, outcome.acceptedBy.length > 0);
       if (outcome.problems.length === 0) {
         this.#notifications = markDelivered(this.#notifications, sent);

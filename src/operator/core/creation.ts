@@ -37,50 +37,50 @@ export type PartialPlan = {
   readonly events: readonly PlannedEvent[];
 };
 
-export function planCreation(subject: GuestContext): PartialPlan {
-  const { observed, source, identity } = subject;
+export function planCreation(context: GuestContext): PartialPlan {
+  const { observed, source, identity } = context;
   const unmanagedVmi = findUnmanagedVmi(observed, source, identity.guest);
   if (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && !mayRestart(observed)) {
     const restartNeeded = findPreviousRestartNeeded(observed, unmanagedVmi);
-    return restartNeeded === undefined ? planLive(subject, unmanagedVmi) : stall(restartNeeded, planUnreserve(subject));
+    return restartNeeded === undefined ? planLive(context, unmanagedVmi) : stall(restartNeeded, planUnreserve(context));
   }
-  const plan = planStart(subject, unmanagedVmi);
+  const plan = planStart(context, unmanagedVmi);
   return { ...plan, findings: { ...plan.findings, liveProtection: undefined } };
 }
 
-function planLive(subject: GuestContext, unmanagedVmi: Vmi): PartialPlan {
-  const start = decideLiveStart(subject, unmanagedVmi, encodeFirstPlacement(subject, unmanagedVmi));
+function planLive(context: GuestContext, unmanagedVmi: Vmi): PartialPlan {
+  const start = decideLiveStart(context, unmanagedVmi, encodeFirstPlacement(context, unmanagedVmi));
   if (start.tag === "waiting") {
     return start.plan;
   }
   const { findings } = start;
   if (start.tag === "refused") {
-    return { actions: planUnreserve(subject), findings, events: [] };
+    return { actions: planUnreserve(context), findings, events: [] };
   }
   // A record that an earlier pair has left may name the target as the owner, which would then boot its empty disks.
   const { pair } = start;
   const recordDeletion: Action = {
     tag: "deleteRecord",
-    guest: subject.identity.guest,
+    guest: context.identity.guest,
     quorums: listQuorumsOf(pair.spec.quorum),
   };
   return { actions: [recordDeletion, { tag: "applyPair", pair }], findings, events: [] };
 }
 
 /** The guest is started under protection, after a restart if it runs. */
-function planStart(subject: GuestContext, unmanagedVmi: Vmi | undefined): PartialPlan {
-  const { observed, source } = subject;
-  const placement = decidePlacement(encodeFirstPlacement(subject, unmanagedVmi));
+function planStart(context: GuestContext, unmanagedVmi: Vmi | undefined): PartialPlan {
+  const { observed, source } = context;
+  const placement = decidePlacement(encodeFirstPlacement(context, unmanagedVmi));
   if (placement.tag === "stalled") {
-    return stall(placement, planUnreserve(subject));
+    return stall(placement, planUnreserve(context));
   }
-  const leftovers = planLeftoverCleanup(subject);
+  const leftovers = planLeftoverCleanup(context);
   if (leftovers !== undefined) {
     return { actions: leftovers.actions, findings: { waitsFor: leftovers.waitsFor }, events: [] };
   }
   const { actions, waitsFor, settlesInMs } = planReservation(observed, source, unmanagedVmi);
   return waitsFor === undefined
-    ? planPair(subject, placement)
+    ? planPair(context, placement)
     : { actions, findings: { waitsFor, settlesInMs }, events: [] };
 }
 
@@ -91,10 +91,10 @@ const stall = (stalled: NonNullable<Findings["stalled"]>, actions: readonly Acti
 });
 
 /** For a guest without a pair that cannot be protected. Its VirtualMachine may have been reserved for a migration before. */
-export function planUnprotectable(subject: GuestContext, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
-  const before = subject.observed.previous?.liveProtection;
+export function planUnprotectable(context: GuestContext, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
+  const before = context.observed.previous?.liveProtection;
   const liveProtection = before?.phase === "Preparing" ? undefined : before;
-  return { actions: planUnreserve(subject), findings: { stalled, liveProtection }, events: [] };
+  return { actions: planUnreserve(context), findings: { stalled, liveProtection }, events: [] };
 }
 
 /** Releases an unneeded reservation of a VirtualMachine, so that its owner can start it. */
@@ -103,8 +103,8 @@ function planUnreserve({ observed, source, identity }: GuestContext): readonly A
   return isChanged ? planVmRestore(observed, identity.guest) : [];
 }
 
-function encodeFirstPlacement(subject: GuestContext, unmanagedVmi: Vmi | undefined): PlacementInput {
-  const { observed, source } = subject;
+function encodeFirstPlacement(context: GuestContext, unmanagedVmi: Vmi | undefined): PlacementInput {
+  const { observed, source } = context;
   const group = viewGroup(observed);
   const hasCheckpoints = observed.protectedVm.spec.mode === "FaultTolerant";
   const claims = listOriginalClaims(observed, source);
@@ -112,7 +112,7 @@ function encodeFirstPlacement(subject: GuestContext, unmanagedVmi: Vmi | undefin
     const why = findUnreachable(observed, claims, node);
     return why === undefined ? [] : [[node.metadata.name, why] as const];
   });
-  return encodePlacementInput(subject, {
+  return encodePlacementInput(context, {
     faults: listFaults(observed, []),
     current: unmanagedVmi?.status?.nodeName ?? findLastNode(claims),
     unreachable: new Map(unreachable),
@@ -121,15 +121,15 @@ function encodeFirstPlacement(subject: GuestContext, unmanagedVmi: Vmi | undefin
   });
 }
 
-function planPair(subject: GuestContext, placement: Placed): PartialPlan {
+function planPair(context: GuestContext, placement: Placed): PartialPlan {
   const [first, second] = [placement.first.metadata.name, placement.second.metadata.name];
-  const pair = encodeNewPair(subject, placement);
+  const pair = encodeNewPair(context, placement);
   if (pair === undefined) {
-    return stall(describePortExhaustion(subject, placement));
+    return stall(describePortExhaustion(context, placement));
   }
   // If an earlier pair was abandoned, the quorum may still have its record, which names another node as the owner.
-  const hadPair = isReserved(subject.source) || subject.observed.previous?.liveProtection?.attempt !== undefined;
-  const recordDeletions = hadPair ? [planRecordDeletion(subject)] : [];
+  const hadPair = isReserved(context.source) || context.observed.previous?.liveProtection?.attempt !== undefined;
+  const recordDeletions = hadPair ? [planRecordDeletion(context)] : [];
   return {
     actions: [...recordDeletions, { tag: "applyPair", pair }],
     findings: { waitsFor: "the GuestPair" },

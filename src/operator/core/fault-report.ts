@@ -31,9 +31,11 @@ export function evaluateComponents(
     const message = isolated.map((record) => formatIsolation(record, protectedVm)).join("; ");
     return { status: "False", reason: "Isolated", message: message.slice(0, MESSAGE_MAX) };
   }
-  const out = faults.filter(isOutOfService);
-  const message = out.map((record) => `${formatComponent(record)}: ${record.message}; ${record.remedy}`).join("; ");
-  return out.length > 0
+  const outOfService = faults.filter(isOutOfService);
+  const message = outOfService
+    .map((record) => `${formatComponent(record)}: ${record.message}; ${record.remedy}`)
+    .join("; ");
+  return outOfService.length > 0
     ? { status: "False", reason: "OutOfService", message: message.slice(0, MESSAGE_MAX) }
     : { status: "True", reason: "Healthy", message: "nothing is out of service" };
 }
@@ -51,19 +53,20 @@ export function listFaultEvents(before: readonly FaultStatus[], now: readonly Fa
 
 /** `isStillOut` says that this fault, or another fault, still keeps the component out of service. */
 function listChange(known: FaultStatus | undefined, record: FaultStatus, isStillOut: boolean): readonly PlannedEvent[] {
-  const what = formatComponent(record);
+  const componentName = formatComponent(record);
   if (isOutOfService(record)) {
-    const message = `${what}: ${record.message}; ${record.done}`;
+    const message = `${componentName}: ${record.message}; ${record.done}`;
     return known === undefined || !isOutOfService(known) ? [{ type: "Warning", reason: "FaultDetected", message }] : [];
   }
   if (known === undefined || !isOutOfService(known)) {
     // The component failed and was repaired between two reconciles.
     const isMissed = listCountedIncidents(record).some((at) => known?.incidents.includes(at) !== true);
     return isMissed
-      ? [{ type: "Warning", reason: "FaultDetected", message: `${what}: ${record.message}; it works again` }]
+      ? [{ type: "Warning", reason: "FaultDetected", message: `${componentName}: ${record.message}; it works again` }]
       : [];
   }
-  const message = record.state === "Isolated" ? `${what} works again, and stays isolated` : `${what} works again`;
+  const message =
+    record.state === "Isolated" ? `${componentName} works again, and stays isolated` : `${componentName} works again`;
   return isStillOut ? [] : [{ type: "Normal", reason: "FaultRepaired", message }];
 }
 

@@ -37,7 +37,7 @@ import { planSideInstance } from "../../cluster/core/sides/side-instance.ts";
 import type { SidePlan } from "../../cluster/core/sides/side-template.ts";
 import { type NamespaceMove, planNamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
 import { planThaw } from "../../cluster/core/sides/thaw.ts";
-import type { GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
 import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
@@ -50,14 +50,14 @@ import {
   findMissingNode,
 } from "./side-replacement.ts";
 
-export function planPaired(subject: GuestContext, view: PairView): PartialPlan {
-  const abandonment = planPairTeardown(subject, view);
-  if (abandonment !== undefined) {
-    return { actions: abandonment.actions, findings: { waitsFor: abandonment.waitsFor }, events: [] };
+export function planPaired(context: GuestContext, view: PairView): PartialPlan {
+  const teardown = planPairTeardown(context, view);
+  if (teardown !== undefined) {
+    return { actions: teardown.actions, findings: { waitsFor: teardown.waitsFor }, events: [] };
   }
   // A VM in conflict keeps its standby, because it may be the right one.
-  const plan = planSteadyState(subject, view);
-  const stalled = findIdentityConflict(subject.observed) ?? findGenerationConflict(view);
+  const plan = planSteadyState(context, view);
+  const stalled = findIdentityConflict(context.observed) ?? findGenerationConflict(view);
   if (stalled === undefined) {
     return plan;
   }
@@ -66,15 +66,15 @@ export function planPaired(subject: GuestContext, view: PairView): PartialPlan {
 }
 
 /** With `handBackTo` the pair is kept only until the guest runs on that node. */
-export function planSteadyState(subject: GuestContext, view: PairView, handBackTo?: string): PartialPlan {
-  const { observed } = subject;
-  const { work, replacement, leaves: switchover, move } = handBackTo === undefined ? planMoves(subject, view) : noMoves;
+export function planSteadyState(context: GuestContext, view: PairView, handBackTo?: string): PartialPlan {
+  const { observed } = context;
+  const { work, replacement, switchover, move } = handBackTo === undefined ? planMoves(context, view) : noMoves;
   const rolePlan = planRoles(observed, view, { handBackTo, switchover });
   const renewal = planRenewal(work);
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
-  const claims = planClaimNotes(subject, view, retained);
-  const desired = encodePair(subject, view, {
+  const claims = planClaimNotes(context, view, retained);
+  const desired = encodePair(context, view, {
     rolePlan,
     intent: "Protect",
     replacement,
@@ -82,22 +82,22 @@ export function planSteadyState(subject: GuestContext, view: PairView, handBackT
     work,
     claims,
   });
-  const sides = retained.filter(({ node }) => node !== move.retiredNode).map((side) => planSide(subject, view, side));
+  const sides = retained.filter(({ node }) => node !== move.retiredNode).map((side) => planSide(context, view, side));
   const error = sides.find((side) => side.problem !== undefined)?.problem;
   const missing = (): Findings["stalled"] =>
     isSwitchingOver(view)
       ? undefined
-      : (findIsolatedSide(subject, view, replacement) ?? findMissingNode(subject, view, replacement));
+      : (findIsolatedSide(context, view, replacement) ?? findMissingNode(context, view, replacement));
   const stalled = error ?? missing();
   return {
     actions: [
       ...rolePlan.actions, // First: a request that was answered must not be taken for a new one.
-      ...planCopyGarbage(subject, view, desired),
+      ...planCopyGarbage(context, view, desired),
       ...(isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired } as const]),
       ...sides.flatMap(({ actions }) => actions),
-      ...retained.flatMap((side) => [...planMetadataRepair(subject, side), ...planDrainCancelled(side)]),
+      ...retained.flatMap((side) => [...planMetadataRepair(context, side), ...planDrainCancelled(side)]),
       ...renewal.actions,
-      ...planGarbageCollection(subject, view, desired, move),
+      ...planGarbageCollection(context, view, desired, move),
       ...thaw.actions,
       ...listMoveActions(work, move), // Last, because a quota may refuse them.
     ],
@@ -117,10 +117,10 @@ export function planSteadyState(subject: GuestContext, view: PairView, handBackT
   };
 }
 
-function planSide(subject: GuestContext, view: PairView, side: PairSide): SidePlan {
-  const { observed, source, identity } = subject;
+function planSide(context: GuestContext, view: PairView, side: PairSide): SidePlan {
+  const { observed, source, identity } = context;
   const unmanagedVmi = side.isVirtualMachine ? findUnmanagedVmi(observed, source, identity.guest) : undefined;
-  return unmanagedVmi === undefined ? planSideInstance(subject, view, side) : planRestart(subject, view, unmanagedVmi);
+  return unmanagedVmi === undefined ? planSideInstance(context, view, side) : planRestart(context, view, unmanagedVmi);
 }
 
 /**
@@ -128,8 +128,8 @@ function planSide(subject: GuestContext, view: PairView, side: PairSide): SidePl
  * also have started it since from a stale spec, in which case the user has not consented to stopping it yet. After a
  * migration no consent is needed: such a VMI is the dead source, or a second guest on stale disks.
  */
-function planRestart(subject: GuestContext, view: PairView, unmanagedVmi: Vmi): SidePlan {
-  const preparation = planAdoption(subject, view);
+function planRestart(context: GuestContext, view: PairView, unmanagedVmi: Vmi): SidePlan {
+  const preparation = planAdoption(context, view);
   if (view.notes.running !== undefined) {
     const deletions = isTerminating(unmanagedVmi)
       ? []
@@ -144,7 +144,7 @@ function planRestart(subject: GuestContext, view: PairView, unmanagedVmi: Vmi): 
     return { actions: preparation, waitsFor };
   }
   const hasGuest = mayHaveGuest(unmanagedVmi);
-  if (hasGuest && !mayRestart(subject.observed)) {
+  if (hasGuest && !mayRestart(context.observed)) {
     return { actions: [], waitsFor, problem: describeRestartNeeded(unmanagedVmi) };
   }
   // The VMI may be starting its guest right now. Its resourceVersion then changes, and the deletion fails.
@@ -155,28 +155,28 @@ function planRestart(subject: GuestContext, view: PairView, unmanagedVmi: Vmi): 
 type Moves = {
   readonly work: WorkPlan;
   readonly replacement: Replacement | undefined;
-  readonly leaves: PlannedSwitchover | undefined;
+  readonly switchover: PlannedSwitchover | undefined;
   readonly move: NamespaceMove;
 };
-const noMoves: Moves = { work: noWork, replacement: undefined, leaves: undefined, move: {} };
+const noMoves: Moves = { work: noWork, replacement: undefined, switchover: undefined, move: {} };
 
-function planMoves(subject: GuestContext, view: PairView): Moves {
+function planMoves(context: GuestContext, view: PairView): Moves {
   // A replica that is replaced loses its volumes, which may be the newer ones.
   if (findGenerationConflict(view) !== undefined || findOutdatedRecord(view) !== undefined) {
     return noMoves;
   }
-  const { observed } = subject;
+  const { observed } = context;
   const group = viewGroup(observed);
   const misplaced = findMisplacement(observed, view, group);
-  const move = planNamespaceMove(subject, view);
-  const substitute = findSubstitute(subject, view, misplaced);
+  const move = planNamespaceMove(context, view);
+  const substitute = findSubstitute(context, view, misplaced);
   const work = planWork(observed, view, { substitute, misplaced, move: move.request });
-  const replacement = findReplacement(subject, view, work);
+  const replacement = findReplacement(context, view, work);
   return {
     work,
     replacement,
     move: replacement === undefined ? move : {},
-    leaves: findSwitchoverReason(observed, work, group, view),
+    switchover: findSwitchoverReason(observed, work, group, view),
   };
 }
 
@@ -201,9 +201,9 @@ function findSwitchoverReason(
   group: Group | undefined,
   view: PairView,
 ): PlannedSwitchover | undefined {
-  const follows = shouldAvoidStandby(observed, view) ? undefined : findGroupSwitchoverReason(group, view);
-  if (follows !== undefined) {
-    return { cause: follows, reason: "Following" };
+  const groupReason = shouldAvoidStandby(observed, view) ? undefined : findGroupSwitchoverReason(group, view);
+  if (groupReason !== undefined) {
+    return { cause: groupReason, reason: "Following" };
   }
   return request?.tag === "switchover" ? { cause: request.reason, reason: "Evacuating" } : undefined;
 }

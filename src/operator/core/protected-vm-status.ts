@@ -22,8 +22,8 @@ import { listSideHardware, type PairView, peerOf, type PairSide } from "../../cl
 import type { EventReason, Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { readCompletedRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { recordRoleChange } from "./role-history.ts";
-import { findRoundTrip, isTooFar } from "./split-sites.ts";
-import { PLANNED } from "../../cluster/core/faults/takeover-track.ts";
+import { findRoundTrip, exceedsRoundTripBound } from "./split-sites.ts";
+import { SWITCHOVER_CAUSE } from "../../cluster/core/faults/takeover-tracker.ts";
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
@@ -44,13 +44,13 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const hardwareFaults = listHardware(view);
   const group = viewGroup(observed);
   const groupStatus = encodeGroup(group);
-  const given = addRefusal(findings, observed);
+  const allFindings = addRefusal(findings, observed);
   const stale = explainStaleReport(view, observed);
-  const { ready, running } = decideState(given, { recovery, stale, mode: observed.protectedVm.spec.mode });
+  const { ready, running } = decideState(allFindings, { recovery, stale, mode: observed.protectedVm.spec.mode });
   const verdicts: Verdicts = {
     Ready: ready,
-    Reconciling: decideReconciling(given, ready.reason),
-    Stalled: decideStalled(given),
+    Reconciling: decideReconciling(allFindings, ready.reason),
+    Stalled: decideStalled(allFindings),
     ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
     ComponentsHealthy: addHardwareVerdict(evaluateComponents(faults, observed.protectedVm), hardwareFaults),
     PlacementMet: evaluatePlacement(observed, view, group),
@@ -166,8 +166,8 @@ function evaluateRoundTrip(
   const message =
     `the round trip between the sites is longer than the ${maxRoundTripMs} ms that SplitSitePair ` +
     `${sites.metadata.name} allows: fix the link, or raise spec.maxRoundTripMs and accept the latency`;
-  const wasTooFar = findIn(previous, "LinksHealthy")?.reason === "RoundTripExceeded";
-  return isTooFar(roundTripMs, maxRoundTripMs, wasTooFar)
+  const wasTooFar = findStatusCondition(previous, "LinksHealthy")?.reason === "RoundTripExceeded";
+  return exceedsRoundTripBound(roundTripMs, maxRoundTripMs, wasTooFar)
     ? { status: "False", reason: "RoundTripExceeded", message }
     : verdict;
 }
@@ -254,8 +254,8 @@ function encodeCheckpointStats({ checkpoint, addedLatency, epoch }: PairReport):
 
 function encodeLastFailover({ sides }: PairView): ProtectedVmStatus["lastFailover"] {
   const takeovers = sides.flatMap(({ report }) => (report?.lastTakeover === undefined ? [] : [report.lastTakeover]));
-  const failovers = takeovers.filter(({ cause }) => cause !== PLANNED);
-  const last = failovers.sort((one, other) => one.term - other.term).at(-1);
+  const failovers = takeovers.filter(({ cause }) => cause !== SWITCHOVER_CAUSE);
+  const last = failovers.sort((left, right) => left.term - right.term).at(-1);
   if (last === undefined) {
     return undefined;
   }
@@ -296,13 +296,16 @@ export function planStatusEvents(
     ...listHardwareEvents(previous?.hardwareFaults, status.hardwareFaults),
     ...listLiveEvents(previous?.liveProtection, status.liveProtection),
     ...listSideEvents(previous, status, protectedVm.spec.mode),
-    ...listReadyEvents(findIn(previous, "Ready"), findIn(status, "Ready")),
-    ...listStalledEvents(findIn(previous, "Stalled"), findIn(status, "Stalled")),
-    ...listRecoveryEvents(findIn(previous, "RecoveryPointFresh"), findIn(status, "RecoveryPointFresh")),
+    ...listReadyEvents(findStatusCondition(previous, "Ready"), findStatusCondition(status, "Ready")),
+    ...listStalledEvents(findStatusCondition(previous, "Stalled"), findStatusCondition(status, "Stalled")),
+    ...listRecoveryEvents(
+      findStatusCondition(previous, "RecoveryPointFresh"),
+      findStatusCondition(status, "RecoveryPointFresh"),
+    ),
   ];
 }
 
-const findIn = (status: ProtectedVmStatus | undefined, type: string): Condition | undefined =>
+const findStatusCondition = (status: ProtectedVmStatus | undefined, type: string): Condition | undefined =>
   status?.conditions?.find((condition) => condition.type === type);
 
 function listReadyEvents(before: Condition | undefined, now: Condition | undefined): readonly PlannedEvent[] {

@@ -23,7 +23,7 @@ import {
   type SourceChoice,
 } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../../cluster/core/guest/lost-pair.ts";
-import { pinRunningMachine } from "../../cluster/core/guest/running-twin.ts";
+import { pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
@@ -44,7 +44,7 @@ import {
 import { reportRecovery } from "../../recovery/core/plan/recovery-report.ts";
 import type { Findings } from "./plan-findings.ts";
 import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
-import type { GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
@@ -84,13 +84,13 @@ function planMigrating(observed: Observed, migration: Migration): Plan {
     all,
     events,
   );
-  return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, RECHECK_MS) };
+  return { ...plan, recheckAfterMs: minDelay(plan.recheckAfterMs, RECHECK_MS) };
 }
 
 function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const { metadata } = observed.protectedVm;
   const identity = identify(observed);
-  const subjectOf = (source: GuestSource): GuestContext => ({
+  const contextOf = (source: GuestSource): GuestContext => ({
     observed,
     source: pinRunningMachine(source, view?.notes.running),
     identity,
@@ -105,7 +105,7 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const failback = planFailback(observed, view);
   if (shouldFinalize(observed, failback)) {
     const known = findAnySource(observed);
-    return planFinalization(observed, view, known.tag === "found" ? subjectOf(known.source) : undefined);
+    return planFinalization(observed, view, known.tag === "found" ? contextOf(known.source) : undefined);
   }
   const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
@@ -113,8 +113,8 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
     const plan = planStalled(observed, identity, { reason: choice.reason, message: choice.message });
     return buildPlanWithFailback(observed, { ...plan, findings: { ...base, ...plan.findings } }, failback);
   }
-  const subject = subjectOf(choice.source);
-  const plan = view === undefined ? planCreation(subject) : planPaired(subject, view);
+  const context = contextOf(choice.source);
+  const plan = view === undefined ? planCreation(context) : planPaired(context, view);
   const warning = findNetworkProblem(observed, choice.source.spec);
   const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings, warning }];
   return buildPlanWithFailback(observed, { actions, findings, events: plan.events }, failback);
@@ -152,7 +152,7 @@ function buildPlanWithFailback(
   const deleting = isDeletionBlocked ? { deleting: "waiting for the vault to cancel the VM's failback" } : {};
   const all = { ...findings, ...failback.findings, ...deleting };
   const plan = buildPlan(observed, [...actions, ...failback.actions], all, [...events, ...failback.events]);
-  return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, failback.recheckAfterMs) };
+  return { ...plan, recheckAfterMs: minDelay(plan.recheckAfterMs, failback.recheckAfterMs) };
 }
 
 /** The operator itself deletes the pair of a reserved VirtualMachine, which has never run; see rebound-volume.ts. */
@@ -192,12 +192,12 @@ function buildPlan(
     status,
     events: [...clear.events, ...events],
     changes: planStatusEvents(observed, status),
-    recheckAfterMs: findEarlier(decideRecheck(findings), recovery?.settlesInMs),
+    recheckAfterMs: minDelay(decideRecheck(findings), recovery?.settlesInMs),
   };
 }
 
-const findEarlier = (one: number | undefined, other: number | undefined): number | undefined =>
-  one === undefined || other === undefined ? (one ?? other) : Math.min(one, other);
+const minDelay = (left: number | undefined, right: number | undefined): number | undefined =>
+  left === undefined || right === undefined ? (left ?? right) : Math.min(left, right);
 
 function decideRecheck({ settlesInMs, ...findings }: Findings): number | undefined {
   return settlesInMs ?? decideUsualRecheck(findings);
@@ -212,8 +212,8 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
     return QUEUED_RECHECK_MS;
   }
   const isWaiting = [waitsFor, moving, deleting, findings.deferred].some((each) => each !== undefined);
-  const isAway = view?.sides.some(({ state }) => state.unavailableSinceMs !== undefined) === true;
-  if (isWaiting || isAway || view?.isInTransition === true) {
+  const isNodeUnavailable = view?.sides.some(({ state }) => state.unavailableSinceMs !== undefined) === true;
+  if (isWaiting || isNodeUnavailable || view?.isInTransition === true) {
     return RECHECK_MS;
   }
   // No event signals the recovery of a node that no longer hosts a side.
@@ -232,22 +232,22 @@ function handBackFindings(
   };
 }
 
-/** `subject` is undefined if the guest's source no longer exists. */
-function planFinalization(observed: Observed, view: PairView | undefined, subject: GuestContext | undefined): Plan {
+/** `context` is undefined if the guest's source no longer exists. */
+function planFinalization(observed: Observed, view: PairView | undefined, context: GuestContext | undefined): Plan {
   const { guest } = identify(observed);
-  const step = planDeletion(observed, guest, view, subject);
+  const step = planDeletion(observed, guest, view, context);
   const findings = { guest, view, faults: view?.faults ?? listFaults(observed, []), deleting: step.message };
   if (step.tag === "remove") {
     return buildPlan(observed, step.actions, { ...findings, stalled: step.stalled }, step.events);
   }
-  if (view === undefined || subject === undefined) {
+  if (view === undefined || context === undefined) {
     return buildPlan(observed, [], findings);
   }
   if (step.tag === "handBack") {
-    const { actions, events, findings: found } = planSteadyState(subject, view, step.node);
+    const { actions, events, findings: found } = planSteadyState(context, view, step.node);
     return buildPlan(observed, actions, { ...findings, ...handBackFindings(step.message, view, found) }, events);
   }
-  const desired = encodePair(subject, view, {
+  const desired = encodePair(context, view, {
     rolePlan: planRoles(observed, view, { handBackTo: view.primary?.node ?? "" }),
     intent: "Release",
     replacement: undefined,

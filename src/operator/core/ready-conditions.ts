@@ -1,7 +1,7 @@
 /** The conditions Ready, Reconciling and Stalled of a ProtectedVM, which tools that follow kstatus read. */
 import type { ProtectedVmReason, ReadyReason, StalledReason } from "../../api/conditions.ts";
 import type { ProtectedVmSpec } from "../../api/protected-vm.ts";
-import { hasLeft } from "../../api/failback.ts";
+import { isPausedForFailback } from "../../api/failback.ts";
 import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
@@ -29,7 +29,7 @@ export function decideState(
 ): { readonly ready: Verdict<ReadyReason>; readonly running: Verdict } {
   const { view, stalled } = findings;
   const elsewhere = decideElsewhere(findings, recovery);
-  const isElsewhere = elsewhere !== undefined || hasLeft(findings.recovery?.return);
+  const isElsewhere = elsewhere !== undefined || isPausedForFailback(findings.recovery?.return);
   const reported = elsewhere ?? decideReady(findings, mode);
   const ready = isElsewhere ? reported : discardIfStale(reported, stale);
   const unreported =
@@ -119,8 +119,8 @@ function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findi
     const message = `${formatLocation(primary)}; its standby has its disks and receives its memory as well`;
     return { status: "False", reason: "Synchronising", message };
   }
-  const could = rebootsOnFailover(view.mode) ? "boot it from its disks" : "take over";
-  const message = `${formatLocation(primary)}, and ${peerOf(view, primary).node} could ${could} at any moment`;
+  const failoverAction = rebootsOnFailover(view.mode) ? "boot it from its disks" : "take over";
+  const message = `${formatLocation(primary)}, and ${peerOf(view, primary).node} could ${failoverAction} at any moment`;
   const caveat = warning === undefined ? "" : `; but ${warning}`;
   return { status: "True", reason: "Protected", message: `${message}${formatBlankDisks(view)}${caveat}` };
 }
@@ -187,8 +187,8 @@ const formatWaiting = ({ waitsFor }: Findings): string | undefined =>
 const formatNotRunning = (view: PairView): string => `no replica runs the VM (${formatSides(view)})`;
 
 function formatSides({ sides }: PairView): string {
-  const messages = sides.map(({ node, isUnresponsive: isSilent, report, state }) => {
-    const why = isSilent ? (state.blocker ?? "unavailable") : (report?.trouble ?? report?.state ?? "no report");
+  const messages = sides.map(({ node, isUnresponsive, report, state }) => {
+    const why = isUnresponsive ? (state.blocker ?? "unavailable") : (report?.trouble ?? report?.state ?? "no report");
     return `${node}: ${why}`;
   });
   return messages.join("; ");
@@ -202,7 +202,7 @@ export function decideReconciling(findings: Findings, ready: ReadyReason): Verdi
   if (stalled !== undefined) {
     return { status: "False", reason: "Settled", message: "user action is required; see condition Stalled" };
   }
-  if (hasLeft(findings.recovery?.return)) {
+  if (isPausedForFailback(findings.recovery?.return)) {
     return { status: "False", reason: "Settled", message: "the VM is not to run here any more" };
   }
   if (moving !== undefined) {

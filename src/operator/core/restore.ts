@@ -19,8 +19,8 @@ import { hasJustLostPair, isPairLost, wasStalled } from "../../cluster/core/gues
 import { readAdoptingGuest } from "../../cluster/core/guest/replaced-vm.ts";
 import type { PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";
-import { pinRunningMachine } from "../../cluster/core/guest/running-twin.ts";
-import type { GuestIdentity } from "../../cluster/core/guest/twin-template.ts";
+import { pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
+import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
 import {
@@ -72,12 +72,12 @@ export function planRestore(
 }
 
 function findMissingPair(observed: Observed): RestoreStall | undefined {
-  const { guest, sameName: namesakes, settings } = observed;
+  const { guest, sameName, settings } = observed;
   if (isPairLost(observed, guest) || hasJustLostPair(observed, guest)) {
     return undefined;
   }
-  if (namesakes.pairs.length > 1) {
-    return conflict(`GuestPairs ${listNames(namesakes.pairs)} all name this ProtectedVM: delete all but one`);
+  if (sameName.pairs.length > 1) {
+    return conflict(`GuestPairs ${listNames(sameName.pairs)} all name this ProtectedVM: delete all but one`);
   }
   const fix = `restore its GuestPair into namespace ${settings.namespace}. To start a new VM instead,`;
   const volumes = listOtherVolumes(observed);
@@ -92,12 +92,12 @@ function findMissingPair(observed: Observed): RestoreStall | undefined {
 }
 
 function looksRestored(observed: Observed): boolean {
-  const { protectedVm, virtualMachine, conflictingVms: rivals, guest } = observed;
+  const { protectedVm, virtualMachine, conflictingVms, guest } = observed;
   const id = readAnnotatedId(protectedVm.metadata);
   if (id !== undefined) {
     return id !== protectedVm.metadata.uid;
   }
-  const isAdoptedByOther = rivals.length === 0 && (readAdoptingGuest(virtualMachine) ?? guest) !== guest;
+  const isAdoptedByOther = conflictingVms.length === 0 && (readAdoptingGuest(virtualMachine) ?? guest) !== guest;
   return isAdoptedByOther || hasRestoredFinalizer(observed);
 }
 
@@ -128,8 +128,8 @@ function listNames(objects: readonly Pick<ClusterObject, "metadata">[]): string 
 
 /** A VM that was created from its manifest, for example by GitOps, before the backup of its predecessor was restored. */
 export function findIdentityConflict(observed: Observed): RestoreStall | undefined {
-  const { sameName: namesakes, guest } = observed;
-  const others = [...namesakes.pairs.filter(({ metadata }) => metadata.name !== guest), ...listOtherVolumes(observed)];
+  const { sameName, guest } = observed;
+  const others = [...sameName.pairs.filter(({ metadata }) => metadata.name !== guest), ...listOtherVolumes(observed)];
   return others.length === 0
     ? undefined
     : conflict(
@@ -146,9 +146,9 @@ function planWithPair(observed: Observed, identity: GuestIdentity, view: PairVie
     const name = observed.protectedVm.spec.virtualMachineRef?.name ?? "";
     return stall(isMissing ? incomplete(`VirtualMachine ${name} is missing: restore it`) : choice);
   }
-  const subject = { observed, identity, source: pinRunningMachine(choice.source, view.notes.running) };
-  const blocker = findMismatch(subject, view) ?? findUnknownId(subject, view);
-  return blocker === undefined ? planConfirmation(subject, view) : stall(blocker);
+  const context = { observed, identity, source: pinRunningMachine(choice.source, view.notes.running) };
+  const blocker = findMismatch(context, view) ?? findUnknownId(context, view);
+  return blocker === undefined ? planConfirmation(context, view) : stall(blocker);
 }
 
 function findMismatch({ source }: GuestContext, { pair, notes, sides }: PairView): RestoreStall | undefined {
@@ -157,10 +157,9 @@ function findMismatch({ source }: GuestContext, { pair, notes, sides }: PairView
     return incomplete(`${name} was backed up while the VM migrated into its protection: restore another backup`);
   }
   const disks = listReplicatedDisks(source).map((disk) => disk.name);
-  const machine = source.virtualMachine?.metadata.name;
-  const isSameMachine =
-    machine === undefined ? notes.virtualMachineUid === undefined : sides[0].vmiName.name === machine;
-  return isSameMachine && pair.spec.disks.every((disk) => disks.includes(disk))
+  const vmName = source.virtualMachine?.metadata.name;
+  const isSameVm = vmName === undefined ? notes.virtualMachineUid === undefined : sides[0].vmiName.name === vmName;
+  return isSameVm && pair.spec.disks.every((disk) => disks.includes(disk))
     ? undefined
     : conflict(
         `${name} names this ProtectedVM, but has another VirtualMachine or other disks (${pair.spec.disks.join(", ")}): ` +
@@ -184,30 +183,30 @@ function findUnknownId({ observed, source }: GuestContext, { pair }: PairView): 
 const isOverrideApplied = ({ sides }: PairView, override: OverrideRequest | undefined): boolean =>
   override !== undefined && sides.some(({ report }) => report?.override?.at === override.at);
 
-function planConfirmation(subject: GuestContext, view: PairView): PartialPlan {
-  const { observed } = subject;
+function planConfirmation(context: GuestContext, view: PairView): PartialPlan {
+  const { observed } = context;
   const { annotations = {}, uid } = observed.protectedVm.metadata;
   const override = parseOverrideRequest(annotations[requestAnnotations.forceOwner]);
-  if (isOverrideApplied(view, override) || isUntouched(subject, view)) {
+  if (isOverrideApplied(view, override) || isUntouched(context, view)) {
     // The request is closed by the next plan, so that an operator that dies in between does not lose the confirmation.
-    const actions = planPairUpdate(subject, view, retainRoles(view), uid);
+    const actions = planPairUpdate(context, view, retainRoles(view), uid);
     return { actions, findings: { waitsFor: "the restored VM to resume" }, events: [] };
   }
-  const missing = findMissingClaims(subject, view, override?.node ?? view.notes.owner?.node);
+  const missing = findMissingClaims(context, view, override?.node ?? view.notes.owner?.node);
   const rolePlan = override === undefined || missing !== undefined ? retainRoles(view) : planRoles(observed, view);
   return {
-    actions: [...rolePlan.actions, ...planPairUpdate(subject, view, rolePlan, undefined)],
-    findings: { stalled: missing ?? unconfirmedStall(subject, view) },
+    actions: [...rolePlan.actions, ...planPairUpdate(context, view, rolePlan, undefined)],
+    findings: { stalled: missing ?? unconfirmedStall(context, view) },
     events: rolePlan.events,
   };
 }
 
 /** Only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are the ones that the VM wrote to. */
-function isUntouched(subject: GuestContext, { term, notes, sides }: PairView): boolean {
+function isUntouched(context: GuestContext, { term, notes, sides }: PairView): boolean {
   return (
     term > 0 &&
     sides.every((side) =>
-      listWritableClaims(subject, side).every(
+      listWritableClaims(context, side).every(
         ({ volume, uid }) => uid !== undefined && uid === notes.claims?.[side.node]?.[volume],
       ),
     )
@@ -215,18 +214,18 @@ function isUntouched(subject: GuestContext, { term, notes, sides }: PairView): b
 }
 
 function findMissingClaims(
-  subject: GuestContext,
+  context: GuestContext,
   { sides }: PairView,
   node: string | undefined,
 ): RestoreStall | undefined {
-  const claims = sides.filter((side) => side.node === node).flatMap((side) => listWritableClaims(subject, side));
+  const claims = sides.filter((side) => side.node === node).flatMap((side) => listWritableClaims(context, side));
   const missing = claims.find(({ uid }) => uid === undefined);
   const other = sides.find((side) => side.node !== node)?.node ?? "";
   return (
     missing &&
     incomplete(
       `PersistentVolumeClaim ${missing.name} of the replica on ${node ?? ""} is missing: restore it. To boot the ` +
-        `other replica instead, which may be stale: ${formatForceOwnerCommand(subject.identity, other)}`,
+        `other replica instead, which may be stale: ${formatForceOwnerCommand(context.identity, other)}`,
     )
   );
 }
@@ -244,17 +243,17 @@ function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides 
 
 /** The engines must run to carry out the confirmation, so they need the nodes' present addresses and a free port. */
 function planPairUpdate(
-  subject: GuestContext,
+  context: GuestContext,
   view: PairView,
   rolePlan: RolePlan,
   resumedBy: string | undefined,
 ): readonly Action[] {
-  const { usedPorts, settings } = subject.observed;
+  const { usedPorts, settings } = context.observed;
   const nodes = view.sides.map(({ node }) => node);
   const port = isFree(ownPort(view), usedPorts, nodes) ? ownPort(view) : findFreePort(settings.ports, usedPorts, nodes);
   const notes = { ...view.notes, port, resumedBy };
   const change = { rolePlan, intent: "Protect", replacement: undefined, work: noWork, claims: notes.claims } as const;
-  const pair = encodePair(subject, { ...view, notes }, change);
+  const pair = encodePair(context, { ...view, notes }, change);
   return isApplied(view.pair, pair) ? [] : [{ tag: "applyPair", pair }];
 }
 

@@ -6,7 +6,7 @@ import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 
 type Running = Verdict<ProtectedVmReason["Running"]>;
 
-type RunningFacts = {
+type RunningInput = {
   readonly view: PairView | undefined;
   readonly ready: Verdict<ReadyReason>;
   /** Why the agents' reports are stale or missing. */
@@ -24,7 +24,7 @@ const UNMANAGED: Running = {
   message: "the VM does not run under Twinrun; see the condition Ready",
 };
 
-export function decideRunning({ view, ready, unreported, isElsewhere }: RunningFacts): Running {
+export function decideRunning({ view, ready, unreported, isElsewhere }: RunningInput): Running {
   if (isElsewhere || view?.hasShutDown === true) {
     return { status: "False", reason: "Stopped", message: ready.message };
   }
@@ -45,13 +45,13 @@ function decideStarted(view: PairView, ready: Verdict<ReadyReason>): Running {
   return primary === undefined ? decideWithoutPrimary(view, ready.message) : down(ready.message);
 }
 
-function decideWithoutPrimary({ sides, isInTransition: isBetween }: PairView, message: string): Running {
-  if (isBetween) {
+function decideWithoutPrimary({ sides, isInTransition }: PairView, message: string): Running {
+  if (isInTransition) {
     return unknown("the VM is moving to its other node, or its engine is restarting");
   }
   // A VM outlives the agent of its node, so a missing agent does not prove that the VM is down.
-  const silent = sides.find(({ isUnresponsive: isSilent, state }) => isSilent && isNodeReady(state.node));
-  return silent === undefined
+  const unresponsive = sides.find(({ isUnresponsive, state }) => isUnresponsive && isNodeReady(state.node));
+  return unresponsive === undefined
     ? down(message)
-    : unknown(`${silent.node} is Ready and may run the VM, but its agent does not report; check the agent's pod`);
+    : unknown(`${unresponsive.node} is Ready and may run the VM, but its agent does not report; check the agent's pod`);
 }

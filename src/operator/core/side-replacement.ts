@@ -26,79 +26,79 @@ import { chooseReplacementNamespace } from "../../cluster/core/sides/namespace-m
 
 /** Finds a node for the side that is on a node in maintenance, or violates its placement. */
 export function findSubstitute(
-  subject: GuestContext,
+  context: GuestContext,
   view: PairView,
   misplaced: Misplacement | undefined,
 ): ClusterNode | undefined {
   const isMisplaced = misplaced !== undefined && !view.sides.some(isSideInMaintenance);
   if (isMisplaced && misplaced.side === "primary" && view.primary?.isVirtualMachine === false) {
-    return findPlacementFor(subject, view, view.primary)?.node; // The side moves once it has become the standby.
+    return findPlacementFor(context, view, view.primary)?.node; // The side moves once it has become the standby.
   }
   return findOtherPlacement(
-    subject,
+    context,
     view,
     isMisplaced ? (): boolean => misplaced.side === "standby" : isSideInMaintenance,
   )?.node;
 }
 
 export const findReplacement = (
-  subject: GuestContext,
+  context: GuestContext,
   view: PairView,
   { request }: WorkPlan,
 ): Replacement | undefined =>
   findOtherPlacement(
-    subject,
+    context,
     view,
-    (side) => request?.tag === "relocateStandby" || needsReplacement(subject.observed, view, side),
-  ) ?? findHealthierPlacement(subject, view);
+    (side) => request?.tag === "relocateStandby" || needsReplacement(context.observed, view, side),
+  ) ?? findHealthierPlacement(context, view);
 
 /** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
-function findHealthierPlacement(subject: GuestContext, view: PairView): Replacement | undefined {
-  const { observed } = subject;
+function findHealthierPlacement(context: GuestContext, view: PairView): Replacement | undefined {
+  const { observed } = context;
   const lost = findReplaceable(view, (side) => !view.isInSync && isDegradedSide(observed, side));
-  return lost && findPlacementExcluding(subject, view, lost, listDegradedNodes(observed, view));
+  return lost && findPlacementExcluding(context, view, lost, listDegradedNodes(observed, view));
 }
 
 function findOtherPlacement(
-  subject: GuestContext,
+  context: GuestContext,
   view: PairView,
   shouldReplace: (side: PairSide) => boolean,
 ): Replacement | undefined {
   const lost = findReplaceable(view, shouldReplace);
-  return lost === undefined ? undefined : findPlacementFor(subject, view, lost);
+  return lost === undefined ? undefined : findPlacementFor(context, view, lost);
 }
 
 /** A standby on a degraded node is better than none. */
-function findPlacementFor(subject: GuestContext, view: PairView, lost: PairSide): Replacement | undefined {
-  const degraded = listDegradedNodes(subject.observed, view);
-  const healthy = degraded.length === 0 ? undefined : findPlacementExcluding(subject, view, lost, degraded);
-  return healthy ?? findPlacementExcluding(subject, view, lost, []);
+function findPlacementFor(context: GuestContext, view: PairView, lost: PairSide): Replacement | undefined {
+  const degraded = listDegradedNodes(context.observed, view);
+  const healthy = degraded.length === 0 ? undefined : findPlacementExcluding(context, view, lost, degraded);
+  return healthy ?? findPlacementExcluding(context, view, lost, []);
 }
 
 function findPlacementExcluding(
-  subject: GuestContext,
+  context: GuestContext,
   view: PairView,
   lost: PairSide,
   excluded: readonly string[],
 ): Replacement | undefined {
-  const { observed } = subject;
+  const { observed } = context;
   if (observed.protectedVm.spec.failover.reprotect === "Manual") {
     return undefined;
   }
-  const places = { lost: lost.node, survivor: peerOf(view, lost).node };
+  const sideNodes = { lost: lost.node, survivor: peerOf(view, lost).node };
   const group = viewGroup(observed);
-  const beside = listGroupReplacementNodes(group, subject.identity.guest, places);
-  const input = encodePlacementInput(subject, {
+  const groupNodes = listGroupReplacementNodes(group, context.identity.guest, sideNodes);
+  const input = encodePlacementInput(context, {
     faults: view.faults,
     current: undefined,
     unreachable: new Map(),
-    group: group && beside && { name: group.name, nodes: beside, first: "" },
+    group: group && groupNodes && { name: group.name, nodes: groupNodes, first: "" },
     saturatedLinks: new Map(),
   });
-  const node = decideReplacement(input, places, view.notes.machine, excluded);
+  const node = decideReplacement(input, sideNodes, view.notes.machine, excluded);
   const port =
-    node === undefined ? undefined : findPort(observed, ownPort(view), [places.survivor, node.metadata.name]);
-  const namespace = chooseReplacementNamespace(subject, view, lost);
+    node === undefined ? undefined : findPort(observed, ownPort(view), [sideNodes.survivor, node.metadata.name]);
+  const namespace = chooseReplacementNamespace(context, view, lost);
   return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
 }
 
@@ -117,8 +117,8 @@ function needsReplacement(observed: Observed, view: PairView, side: PairSide): b
   const isElsewhere =
     !satisfiesPlacement(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
   const isFaulty = findIsolation(view.faults, side.node) !== undefined;
-  const isUnfit = isLost(side, observed.nowMs) || isFaulty || isSideInMaintenance(side);
-  return isElsewhere || (!view.isInSync && isUnfit);
+  const isUnusable = isLost(side, observed.nowMs) || isFaulty || isSideInMaintenance(side);
+  return isElsewhere || (!view.isInSync && isUnusable);
 }
 
 export function buildReplacementEvent({ lost, node }: Replacement): PlannedEvent {
@@ -146,12 +146,12 @@ export function findMissingNode(
   view: PairView,
   replacement: Replacement | undefined,
 ): Findings["stalled"] {
-  const { primary, isInSync, hasShutDown: hasEnded } = view;
+  const { primary, isInSync, hasShutDown } = view;
   const rule = ruleOf(observed);
   if (rule.tag === "unknown") {
     return describeMissingSitePair(rule.pair);
   }
-  if (replacement !== undefined || isInSync || hasEnded) {
+  if (replacement !== undefined || isInSync || hasShutDown) {
     return undefined;
   }
   const waiting = primary === undefined ? view.sides : [peerOf(view, primary)];

@@ -80,8 +80,8 @@ export function findRoundTrip(report: PairReport | undefined): number | undefine
 const HYSTERESIS_RATIO = 0.9;
 
 /** Checks the round trip against its bound, with hysteresis. */
-export const isTooFar = (roundTripMs: number, maxMs: number, wasTooFar: boolean): boolean =>
-  roundTripMs > (wasTooFar ? HYSTERESIS_RATIO * maxMs : maxMs);
+export const exceedsRoundTripBound = (roundTripMs: number, maxMs: number, wasExceeded: boolean): boolean =>
+  roundTripMs > (wasExceeded ? HYSTERESIS_RATIO * maxMs : maxMs);
 
 const isExceeded = (conditions: SplitSitePairStatus["conditions"], type: SplitSitePairConditionType): boolean =>
   conditions?.find((condition) => condition.type === type)?.status === "False";
@@ -102,14 +102,14 @@ function findLongestRoundTrip(primaries: readonly PairReport[]): number | undefi
 function encodeSite({ splitSitePair, nodes, agents, pairs }: ObservedSites, name: string): SiteStatus {
   const own = nodes.filter((node) => findSite(node, splitSitePair.spec.sites)?.name === name);
   const states = own.map(({ metadata }) => readNodeState(metadata.name, nodes, agents));
-  const fit = states.filter(({ blocker }) => blocker === undefined);
+  const eligible = states.filter(({ blocker }) => blocker === undefined);
   // The last report from an unavailable node is stale.
-  const present = states.filter(({ unavailableSinceMs: awaySinceMs }) => awaySinceMs === undefined);
-  const quorums = listQuorums(pairs, new Set(present.map((state) => state.name)));
+  const available = states.filter(({ unavailableSinceMs }) => unavailableSinceMs === undefined);
+  const quorums = listQuorums(pairs, new Set(available.map((state) => state.name)));
   return {
     name,
     nodesCount: own.length,
-    fitNodesCount: fit.length,
+    fitNodesCount: eligible.length,
     ...(quorums.length === 0 ? {} : { quorums }),
   };
 }
@@ -148,22 +148,24 @@ function listLinks(primaries: readonly PairReport[]): SiteLink[] {
   const names = [...new Set(seen.map(({ name }) => name))].sort().slice(0, LINKS_MAX);
   return names.map((name) => {
     const own = seen.filter((link) => link.name === name);
-    const trips = own.flatMap(({ roundTrip }) => (roundTrip === undefined ? [] : [roundTrip]));
+    const roundTrips = own.flatMap(({ roundTrip }) => (roundTrip === undefined ? [] : [roundTrip]));
     return {
       name,
       guestsCount: own.length,
       aliveCount: own.filter(({ alive }) => alive).length,
       dataCount: own.filter(({ carriesData }) => carriesData === true).length,
-      ...(trips.length === 0 ? {} : { roundTrip: encodeLongest(trips) }),
+      ...(roundTrips.length === 0 ? {} : { roundTrip: encodeLongest(roundTrips) }),
     };
   });
 }
 
 const LINKS_MAX = 16;
 
-const encodeLongest = (trips: readonly NonNullable<SiteLink["roundTrip"]>[]): NonNullable<SiteLink["roundTrip"]> => ({
-  p50Ms: toTenths(Math.max(...trips.map(({ p50Ms }) => p50Ms))),
-  p99Ms: toTenths(Math.max(...trips.map(({ p99Ms }) => p99Ms))),
+const encodeLongest = (
+  roundTrips: readonly NonNullable<SiteLink["roundTrip"]>[],
+): NonNullable<SiteLink["roundTrip"]> => ({
+  p50Ms: toTenths(Math.max(...roundTrips.map(({ p50Ms }) => p50Ms))),
+  p99Ms: toTenths(Math.max(...roundTrips.map(({ p99Ms }) => p99Ms))),
 });
 
 function evaluateQuorums(sites: readonly SiteStatus[]): Verdicts["QuorumReachable"] {
@@ -212,9 +214,9 @@ function evaluateEligibility(sites: readonly SiteStatus[]): Verdicts["Ready"] {
 }
 
 function evaluateOverlap({ splitSitePair, nodes }: ObservedSites): Verdicts["Stalled"] {
-  const [one, other] = splitSitePair.spec.sites;
+  const [first, second] = splitSitePair.spec.sites;
   const both = nodes.filter(
-    (node) => hasLabels(node, one?.nodeSelector ?? {}) && hasLabels(node, other?.nodeSelector ?? {}),
+    (node) => hasLabels(node, first?.nodeSelector ?? {}) && hasLabels(node, second?.nodeSelector ?? {}),
   );
   if (both.length === 0) {
     return { status: "False", reason: "NotStalled", message: "nothing is blocked" };
@@ -227,7 +229,7 @@ function evaluateOverlap({ splitSitePair, nodes }: ObservedSites): Verdicts["Sta
 function evaluateRoundTrip(
   roundTripMs: number | undefined,
   maxMs: number,
-  wasTooFar: boolean,
+  wasExceeded: boolean,
 ): Verdicts["RoundTripWithinBound"] {
   if (roundTripMs === undefined) {
     const message = "it is measured between nodes that have a VM's two replicas, and there is none yet";
@@ -235,7 +237,7 @@ function evaluateRoundTrip(
   }
   // The message has no measured value, because it changes all the time; roundTripMs has it.
   const bound = `${maxMs} ms`;
-  return !isTooFar(roundTripMs, maxMs, wasTooFar)
+  return !exceedsRoundTripBound(roundTripMs, maxMs, wasExceeded)
     ? { status: "True", reason: "WithinBound", message: `no VM's best link takes longer than ${bound}` }
     : {
         status: "False",

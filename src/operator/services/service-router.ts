@@ -4,7 +4,7 @@
  */
 import type { GuestPair } from "../../api/guest-pair.ts";
 import { hasPodNetwork } from "../../api/network-blockers.ts";
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
 import { isFinal } from "../../cluster/core/objects/cluster-objects.ts";
 import { cachedKinds, type ObjectCaches, type StoredVm } from "../../cluster/informers/object-caches.ts";
@@ -163,7 +163,7 @@ export class ServiceRouter {
 
   #describeVm({ spec }: GuestPair, protectedVm: StoredVm): ExposedVm {
     const { namespace } = protectedVm.metadata;
-    const machine = machineNameOf(protectedVm);
+    const machine = virtualMachineNameOf(protectedVm);
     const adopted = this.#options.caches.machines.get(keyOf({ namespace, name: machine ?? "" }));
     const { name, uid = "" } = (adopted ?? protectedVm).metadata;
     const { apiVersion, kind } = adopted === undefined ? cachedKinds.protectedVm : cachedKinds.machine;

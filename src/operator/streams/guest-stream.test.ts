@@ -40,7 +40,7 @@ describe("a serial console that takes a second to open", () => {
     new GuestStream({
       kind: "serial",
       client: client.socket,
-      first: { side: sideOn(node), socket: first.socket },
+      first: { upstream: sideOn(node), socket: first.socket },
       openSide: async () => {
         await new Promise((resolve) => setTimeout(resolve, 1_000));
         refusalsLeft -= 1;

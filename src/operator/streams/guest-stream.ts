@@ -21,9 +21,9 @@ export type GuestStreamOptions = {
   readonly kind: StreamKind;
   readonly client: WebSocket;
   /** The connection to the first side, already open and paused. */
-  readonly first: { readonly side: StreamSide; readonly socket: WebSocket };
+  readonly first: { readonly upstream: StreamSide; readonly socket: WebSocket };
   /** Opens the stream of another side; the WebSocket is paused. */
-  readonly openSide: (side: StreamSide, signal: AbortSignal) => Promise<WebSocket>;
+  readonly openSide: (upstream: StreamSide, signal: AbortSignal) => Promise<WebSocket>;
   /** The side that runs the guest now; undefined while none does. */
   readonly findSide: () => StreamSide | undefined;
   /** Calls back when the result of {@link findSide} may have changed. Returns an unsubscribe function. */
@@ -47,10 +47,10 @@ export class GuestStream {
   readonly #unsubscribe: () => void;
   #state: ConsoleStreamState;
   /** The stream of the side; undefined while there is none. */
-  #side: WebSocket | undefined;
+  #upstream: WebSocket | undefined;
   /** The latest attempt to open a stream. */
   #opening: AbortController | undefined;
-  #wake: NodeJS.Timeout | undefined;
+  #timer: NodeJS.Timeout | undefined;
   #pendingInput: RawData[] = [];
   #pendingInputBytes = 0;
   #isClosed = false;
@@ -63,7 +63,7 @@ export class GuestStream {
   constructor(options: GuestStreamOptions) {
     const { kind, client, first } = options;
     this.#options = options;
-    this.#state = initConsoleStream(kind, first.side);
+    this.#state = initConsoleStream(kind, first.upstream);
     this.ended = new Promise((resolve) => {
       this.#resolveEnded = resolve;
     });
@@ -93,9 +93,9 @@ export class GuestStream {
   }
 
   #checkSide(): void {
-    const side = this.#options.findSide();
-    if (side !== undefined) {
-      this.#dispatch({ tag: "primaryObserved", side });
+    const upstream = this.#options.findSide();
+    if (upstream !== undefined) {
+      this.#dispatch({ tag: "primaryObserved", side: upstream });
     }
   }
 
@@ -117,17 +117,17 @@ export class GuestStream {
         void this.#close(effect.why, effect.message);
         return;
       case "setTimer":
-        clearTimeout(this.#wake);
-        this.#wake = setTimeout(() => this.#dispatch({ tag: "timerExpired" }), effect.afterMs);
+        clearTimeout(this.#timer);
+        this.#timer = setTimeout(() => this.#dispatch({ tag: "timerExpired" }), effect.afterMs);
     }
   }
 
-  async #open(side: StreamSide): Promise<void> {
+  async #open(upstream: StreamSide): Promise<void> {
     this.#detach();
     this.#opening = new AbortController();
     const { signal } = this.#opening;
     try {
-      const socket = await this.#options.openSide(side, signal);
+      const socket = await this.#options.openSide(upstream, signal);
       if (signal.aborted) {
         socket.terminate();
         return;
@@ -135,7 +135,7 @@ export class GuestStream {
       this.#attach(socket);
       this.#dispatch({ tag: "opened" });
     } catch (error) {
-      this.#options.log.debug({ error, node: side.node }, "the stream of the replica is not open yet");
+      this.#options.log.debug({ error, node: upstream.node }, "the stream of the replica is not open yet");
       if (!signal.aborted) {
         this.#dispatch({ tag: "refused" });
       }
@@ -144,12 +144,12 @@ export class GuestStream {
 
   #attach(socket: WebSocket): void {
     const { client } = this.#options;
-    this.#side = socket;
+    this.#upstream = socket;
     socket.on("error", () => undefined); // A close event follows every error.
     socket.on("message", (data) => relayMessage(data, socket, client));
     socket.once("close", () => {
-      if (this.#side === socket) {
-        this.#side = undefined;
+      if (this.#upstream === socket) {
+        this.#upstream = undefined;
         this.#dispatch({ tag: "disconnected" });
         // KubeVirt ends the stream at once when another client has taken it over.
         void this.#renewClaim();
@@ -165,11 +165,11 @@ export class GuestStream {
 
   /** Also cancels pending attempts: KubeVirt gives a serial console to the latest request, even to one that is obsolete. */
   #detach(): void {
-    clearTimeout(this.#wake);
+    clearTimeout(this.#timer);
     this.#opening?.abort();
-    const side = this.#side;
-    this.#side = undefined;
-    side?.terminate();
+    const upstream = this.#upstream;
+    this.#upstream = undefined;
+    upstream?.terminate();
   }
 
   /** Ignores text messages, which only the server sends. */
@@ -177,8 +177,8 @@ export class GuestStream {
     if (!isBinary) {
       return;
     }
-    if (this.#side !== undefined) {
-      relayMessage(data, this.#options.client, this.#side);
+    if (this.#upstream !== undefined) {
+      relayMessage(data, this.#options.client, this.#upstream);
     } else if (this.#pendingInputBytes + lengthOf(data) <= PENDING_INPUT_BYTES_MAX) {
       this.#pendingInput.push(data);
       this.#pendingInputBytes += lengthOf(data);

@@ -65,20 +65,20 @@ export class StreamApi {
     if (found.tag === "notRunning") {
       return refuse(unavailable(`no replica runs ${name} now; kubectl twinrun status ${name} says why`));
     }
-    const reserveSlot = this.#reserveSlot(user.name);
-    if (reserveSlot === undefined) {
+    const slot = this.#slot(user.name);
+    if (slot === undefined) {
       return refuse({
         reason: "TooManyRequests",
         message: `${user.name} or this replica of the operator has too many open VNC and serial consoles: close some`,
         retryAfterSeconds: RETRY_SECONDS,
       });
     }
-    const result = await this.#claim(call, found, reserveSlot).catch((error: unknown) => {
-      reserveSlot.free();
+    const result = await this.#claim(call, found, slot).catch((error: unknown) => {
+      slot.free();
       throw error;
     });
     if (result.tag === "refused") {
-      reserveSlot.free();
+      slot.free();
     }
     return result;
   }
@@ -88,9 +88,9 @@ export class StreamApi {
     await Promise.all([...this.#streams].map((stream) => stream.stop()));
   }
 
-  #reserveSlot(user: string): { readonly free: () => void } | undefined {
-    const ofUser = [...this.#users.values()].filter((each) => each === user).length;
-    if (this.#users.size >= STREAMS_MAX || ofUser >= STREAMS_PER_USER_MAX) {
+  #slot(user: string): { readonly free: () => void } | undefined {
+    const userStreamsCount = [...this.#users.values()].filter((each) => each === user).length;
+    if (this.#users.size >= STREAMS_MAX || userStreamsCount >= STREAMS_PER_USER_MAX) {
       return undefined;
     }
     const id = Symbol(user);
@@ -100,8 +100,8 @@ export class StreamApi {
 
   async #claim(
     call: StreamCall,
-    { pair, side }: RunningGuest,
-    reserveSlot: { readonly free: () => void },
+    { pair, side: upstream }: RunningGuest,
+    slot: { readonly free: () => void },
   ): Promise<StreamOpenResult> {
     const { user, request } = call;
     const { claims } = this.#options;
@@ -118,12 +118,12 @@ export class StreamApi {
     try {
       // KubeVirt may count a session of ours as active for minutes after its connection was lost.
       const options = { preservesSession: !request.takesOver && !claimResult.hadSession, signal: call.signal };
-      const socket = await openSideStream(this.#options.cluster, request.kind, side, options);
+      const socket = await openSideStream(this.#options.cluster, request.kind, upstream, options);
       return {
         tag: "open",
-        join: (client) => this.#join(client, { call, claim, first: { side, socket } }, reserveSlot),
+        join: (client) => this.#join(client, { call, claim, first: { upstream, socket } }, slot),
         release: async () => {
-          reserveSlot.free();
+          slot.free();
           socket.terminate();
           await claims.release(claim);
         },
@@ -134,17 +134,17 @@ export class StreamApi {
       return refuse(
         isVncInUse(error)
           ? inUse(request, "somebody who opened it with another program")
-          : unavailable(`${side.node} runs ${request.name}, but KubeVirt does not open its ${request.kind} now`),
+          : unavailable(`${upstream.node} runs ${request.name}, but KubeVirt does not open its ${request.kind} now`),
       );
     }
   }
 
-  #join(client: WebSocket, { call, claim, first }: Joined, reserveSlot: { readonly free: () => void }): GuestStream {
+  #join(client: WebSocket, { call, claim, first }: Joined, slot: { readonly free: () => void }): GuestStream {
     const { cluster, sides, claims } = this.#options;
     const { user, request } = call;
     const { kind, namespace, name } = request;
     const log = this.#options.log.child({ user: user.name, protectedVm: `${namespace}/${name}`, stream: kind });
-    log.info({ node: first.side.node }, "a stream is opened");
+    log.info({ node: first.upstream.node }, "a stream is opened");
     const stream = new GuestStream({
       kind,
       client,
@@ -163,7 +163,7 @@ export class StreamApi {
     this.#streams.add(stream);
     void stream.ended.then(() => {
       this.#streams.delete(stream);
-      reserveSlot.free();
+      slot.free();
       log.info({}, "a stream has ended");
     });
     return stream;
@@ -173,7 +173,7 @@ export class StreamApi {
 type Joined = {
   readonly call: StreamCall;
   readonly claim: StreamClaim;
-  readonly first: { readonly side: StreamSide; readonly socket: WebSocket };
+  readonly first: { readonly upstream: StreamSide; readonly socket: WebSocket };
 };
 
 const refuse = (refusal: StreamRefusal): StreamOpenResult => ({ tag: "refused", refusal });

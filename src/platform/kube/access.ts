@@ -26,7 +26,7 @@ export type AccessSource = {
    * Invalidates credentials that the server rejected, so that the next call reloads them. Concurrent requests are
    * rejected one after another, so credentials that were already replaced are ignored.
    */
-  invalidate(refused?: Access): void;
+  invalidate(rejected?: Access): void;
 };
 
 const serviceAccount = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -34,19 +34,19 @@ const reloadIntervalMs = 60_000;
 
 /** Uses KUBECONFIG, else `~/.kube/config`, else the service account of the pod, in the same order as kubectl. */
 export function findAccess(environment: NodeJS.ProcessEnv = process.env): AccessSource {
-  const named = (environment["KUBECONFIG"] ?? "").split(delimiter).filter((path) => path !== "");
-  if (named.length > 0) {
-    return openKubeconfigs(named);
+  const paths = (environment["KUBECONFIG"] ?? "").split(delimiter).filter((path) => path !== "");
+  if (paths.length > 0) {
+    return openKubeconfigs(paths);
   }
   const defaultPath = join(homedir(), ".kube", "config");
   return existsSync(defaultPath) ? openKubeconfigs([defaultPath]) : openServiceAccount(serviceAccount, environment);
 }
 
 export function openKubeconfigs(paths: readonly string[], context?: string): AccessSource {
-  const signIn = new ExecCredentialProvider();
+  const execProvider = new ExecCredentialProvider();
   return cacheAccess(
-    () => openKubeconfig(paths, context, signIn),
-    () => signIn.invalidate(),
+    () => openKubeconfig(paths, context, execProvider),
+    () => execProvider.invalidate(),
   );
 }
 
@@ -103,8 +103,8 @@ function cacheAccess(read: () => Promise<Access>, onInvalidate: () => void = () 
       }
       return access;
     },
-    invalidate: (refused) => {
-      if (refused === undefined || refused === latest) {
+    invalidate: (rejected) => {
+      if (rejected === undefined || rejected === latest) {
         access = undefined;
         onInvalidate();
       }

@@ -14,7 +14,7 @@ const undeclared = (path: string): Error =>
 
 test("what the server refused is left out for a minute, and then tried again", async () => {
   let [nowMs, isDeclared] = [0, false];
-  const fit = new CrdCompatibility(silentLog, () => nowMs);
+  const compatibility = new CrdCompatibility(silentLog, () => nowMs);
   const sent: boolean[] = [];
   const send = async (object: object): Promise<object> => {
     const hasField = JSON.stringify(object).includes("protocol");
@@ -24,12 +24,12 @@ test("what the server refused is left out for a minute, and then tried again", a
     }
     return object;
   };
-  expect(await fit.apply(intent, send)).toEqual({ ...head, status: { sides: [{ node: "a.example" }] } });
+  expect(await compatibility.apply(intent, send)).toEqual({ ...head, status: { sides: [{ node: "a.example" }] } });
   nowMs = 59_000;
-  await fit.apply(intent, send);
+  await compatibility.apply(intent, send);
   expect(sent).toEqual([true, false, false]);
   [nowMs, isDeclared] = [60_000, true];
-  expect(await fit.apply(intent, send)).toEqual(intent);
+  expect(await compatibility.apply(intent, send)).toEqual(intent);
 });
 
 test.each([

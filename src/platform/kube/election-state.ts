@@ -26,7 +26,7 @@ export type LeaseSpec = {
 export type Observation = { readonly resourceVersion: string; readonly sinceMs: number };
 
 /** An unchanged version is not a sign of life, so it keeps its first timestamp. */
-export function observe(
+export function observeLease(
   before: Observation | undefined,
   resourceVersion: string | undefined,
   nowMs: number,
@@ -40,7 +40,7 @@ export function observe(
 export type Candidate = { readonly identity: string; readonly nowMs: number; readonly timing: ElectionTiming };
 
 /** Whether the lease is free, ours, or its holder has been silent for too long. */
-export function mayClaim(
+export function mayAcquireLease(
   spec: LeaseSpec | undefined,
   observation: Observation | undefined,
   { identity, nowMs, timing }: Candidate,
@@ -55,7 +55,7 @@ export function mayClaim(
 }
 
 /** The spec that acquires or renews the Lease. */
-export function claim(
+export function acquireLeaseSpec(
   spec: LeaseSpec | undefined,
   { identity, timing }: Omit<Candidate, "nowMs">,
   wallTime: string,

@@ -96,7 +96,7 @@ export class HttpConnection {
   close(): void {
     this.#transport?.agent.destroy();
     for (const exchange of this.#running) {
-      exchange.leaveSession();
+      exchange.abortIfShared();
     }
   }
 

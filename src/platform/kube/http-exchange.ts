@@ -32,12 +32,12 @@ export const formatRequestLine = ({ method, path }: Pick<HttpRequest, "method" |
 
 export class Exchange {
   readonly #request: HttpRequest & { readonly idleTimeoutMs?: number };
-  readonly #onData: (part: string) => void;
+  readonly #onData: (chunk: string) => void;
   #stopTimer: (() => void) | undefined;
   #outgoing: Outgoing | undefined;
 
   /** If `onData` throws, the exchange ends. */
-  constructor(request: HttpRequest & { readonly idleTimeoutMs?: number }, onData: (part: string) => void) {
+  constructor(request: HttpRequest & { readonly idleTimeoutMs?: number }, onData: (chunk: string) => void) {
     this.#request = request;
     this.#onData = onData;
   }
@@ -58,7 +58,7 @@ export class Exchange {
   }
 
   /** Aborts the exchange if it uses a shared session. Other exchanges end when their HTTP agent is destroyed. */
-  leaveSession(): void {
+  abortIfShared(): void {
     if (this.#outgoing !== undefined && isShared(this.#outgoing)) {
       this.#outgoing.destroy(aborted(formatRequestLine(this.#request)));
     }
@@ -100,18 +100,22 @@ export class Exchange {
       "content-type": contentType ?? "application/json",
       "content-length": Buffer.byteLength(body ?? ""),
     };
-    const all = {
+    const requestHeaders = {
       accept: "application/json",
       "user-agent": "twinrun",
       ...(headers as Record<string, string | string[]>),
       ...(body === undefined ? {} : bodyHeaders),
     };
     const target = { ":method": method, ":authority": url.host, ":path": url.pathname + url.search };
-    const shared = sessions?.request({ ...target, ...all }, body);
+    const shared = sessions?.request({ ...target, ...requestHeaders }, body);
     if (shared !== undefined) {
       return shared;
     }
-    const outgoing = (url.protocol === "https:" ? requestHttps : requestHttp)(url, { method, agent, headers: all });
+    const outgoing = (url.protocol === "https:" ? requestHttps : requestHttp)(url, {
+      method,
+      agent,
+      headers: requestHeaders,
+    });
     outgoing.on("socket", (socket) => {
       socket.setKeepAlive(true, keepAliveAfterMs);
     });
@@ -147,18 +151,18 @@ export class Exchange {
     this.#resetIdleTimer(outgoing);
     const isSuccess = status >= 200 && status < 300;
     let refusal = "";
-    body.setEncoding("utf8").on("data", (part: string) => {
+    body.setEncoding("utf8").on("data", (chunk: string) => {
       if (isSuccess) {
         this.#resetIdleTimer(outgoing);
-        this.#deliver(body, part);
+        this.#deliver(body, chunk);
       } else if (refusal.length < refusalLengthMax) {
-        refusal += part;
+        refusal += chunk;
       }
     });
     body.on("end", () => {
       // Node also ends the body of a stream that was cut off. Its `close` then fails the exchange.
-      const isCutOff = isShared(outgoing) && outgoing.rstCode !== 0;
-      if (!isCutOff) {
+      const isTruncated = isShared(outgoing) && outgoing.rstCode !== 0;
+      if (!isTruncated) {
         onEnd(isSuccess ? undefined : this.#toFailure(response, refusal));
       }
     });
@@ -170,9 +174,9 @@ export class Exchange {
     }
   }
 
-  #deliver(response: Readable, part: string): void {
+  #deliver(response: Readable, chunk: string): void {
     try {
-      this.#onData(part);
+      this.#onData(chunk);
     } catch (cause) {
       response.destroy(new ReceiverError(cause));
     }

@@ -72,20 +72,20 @@ export function parseRefusal({ request, status, body, retryAfterSeconds }: Refus
   const apiStatus = parseStatus(body);
   const says = apiStatus.message ?? (body === "" ? `status ${status}` : body.slice(0, 1_000));
   const retrySeconds = retryAfterSeconds ?? apiStatus.details?.retryAfterSeconds;
-  const after = retrySeconds === undefined ? undefined : retrySeconds * 1_000;
-  return failureOf({ status, says, apiStatus, after }, (remedy) => `${request}: ${says}; ${remedy}`);
+  const retryAfterMs = retrySeconds === undefined ? undefined : retrySeconds * 1_000;
+  return failureOf({ status, says, apiStatus, retryAfterMs }, (remedy) => `${request}: ${says}; ${remedy}`);
 }
 
 type ParsedRefusal = {
   readonly status: number;
   readonly says: string;
   readonly apiStatus: Status;
-  readonly after: number | undefined;
+  readonly retryAfterMs: number | undefined;
 };
 type MessageFormatter = (remedy: string) => string;
 
 function failureOf(refusal: ParsedRefusal, formatMessage: MessageFormatter): KubeFailure {
-  const { status, says, apiStatus, after } = refusal;
+  const { status, says, apiStatus, retryAfterMs } = refusal;
   switch (status) {
     case 401:
       return new KubeFailure(
@@ -115,7 +115,7 @@ function failureOf(refusal: ParsedRefusal, formatMessage: MessageFormatter): Kub
       return new KubeFailure({ code: "Expired", says }, formatMessage("list again"));
     case 429:
       return new KubeFailure(
-        { code: "TooManyRequests", says, retryAfterMs: after ?? 1_000 },
+        { code: "TooManyRequests", says, retryAfterMs: retryAfterMs ?? 1_000 },
         formatMessage("wait; if this persists, raise Twinrun's share in API Priority and Fairness"),
       );
     default:
@@ -123,13 +123,16 @@ function failureOf(refusal: ParsedRefusal, formatMessage: MessageFormatter): Kub
   }
 }
 
-function serverError({ status, says, apiStatus, after }: ParsedRefusal, formatMessage: MessageFormatter): KubeFailure {
+function serverError(
+  { status, says, apiStatus, retryAfterMs }: ParsedRefusal,
+  formatMessage: MessageFormatter,
+): KubeFailure {
   // After etcd was restored from a backup, versions that were seen earlier do not exist yet.
   if (apiStatus.details?.causes?.some(({ reason }) => reason === "ResourceVersionTooLarge") === true) {
     return new KubeFailure({ code: "Expired", says }, formatMessage("list again"));
   }
   return new KubeFailure(
-    { code: "ServerTrouble", says, status, ...omitUndefined({ retryAfterMs: after }) },
+    { code: "ServerTrouble", says, status, ...omitUndefined({ retryAfterMs }) },
     formatMessage("check the API server, etcd and any webhook named in the response"),
   );
 }

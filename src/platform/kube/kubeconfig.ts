@@ -58,24 +58,24 @@ type ResolvedContext = {
   readonly namespace: string | undefined;
 };
 
-function resolveContext(config: Kubeconfig, contextName: string, where: string): ResolvedContext {
+function resolveContext(config: Kubeconfig, contextName: string, source: string): ResolvedContext {
   const context = findEntry(config.contexts, contextName);
   if (context === undefined) {
     const names = listContextNames([config]).join(", ");
     throw accessUnusable(
-      contextName === "" ? `${where} has no current context` : `${where} has no context "${contextName}"`,
+      contextName === "" ? `${source} has no current context` : `${source} has no context "${contextName}"`,
       names === "" ? "name a kubeconfig that has contexts" : `choose one of: ${names}`,
     );
   }
   const cluster = findEntry(config.clusters, readText(context, "cluster") ?? "") ?? {};
   if (readText(cluster, "server") === undefined) {
-    throw accessUnusable(`${where} has no server for context ${contextName}`, "name the cluster's server in it");
+    throw accessUnusable(`${source} has no server for context ${contextName}`, "name the cluster's server in it");
   }
   const userName = readText(context, "user");
   const user = userName === undefined ? {} : findUser(config, userName, cluster);
   if (user === undefined) {
     throw accessUnusable(
-      `${where} has no user "${userName}" for context ${contextName}`,
+      `${source} has no user "${userName}" for context ${contextName}`,
       "add the user, or correct its name",
     );
   }

@@ -9,13 +9,13 @@ import { type Clock, monotonicClock } from "../telemetry/clock.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
 import type { Cluster } from "./cluster.ts";
 import {
-  claim,
+  acquireLeaseSpec,
   releaseLeaseSpec,
   type ElectionTiming,
   type LeaseSpec,
-  mayClaim,
+  mayAcquireLease,
   type Observation,
-  observe,
+  observeLease,
 } from "./election-state.ts";
 import { KubeFailure } from "./kube-failure.ts";
 import { kindOf, type KubeObject } from "./kube-object.ts";
@@ -154,12 +154,12 @@ export class LeaderElection {
     const { cluster, namespace, name, identity } = this.#options;
     const options = { signal, timeoutMs: this.#timing.renewMs / 2 };
     const lease = await cluster.read<Lease>({ kind: leases, namespace, name }, options);
-    this.#observation = observe(this.#observation, lease?.metadata.resourceVersion, this.#clock.nowMs());
+    this.#observation = observeLease(this.#observation, lease?.metadata.resourceVersion, this.#clock.nowMs());
     const candidate = { identity, timing: this.#timing };
-    if (!mayClaim(lease?.spec, this.#observation, { ...candidate, nowMs: this.#clock.nowMs() })) {
+    if (!mayAcquireLease(lease?.spec, this.#observation, { ...candidate, nowMs: this.#clock.nowMs() })) {
       return false;
     }
-    const spec = claim(lease?.spec, candidate, encodeMicroTime(new Date()));
+    const spec = acquireLeaseSpec(lease?.spec, candidate, encodeMicroTime(new Date()));
     if (lease === undefined) {
       const metadata = { namespace, name };
       await cluster.create<Lease>({ apiVersion: leases.apiVersion, kind: leases.kind, metadata, spec }, options);

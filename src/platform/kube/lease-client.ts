@@ -63,15 +63,18 @@ export class LeaseClient {
       const fail = (why: string): void => {
         stopTimer();
         resolve({ tag: "failed", mayBeApplied: isSent, why: `API server at ${access.server.host}: ${why}` });
-        sent.destroy();
+        outgoing.destroy();
       };
-      const sent = requestHttps(this.#urlOf(request, access.server), { ...optionsOf(request, access, text), agent });
+      const outgoing = requestHttps(this.#urlOf(request, access.server), {
+        ...optionsOf(request, access, text),
+        agent,
+      });
       const stopTimer = startLateTimer(timeoutMs, () => {
         fail(`no response within ${Math.round(timeoutMs)} ms`);
         this.#resetConnections(agent);
       });
-      sent.on("error", (error) => fail(error.message));
-      sent.on("response", (response) => {
+      outgoing.on("error", (error) => fail(error.message));
+      outgoing.on("response", (response) => {
         let responseText = "";
         response.setEncoding("utf8");
         response.on("data", (chunk: string) => {
@@ -87,17 +90,17 @@ export class LeaseClient {
         });
       });
       // The request can reach the server only after the TLS handshake.
-      sent.on("socket", (socket) => {
-        const mark = (): void => {
+      outgoing.on("socket", (socket) => {
+        const markSent = (): void => {
           isSent = true;
         };
         if (socket.connecting) {
-          socket.once("secureConnect", mark);
+          socket.once("secureConnect", markSent);
         } else {
-          mark();
+          markSent();
         }
       });
-      sent.end(text);
+      outgoing.end(text);
     });
   }
 

@@ -17,19 +17,19 @@ export type PodCommand = {
   readonly command: readonly string[];
 };
 
-const CHANNELS = { input: 0, output: 1, errors: 2, end: 3, close: 255 } as const;
+const CHANNELS = { input: 0, output: 1, stderr: 2, end: 3, close: 255 } as const;
 /** v5 can end the standard input; v4 is what servers before 1.30 speak. */
 const PROTOCOLS = ["v5.channel.k8s.io", "v4.channel.k8s.io"];
-const ERRORS_LENGTH_MAX = 4_096;
+const STDERR_LENGTH_MAX = 4_096;
 /** The maximum size of one write. Each write waits for the previous one to be flushed. */
 const MESSAGE_BYTES = 256 * 1024;
 
 export class PodStream {
   readonly #socket: WebSocket;
   readonly #server: string;
-  #errors = "";
+  #stderr = "";
   #failure: KubeFailure | undefined;
-  #onOutput: (part: Buffer) => void = () => undefined;
+  #onOutput: (chunk: Buffer) => void = () => undefined;
   /** Resolves when the command has succeeded; rejects when it failed or the connection broke. */
   readonly ended: Promise<void>;
 
@@ -37,7 +37,7 @@ export class PodStream {
     this.#socket = socket;
     this.#server = server;
     this.ended = new Promise((resolve, reject) => {
-      socket.on("message", (data) => this.#listener(data));
+      socket.on("message", (data) => this.#onMessage(data));
       socket.on("error", (error) => {
         this.#failure ??= parseConnectionFailure(error, server);
       });
@@ -64,8 +64,8 @@ export class PodStream {
     const { namespace, pod, container, command } = podCommand;
     const path = `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(pod)}/exec`;
     const channels = { container, stdin: "true", stdout: "true", stderr: "true", tty: "false" };
-    const words = command.map((word): [string, string] => ["command", word]);
-    const query = [...Object.entries(channels), ...words];
+    const commandParams = command.map((arg): [string, string] => ["command", arg]);
+    const query = [...Object.entries(channels), ...commandParams];
     const request = { path, query, protocols: PROTOCOLS };
     const socket = await openWebSocket(access, agent, request, { signal, timeoutMs }).catch((error: unknown) => {
       throw explainRefusal(error, `GET ${path}`);
@@ -84,8 +84,8 @@ export class PodStream {
   }
 
   /** Sets the stdout listener. Earlier output is lost. */
-  onOutput(listener: (part: Buffer) => void): void {
-    this.#onOutput = listener;
+  onOutput(onMessage: (chunk: Buffer) => void): void {
+    this.#onOutput = onMessage;
   }
 
   /** Resolves when the data is flushed to the connection. */
@@ -122,15 +122,15 @@ export class PodStream {
     this.#socket.terminate();
   }
 
-  #listener(data: RawData): void {
+  #onMessage(data: RawData): void {
     const bytes = data as Buffer;
     const content = bytes.subarray(1);
     const channel = bytes[0];
     // Channel close messages are ignored, because the Status has the result.
     if (channel === CHANNELS.output) {
       this.#onOutput(content);
-    } else if (channel === CHANNELS.errors) {
-      this.#errors = (this.#errors + content.toString()).slice(-ERRORS_LENGTH_MAX);
+    } else if (channel === CHANNELS.stderr) {
+      this.#stderr = (this.#stderr + content.toString()).slice(-STDERR_LENGTH_MAX);
     } else if (channel === CHANNELS.end) {
       this.#onStatus(content.toString());
     }
@@ -140,7 +140,7 @@ export class PodStream {
     this.#isEnded = true;
     const { status, message = "" } = parseStatus(text);
     if (status !== "Success") {
-      const details = this.#errors.trim() === "" ? message : `${message} (${this.#errors.trim()})`;
+      const details = this.#stderr.trim() === "" ? message : `${message} (${this.#stderr.trim()})`;
       this.#failure ??= new KubeFailure(
         { code: "BadAnswer", reason: details },
         `the command in the pod failed: ${details}`,

@@ -20,14 +20,14 @@ const servers: Server[] = [];
 const sockets: Socket[] = [];
 
 beforeAll(async () => {
-  const authority = await LabCa.create(directory, "ca");
-  const { certPath, keyPath } = await authority.issue({
+  const labCa = await LabCa.create(directory, "ca");
+  const { certPath, keyPath } = await labCa.issue({
     name: "loopback",
     subject: "/CN=loopback",
     hosts: ["127.0.0.1"],
   });
   own = { cert: readFileSync(certPath), key: readFileSync(keyPath) };
-  ca = readFileSync(authority.certPath);
+  ca = readFileSync(labCa.certPath);
 }, timeoutMs);
 
 afterEach(() => {

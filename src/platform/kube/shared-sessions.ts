@@ -26,14 +26,14 @@ type Session = { readonly http2: ClientHttp2Session; streamsCount: number };
 export class SharedSessions {
   readonly #server: URL;
   readonly #secureContext: SecureContext | undefined;
-  readonly #times: SessionTiming;
+  readonly #timing: SessionTiming;
   readonly #ready = new Set<Session>();
   #mayConnect = true;
 
-  constructor(server: URL, secureContext: SecureContext | undefined, times = { pingMs: 5_000, timeoutMs: 10_000 }) {
+  constructor(server: URL, secureContext: SecureContext | undefined, timing = { pingMs: 5_000, timeoutMs: 10_000 }) {
     this.#server = server;
     this.#secureContext = secureContext;
-    this.#times = times;
+    this.#timing = timing;
   }
 
   /** Starts a request. Returns undefined if no session has a free stream. */
@@ -72,7 +72,7 @@ export class SharedSessions {
     const connectTimer = setTimeout(() => {
       this.#mayConnect = true;
       http2.destroy();
-    }, this.#times.timeoutMs).unref();
+    }, this.#timing.timeoutMs).unref();
     http2.once("remoteSettings", () => {
       clearTimeout(connectTimer);
       this.#mayConnect = true;
@@ -93,7 +93,7 @@ export class SharedSessions {
       ALPNProtocols: ["h2"],
     });
     // After a GOAWAY a session cannot be pinged but its watches continue, so TCP must detect a dead server.
-    return socket.setKeepAlive(true, this.#times.timeoutMs);
+    return socket.setKeepAlive(true, this.#timing.timeoutMs);
   }
 
   /** Starts pinging, because TCP takes 15 minutes to time out on a server that has lost power. */
@@ -108,7 +108,7 @@ export class SharedSessions {
       }
       wasIdle = isIdle;
       stopWaiting ??= this.#ping(http2, () => (stopWaiting = undefined));
-    }, this.#times.pingMs).unref();
+    }, this.#timing.pingMs).unref();
     this.#ready.add(session);
     http2.once("close", () => {
       this.#ready.delete(session);
@@ -122,7 +122,7 @@ export class SharedSessions {
     if (http2.closed || http2.destroyed) {
       return undefined;
     }
-    const stop = startLateTimer(this.#times.timeoutMs, () => {
+    const stop = startLateTimer(this.#timing.timeoutMs, () => {
       http2.destroy(new Error("ping timed out"));
     });
     http2.ping(() => {

@@ -59,15 +59,17 @@ export const parseFlags = <Table extends FlagTable>(table: Table, args: readonly
 
 export function parseSubcommand<Program extends Required<ProgramSpec>>(
   program: Program,
-  words: readonly string[],
+  argv: readonly string[],
 ): ParsedSubcommand<Program> {
-  const { values, positionals } = tokenizeFlags(program.flags, words, { allowPositionals: true });
-  const [word = "", ...args] = positionals;
-  const found = Object.entries(program.commands).find(([name, { alias }]) => word === name || word === alias);
+  const { values, positionals } = tokenizeFlags(program.flags, argv, { allowPositionals: true });
+  const [commandName = "", ...args] = positionals;
+  const found = Object.entries(program.commands).find(
+    ([name, { alias }]) => commandName === name || commandName === alias,
+  );
   // An empty argument, as from an unset shell variable, must not start the default command.
   if (found === undefined || positionals[0] === "") {
     const names = Object.keys(program.commands).filter((name) => name !== "");
-    throw new FlagFailure(`unknown command "${word}": expected one of ${names.join(", ")}`);
+    throw new FlagFailure(`unknown command "${commandName}": expected one of ${names.join(", ")}`);
   }
   const [command, { required }] = found;
   for (const flag of Object.keys(values)) {

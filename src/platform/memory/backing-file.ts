@@ -18,14 +18,14 @@ const HUGETLBFS_MAGIC = 0x958458f6;
 const TMPFS_MAGIC = 0x01021994;
 
 export function openBacking(pid: number, block: RamBlock): Backing {
-  const area = readArea(pid, block.address);
-  if (area === undefined) {
+  const vma = readVma(pid, block.address);
+  if (vma === undefined) {
     return { tag: "unknown" };
   }
-  if (!area.shared) {
-    return { tag: area.inode === 0 ? "anonymous" : "unknown" };
+  if (!vma.shared) {
+    return { tag: vma.inode === 0 ? "anonymous" : "unknown" };
   }
-  const fd = openDescriptorOf(pid, area);
+  const fd = openDescriptorOf(pid, vma);
   if (fd === undefined) {
     return { tag: "unknown" };
   }
@@ -34,7 +34,7 @@ export function openBacking(pid: number, block: RamBlock): Backing {
     closeSync(fd);
     return { tag: "unknown" };
   }
-  return { tag: "shared", file: { fd, offset: area.offset } };
+  return { tag: "shared", file: { fd, offset: vma.offset } };
 }
 
 /** Whether the block has ordinary pages that the kernel can only evict to swap. */
@@ -50,40 +50,40 @@ export function closeBacking(backing: Backing): void {
   }
 }
 
-type Area = { readonly shared: boolean; readonly offset: number; readonly inode: number; readonly path: string };
+type Vma = { readonly shared: boolean; readonly offset: number; readonly inode: number; readonly path: string };
 
 /** START-END PERMISSIONS OFFSET DEVICE INODE PATH, of /proc/PID/maps. */
-const AREA = /^(?<start>\w+)-(?<end>\w+) (?<permissions>\S+) (?<offset>\w+) \S+ (?<inode>\d+) *(?<path>.*)$/;
+const MAPS_LINE = /^(?<start>\w+)-(?<end>\w+) (?<permissions>\S+) (?<offset>\w+) \S+ (?<inode>\d+) *(?<path>.*)$/;
 
-type AreaColumn = "start" | "end" | "permissions" | "offset" | "inode" | "path";
+type MapsColumn = "start" | "end" | "permissions" | "offset" | "inode" | "path";
 
 /** Returns the mapping that contains `address`, with the file offset of exactly that address. */
-function readArea(pid: number, address: number): Area | undefined {
+function readVma(pid: number, address: number): Vma | undefined {
   for (const line of readFileSync(`/proc/${pid}/maps`, "latin1").split("\n")) {
-    const found = AREA.exec(line)?.groups;
+    const found = MAPS_LINE.exec(line)?.groups;
     if (found === undefined) {
       continue;
     }
-    const { start, end, permissions, offset, inode, path } = found as Record<AreaColumn, string>;
+    const { start, end, permissions, offset, inode, path } = found as Record<MapsColumn, string>;
     const from = Number.parseInt(start, 16);
     if (from <= address && address < Number.parseInt(end, 16)) {
-      const within = Number.parseInt(offset, 16) + address - from;
-      return { shared: permissions.endsWith("s"), offset: within, inode: Number(inode), path };
+      const fileOffset = Number.parseInt(offset, 16) + address - from;
+      return { shared: permissions.endsWith("s"), offset: fileOffset, inode: Number(inode), path };
     }
   }
   return undefined;
 }
 
 /** Stats only the file whose path matches the mapping's, because a stat of a file on a hanging disk would block. */
-function openDescriptorOf(pid: number, area: Area): number | undefined {
+function openDescriptorOf(pid: number, vma: Vma): number | undefined {
   const openIfMapped = (pinned: string): number | undefined => {
     const found = statSync(pinned);
-    return found.isFile() && found.ino === area.inode ? openSync(pinned, "r+") : undefined;
+    return found.isFile() && found.ino === vma.inode ? openSync(pinned, "r+") : undefined;
   };
   for (const name of readdirSync(`/proc/${pid}/fd`)) {
     const path = `/proc/${pid}/fd/${name}`;
     try {
-      const fd = readlinkSync(path) === area.path ? pinDescriptor(path).use(openIfMapped) : undefined;
+      const fd = readlinkSync(path) === vma.path ? pinDescriptor(path).use(openIfMapped) : undefined;
       if (fd !== undefined) {
         return fd;
       }

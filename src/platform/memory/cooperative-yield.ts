@@ -87,9 +87,9 @@ export class StepQueue {
   }
 
   #notifyIdle(): void {
-    const tasks = this.#idleWaiters;
+    const waiters = this.#idleWaiters;
     this.#idleWaiters = [];
-    for (const resolve of tasks) {
+    for (const resolve of waiters) {
       resolve();
     }
   }

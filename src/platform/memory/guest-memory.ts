@@ -17,7 +17,7 @@ import { listPopulated } from "./populated-pages.ts";
 import { PAGE_BYTES, planLayout, type PlacedBlock, type RamBlock } from "./ram-blocks.ts";
 import { findData } from "./sparse-file.ts";
 import type { GuestActivity, Tracker, TrackingMethod } from "./tracker.ts";
-import { createTracker, type TrackerOptions, TRACKING_METHODS, TrackingFailure } from "./tracker-choice.ts";
+import { createTracker, type TrackerOptions, TRACKING_METHODS, TrackingFailure } from "./tracker-selection.ts";
 
 export type GuestMemoryOptions = TrackerOptions & {
   readonly blocks: readonly PlacedBlock[];

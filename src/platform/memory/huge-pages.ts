@@ -24,7 +24,7 @@ export type HugePageRules = {
 const SETTING = "/sys/kernel/mm/transparent_hugepage/shmem_enabled";
 const PER_SIZE_SETTING = "/sys/kernel/mm/transparent_hugepage/hugepages-2048kB/shmem_enabled";
 const PMD_BYTES = 2 ** 21;
-const FAILED = 0xffff_ffff_ffff_ffffn;
+const MAP_FAILED = 0xffff_ffff_ffff_ffffn;
 
 /** Returns why `method` would miss writes to these mappings, with the remedy; undefined when it sees them all. */
 export function findMissedWrites(
@@ -79,7 +79,7 @@ function reportsUnmapped(): boolean {
     const scan = new PagemapScan(WP_MATCHING_AND_CHECK_WPASYNC, PAGE_IS_WRITTEN, 1);
     const from = Number(start);
     return (
-      mapping !== FAILED &&
+      mapping !== MAP_FAILED &&
       registerUserfaultRange(userfaultfd, start, PMD_BYTES) === 0 &&
       scan.run(pagemap, from, from + PMD_BYTES) > 0
     );

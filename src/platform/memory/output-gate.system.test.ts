@@ -17,7 +17,7 @@ import {
 let guest: FakeGuest;
 let shim: Shim;
 
-async function begin(environment: Readonly<Record<string, string>> = {}): Promise<void> {
+async function start(environment: Readonly<Record<string, string>> = {}): Promise<void> {
   guest = await FakeGuest.start(environment);
   await guest.call({ tag: "openTap" }, "done");
   shim = openShim(guest.pid);
@@ -60,7 +60,7 @@ afterEach(async () => {
 });
 
 describe("modes", () => {
-  beforeEach(() => begin());
+  beforeEach(() => start());
 
   test("open passes packets, and QEMU learns the length it wrote", async () => {
     expect(shim.gate.mode).toBe("open");
@@ -203,7 +203,7 @@ describe("modes", () => {
 });
 
 test("a packet that QEMU is in the middle of sending is waited for, and a frozen QEMU is an error", async () => {
-  await begin({ TWINRUN_OUTPUT: "held" });
+  await start({ TWINRUN_OUTPUT: "held" });
   guest.applyWord(WORD.lock, LOCK.qemu);
   expect(() => shim.gate.openAndRelease()).toThrow(
     failureWith("OutputGateStuck", String(guest.pid), varying(/(?<=QEMU )\d+/)),
@@ -218,7 +218,7 @@ test("a packet that QEMU is in the middle of sending is waited for, and a frozen
 });
 
 describe("ring", () => {
-  beforeEach(() => begin({ TWINRUN_RING_BYTES: "4096", TWINRUN_OUTPUT: "held" }));
+  beforeEach(() => start({ TWINRUN_RING_BYTES: "4096", TWINRUN_OUTPUT: "held" }));
 
   test("starts in the mode of the environment", () => {
     expect(shim.gate.mode).toBe("held");
@@ -283,10 +283,10 @@ describe("ring", () => {
 });
 
 describe("waiting output", () => {
-  beforeEach(() => begin({ TWINRUN_OUTPUT: "held" }));
+  beforeEach(() => start({ TWINRUN_OUTPUT: "held" }));
 
-  async function nextCall(calls: { count: number }, wanted: number): Promise<void> {
-    for (let waited = 0; calls.count < wanted && waited < 100; waited++) {
+  async function nextCall(calls: { count: number }, expected: number): Promise<void> {
+    for (let waited = 0; calls.count < expected && waited < 100; waited++) {
       await new Promise((resolve) => setTimeout(resolve, 2));
     }
   }
@@ -371,7 +371,7 @@ describe("waiting output", () => {
 });
 
 describe("engine restarts", () => {
-  beforeEach(() => begin({ TWINRUN_OUTPUT: "held" }));
+  beforeEach(() => start({ TWINRUN_OUTPUT: "held" }));
 
   test("a second engine is refused", () => {
     expect(() => openShim(guest.pid)).toThrow(failureWith("ShimInUse", String(guest.pid), varying(/(?<=QEMU )\d+/)));

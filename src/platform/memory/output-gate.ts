@@ -396,11 +396,11 @@ export class OutputGate {
     }
   }
 
-  #waitForLock(isTaken: () => boolean): void {
+  #waitForLock(tryLock: () => boolean): void {
     const deadlineMs = performance.now() + LOCK_WAIT_MS_MAX;
     do {
       for (let spin = 0; spin < LOCK_SPINS; spin++) {
-        if (isTaken()) {
+        if (tryLock()) {
           return;
         }
       }

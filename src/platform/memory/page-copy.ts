@@ -87,9 +87,9 @@ export class PageCopy {
       let page = runs.start(run);
       const end = page + runs.count(run);
       while (page < end) {
-        const within = this.#blockAt(page, block);
-        block = within;
-        const { firstPage, pageCount, address } = this.#blocks[within] as RamBlock;
+        const blockIndex = this.#blockAt(page, block);
+        block = blockIndex;
+        const { firstPage, pageCount, address } = this.#blocks[blockIndex] as RamBlock;
         const count = Math.min(end - page, firstPage + pageCount - page, CALL_BYTES_MAX / PAGE_BYTES);
         if (this.#ranges === RANGES_MAX || this.#bytes + count * PAGE_BYTES > CALL_BYTES_MAX) {
           done += this.#flush(base, done, call);

@@ -78,14 +78,14 @@ describe("PageSet", () => {
         set.add(runsOf(a));
         set.delete(runsOf(b));
         set.add(runsOf(c));
-        const wanted = new Set([...a.filter((page) => !b.includes(page)), ...c]);
+        const expected = new Set([...a.filter((page) => !b.includes(page)), ...c]);
         const runs = new PageRuns();
         expect(set.toRuns(runs)).toBe(PAGES * apart);
-        expect(pagesOf(runs)).toEqual(sorted(wanted));
+        expect(pagesOf(runs)).toEqual(sorted(expected));
         expect(isCoalesced(runs)).toBe(true);
-        expect(set.size()).toBe(wanted.size);
+        expect(set.size()).toBe(expected.size);
         const all = Array.from({ length: PAGES }, (_, page) => page * apart);
-        expect(all.filter((page) => set.has(page))).toEqual(sorted(wanted));
+        expect(all.filter((page) => set.has(page))).toEqual(sorted(expected));
       }),
       { numRuns: 200 },
     );

@@ -147,11 +147,11 @@ export class PageSet {
   }
 
   addRun(start: number, count: number): void {
-    this.#change(start, count, true);
+    this.#setRange(start, count, true);
   }
 
   deleteRun(start: number, count: number): void {
-    this.#change(start, count, false);
+    this.#setRange(start, count, false);
   }
 
   add(runs: PageRuns): void {
@@ -229,7 +229,7 @@ export class PageSet {
     return this.pageCount;
   }
 
-  #change(start: number, count: number, on: boolean): void {
+  #setRange(start: number, count: number, on: boolean): void {
     const end = start + count;
     assert(start >= 0 && end <= this.pageCount, `pages ${start} to ${end} are outside of the guest`);
     let page = start;

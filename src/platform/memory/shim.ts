@@ -53,7 +53,7 @@ export interface Shim {
   /** The value last set by any engine; undefined if never set. */
   readonly mayRun: boolean | undefined;
   /** The setting outlives the engine. While the guest may not run, libvirt's `cont` is refused; the engine's is not. */
-  setMayRun(may: boolean): void;
+  setMayRun(mayRun: boolean): void;
   /** Changes when QEMU maps one more block than it ever had: memory, or a device with memory of its own, is plugged in. */
   readonly mappingsCount: number;
   /** The number of suppressed events. */
@@ -182,8 +182,8 @@ class OpenShim implements Shim {
     return word === layout.MAY_RUN.unknown ? undefined : word === layout.MAY_RUN.yes;
   }
 
-  setMayRun(may: boolean): void {
-    Atomics.store(this.#words, WORD.mayRun, may ? layout.MAY_RUN.yes : layout.MAY_RUN.no);
+  setMayRun(mayRun: boolean): void {
+    Atomics.store(this.#words, WORD.mayRun, mayRun ? layout.MAY_RUN.yes : layout.MAY_RUN.no);
   }
 
   get mappingsCount(): number {

@@ -51,9 +51,9 @@ test("a directory that lost a part counts as empty, and takes the next one", () 
 test("credentials reload the certificate, key and CA together", async () => {
   const directory = new CertificateDirectory(path);
   const put = async (name: string): Promise<void> => {
-    const authority = await generateCa(name, 86_400);
-    const pair = await generateCertificate(authority, { identity: { service: "node", name }, seconds: 86_400 });
-    directory.replace({ ...pair, caPem: authority.certPem });
+    const ca = await generateCa(name, 86_400);
+    const pair = await generateCertificate(ca, { identity: { service: "node", name }, seconds: 86_400 });
+    directory.replace({ ...pair, caPem: ca.certPem });
   };
   await put("one");
   const credentials = await TlsCredentials.open(directory.files, 3_600_000);

@@ -55,9 +55,7 @@ export function hasKey(pem: string, keyPem: string): boolean {
 export function readExpiries(certPem: string, caPem: string): CertificateExpiry[] {
   const [leaf, ...intermediates] = readCertificates(certPem);
   // A bundle may hold a CA both before and after its renewal.
-  const issuers = [...intermediates, ...readCertificates(caPem)].sort(
-    (one, other) => other.notAfterMs - one.notAfterMs,
-  );
+  const issuers = [...intermediates, ...readCertificates(caPem)].sort((a, b) => b.notAfterMs - a.notAfterMs);
   const chain = new Set(leaf === undefined ? [] : [leaf]);
   for (const link of chain) {
     chain.add(issuers.find(({ pem }) => isIssuedBy(link.pem, pem)) ?? link);

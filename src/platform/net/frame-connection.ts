@@ -74,16 +74,16 @@ export class FrameConnection<Frame> {
     this.revision = parseRevision(socket.alpnProtocol);
     this.#decoder = decoder;
     this.#backlogBytesMax = backlogBytesMax;
-    this.localHost = plainHost(socket.localAddress);
-    this.remote = { host: plainHost(socket.remoteAddress), port: socket.remotePort ?? 0 };
+    this.localHost = unmapIpv4Address(socket.localAddress);
+    this.remote = { host: unmapIpv4Address(socket.remoteAddress), port: socket.remotePort ?? 0 };
     socket.setNoDelay(true);
     socket.setTimeout(0);
     socket.on("data", (chunk: Buffer) => this.#onData(chunk));
-    socket.on("end", () => this.#finish(this.#endedByPeer()));
+    socket.on("end", () => this.#finish(this.#peerCloseReason()));
     socket.on("error", (error) => this.#finish({ tag: "failed", failure: parseNetFailure(error, this.remote) }));
-    socket.on("close", () => this.#finish(this.#endedByPeer()));
+    socket.on("close", () => this.#finish(this.#peerCloseReason()));
     if (socket.destroyed) {
-      this.#finish(this.#endedByPeer());
+      this.#finish(this.#peerCloseReason());
     }
   }
 
@@ -238,7 +238,7 @@ export class FrameConnection<Frame> {
       onSent();
     }
     if (this.#backlogBytes <= LOW_WATER_BYTES) {
-      this.#wake();
+      this.#resolveDrainWaiters();
     }
     if (this.#isClosing && this.#backlogBytes === 0) {
       this.#end();
@@ -249,14 +249,14 @@ export class FrameConnection<Frame> {
     this.#socket.end(() => this.#finish({ tag: "closedHere" }));
   }
 
-  #endedByPeer(): ClosedReason {
+  #peerCloseReason(): ClosedReason {
     if (this.#receivedBytes > 0) {
       return { tag: "closedByPeer" };
     }
     return { tag: "failed", failure: parseNetFailure(new Error("ended before the first byte"), this.remote) };
   }
 
-  #wake(): void {
+  #resolveDrainWaiters(): void {
     const drainWaiters = this.#drainWaiters;
     this.#drainWaiters = [];
     for (const resolve of drainWaiters) {
@@ -271,7 +271,7 @@ export class FrameConnection<Frame> {
     this.#reason = reason;
     this.#backlogBytes = 0;
     this.#socket.destroy();
-    this.#wake();
+    this.#resolveDrainWaiters();
     setImmediate(() => {
       this.onClosed(reason);
       for (const listener of this.#closedListeners) {
@@ -282,6 +282,6 @@ export class FrameConnection<Frame> {
 }
 
 /** Converts an IPv4-mapped IPv6 address to IPv4. */
-export function plainHost(address: string | undefined): string {
+export function unmapIpv4Address(address: string | undefined): string {
   return (address ?? "").replace(/^::ffff:/, "");
 }

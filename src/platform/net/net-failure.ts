@@ -33,7 +33,7 @@ export class NetFailure extends Failure<NetFailureDetail> {}
 
 export type Target = { readonly host: string; readonly port: number };
 
-const CODE_OF = (error: unknown): string => {
+const readErrorCode = (error: unknown): string => {
   const code = (error as { code?: unknown } | null)?.code;
   return typeof code === "string" ? code : "";
 };
@@ -62,7 +62,7 @@ export function parseNetFailure(error: unknown, target: Target): NetFailure {
   if (error instanceof NetFailure) {
     return error;
   }
-  const code = CODE_OF(error);
+  const code = readErrorCode(error);
   return socketFailure(code, error, target) ?? tlsFailure(code, error, target);
 }
 

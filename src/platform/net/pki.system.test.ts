@@ -13,24 +13,24 @@ const identity = { service: "node", name: "node-1" } as const;
 
 describe("a CA", () => {
   test("issues a verifiable certificate with the requested identity and validity", async () => {
-    const authority = await generateCa("A", 10 * dayS);
+    const ca = await generateCa("A", 10 * dayS);
     const beforeMs = Date.now();
-    const leaf = await generateCertificate(authority, { identity, seconds: dayS, hosts: ["etcd.a.svc", "10.0.0.1"] });
+    const leaf = await generateCertificate(ca, { identity, seconds: dayS, hosts: ["etcd.a.svc", "10.0.0.1"] });
     const certificate = new X509Certificate(leaf.certPem);
-    const facts = readCertificate(leaf.certPem);
-    expect(isIssuedBy(leaf.certPem, authority.certPem)).toBe(true);
+    const info = readCertificate(leaf.certPem);
+    expect(isIssuedBy(leaf.certPem, ca.certPem)).toBe(true);
     expect(hasKey(leaf.certPem, leaf.keyPem)).toBe(true);
-    expect(facts).toMatchObject({ identity });
+    expect(info).toMatchObject({ identity });
     expect(certificate.checkHost("etcd.a.svc")).toBe("etcd.a.svc");
     expect(certificate.checkIP("10.0.0.1")).toBe("10.0.0.1");
     expect(certificate.ca).toBe(false);
     expect([...certificate.keyUsage].sort()).toEqual(["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"]);
     // A certificate has whole seconds.
-    expect(facts?.notAfterMs).toBeGreaterThanOrEqual(beforeMs + (dayS - 1) * 1_000);
-    expect(facts?.notAfterMs).toBeLessThanOrEqual(Date.now() + (dayS + 1) * 1_000);
+    expect(info?.notAfterMs).toBeGreaterThanOrEqual(beforeMs + (dayS - 1) * 1_000);
+    expect(info?.notAfterMs).toBeLessThanOrEqual(Date.now() + (dayS + 1) * 1_000);
     // Hosts' clocks differ.
-    expect(facts?.notBeforeMs).toBeLessThan(Date.now() - 300_000);
-    expect(new X509Certificate(authority.certPem).ca).toBe(true);
+    expect(info?.notBeforeMs).toBeLessThan(Date.now() - 300_000);
+    expect(new X509Certificate(ca.certPem).ca).toBe(true);
   });
 
   test("is not taken for another one of the same name", async () => {
@@ -42,14 +42,14 @@ describe("a CA", () => {
 
 describe("a request", () => {
   test("is parsed, and signed with the signer's options", async () => {
-    const [authority, { requestPem, keyPem }] = await Promise.all([generateCa("A", dayS), generateCsr(identity)]);
+    const [ca, { requestPem, keyPem }] = await Promise.all([generateCa("A", dayS), generateCsr(identity)]);
     expect(await parseCsr(requestPem)).toEqual({
       isSigned: true,
       key: "EC prime256v1",
       subjectAltName: "URI:twinrun://node/node-1",
     });
     const other = { service: "node", name: "node-2" } as const;
-    const certPem = await signCsr(authority, requestPem, { identity: other, seconds: dayS });
+    const certPem = await signCsr(ca, requestPem, { identity: other, seconds: dayS });
     expect(hasKey(certPem, keyPem)).toBe(true);
     expect(readCertificate(certPem)?.identity).toEqual(other);
   });
@@ -72,10 +72,10 @@ describe("a request", () => {
   });
 
   test("that somebody has changed is not signed", async () => {
-    const [authority, { requestPem }] = await Promise.all([generateCa("A", dayS), generateCsr(identity)]);
+    const [ca, { requestPem }] = await Promise.all([generateCa("A", dayS), generateCsr(identity)]);
     const forged = forgeSignature(requestPem);
     expect(await parseCsr(forged)).toMatchObject({ isSigned: false });
-    const signing = signCsr(authority, forged, { identity, seconds: dayS });
+    const signing = signCsr(ca, forged, { identity, seconds: dayS });
     await expect(signing).rejects.toThrow(PkiFailure);
   });
 
@@ -87,8 +87,8 @@ describe("a request", () => {
   );
 
   test("an invalid name is refused", async () => {
-    const making = generateCsr({ service: "node", name: "a,URI:twinrun://node/b" });
-    await expect(making).rejects.toThrow(failureWith("BadPeerName"));
+    const generating = generateCsr({ service: "node", name: "a,URI:twinrun://node/b" });
+    await expect(generating).rejects.toThrow(failureWith("BadPeerName"));
   });
 });
 

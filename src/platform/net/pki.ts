@@ -53,10 +53,10 @@ export type CsrInfo = {
 
 const run = promisify(execFile);
 const generate = promisify(generateKeyPair);
-const secondsPerDay = 86_400;
-const leafDays = 365;
+const DAY_SECONDS = 86_400;
+const LEAF_DAYS = 365;
 export const CA_DAYS = 3_650;
-const outputBytesMax = 1024 * 1024;
+const OUTPUT_BYTES_MAX = 1024 * 1024;
 
 /** Creates a self-signed CA. Use each name with one key only, so that two CAs cannot be confused. */
 export async function generateCa(name: string, seconds: number, existingKey?: string): Promise<PemPair> {
@@ -160,7 +160,7 @@ export async function ensureCaDirectory(directory: string, days: number = CA_DAY
     );
   }
   if (!existsSync(cert)) {
-    await replaceCertificateFiles({ cert, key }, await generateCa(generateCaName(), days * secondsPerDay));
+    await replaceCertificateFiles({ cert, key }, await generateCa(generateCaName(), days * DAY_SECONDS));
   }
 }
 
@@ -176,7 +176,7 @@ export async function issueCertificate(directory: string, spec: CertificateSpec)
       `ca.crt also revokes new certificates of ${name}: use another name, or put the current time into its line there`,
     );
   }
-  const seconds = (spec.days ?? leafDays) * secondsPerDay;
+  const seconds = (spec.days ?? LEAF_DAYS) * DAY_SECONDS;
   const pair = await generateCertificate({ certPem: certPem ?? "", keyPem: keyPem ?? "" }, { ...spec, seconds });
   const files = filesOf(directory, spec.identity);
   await replaceCertificateFiles({ cert: files.certPath, key: files.keyPath }, pair);
@@ -204,7 +204,7 @@ const LEAF_EXTENSIONS = [
   "authorityKeyIdentifier=keyid:always",
 ] as const;
 
-type Signing = {
+type SignOptions = {
   readonly subject: string;
   readonly seconds: number;
   readonly extensions: readonly string[];
@@ -212,7 +212,7 @@ type Signing = {
 };
 
 /** Signs `request` with `ca.key`. Uses the `ca` command, because the others cannot set the start date. */
-async function sign(directory: string, { subject, seconds, extensions, signer }: Signing): Promise<string> {
+async function sign(directory: string, { subject, seconds, extensions, signer }: SignOptions): Promise<string> {
   const nowMs = Date.now();
   const dates = [
     ...["-startdate", encodeTime(nowMs - BACKDATED_MS)],
@@ -245,7 +245,7 @@ async function sign(directory: string, { subject, seconds, extensions, signer }:
   try {
     return new X509Certificate(certPem).toString();
   } catch (cause) {
-    throw failed("ca", "the request is not signed by its own key", cause);
+    throw opensslFailure("ca", "the request is not signed by its own key", cause);
   }
 }
 
@@ -322,14 +322,14 @@ async function openssl(
   args: readonly string[],
 ): Promise<{ readonly stdout: string; readonly stderr: string }> {
   try {
-    return await run("openssl", [...args], { cwd: directory, timeout: 30_000, maxBuffer: outputBytesMax });
+    return await run("openssl", [...args], { cwd: directory, timeout: 30_000, maxBuffer: OUTPUT_BYTES_MAX });
   } catch (error) {
     const reason = (error as { stderr?: string }).stderr ?? String(error);
-    throw failed(args.slice(0, 2).join(" "), reason.trim(), error);
+    throw opensslFailure(args.slice(0, 2).join(" "), reason.trim(), error);
   }
 }
 
-function failed(command: string, reason: string, cause: unknown): PkiFailure {
+function opensslFailure(command: string, reason: string, cause: unknown): PkiFailure {
   const message = `openssl ${command} failed: ${reason}; install openssl 1.1.1 or newer and check that the directory is writable`;
   return new PkiFailure({ code: "OpensslFailed", arguments: command }, message, { cause });
 }

@@ -46,7 +46,7 @@ function matches(exception: string, host: string, port: string): boolean {
   }
   const [, inBrackets, plain, onlyPort = port] = /^(?:\[([^\]]*)\]|([^:]*))(?::([0-9]+))?$/.exec(exception) ?? [];
   const name = inBrackets ?? plain ?? exception; // An IPv6 address without brackets has colons of its own.
-  return name !== "" && onlyPort === port && isNamed(name, host);
+  return name !== "" && onlyPort === port && matchesHost(name, host);
 }
 
 function parseNetwork(text: string): BlockList | undefined {
@@ -61,7 +61,7 @@ function parseNetwork(text: string): BlockList | undefined {
 }
 
 /** ".example.com" and "*.example.com" match only subdomains. */
-function isNamed(name: string, host: string): boolean {
+function matchesHost(name: string, host: string): boolean {
   if (isIP(name) !== 0) {
     const address = new BlockList();
     address.addAddress(name, isIPv6(name) ? "ipv6" : "ipv4");

@@ -13,7 +13,7 @@ import { createServer, type Server, type TLSSocket } from "node:tls";
 import type { AddressInfo, Socket } from "node:net";
 import { NetFailure, parseNetFailure, type Target } from "./net-failure.ts";
 import { AUTHENTICATION_TIMEOUT_MS, SocketPool } from "./connection-limit.ts";
-import { plainHost } from "./frame-connection.ts";
+import { unmapIpv4Address } from "./frame-connection.ts";
 import { encodePeerUri, type PeerIdentity, type PeerService } from "./peer-identity.ts";
 import type { ExpectedPeer } from "./secure-connect.ts";
 import { assertPeer, readPeerIdentity, type TlsCredentials } from "./tls.ts";
@@ -265,5 +265,5 @@ function tooMany(limit: number, reason: string): NetFailure {
 }
 
 function remoteOf(socket: Socket): Target {
-  return { host: plainHost(socket.remoteAddress), port: socket.remotePort ?? 0 };
+  return { host: unmapIpv4Address(socket.remoteAddress), port: socket.remotePort ?? 0 };
 }

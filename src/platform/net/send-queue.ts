@@ -89,15 +89,14 @@ export class SendQueue {
   }
 
   #take(available: Uint8Array): Uint8Array {
-    const pendingCallbacks =
-      available.byteLength > this.#batchBytes ? available.subarray(0, this.#batchBytes) : available;
-    this.#dequeuedBytes += pendingCallbacks.byteLength;
-    if (pendingCallbacks.byteLength === available.byteLength) {
+    const slice = available.byteLength > this.#batchBytes ? available.subarray(0, this.#batchBytes) : available;
+    this.#dequeuedBytes += slice.byteLength;
+    if (slice.byteLength === available.byteLength) {
       this.#part += 1;
       this.#offset = 0;
     } else {
-      this.#offset += pendingCallbacks.byteLength;
+      this.#offset += slice.byteLength;
     }
-    return pendingCallbacks;
+    return slice;
   }
 }

@@ -35,7 +35,7 @@ export type TlsMaterial = Material & {
 /** Options for `tls.connect`. */
 export type ConnectTlsOptions = { readonly secureContext: SecureContext; readonly rejectUnauthorized: true };
 
-type Loaded = {
+type LoadedCredentials = {
   readonly material: TlsMaterial;
   readonly context: SecureContext;
   readonly identity: PeerIdentity;
@@ -46,24 +46,24 @@ type Loaded = {
 
 export class TlsCredentials {
   readonly files: TlsFiles;
-  #loaded: Loaded;
-  #stamp: string;
+  #loaded: LoadedCredentials;
+  #fileVersion: string;
   readonly #timer: NodeJS.Timeout;
   readonly #peers = new Map<TLSSocket, RevocableCertificate>();
   readonly #listeners = new Set<(failure: NetFailure | undefined) => void>();
 
-  private constructor(files: TlsFiles, loaded: Loaded, stamp: string, checkEveryMs: number) {
+  private constructor(files: TlsFiles, loaded: LoadedCredentials, fileVersion: string, checkEveryMs: number) {
     this.files = files;
     this.#loaded = loaded;
-    this.#stamp = stamp;
+    this.#fileVersion = fileVersion;
     this.#timer = setInterval(() => void this.reload(), checkEveryMs);
     this.#timer.unref();
   }
 
   /** Reads and checks the files now; throws a {@link NetFailure} that names the file at fault. */
   static async open(files: TlsFiles, checkEveryMs = RELOAD_CHECK_MS): Promise<TlsCredentials> {
-    const stamp = await readStamp(files);
-    return new TlsCredentials(files, load(readMaterial(files), files), stamp, checkEveryMs);
+    const fileVersion = await readFileVersion(files);
+    return new TlsCredentials(files, load(readMaterial(files), files), fileVersion, checkEveryMs);
   }
 
   get identity(): PeerIdentity {
@@ -113,8 +113,8 @@ export class TlsCredentials {
 
   /** Reloads the files if they have changed. Also runs every few seconds. */
   async reload(): Promise<void> {
-    const stamp = await readStamp(this.files);
-    if (stamp === this.#stamp) {
+    const fileVersion = await readFileVersion(this.files);
+    if (fileVersion === this.#fileVersion) {
       return;
     }
     let failure: NetFailure | undefined;
@@ -123,7 +123,7 @@ export class TlsCredentials {
     } catch (error) {
       failure = unusable(this.files.certPath, "changed but cannot be used; the earlier one stays in use", error);
     }
-    this.#stamp = stamp;
+    this.#fileVersion = fileVersion;
     for (const [socket, certificate] of this.#peers) {
       if (isRevoked(this.#loaded.revocations, certificate)) {
         socket.destroy(revoked(certificate));
@@ -184,7 +184,7 @@ function wrongCertificate(expected: string, presented: string): NetFailure {
   );
 }
 
-function load({ cert, key, ca }: Material, files: TlsFiles): Loaded {
+function load({ cert, key, ca }: Material, files: TlsFiles): LoadedCredentials {
   const material = { cert, key, ca, minVersion: "TLSv1.3", maxVersion: "TLSv1.3", ciphers: CIPHERS } as const;
   let certificate: X509Certificate;
   let context: SecureContext;
@@ -230,12 +230,12 @@ function readMaterial(files: TlsFiles): Material {
 }
 
 /** Changes whenever one of the files does, also through a replaced symbolic link as Kubernetes does it. */
-async function readStamp(files: TlsFiles): Promise<string> {
-  const stamps = [files.certPath, files.keyPath, files.caPath].map(async (path) => {
+async function readFileVersion(files: TlsFiles): Promise<string> {
+  const versions = [files.certPath, files.keyPath, files.caPath].map(async (path) => {
     const entry = await stat(path, { bigint: true }).catch(() => undefined);
     return entry === undefined ? "missing" : `${String(entry.ino)}.${String(entry.mtimeNs)}.${String(entry.size)}`;
   });
-  return (await Promise.all(stamps)).join(" ");
+  return (await Promise.all(versions)).join(" ");
 }
 
 function unusable(path: string, problem: string, cause: unknown): NetFailure {

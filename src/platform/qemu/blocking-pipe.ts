@@ -30,7 +30,7 @@ const CAPACITY_BYTES_MIN = 4096;
 const CAPACITY_BYTES_MAX = 1024 * 1024;
 /** The longest that draining may block the event loop. A slower writer is polled with timers. */
 const SYNCHRONOUS_WAIT_MS = 20;
-const WAKE_AGAIN_MS = 5;
+const WAKE_RETRY_MS = 5;
 
 const READ_FLAGS = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW;
 
@@ -95,7 +95,7 @@ export class BlockingPipe {
 
   /** Cancels a wait for `opened`. Repeats, because the open may still be queued in libuv's pool. */
   async wake(opened: Promise<void>): Promise<void> {
-    const timer = setInterval(() => this.wakeOnce(), WAKE_AGAIN_MS);
+    const timer = setInterval(() => this.wakeOnce(), WAKE_RETRY_MS);
     this.wakeOnce();
     try {
       await opened;
@@ -152,8 +152,8 @@ export class BlockingPipe {
   /** Returns the bytes read: 0 at the end of the file, -1 if the read would block. */
   #read(target: Buffer, at: number): number {
     return at < target.length
-      ? readNow(this.#readerFd, target, at, target.length - at)
-      : readNow(this.#readerFd, this.#overflow, 0, this.#overflow.length);
+      ? readNonBlocking(this.#readerFd, target, at, target.length - at)
+      : readNonBlocking(this.#readerFd, this.#overflow, 0, this.#overflow.length);
   }
 }
 
@@ -190,7 +190,7 @@ async function createFifo(entry: string, mode: number): Promise<number> {
   }
 }
 
-function readNow(descriptor: number, target: Buffer, at: number, size: number): number {
+function readNonBlocking(descriptor: number, target: Buffer, at: number, size: number): number {
   try {
     return readSync(descriptor, target, at, size, null);
   } catch (error) {

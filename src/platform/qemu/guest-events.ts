@@ -40,20 +40,20 @@ export type GuestEvent =
 /** Calls the listener with each event; returns a function that unsubscribes. */
 export function watchGuest(qmp: QmpClient, listener: (event: GuestEvent) => void): () => void {
   /** A STOP that has had no RESUME yet and may turn out to be our own. */
-  let openStop: QmpEvent | undefined;
+  let pendingStop: QmpEvent | undefined;
   const unwatch = qmp.onEvent((event) => {
     if (event.event === "STOP" && hasOwnStop(qmp)) {
-      openStop = event;
+      pendingStop = event;
       void waitForOwnStops(qmp).then(() => {
-        if (openStop === event) {
-          openStop = undefined;
+        if (pendingStop === event) {
+          pendingStop = undefined;
           listener({ tag: "stopped" });
         }
       });
       return;
     }
-    if (event.event === "RESUME" && openStop !== undefined) {
-      openStop = undefined;
+    if (event.event === "RESUME" && pendingStop !== undefined) {
+      pendingStop = undefined;
       return;
     }
     const guestEvent = parseGuestEvent(event);
@@ -62,7 +62,7 @@ export function watchGuest(qmp: QmpClient, listener: (event: GuestEvent) => void
     }
   });
   return () => {
-    openStop = undefined;
+    pendingStop = undefined;
     unwatch();
   };
 }

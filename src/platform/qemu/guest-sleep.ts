@@ -26,22 +26,22 @@ const SAVES_SUSPEND_MAJOR_MIN = 9;
 export class GuestSleep {
   readonly #qmp: QmpClient;
   readonly #savesSuspend: boolean;
-  #isAsleep: boolean;
+  #isSuspended: boolean;
   /** The section's last offset, which rarely changes. */
   #sectionAt = 0;
   /** The guest's clocks in the last state that was saved while it was awake. */
   #clocks: Pick<SavedClocks, "ticks" | "ns"> = { ticks: 0n, ns: 0n };
   readonly #unwatch: () => void;
 
-  private constructor(qmp: QmpClient, isAsleep: boolean) {
+  private constructor(qmp: QmpClient, isSuspended: boolean) {
     this.#qmp = qmp;
     this.#savesSuspend = qmp.version.major >= SAVES_SUSPEND_MAJOR_MIN;
-    this.#isAsleep = isAsleep;
+    this.#isSuspended = isSuspended;
     this.#unwatch = qmp.onEvent(({ event }) => {
       if (event === "SUSPEND") {
-        this.#isAsleep = true;
+        this.#isSuspended = true;
       } else if (event === "WAKEUP" || event === "RESET") {
-        this.#isAsleep = false;
+        this.#isSuspended = false;
         if (event === "WAKEUP" && !this.#savesSuspend) {
           this.#startClocks();
         }
@@ -56,7 +56,7 @@ export class GuestSleep {
 
   /** True if a save may leave the suspended VM in `save-vm`. */
   get maySaveBreakSuspend(): boolean {
-    return this.#isAsleep && this.#savesSuspend;
+    return this.#isSuspended && this.#savesSuspend;
   }
 
   /** Whether `cont` must immediately follow the next save. A guest that was paused while suspended stays paused. */
@@ -70,12 +70,12 @@ export class GuestSleep {
    */
   async afterSave(state: Buffer, wasResuspended: boolean): Promise<void> {
     if (this.#savesSuspend) {
-      this.#isAsleep = this.#readSaved(state);
-      if (this.#isAsleep && !wasResuspended && (await this.#readStatus()) === "save-vm") {
+      this.#isSuspended = this.#isSavedAsSuspended(state);
+      if (this.#isSuspended && !wasResuspended && (await this.#readStatus()) === "save-vm") {
         await this.#qmp.execute("cont", {});
       }
-    } else if (this.#isAsleep) {
-      this.#correct(state);
+    } else if (this.#isSuspended) {
+      this.#patchSuspendedState(state);
     } else {
       this.#clocks = findSavedClocks(state) ?? this.#clocks;
     }
@@ -89,12 +89,12 @@ export class GuestSleep {
     return (await this.#qmp.execute("query-status", {})).status;
   }
 
-  #readSaved(state: Buffer): boolean {
+  #isSavedAsSuspended(state: Buffer): boolean {
     const at = this.#findSection(state);
     return at >= 0 && state.readUInt16BE(at + NAME_OFFSET + NAME_BYTES) === 0x0101;
   }
 
-  #correct(state: Buffer): void {
+  #patchSuspendedState(state: Buffer): void {
     const at = this.#findSection(state);
     if (at >= 0) {
       state.fill(0, at + NAME_OFFSET, at + NAME_OFFSET + NAME_BYTES);

@@ -10,21 +10,21 @@ import { readMachineType } from "./standby.ts";
 const LISTED_MAX = 4;
 
 /** One readable line each for the machine type, the RAM blocks and the devices. */
-export async function listMachineFacts(qmp: QmpCommander): Promise<readonly string[]> {
+export async function listMachineInventory(qmp: QmpCommander): Promise<readonly string[]> {
   const blocks = parseRamBlocks(await qmp.execute("human-monitor-command", { "command-line": "info ramblock" }), []);
-  const facts = [
+  const inventory = [
     `machine type ${await readMachineType(qmp)}`,
     ...blocks.map(({ name, bytes }) => `memory ${name} of ${bytes} bytes`),
   ];
   // query-pci is unsuitable: a machine that has never run has no numbers for the buses behind its bridges.
   for (const { path, model } of await readDevices(qmp)) {
     const [bus, address] = [await readProperty(qmp, path, "parent_bus"), await readProperty(qmp, path, "addr")];
-    facts.push(`${model} ${lastOf(path)} on ${lastOf(bus)} at ${address}`);
+    inventory.push(`${model} ${lastSegment(path)} on ${lastSegment(bus)} at ${address}`);
   }
-  return facts;
+  return inventory;
 }
 
-const lastOf = (path: string): string => path.slice(path.lastIndexOf("/") + 1);
+const lastSegment = (path: string): string => path.slice(path.lastIndexOf("/") + 1);
 
 async function readProperty(qmp: QmpCommander, path: string, property: string): Promise<string> {
   try {
@@ -39,13 +39,20 @@ async function readProperty(qmp: QmpCommander, path: string, property: string): 
 }
 
 /** Describes the first differences; undefined if there are none. */
-export function compareMachineFacts(running: readonly string[], other: readonly string[]): string | undefined {
-  const name = (these: readonly string[], those: readonly string[], label: string): readonly string[] => {
-    const known = new Set(those);
-    const only = these.filter((fact) => !known.has(fact));
+export function compareMachineInventories(running: readonly string[], other: readonly string[]): string | undefined {
+  const formatDifference = (
+    items: readonly string[],
+    baseline: readonly string[],
+    label: string,
+  ): readonly string[] => {
+    const known = new Set(baseline);
+    const only = items.filter((item) => !known.has(item));
     const more = only.length > LISTED_MAX ? ` and ${only.length - LISTED_MAX} more` : "";
     return only.length === 0 ? [] : [`only ${label} has ${only.slice(0, LISTED_MAX).join(", ")}${more}`];
   };
-  const parts = [...name(running, other, "the running machine"), ...name(other, running, "the new one")];
+  const parts = [
+    ...formatDifference(running, other, "the running machine"),
+    ...formatDifference(other, running, "the new one"),
+  ];
   return parts.length === 0 ? undefined : parts.join("; ");
 }

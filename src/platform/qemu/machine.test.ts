@@ -120,8 +120,8 @@ test("a QEMU without a command that is needed is a blocker that names the comman
   }
   const qmp = await QmpClient.connect(join(directory, "qmp"));
   try {
-    const { blockers: obstacles } = await readMachine(qmp);
-    expect(obstacles).toEqual([
+    const { blockers } = await readMachine(qmp);
+    expect(blockers).toEqual([
       {
         code: "CommandMissing",
         message: textWith("blockdev-mirror"),
@@ -136,13 +136,13 @@ test("a QEMU without a command that is needed is a blocker that names the comman
 
 describe("devices", () => {
   const disk = { path: "/machine/peripheral/disk0", model: "virtio-blk-pci" };
-  const card = { path: "/machine/peripheral-anon/device[0]", model: "virtio-net-pci" };
-  const same = { ...card, path: disk.path };
+  const nic = { path: "/machine/peripheral-anon/device[0]", model: "virtio-net-pci" };
+  const same = { ...nic, path: disk.path };
 
   test.each([
-    ["nothing", [disk, card], [card, disk], undefined],
-    ["one more", [disk], [disk, card], textWith("virtio-net-pci", "device[0]")],
-    ["one less", [disk, card], [card], textWith("virtio-blk-pci", "disk0")],
+    ["nothing", [disk, nic], [nic, disk], undefined],
+    ["one more", [disk], [disk, nic], textWith("virtio-net-pci", "device[0]")],
+    ["one less", [disk, nic], [nic], textWith("virtio-blk-pci", "disk0")],
     ["another of that name", [disk], [same], textWith("virtio-net-pci", "disk0", "virtio-blk-pci")],
   ])("%s has changed", (_, before, after, message) => {
     expect(formatDeviceChange(before, after)).toEqual(message);
@@ -150,7 +150,7 @@ describe("devices", () => {
 
   test("are counted by model, not by name", () => {
     const other = { path: "/machine/peripheral/ua-disk", model: disk.model };
-    expect(countModels([card, disk, other])).toEqual([
+    expect(countModels([nic, disk, other])).toEqual([
       { model: "virtio-blk-pci", count: 2 },
       { model: "virtio-net-pci", count: 1 },
     ]);

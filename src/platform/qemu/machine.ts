@@ -239,17 +239,20 @@ export function formatDeviceChange(
   before: readonly MachineDevice[],
   after: readonly MachineDevice[],
 ): string | undefined {
-  const list = (these: readonly MachineDevice[], those: readonly MachineDevice[]): readonly string[] =>
-    these
-      .filter(({ path, model }) => !those.some((other) => other.path === path && other.model === model))
+  const listDifference = (
+    candidates: readonly MachineDevice[],
+    baseline: readonly MachineDevice[],
+  ): readonly string[] =>
+    candidates
+      .filter(({ path, model }) => !baseline.some((other) => other.path === path && other.model === model))
       .map(({ path, model }) => `${model} ${path.slice(path.lastIndexOf("/") + 1)}`);
   const parts = [
-    { devices: list(after, before), verb: "plugged in" },
-    { devices: list(before, after), verb: "unplugged" },
+    { devices: listDifference(after, before), action: "plugged in" },
+    { devices: listDifference(before, after), action: "unplugged" },
   ];
   const changes = parts
     .filter(({ devices }) => devices.length > 0)
-    .map(({ devices, verb }) => `${devices.join(", ")} was ${verb}`);
+    .map(({ devices, action }) => `${devices.join(", ")} was ${action}`);
   return changes.length === 0 ? undefined : changes.join(", ");
 }
 
@@ -265,7 +268,7 @@ async function listDeviceBlockers(
 ): Promise<readonly MachineBlocker[]> {
   const blockers: MachineBlocker[] = [];
   for (const device of devices) {
-    blockers.push(...evaluateDevice(device), ...(await listVhost(qmp, device.path, device.model)));
+    blockers.push(...evaluateDevice(device), ...(await listVhostBlockers(qmp, device.path, device.model)));
   }
   return blockers;
 }
@@ -326,11 +329,11 @@ export function listNicBlockers(nics: readonly MachineNic[]): readonly MachineBl
 }
 
 /** Queries the running device, because no property of the NIC or its netdev shows that the kernel serves its rings. */
-async function listVhost(qmp: QmpClient, path: string, device: string): Promise<readonly MachineBlocker[]> {
+async function listVhostBlockers(qmp: QmpClient, path: string, device: string): Promise<readonly MachineBlocker[]> {
   if (!device.startsWith("virtio-net")) {
     return [];
   }
-  const status = await readVhostState(qmp, `${path}/virtio-backend`);
+  const status = await isVhostStarted(qmp, `${path}/virtio-backend`);
   return status
     ? [
         {
@@ -341,7 +344,7 @@ async function listVhost(qmp: QmpClient, path: string, device: string): Promise<
     : [];
 }
 
-async function readVhostState(qmp: QmpClient, path: string): Promise<boolean> {
+async function isVhostStarted(qmp: QmpClient, path: string): Promise<boolean> {
   if (!(await qmp.hasCommand("x-query-virtio-status"))) {
     return false;
   }

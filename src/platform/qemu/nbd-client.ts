@@ -46,7 +46,7 @@ type ByteRange = { readonly offset: number; readonly bytes: number };
 export type NbdExtent = ByteRange & { readonly flags: number };
 
 /** A parser state: the buffer to fill, and the transition to the next state. */
-type Part = { readonly buffer: Buffer; readonly then: (buffer: Buffer) => Part };
+type ParserState = { readonly buffer: Buffer; readonly then: (buffer: Buffer) => ParserState };
 type Reply = { data?: Buffer; status?: Buffer; errno?: number; problem?: string };
 type Pending = ByteRange & {
   readonly reply: Reply;
@@ -57,19 +57,19 @@ type Pending = ByteRange & {
 export class NbdClient {
   readonly #server: string;
   readonly #socket: Socket;
-  #part: Part;
+  #parserState: ParserState;
   #filled = 0;
   #bytes = 0;
   #nextHandle = 1;
   #pending = new Map<number, Pending>();
-  #end: NbdFailure | undefined;
+  #closeError: NbdFailure | undefined;
   #isCorked = false;
   #opened: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
 
   private constructor(socket: Socket, options: ExportOptions) {
     this.#server = options.server;
     this.#socket = socket;
-    this.#part = {
+    this.#parserState = {
       buffer: Buffer.alloc(GREETING_BYTES),
       then: () => {
         this.#socket.write(encodeOptions(options));
@@ -102,7 +102,7 @@ export class NbdClient {
   }
 
   get isOpen(): boolean {
-    return this.#end === undefined;
+    return this.#closeError === undefined;
   }
 
   /** The data must not change until the write completes. */
@@ -140,7 +140,7 @@ export class NbdClient {
   }
 
   close(): void {
-    if (this.#end === undefined) {
+    if (this.#closeError === undefined) {
       this.#socket.write(encodeRequest(REQUEST.disconnect, 0, { offset: 0, bytes: 0 }));
       this.#socket.end();
       this.#fail("closed by this side");
@@ -149,8 +149,8 @@ export class NbdClient {
 
   #send(type: number, { offset, bytes }: ByteRange, data?: Buffer): Promise<Reply> {
     return new Promise((resolve, reject) => {
-      if (this.#end !== undefined) {
-        reject(this.#end);
+      if (this.#closeError !== undefined) {
+        reject(this.#closeError);
         return;
       }
       const handle = this.#nextHandle++;
@@ -177,19 +177,19 @@ export class NbdClient {
 
   #onData(chunk: Buffer): void {
     let at = 0;
-    while (this.#end === undefined && (at < chunk.length || this.#part.buffer.length === 0)) {
-      const { buffer, then } = this.#part;
+    while (this.#closeError === undefined && (at < chunk.length || this.#parserState.buffer.length === 0)) {
+      const { buffer, then } = this.#parserState;
       const copied = chunk.copy(buffer, this.#filled, at);
       at += copied;
       this.#filled += copied;
       if (this.#filled === buffer.length) {
         this.#filled = 0;
-        this.#part = then(buffer);
+        this.#parserState = then(buffer);
       }
     }
   }
 
-  #optionReply(): Part {
+  #optionReply(): ParserState {
     return {
       buffer: Buffer.alloc(20),
       then: (head) => {
@@ -199,7 +199,7 @@ export class NbdClient {
     };
   }
 
-  #onOptionReply(option: number, type: number, payload: Buffer): Part {
+  #onOptionReply(option: number, type: number, payload: Buffer): ParserState {
     if (type >= OPTION_ERRORS) {
       this.#fail(`${this.#server} refused the export: ${payload.toString("utf8")}`);
     } else if (option === OPTION.go && type === OPTION_REPLY.info && payload.readUInt16BE(0) === 0) {
@@ -211,7 +211,7 @@ export class NbdClient {
     return this.#optionReply();
   }
 
-  #reply(): Part {
+  #reply(): ParserState {
     return {
       buffer: Buffer.alloc(16),
       then: (head) => {
@@ -234,13 +234,16 @@ export class NbdClient {
     };
   }
 
-  #chunk(head: { readonly flags: number; readonly type: number; readonly handle: number }, length: number): Part {
+  #chunk(
+    head: { readonly flags: number; readonly type: number; readonly handle: number },
+    length: number,
+  ): ParserState {
     const pending = this.#pending.get(head.handle);
     if (pending === undefined) {
       this.#fail(`${this.#server} replied to an unknown request`);
       return this.#reply();
     }
-    const next = (errno?: number): Part =>
+    const next = (errno?: number): ParserState =>
       (head.flags & DONE_FLAG) === 0 ? this.#reply() : this.#settle(head.handle, errno);
     if (head.type === CHUNK.data) {
       return {
@@ -268,7 +271,7 @@ export class NbdClient {
     };
   }
 
-  #settle(handle: number, errno?: number): Part {
+  #settle(handle: number, errno?: number): ParserState {
     const pending = this.#pending.get(handle);
     this.#pending.delete(handle);
     const failed = errno ?? pending?.reply.errno;
@@ -282,13 +285,13 @@ export class NbdClient {
   }
 
   #fail(reason: string): void {
-    if (this.#end !== undefined) {
+    if (this.#closeError !== undefined) {
       return;
     }
-    this.#end = new NbdFailure(0, reason);
-    this.#opened?.reject(this.#end);
+    this.#closeError = new NbdFailure(0, reason);
+    this.#opened?.reject(this.#closeError);
     for (const { reject } of this.#pending.values()) {
-      reject(this.#end);
+      reject(this.#closeError);
     }
     this.#pending.clear();
     if (!this.#socket.writableEnded) {

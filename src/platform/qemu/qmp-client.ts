@@ -150,7 +150,7 @@ export class QmpClient {
         return new Promise((resolve, reject) => {
           const timeoutMs = options.timeoutMs ?? COMMAND_TIMEOUT_MS;
           const settler = { resolve, reject };
-          this.#expect(id, command, timeoutMs, settler);
+          this.#addPending(id, command, timeoutMs, settler);
           this.#socket.write("}\n");
         });
       },
@@ -247,7 +247,7 @@ export class QmpClient {
     requests: readonly QmpRequest[],
     timeoutMs: number,
     settlers: readonly Pick<Pending, "resolve" | "reject">[],
-    verb: "execute" | "exec-oob" = "execute",
+    executeKey: "execute" | "exec-oob" = "execute",
   ): void {
     this.#unprime();
     let text = "";
@@ -261,15 +261,15 @@ export class QmpClient {
         return;
       }
       const id = this.#nextId++;
-      this.#expect(id, request.command, timeoutMs, settler);
-      text += `{"${verb}":"${request.command}","arguments":${JSON.stringify(request.args)},"id":${id}}\n`;
+      this.#addPending(id, request.command, timeoutMs, settler);
+      text += `{"${executeKey}":"${request.command}","arguments":${JSON.stringify(request.args)},"id":${id}}\n`;
     });
     if (text !== "") {
       this.#socket.write(text);
     }
   }
 
-  #expect(id: number, command: string, timeoutMs: number, settler: Pick<Pending, "resolve" | "reject">): void {
+  #addPending(id: number, command: string, timeoutMs: number, settler: Pick<Pending, "resolve" | "reject">): void {
     const stopTimer = timeoutMs === 0 ? undefined : this.#startTimer(id, command, timeoutMs);
     this.#pending.set(id, { command, resolve: settler.resolve, reject: settler.reject, stopTimer });
   }
@@ -385,11 +385,11 @@ export async function connectWithRetry(
 ): Promise<QmpClient> {
   const deadlineMs = performance.now() + options.withinMs;
   for (let waitMs = 5; ; waitMs = Math.min(waitMs * 1.5, 250)) {
-    const leftMs = deadlineMs - performance.now();
+    const remainingMs = deadlineMs - performance.now();
     try {
-      return await QmpClient.connect(path, { connectTimeoutMs: Math.max(leftMs, 1) });
+      return await QmpClient.connect(path, { connectTimeoutMs: Math.max(remainingMs, 1) });
     } catch (error) {
-      if (leftMs <= waitMs || options.signal?.aborted === true) {
+      if (remainingMs <= waitMs || options.signal?.aborted === true) {
         throw error;
       }
       await new Promise((resolve) => setTimeout(resolve, waitMs));

@@ -45,7 +45,7 @@ export type ActivateOptions = {
   readonly machineType?: string;
   readonly timeoutMs?: number;
 };
-type Loaded = { readonly startedAtMs: number; readonly connectedAtMs: number };
+type LoadTimes = { readonly startedAtMs: number; readonly connectedAtMs: number };
 /** A shared file's path in this process (`own`) and in QEMU. */
 export type StateFile = { readonly own: string; readonly inQemu: string };
 export type ResizedNode = { readonly node: string; readonly bytes: number };
@@ -76,9 +76,13 @@ export class Standby {
 
   /**
    * Makes QEMU listen, or takes over a QEMU that an earlier process had prepared. `incomingPath` is the path as QEMU
-   * sees it, and `toOwn` translates it into the path as this process sees it.
+   * sees it, and `toLocalPath` translates it into the path as this process sees it.
    */
-  static async prepare(qmp: QmpClient, incomingPath: string, toOwn = (path: string): string => path): Promise<Standby> {
+  static async prepare(
+    qmp: QmpClient,
+    incomingPath: string,
+    toLocalPath = (path: string): string => path,
+  ): Promise<Standby> {
     const { status } = await qmp.execute("query-status", {});
     if (status !== "inmigrate") {
       throw new StandbyFailure(
@@ -88,11 +92,11 @@ export class Standby {
     }
     const preparedPath = await readIncomingPath(qmp);
     if (preparedPath !== undefined) {
-      return new Standby(qmp, toOwn(preparedPath));
+      return new Standby(qmp, toLocalPath(preparedPath));
     }
     await qmp.execute("migrate-set-capabilities", { capabilities: [{ capability: "events", state: true }] });
     await qmp.execute("migrate-incoming", { uri: `unix:${incomingPath}` });
-    return new Standby(qmp, toOwn(incomingPath));
+    return new Standby(qmp, toLocalPath(incomingPath));
   }
 
   /** Loads the state and lets the guest run. Call it only with the quorum's grant. */
@@ -131,7 +135,7 @@ export class Standby {
     return this.#start(loaded);
   }
 
-  async #load(state: Buffer, options: ActivateOptions): Promise<Loaded> {
+  async #load(state: Buffer, options: ActivateOptions): Promise<LoadTimes> {
     const startedAtMs = performance.now();
     const loaded = waitForLoad(this.#qmp, options.timeoutMs ?? LOAD_TIMEOUT_MS);
     try {
@@ -147,7 +151,7 @@ export class Standby {
     }
   }
 
-  async #start({ startedAtMs, connectedAtMs }: Loaded): Promise<Activation> {
+  async #start({ startedAtMs, connectedAtMs }: LoadTimes): Promise<Activation> {
     const loadedAtMs = performance.now();
     try {
       await this.#qmp.execute("cont", {});

@@ -6,10 +6,10 @@
  * read-only export per disk. QEMU rejects the alternative, a backup job, while a mirror runs.
  *
  * Contract:
- * - `note` starts recording, or continues it. It may be called before a state is loaded, because bitmaps survive the load.
- * - `take` requires running mirrors. It reports the writes since the previous engine's first `note`, and starts over.
+ * - `startRecording` starts recording, or continues it. It may be called before a state is loaded, because bitmaps survive the load.
+ * - `collect` requires running mirrors. It reports the writes since the previous engine's first `startRecording`, and starts over.
  *   It returns false if they are unknown.
- * - `renew` is called periodically while the mirrors run, and drops the writes from before the previous call.
+ * - `rotate` is called periodically while the mirrors run, and drops the writes from before the previous call.
  *
  * A disk whose size differs from QEMU's view has no bitmap, because QEMU would abort at the first write beyond its end.
  * Tested with QEMU 7.2 and 10.0.
@@ -41,32 +41,32 @@ export class UnmirroredWrites {
     this.#disks = disks;
   }
 
-  async note(): Promise<void> {
+  async startRecording(): Promise<void> {
     const found = await this.#list();
     if (found.some(({ names, sizeMatches }) => !sizeMatches || names.length === 0)) {
       await this.#add(found);
     }
   }
 
-  async take(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
+  async collect(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
     await this.#stopStaleServer();
     const found = await this.#list();
-    const left = await this.#add(found);
+    const remaining = await this.#add(found);
     const isKnown = found.every(({ names, sizeMatches, isComplete }) => sizeMatches && names.length > 0 && isComplete);
     if (isKnown) {
       (await this.#read(found.map(({ names }) => names[0] ?? ""))).forEach(onFound);
     }
     // The old bitmaps go only after the caller knows their writes, because this process may end at any moment.
-    await this.#remove(left, 0);
+    await this.#remove(remaining, 0);
     return isKnown;
   }
 
-  async renew(): Promise<void> {
+  async rotate(): Promise<void> {
     await this.#remove(await this.#add(await this.#list()), 1);
   }
 
   /** Removes all bitmaps, which leaves QEMU as it was. */
-  async end(): Promise<void> {
+  async stopRecording(): Promise<void> {
     await this.#stopStaleServer();
     await this.#remove(await this.#list(), 0);
   }
@@ -84,12 +84,12 @@ export class UnmirroredWrites {
   async #list(): Promise<readonly DiskBitmaps[]> {
     const nodes = await this.#qmp.execute("query-named-block-nodes", { flat: true });
     return this.#disks.map(({ node, bytes }) => {
-      const own = nodes.find((each) => each["node-name"] === node);
-      const bitmaps = (own?.["dirty-bitmaps"] ?? []).filter(({ name = "" }) => name.startsWith(PREFIX));
-      const names = bitmaps.map(({ name = "" }) => name).sort((one, other) => numberOf(one) - numberOf(other));
+      const blockNode = nodes.find((each) => each["node-name"] === node);
+      const bitmaps = (blockNode?.["dirty-bitmaps"] ?? []).filter(({ name = "" }) => name.startsWith(PREFIX));
+      const names = bitmaps.map(({ name = "" }) => name).sort((a, b) => numberOf(a) - numberOf(b));
       // A bitmap that does not record was left by an engine that died while reading it.
       const isComplete = bitmaps.every(({ recording }) => recording);
-      return { node, names, sizeMatches: own?.image["virtual-size"] === bytes, isComplete };
+      return { node, names, sizeMatches: blockNode?.image["virtual-size"] === bytes, isComplete };
     });
   }
 
@@ -111,9 +111,9 @@ export class UnmirroredWrites {
   }
 
   /** Removes the bitmaps in `found`, except for the given number of newest ones on each disk. */
-  async #remove(found: readonly DiskBitmaps[], left: number): Promise<void> {
+  async #remove(found: readonly DiskBitmaps[], remaining: number): Promise<void> {
     for (const { node, names } of found) {
-      for (const name of names.slice(0, names.length - left)) {
+      for (const name of names.slice(0, names.length - remaining)) {
         await this.#qmp.execute("block-dirty-bitmap-remove", { node, name });
       }
     }
@@ -124,7 +124,7 @@ export class UnmirroredWrites {
     const address = { type: "unix", data: { path: this.#socket.inQemu } } as const;
     await this.#qmp.execute("nbd-server-start", { addr: address, "max-connections": 1 });
     try {
-      const runs: UnmirroredWrite[] = [];
+      const writes: UnmirroredWrite[] = [];
       for (const [disk, { node, bytes }] of this.#disks.entries()) {
         const name = names[disk] ?? "";
         const id = `${PREFIX}${disk}`;
@@ -132,9 +132,9 @@ export class UnmirroredWrites {
         const exported = { type: "nbd", id, "node-name": node, name: id, writable: false, bitmaps: [name] } as const;
         await this.#qmp.execute("block-export-add", exported);
         const written = await readBitmap(this.#socket.own, { name: id, context: `qemu:dirty-bitmap:${name}`, bytes });
-        runs.push(...written.map(({ offset, bytes: length }) => ({ disk, offset, bytes: length })));
+        writes.push(...written.map(({ offset, bytes: length }) => ({ disk, offset, bytes: length })));
       }
-      return runs;
+      return writes;
     } finally {
       await this.#qmp.execute("nbd-server-stop", {});
       removeEntry(this.#socket.own);

@@ -18,12 +18,12 @@ export function sleep(ms: number, signal: AbortSignal): Promise<void> {
 
 /** Promise.race with a timeout, which resolves to undefined. */
 export async function firstWithin<T>(ms: number, promises: Iterable<Promise<T>>): Promise<T | undefined> {
-  const late = Promise.withResolvers<undefined>();
+  const timeout = Promise.withResolvers<undefined>();
   const stopTimer = startLateTimer(ms, () => {
-    late.resolve(undefined);
+    timeout.resolve(undefined);
   });
   try {
-    return await Promise.race([...promises, late.promise]);
+    return await Promise.race([...promises, timeout.promise]);
   } finally {
     stopTimer();
   }

@@ -17,12 +17,12 @@ const REASONS: Readonly<Record<RecoveryErrorReason, true>> = {
 
 export class CourierMetrics {
   readonly #age;
-  readonly #objective;
+  readonly #rpo;
   readonly #backlog;
   readonly #problem;
-  readonly #needed;
+  readonly #requiredBandwidth;
   readonly #skew;
-  readonly #compared;
+  readonly #comparedAt;
   readonly #mismatched;
   readonly #sentBytes;
   /** The byte count last reported by each guest's current courier. */
@@ -35,22 +35,19 @@ export class CourierMetrics {
       "twinrun_recovery_point_age_seconds",
       "Age of the latest recovery point at the vault; absent while there is none.",
     );
-    this.#objective = gauge(
-      "twinrun_recovery_objective_seconds",
-      "The RPO: the maximum age of the latest recovery point.",
-    );
+    this.#rpo = gauge("twinrun_recovery_objective_seconds", "The RPO: the maximum age of the latest recovery point.");
     this.#backlog = gauge("twinrun_recovery_backlog_bytes", "Disk data of the VM that the vault has not received yet.");
     this.#problem = gauge(
       "twinrun_recovery_trouble",
       "1 for the reason why there is no newer point, 0 for the others.",
       "reason",
     );
-    this.#needed = gauge(
+    this.#requiredBandwidth = gauge(
       "twinrun_recovery_needed_bytes_per_second",
       "WAN bandwidth required to meet the RPO; absent while it is met.",
     );
     this.#skew = gauge("twinrun_recovery_clock_skew_seconds", "How far the vault's clock is ahead of this node's.");
-    this.#compared = gauge(
+    this.#comparedAt = gauge(
       "twinrun_recovery_compared_timestamp_seconds",
       "When this node last completed a pass of the scheduled comparison with the vault.",
     );
@@ -68,12 +65,12 @@ export class CourierMetrics {
   set(recoveries: readonly GuestRecovery[]): void {
     for (const gauge of [
       this.#age,
-      this.#objective,
+      this.#rpo,
       this.#backlog,
       this.#problem,
-      this.#needed,
+      this.#requiredBandwidth,
       this.#skew,
-      this.#compared,
+      this.#comparedAt,
       this.#mismatched,
     ]) {
       gauge.remove({});
@@ -92,12 +89,12 @@ export class CourierMetrics {
     if (comparison !== undefined) {
       this.#mismatched.set(comparison.mismatchedBytes, { guest });
       if (comparison.completedAtMs !== null) {
-        this.#compared.set(comparison.completedAtMs / 1000, { guest });
+        this.#comparedAt.set(comparison.completedAtMs / 1000, { guest });
       }
     }
   }
 
-  #setOne({ guest, order, report }: GuestRecovery): void {
+  #setOne({ guest, spec, report }: GuestRecovery): void {
     const { ageSeconds, backlogBytes, sentBytes, neededMiBPerSecond, clockSkewMs, trouble: problem } = report;
     if (ageSeconds !== null) {
       this.#age.set(ageSeconds, { guest });
@@ -106,9 +103,9 @@ export class CourierMetrics {
       this.#skew.set(clockSkewMs / 1000, { guest });
     }
     if (neededMiBPerSecond !== undefined) {
-      this.#needed.set(neededMiBPerSecond * 1024 * 1024, { guest });
+      this.#requiredBandwidth.set(neededMiBPerSecond * 1024 * 1024, { guest });
     }
-    this.#objective.set(order.objectiveSeconds, { guest });
+    this.#rpo.set(spec.objectiveSeconds, { guest });
     this.#backlog.set(backlogBytes, { guest });
     for (const reason of Object.keys(REASONS)) {
       this.#problem.set(problem?.reason === reason ? 1 : 0, { guest, reason });

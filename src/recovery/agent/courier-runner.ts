@@ -29,7 +29,7 @@ export type CourierRunnerOptions = {
 
 const FORK_RETRY_MS = 5_000;
 /** A courier reports at least every 5 s. After this long without a report it is considered hung. */
-const SILENCE_MS_MAX = 30_000;
+const REPORT_TIMEOUT_MS = 30_000;
 
 export class CourierRunner {
   readonly #options: CourierRunnerOptions;
@@ -40,7 +40,7 @@ export class CourierRunner {
   #isSending = false;
   #bytesPerSecond: number | undefined;
   #history = freshHistory;
-  #restart: NodeJS.Timeout | undefined;
+  #restartTimer: NodeJS.Timeout | undefined;
 
   constructor(options: CourierRunnerOptions) {
     this.#options = options;
@@ -88,14 +88,14 @@ export class CourierRunner {
 
   /** Kills a hung courier. Call every few seconds. */
   check(): void {
-    if (this.#courier !== undefined && this.#courier.silentMs > SILENCE_MS_MAX) {
+    if (this.#courier !== undefined && this.#courier.silentMs > REPORT_TIMEOUT_MS) {
       this.#options.log.error({ pid: this.#courier.pid }, "the DR sender is unresponsive; killing it");
       this.#courier.kill();
     }
   }
 
   stop(): void {
-    clearTimeout(this.#restart);
+    clearTimeout(this.#restartTimer);
     const courier = this.#courier;
     this.#courier = undefined;
     courier?.kill();
@@ -130,9 +130,9 @@ export class CourierRunner {
       this.#isSending = message.isSending;
       this.#options.onReport();
     };
-    courier.onExit = (livedMs, exitReason) => {
+    courier.onExit = (uptimeMs, exitReason) => {
       if (courier === this.#courier) {
-        this.#onExit(livedMs, exitReason);
+        this.#onExit(uptimeMs, exitReason);
       }
     };
     courier.send({ tag: "configure", config: this.#config });
@@ -152,6 +152,6 @@ export class CourierRunner {
   }
 
   #startLater(afterMs: number): void {
-    this.#restart = setTimeout(() => this.#start(), afterMs);
+    this.#restartTimer = setTimeout(() => this.#start(), afterMs);
   }
 }

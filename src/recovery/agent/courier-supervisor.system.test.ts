@@ -9,7 +9,7 @@ import { findFreePort } from "../../../test/fixtures/free-port.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { PlainVault } from "../../../test/fixtures/recovery/plain-vault.ts";
 import { FakeSource } from "../../../test/fixtures/recovery/fake-source.ts";
-import { FAILBACK_POLICY } from "../../api/failback-order.ts";
+import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
 import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { listEnvironments } from "../../platform/linux/linux-process.ts";

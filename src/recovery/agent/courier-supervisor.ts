@@ -9,7 +9,7 @@
  * of a pair need to know.
  */
 import { join } from "node:path";
-import { isFailbackOrder } from "../../api/failback-order.ts";
+import { isFailbackSpec } from "../../api/failback-policy.ts";
 import { planCourierShares } from "../core/node/courier-shares.ts";
 import type { EngineReport, FoundGuest, GuestAssignment } from "../../replication/core/assignment.ts";
 import type { GroupCutStep } from "../../replication/core/journal/group-cut.ts";
@@ -37,7 +37,7 @@ export type CourierSupervisorOptions = CourierEnvironment & {
 /** The disaster recovery status of one guest. */
 export type GuestRecovery = {
   readonly guest: string;
-  readonly order: RecoverySpec;
+  readonly spec: RecoverySpec;
   readonly courierPid: number | null;
   readonly report: CourierReport;
 };
@@ -55,7 +55,7 @@ type Guest = FailbackState & {
   /**
    * Stops the courier after this side ceases to be the sender. Delayed, because a starting engine is briefly not the sender.
    */
-  stopping: NodeJS.Timeout | undefined;
+  stopTimer: NodeJS.Timeout | undefined;
   /** Whether the vault has no record of `location`. */
   isUnknownToVault: boolean;
   isSender: boolean;
@@ -63,7 +63,7 @@ type Guest = FailbackState & {
   otherSite: GuestLocation | null | undefined;
 };
 
-const SHARE_MS = 1_000;
+const TICK_INTERVAL_MS = 1_000;
 const POLL_INTERVAL_MS = 20_000;
 /** How long a boot waits for the vault. An unreachable vault must not block the guest. */
 const BOOT_QUERY_TIMEOUT_MS = 3_000;
@@ -71,8 +71,8 @@ const QUERY_TIMEOUT_MS = 10_000;
 const STOP_AFTER_MS = 10_000;
 
 /** A location received for a cancelled failback does not apply to the DRPolicy that follows it. */
-const hasEnded = (order: RecoverySpec, next: RecoverySpec | undefined): boolean =>
-  next === undefined || (isFailbackOrder(order) && next.guest.uid !== order.guest.uid);
+const hasEnded = (spec: RecoverySpec, next: RecoverySpec | undefined): boolean =>
+  next === undefined || (isFailbackSpec(spec) && next.guest.uid !== spec.guest.uid);
 
 export class CourierSupervisor {
   readonly #options: CourierSupervisorOptions;
@@ -87,16 +87,16 @@ export class CourierSupervisor {
     this.#failbacks = new FailbackSupervisor({
       ...options,
       guests: this.#guests,
-      configOf: (guest, order) => this.#configOf(guest, order),
+      configOf: (guest, spec) => this.#configOf(guest, spec),
       onFailbackComplete: (guest) => {
         this.#recordLocation(guest, null);
       },
     });
     this.groupCutter = new GroupCutter({
       listMembers: () =>
-        [...this.#guests].map(([guest, { order, courier }]) => ({
+        [...this.#guests].map(([guest, { spec, courier }]) => ({
           guest,
-          group: order.group,
+          group: spec.group,
           isLocal: courier?.report?.state === "current",
         })),
       notifyEngine: options.onGroupCut,
@@ -114,7 +114,7 @@ export class CourierSupervisor {
             this.#reconcileCourier(guest, entry);
           }
         });
-      }, SHARE_MS),
+      }, TICK_INTERVAL_MS),
       setInterval(() => this.#pollAll(), POLL_INTERVAL_MS),
     ];
   }
@@ -122,25 +122,25 @@ export class CourierSupervisor {
   /** Call with all guests of the node whenever one changes. */
   reconcile(assignments: readonly GuestAssignment[]): void {
     this.#failbacks.reconcile(assignments);
-    const orders = new Map(
+    const specs = new Map(
       assignments.flatMap(({ guest, recovery, disks }) =>
-        recovery === undefined ? [] : [[guest, { order: recovery, disks }] as const],
+        recovery === undefined ? [] : [[guest, { spec: recovery, disks }] as const],
       ),
     );
-    for (const [guest] of [...this.#guests].filter(([each, { order }]) => hasEnded(order, orders.get(each)?.order))) {
+    for (const [guest] of [...this.#guests].filter(([each, { spec }]) => hasEnded(spec, specs.get(each)?.spec))) {
       this.#recordLocation(guest, null); // That vault is no longer polled, and the guest should run here.
       this.#stop(guest);
       this.#guests.delete(guest);
       removeFinalPoint(join(this.#options.runDirectory, guest));
     }
-    for (const [guest, { order, disks }] of orders) {
+    for (const [guest, { spec, disks }] of specs) {
       const entry = this.#guests.get(guest);
       if (entry === undefined) {
         this.#guests.set(guest, {
-          order,
+          spec,
           disks,
           courier: undefined,
-          stopping: undefined,
+          stopTimer: undefined,
           location: undefined,
           isVaultReachable: true,
           isUnknownToVault: false,
@@ -149,9 +149,9 @@ export class CourierSupervisor {
           failback: undefined,
         });
       } else {
-        entry.order = order;
+        entry.spec = spec;
         entry.disks = disks;
-        entry.courier?.configure(this.#configOf(guest, order));
+        entry.courier?.configure(this.#configOf(guest, spec));
         if (entry.location !== undefined) {
           this.#notifyEngine(guest, entry, entry.location); // The new spec may change whether the guest must pause.
         }
@@ -171,12 +171,12 @@ export class CourierSupervisor {
 
   /** A courier runs while this side is the sender, and after a shutdown until the vault has the final point. */
   #reconcileCourier(guest: string, entry: Guest): void {
-    if (entry.isSender || readFinalPoint(join(this.#options.runDirectory, guest))?.uid === entry.order.guest.uid) {
-      clearTimeout(entry.stopping);
-      entry.stopping = undefined;
+    if (entry.isSender || readFinalPoint(join(this.#options.runDirectory, guest))?.uid === entry.spec.guest.uid) {
+      clearTimeout(entry.stopTimer);
+      entry.stopTimer = undefined;
       entry.courier ??= this.#start(guest, entry);
     } else if (entry.courier !== undefined) {
-      entry.stopping ??= setTimeout(() => this.#stop(guest), STOP_AFTER_MS);
+      entry.stopTimer ??= setTimeout(() => this.#stop(guest), STOP_AFTER_MS);
     }
   }
 
@@ -204,10 +204,10 @@ export class CourierSupervisor {
   }
 
   list(): readonly GuestRecovery[] {
-    return [...this.#guests].flatMap(([guest, { order, courier, failback }]) => {
+    return [...this.#guests].flatMap(([guest, { spec, courier, failback }]) => {
       const report = this.readReport(guest);
       const courierPid = (failback?.courier ?? courier)?.pid ?? null;
-      return report === undefined ? [] : [{ guest, order, courierPid, report }];
+      return report === undefined ? [] : [{ guest, spec, courierPid, report }];
     });
   }
 
@@ -217,7 +217,7 @@ export class CourierSupervisor {
    * user-facing message if the disks hold an interrupted failback that cannot resume.
    */
   async findOtherSite(guest: string): Promise<BootBlocker | undefined> {
-    await this.#failbacks.refreshMark(guest);
+    await this.#failbacks.refreshMarker(guest);
     const entry = this.#guests.get(guest);
     const site = entry === undefined ? undefined : await this.#queryBeforeBoot(guest, entry);
     if (site?.restoreDisks === undefined) {
@@ -229,7 +229,7 @@ export class CourierSupervisor {
   async #queryBeforeBoot(guest: string, entry: Guest): Promise<BootBlocker | undefined> {
     const location = await this.#queryLocation(guest, entry, BOOT_QUERY_TIMEOUT_MS).catch((error: unknown) => {
       const { log } = this.#options;
-      const stored = readOtherSite({ guest, order: entry.order });
+      const stored = readOtherSite({ guest, spec: entry.spec });
       const message =
         stored === undefined
           ? "starting the VM although its vault is unreachable: check that no other site runs it"
@@ -260,10 +260,10 @@ export class CourierSupervisor {
     this.#guests.clear();
   }
 
-  #start(guest: string, { order }: Guest): CourierRunner {
+  #start(guest: string, { spec }: Guest): CourierRunner {
     const { runDirectory, program, log, onChanged } = this.#options;
     return new CourierRunner({
-      config: this.#configOf(guest, order),
+      config: this.#configOf(guest, spec),
       program: program(),
       runDirectory: join(runDirectory, guest),
       log: log.child({ guest }),
@@ -283,22 +283,22 @@ export class CourierSupervisor {
     });
   }
 
-  #configOf(guest: string, order: RecoverySpec): ConstructorParameters<typeof CourierRunner>[0]["config"] {
+  #configOf(guest: string, spec: RecoverySpec): ConstructorParameters<typeof CourierRunner>[0]["config"] {
     const { node, runDirectory } = this.#options;
     return {
-      order,
+      order: spec,
       node,
       sourceSocket: join(runDirectory, guest, SOURCE_SOCKET),
-      superseded: this.#findSupersession(guest, order),
+      superseded: this.#findSupersession(guest, spec),
     };
   }
 
   /**
    * Why the VM is stopped here, as received by this agent or an earlier one. Omits the failback point, which needs the vault.
    */
-  #findSupersession(guest: string, order: RecoverySpec): Supersession | undefined {
-    const { location = readOtherSite({ guest, order }) ?? null } = this.#guests.get(guest) ?? {};
-    if (location === null || isFailbackOrder(order) || !this.#mustPause(guest, order, location)) {
+  #findSupersession(guest: string, spec: RecoverySpec): Supersession | undefined {
+    const { location = readOtherSite({ guest, spec }) ?? null } = this.#guests.get(guest) ?? {};
+    if (location === null || isFailbackSpec(spec) || !this.#mustPause(guest, spec, location)) {
       return undefined;
     }
     const { generation, by, reason, at, isPlanned } = location;
@@ -308,18 +308,18 @@ export class CourierSupervisor {
   #stop(guest: string): void {
     const entry = this.#guests.get(guest);
     if (entry !== undefined) {
-      clearTimeout(entry.stopping);
+      clearTimeout(entry.stopTimer);
       entry.courier?.stop();
       entry.failback?.end(false);
-      entry.stopping = undefined;
+      entry.stopTimer = undefined;
       entry.courier = undefined;
       this.#options.onChanged(guest);
     }
   }
 
   #divideBandwidth(): void {
-    const couriers = [...this.#guests].flatMap(([guest, { order, courier }]) =>
-      courier === undefined ? [] : [{ guest, order, isSending: courier.isSending }],
+    const couriers = [...this.#guests].flatMap(([guest, { spec, courier }]) =>
+      courier === undefined ? [] : [{ guest, spec, isSending: courier.isSending }],
     );
     const shares = planCourierShares(couriers, Date.now());
     for (const { guest } of couriers) {
@@ -354,9 +354,9 @@ export class CourierSupervisor {
   async #queryLocation(guest: string, entry: Guest, timeoutMs: number): Promise<GuestLocation | null> {
     try {
       // A guest that kept running here cannot fail back, because its two histories have diverged.
-      const takesBack = this.#mustPause(guest, entry.order, entry.location);
-      const superseded = this.#findSupersession(guest, entry.order);
-      const location = await queryOtherSite({ order: entry.order, takesBack, timeoutMs, superseded });
+      const canFailBack = this.#mustPause(guest, entry.spec, entry.location);
+      const superseded = this.#findSupersession(guest, entry.spec);
+      const location = await queryOtherSite({ spec: entry.spec, canFailBack, timeoutMs, superseded });
       entry.isVaultReachable = true;
       entry.isUnknownToVault = location === "forgotten";
       return location === "forgotten" ? (superseded ?? null) : location;
@@ -367,8 +367,8 @@ export class CourierSupervisor {
   }
 
   /** Whether the guest must pause here while another site runs it. After a partial failback its disks are unusable. */
-  #mustPause(guest: string, order: RecoverySpec, location: Guest["location"]): boolean {
-    return order.whenSuperseded !== "Alert" || location?.isPlanned === true || this.#failbacks.isMarked(guest);
+  #mustPause(guest: string, spec: RecoverySpec, location: Guest["location"]): boolean {
+    return spec.whenSuperseded !== "Alert" || location?.isPlanned === true || this.#failbacks.isMarked(guest);
   }
 
   /** Records the guest's location as reported by the vault. Returns the location sent to the engine. */
@@ -380,8 +380,8 @@ export class CourierSupervisor {
     if (JSON.stringify(entry.location) !== JSON.stringify(location)) {
       entry.location = location;
       entry.isUnknownToVault &&= location !== null;
-      entry.courier?.configure(this.#configOf(guest, entry.order));
-      saveOtherSite({ guest, order: entry.order }, location, this.#options.log);
+      entry.courier?.configure(this.#configOf(guest, entry.spec));
+      saveOtherSite({ guest, spec: entry.spec }, location, this.#options.log);
       this.#options.onChanged(guest);
     }
     if (location?.returnPoint === undefined) {
@@ -391,7 +391,7 @@ export class CourierSupervisor {
   }
 
   #notifyEngine(guest: string, entry: Guest, location: GuestLocation | null): GuestLocation | null {
-    const site = this.#mustPause(guest, entry.order, location) ? location : null;
+    const site = this.#mustPause(guest, entry.spec, location) ? location : null;
     if (JSON.stringify(entry.otherSite) !== JSON.stringify(site)) {
       entry.otherSite = site;
       this.#options.onOtherSite(guest, site);

@@ -63,9 +63,9 @@ export class FailbackMarkers {
   }
 
   async remove(marked: MarkedGuest): Promise<void> {
-    for (let mark = await this.find(marked); mark !== undefined; mark = await this.find(marked)) {
-      await rm(mark.path, { force: true });
-      await syncPath(dirname(mark.path));
+    for (let marker = await this.find(marked); marker !== undefined; marker = await this.find(marked)) {
+      await rm(marker.path, { force: true });
+      await syncPath(dirname(marker.path));
     }
   }
 

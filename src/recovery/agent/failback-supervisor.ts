@@ -9,7 +9,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DiskAssignment, FoundGuest, GuestAssignment } from "../../replication/core/assignment.ts";
 import type { CourierConfig, RecoverySpec, GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
-import type { MarkedFailbackOrder } from "../core/wire/failback-marker.ts";
+import type { MarkedFailbackSpec } from "../core/wire/failback-marker.ts";
 import { CHANGED_BLOCKS_HEADER_FILE } from "../../replication/core/journal/source-port.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
@@ -23,7 +23,7 @@ export type CourierEnvironment = {
   readonly node: string;
   readonly runDirectory: string;
   /** Persistent directory on the node for failback markers; see failback-markers.ts. */
-  readonly markDirectory?: string | undefined;
+  readonly markerDirectory?: string | undefined;
   /** A courier is started like an engine, with main/courier.ts as its module. */
   readonly program: () => EngineProgram;
   readonly log: Log;
@@ -33,14 +33,14 @@ export type CourierEnvironment = {
 
 type Options = CourierEnvironment & {
   readonly guests: ReadonlyMap<string, FailbackState>;
-  readonly configOf: (guest: string, order: RecoverySpec) => CourierConfig;
+  readonly configOf: (guest: string, spec: RecoverySpec) => CourierConfig;
   /** The disks hold the point, and the vault has released the guest. */
   readonly onFailbackComplete: (guest: string) => void;
 };
 
 /** The state of a guest that is shared with the CourierSupervisor. */
 export type FailbackState = {
-  order: RecoverySpec;
+  spec: RecoverySpec;
   disks: readonly DiskAssignment[];
   courier: CourierRunner | undefined;
   /** The guest's location in the vault's last response; undefined until the first one. */
@@ -62,7 +62,7 @@ export class FailbackSupervisor {
   readonly #options: Options;
   /** The disks of all guests of the node, with or without recovery points. */
   #disks = new Map<string, readonly DiskAssignment[]>();
-  readonly #marks: FailbackMarkers;
+  readonly #markers: FailbackMarkers;
   /** The guests whose disks were last seen to be marked. */
   readonly #marked = new Set<string>();
   /** The guests of which this side is a standby in sync. */
@@ -70,7 +70,7 @@ export class FailbackSupervisor {
 
   constructor(options: Options) {
     this.#options = options;
-    this.#marks = new FailbackMarkers(options.markDirectory);
+    this.#markers = new FailbackMarkers(options.markerDirectory);
   }
 
   reconcile(assignments: readonly GuestAssignment[]): void {
@@ -82,9 +82,9 @@ export class FailbackSupervisor {
   }
 
   /** Reads the marker from disk, for {@link isMarked}. */
-  async refreshMark(guest: string): Promise<void> {
-    const mark = await this.#marks.find(this.#withDisks(guest));
-    if (mark === undefined) {
+  async refreshMarker(guest: string): Promise<void> {
+    const marker = await this.#markers.find(this.#withDisks(guest));
+    if (marker === undefined) {
       this.#marked.delete(guest);
     } else {
       this.#marked.add(guest);
@@ -107,24 +107,24 @@ export class FailbackSupervisor {
    * A failback is complete when the disks hold a full point and the vault has released the guest. Its marker is then removed.
    */
   async assertDisksConsistent(guest: string): Promise<void> {
-    const mark = await this.#marks.find(this.#withDisks(guest));
-    if (mark === undefined) {
+    const marker = await this.#markers.find(this.#withDisks(guest));
+    if (marker === undefined) {
       return;
     }
     const entry = this.#options.guests.get(guest);
-    if (mark.isConsistent && entry?.location === null && entry.isVaultReachable) {
+    if (marker.isConsistent && entry?.location === null && entry.isVaultReachable) {
       return this.#unmark(guest);
     }
     throw new Error(
       `the VM's disks on ${this.#options.node} hold an incomplete failback, so it cannot boot from them: ` +
         "keep or re-enable its disaster recovery, and finish the failback with `twinrun vault failback` at the vault, or with " +
         "`kubectl twinrun recovery failback` in the cluster that runs the VM; " +
-        `if the vault is lost, restore the disks and then delete ${mark.path} on that node`,
+        `if the vault is lost, restore the disks and then delete ${marker.path} on that node`,
     );
   }
 
   async #unmark(guest: string): Promise<void> {
-    await this.#marks.remove(this.#withDisks(guest));
+    await this.#markers.remove(this.#withDisks(guest));
     this.#marked.delete(guest);
   }
 
@@ -147,8 +147,8 @@ export class FailbackSupervisor {
       let isRestored = !signal.aborted && entry.location === null;
       if (!signal.aborted && point !== undefined) {
         const hasRun = watchForRun(qemu, AbortSignal.any([signal, done.signal]));
-        const order = { point, ...volumes, qmpPath: qemu.qmpPath };
-        isRestored = await this.restoreDisks(guest, entry, { ...order, aborted: hasRun });
+        const spec = { point, ...volumes, qmpPath: qemu.qmpPath };
+        isRestored = await this.restoreDisks(guest, entry, { ...spec, aborted: hasRun });
         done.abort();
         await this.#refuseIfRun(guest, await hasRun);
       }
@@ -174,15 +174,15 @@ export class FailbackSupervisor {
   async restoreDisks(
     guest: string,
     entry: FailbackState,
-    { aborted, ...order }: MarkedFailbackOrder & { readonly aborted?: Promise<unknown> },
+    { aborted, ...spec }: MarkedFailbackSpec & { readonly aborted?: Promise<unknown> },
   ): Promise<boolean> {
     removeFinalPoint(join(this.#options.runDirectory, guest));
-    const markPath = await this.#marks.set(this.#withDisks(guest));
+    const markPath = await this.#markers.set(this.#withDisks(guest));
     this.#marked.add(guest);
     if (this.#options.guests.get(guest) !== entry) {
       return false;
     }
-    const failback = (entry.failback ??= this.#startFailback(guest, entry, { ...order, markPath }));
+    const failback = (entry.failback ??= this.#startFailback(guest, entry, { ...spec, markPath }));
     void aborted?.then(() => {
       if (entry.failback === failback) {
         failback.end(false);
@@ -196,7 +196,7 @@ export class FailbackSupervisor {
     return isRestored;
   }
 
-  #startFailback(guest: string, entry: FailbackState, failback: MarkedFailbackOrder): ActiveFailback {
+  #startFailback(guest: string, entry: FailbackState, failback: MarkedFailbackSpec): ActiveFailback {
     const { runDirectory, program, log, onChanged } = this.#options;
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const end = (isRestored: boolean): void => {
@@ -212,7 +212,7 @@ export class FailbackSupervisor {
       "starting failback: restoring the VM's disks to the vault's recovery point",
     );
     const courier = new CourierRunner({
-      config: { ...this.#options.configOf(guest, entry.order), returning: failback },
+      config: { ...this.#options.configOf(guest, entry.spec), returning: failback },
       program: program(),
       runDirectory: join(runDirectory, guest),
       log: log.child({ guest }),

@@ -35,9 +35,9 @@ afterEach(async () => {
 const request = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
 const following = { ...request, onProgress: () => undefined, signal: new AbortController().signal };
 
-const waitForMessage = (words: string): Promise<object> =>
-  until(`the engine receives ${words}`, () =>
-    host.listReceived("web").find(({ message }) => JSON.stringify(message).includes(words)),
+const waitForMessage = (text: string): Promise<object> =>
+  until(`the engine receives ${text}`, () =>
+    host.listReceived("web").find(({ message }) => JSON.stringify(message).includes(text)),
   );
 
 /** The guest has written at the vault, and its boot here was refused. */
@@ -101,7 +101,7 @@ test("a partial failback is not booted without the order or with Alert, and can 
   const requestBoot = (): Promise<void> =>
     host.sendFromEngine("web", { tag: "guestWanted", as: "primary", fresh: true });
   truncateSync(path, bytes / 2);
-  const calledOff = vault.moves.failBack(guest, following).catch(() => undefined);
+  const cancelled = vault.moves.failBack(guest, following).catch(() => undefined);
   await host.sendFromEngine("web", { tag: "report", report: buildReport({ role: "primary" }) });
   await until("the failback has started", () => existsSync(`${path}.returning.json`) || undefined);
 
@@ -109,7 +109,7 @@ test("a partial failback is not booted without the order or with Alert, and can 
   await waitForMessage("incomplete failback");
   expect((await host.guest("web"))?.trouble).toContain(`${path}.returning.json`);
   await vault.starts.start(guest, { ...request, from: guest.record.start?.run ?? present(guest.points[0], "a point") });
-  await calledOff;
+  await cancelled;
   await vault.starts.stop(guest, { ...request, givesBack: false });
   host.assign({ ...assignment, recovery: { ...recovery, whenSuperseded: "Alert" } });
   await waitForMessage('"Alert"');

@@ -40,17 +40,17 @@ function openWith(response: string): Promise<PodVolumes> {
   return openPodVolumes(qemu, [{ id: "root", device: "ua-root" }]);
 }
 
-const naming = (file: string): string =>
+const blockResponseFor = (file: string): string =>
   `${JSON.stringify({ id: "disks", return: [{ qdev: "/machine/peripheral/ua-root", inserted: { file } }] })}\n`;
 
 test("a file that QEMU has open is a volume", async () => {
-  const { disks, close } = await openWith(naming("/disk.img"));
+  const { disks, close } = await openWith(blockResponseFor("/disk.img"));
   expect(disks.map(({ path }) => readFileSync(path, "utf8"))).toEqual(["content"]);
   close();
 });
 
 test.each(["/other.img", "/"])("%s is not one", async (file) => {
-  await expect(openWith(naming(file))).rejects.toThrow(failureWith("Error"));
+  await expect(openWith(blockResponseFor(file))).rejects.toThrow(failureWith("Error"));
 });
 
 test("an unterminated line is not buffered without limit", async () => {

@@ -118,7 +118,7 @@ async function startAgent(): Promise<void> {
   couriers = new CourierSupervisor({
     node,
     runDirectory,
-    markDirectory: join(directory, "recovery"),
+    markerDirectory: join(directory, "recovery"),
     program: () => programOf("../../main/courier.ts"),
     log: silentLog,
     onChanged: ignore,

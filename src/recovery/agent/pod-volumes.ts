@@ -11,11 +11,11 @@ import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
 import { queryMonitor } from "../../platform/qemu/qmp-query.ts";
 import { walkInRoot } from "../../platform/linux/pinned-path.ts";
 import type { DiskAssignment, FoundGuest } from "../../replication/core/assignment.ts";
-import type { PodFailbackOrder } from "../core/wire/pod-failback.ts";
+import type { PodFailbackSpec } from "../core/wire/pod-failback.ts";
 import { isAlive } from "../../platform/linux/linux-process.ts";
 import { isOpenIn } from "../../platform/linux/pod-descriptors.ts";
 
-export type PodVolumes = Omit<PodFailbackOrder, "point"> & { readonly close: () => void };
+export type PodVolumes = Omit<PodFailbackSpec, "point"> & { readonly close: () => void };
 
 /** An entry of QEMU's `query-block`. */
 type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string } };

@@ -9,10 +9,10 @@ import { replaceFileSync, syncPathSync } from "../../platform/linux/atomic-file.
 import type { GuestLocation, RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 
-type GuestRef = { readonly guest: string; readonly order: RecoverySpec };
+type GuestRef = { readonly guest: string; readonly spec: RecoverySpec };
 type StoredSite = { readonly version: 1; readonly uid: string; readonly site: GuestLocation };
 
-const pathOf = ({ guest, order }: GuestRef): string => join(order.directory, `${guest}.elsewhere.json`);
+const pathOf = ({ guest, spec }: GuestRef): string => join(spec.directory, `${guest}.elsewhere.json`);
 
 /** The site is durable on the disk when this returns. A failed write is logged. */
 export function saveOtherSite(ref: GuestRef, site: GuestLocation | null, log: Log): void {
@@ -22,10 +22,10 @@ export function saveOtherSite(ref: GuestRef, site: GuestLocation | null, log: Lo
       rmSync(path, { force: true });
       return;
     }
-    const stored: StoredSite = { version: 1, uid: ref.order.guest.uid, site };
-    mkdirSync(ref.order.directory, { recursive: true, mode: 0o700 });
+    const stored: StoredSite = { version: 1, uid: ref.spec.guest.uid, site };
+    mkdirSync(ref.spec.directory, { recursive: true, mode: 0o700 });
     replaceFileSync(path, JSON.stringify(stored), { flush: true });
-    syncPathSync(ref.order.directory);
+    syncPathSync(ref.spec.directory);
   } catch (error) {
     const message =
       "cannot record that the VM runs at another site, so a power loss would lose this state: free up space there";
@@ -37,7 +37,7 @@ export function saveOtherSite(ref: GuestRef, site: GuestLocation | null, log: Lo
 export function readOtherSite(ref: GuestRef): GuestLocation | undefined {
   try {
     const { version, uid, site } = JSON.parse(readFileSync(pathOf(ref), "utf8")) as StoredSite;
-    return (version as number) === 1 && uid === ref.order.guest.uid ? site : undefined;
+    return (version as number) === 1 && uid === ref.spec.guest.uid ? site : undefined;
   } catch {
     return undefined;
   }

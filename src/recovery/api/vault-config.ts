@@ -10,9 +10,9 @@ const path = (description: string): z.ZodString => {
   return z.string(message).regex(/^\/[^\0]*$/, message);
 };
 
-const integer = (description: string, low: number, high: number): z.ZodNumber => {
-  const message = `${description}, a whole number from ${low} to ${high}`;
-  return z.int(message).min(low, message).max(high, message);
+const integer = (description: string, min: number, max: number): z.ZodNumber => {
+  const message = `${description}, a whole number from ${min} to ${max}`;
+  return z.int(message).min(min, message).max(max, message);
 };
 
 /** A schema that parses a duration into milliseconds. */
@@ -60,7 +60,7 @@ const network = object("an object with bridge or tap", {
     .describe("The tap device to use."),
 }).refine(({ bridge, tap }) => (bridge === undefined) !== (tap === undefined), "must have either bridge or tap");
 
-const proof = object("an object with port or text", {
+const bootCheck = object("an object with port or text", {
   port: integer("a TCP port of the VM", 1, 65_535)
     .optional()
     .describe("A TCP port of the VM that must accept connections."),
@@ -86,7 +86,7 @@ const guest = object("an object such as { proof: { port: 5432 } }", {
     .max(4_096, "the kernel's command line")
     .optional()
     .describe("The kernel command line. Requires `kernel`."),
-  proof: proof.optional().describe("Overrides the `proof` of `tests` for this VM."),
+  proof: bootCheck.optional().describe("Overrides the `proof` of `tests` for this VM."),
   networks: z
     .array(network, "a list of networks, one for each NIC")
     .max(64, "a list of up to 64")
@@ -173,7 +173,7 @@ const tests = object("an object such as { everyDays: 7 }", {
     .describe("The days between tests of a VM; 0 disables them."),
   at: timeOfDay.default("03:00").describe("The start time, as HH:MM."),
   patienceSeconds: integer("the boot timeout in seconds", 10, 7_200).default(300).describe("The boot timeout."),
-  proof: proof
+  proof: bootCheck
     .optional()
     .describe("The boot check: `port`, `text` or both. Default: a guest agent response or a serial login prompt."),
 });
@@ -316,7 +316,7 @@ export type CopiesConfig = z.output<typeof copies>;
 export type CopiesReaderConfig = z.output<typeof copiesReader>;
 export type SiteConfig = VaultConfig["sites"][string];
 export type RecoveredGuestConfig = SiteConfig["guests"][string];
-export type BootCheck = z.output<typeof proof>;
+export type BootCheck = z.output<typeof bootCheck>;
 export type GuestNetwork = z.output<typeof network>;
 
 /** Throws an InputFailure that lists every error. */

@@ -34,7 +34,7 @@ afterAll(async () => {
 
 const connect = (): Promise<VaultReader> =>
   VaultReader.open({ target: { host: "127.0.0.1", port: bench.port }, credentials });
-const fillingOf = (point: number): PointFillOptions => ({
+const fillOptionsOf = (point: number): PointFillOptions => ({
   path: join(bench.directory, "disk.img"),
   disk: { guest: "web", point, disk: 0, bytes },
   connect,
@@ -53,7 +53,7 @@ test("what a guest wrote after its volume was filled follows when it has stopped
   await courier.ask(helloOf("web", bytes), "welcome");
   await courier.send(encodeBlocks(0, [{ offset: 0, bytes }], disk));
   await sendPoint(courier, "first");
-  await fillFromPoint(fillingOf(1));
+  await fillFromPoint(fillOptionsOf(1));
 
   const reader = await connect();
   const moving = reader.supersede({ guest: "web", by: "ann", reason: "repair", isPlanned: true });
@@ -67,10 +67,10 @@ test("what a guest wrote after its volume was filled follows when it has stopped
   expect(await reader.supersede({ guest: "web", by: "ann", reason: "repair", isPlanned: true })).toBe(1);
   reader.close();
 
-  await updateToPoint(fillingOf(2), 1);
-  expect(readFileSync(fillingOf(2).path).equals(disk)).toBe(true);
+  await updateToPoint(fillOptionsOf(2), 1);
+  expect(readFileSync(fillOptionsOf(2).path).equals(disk)).toBe(true);
   // The changes since a merged point are unknown.
-  await updateToPoint(fillingOf(1), 99);
-  await updateToPoint(fillingOf(2), 99);
-  expect(readFileSync(fillingOf(2).path).equals(disk)).toBe(true);
+  await updateToPoint(fillOptionsOf(1), 99);
+  await updateToPoint(fillOptionsOf(2), 99);
+  expect(readFileSync(fillOptionsOf(2).path).equals(disk)).toBe(true);
 });

@@ -11,8 +11,8 @@ import { type DiskRun, HASH_BYTES } from "../core/wire/vault-wire.ts";
 import {
   assertTransient,
   fillFromPoint,
-  PAUSE_MS,
-  PAUSE_MS_MAX,
+  FILL_RETRY_MS,
+  FILL_RETRY_MS_MAX,
   type PointFillOptions,
   type PointSource,
   writeFrame,
@@ -26,7 +26,7 @@ const ZEROS = Buffer.alloc(1024 * 1024);
 
 /** `since`: the number of the earlier point. If the file does not exist, the full disk is read. */
 export async function updateToPoint(options: PointFillOptions, since: number): Promise<void> {
-  const { path, disk, connect, onError, pauseMs = PAUSE_MS } = options;
+  const { path, disk, connect, onError, retryDelayMs = FILL_RETRY_MS } = options;
   const exists = await stat(path).then(Boolean, () => false);
   if (!exists) {
     return fillFromPoint(options);
@@ -42,7 +42,7 @@ export async function updateToPoint(options: PointFillOptions, since: number): P
       } catch (error) {
         assertTransient(error, { bytes: disk.bytes, failures });
         onError(error as Error);
-        await sleep(Math.min(PAUSE_MS_MAX, pauseMs * 2 ** (failures - 1)));
+        await sleep(Math.min(FILL_RETRY_MS_MAX, retryDelayMs * 2 ** (failures - 1)));
       } finally {
         source?.close();
       }

@@ -51,7 +51,7 @@ function fill(change: Partial<PointFillOptions> = {}): Promise<void> {
     onProgress: () => undefined,
     onError: ({ message }) => errors.push(message),
     partBytes: MIB,
-    pauseMs: 1,
+    retryDelayMs: 1,
     ...change,
   });
 }

@@ -32,15 +32,15 @@ export type PointFillOptions = {
   /** Called for each error that is retried. */
   readonly onError: (error: Error) => void;
   readonly partBytes?: number | undefined;
-  readonly pauseMs?: number | undefined;
+  readonly retryDelayMs?: number | undefined;
 };
 
 export class FillFailure extends Failure<{ readonly code: "VolumeTooSmall" | "VaultGone" }> {}
 
 /** The size of one request, and so the most that is repeated after an interruption. */
 const PART_BYTES = 64 * 2 ** 20;
-export const PAUSE_MS = 1_000;
-export const PAUSE_MS_MAX = 30_000;
+export const FILL_RETRY_MS = 1_000;
+export const FILL_RETRY_MS_MAX = 30_000;
 /** Consecutive attempts without progress before the download fails. */
 const ATTEMPTS_MAX = 10;
 const decompress = promisify(zstdDecompress);
@@ -93,7 +93,7 @@ const tooSmall = (bytes: number, freeBytes: number): FillFailure =>
 type CopyState = { readonly volume: RawVolume; readonly position: Position; readonly from: number };
 
 async function copyParts(options: PointFillOptions, { volume, position, from }: CopyState): Promise<void> {
-  const { disk, connect, onProgress, onError, partBytes = PART_BYTES, pauseMs = PAUSE_MS } = options;
+  const { disk, connect, onProgress, onError, partBytes = PART_BYTES, retryDelayMs = FILL_RETRY_MS } = options;
   let [at, failures] = [from, 0];
   let source: PointSource | undefined;
   onProgress(at);
@@ -115,7 +115,7 @@ async function copyParts(options: PointFillOptions, { volume, position, from }: 
       failures += 1;
       assertTransient(error, { bytes: disk.bytes, failures });
       onError(error as Error);
-      await sleep(Math.min(PAUSE_MS_MAX, pauseMs * 2 ** (failures - 1)));
+      await sleep(Math.min(FILL_RETRY_MS_MAX, retryDelayMs * 2 ** (failures - 1)));
     }
   }
   source?.close();

@@ -88,8 +88,8 @@ export class VaultReader {
 
   /** With a name, returns that guest with its manifest; with null, all guests that this reader may see, without manifests. */
   async listGuests(name: string | null, scope: GuestScope = {}): Promise<readonly StoredGuest[]> {
-    const known = this.#socket.alpnProtocol === VAULT_PROTOCOL_1 ? {} : scope;
-    const { guests } = await this.#request({ tag: "guestsWanted", name, ...known }, "guests");
+    const supportedScope = this.#socket.alpnProtocol === VAULT_PROTOCOL_1 ? {} : scope;
+    const { guests } = await this.#request({ tag: "guestsWanted", name, ...supportedScope }, "guests");
     return guests;
   }
 
@@ -117,11 +117,11 @@ export class VaultReader {
     return { phase, readBytes, obstacle };
   }
 
-  /** Returns null if the source site may run the guest. `takesBack`: that site can perform a failback. */
-  async findOtherSite(guest: string, takesBack: boolean, known?: GuestLocation): Promise<GuestLocation | null> {
+  /** Returns null if the source site may run the guest. `canFailBack`: that site can perform a failback. */
+  async findOtherSite(guest: string, canFailBack: boolean, known?: GuestLocation): Promise<GuestLocation | null> {
     const isSent = known !== undefined && this.#socket.alpnProtocol !== VAULT_PROTOCOL_1;
     const superseded = isSent ? { generation: known.generation, at: known.at } : undefined;
-    const { elsewhere } = await this.#request({ tag: "siteWanted", guest, takesBack, superseded }, "site");
+    const { elsewhere } = await this.#request({ tag: "siteWanted", guest, takesBack: canFailBack, superseded }, "site");
     return elsewhere;
   }
 

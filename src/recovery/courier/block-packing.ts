@@ -23,14 +23,18 @@ export function packRuns(
   zeros: readonly DiskZeros[],
 ): { readonly blocks: readonly PackedRuns[]; readonly zeros: readonly PackedRuns[] } {
   const extents = [...blocks.flatMap(splitZeros), ...zeros.map((run): Extent => ({ ...run, data: null }))];
-  extents.sort((one, other) => one.disk - other.disk || one.offset - other.offset);
+  extents.sort((a, b) => a.disk - b.disk || a.offset - b.offset);
   const ofKind = (isZero: boolean): readonly PackedRuns[] =>
     [
       ...Map.groupBy(
         extents.filter(({ data }) => (data === null) === isZero),
         ({ disk }) => disk,
       ),
-    ].map(([disk, own]) => ({ disk, runs: joinRuns(own), parts: own.flatMap(({ data }) => data ?? []) }));
+    ].map(([disk, diskExtents]) => ({
+      disk,
+      runs: joinRuns(diskExtents),
+      parts: diskExtents.flatMap(({ data }) => data ?? []),
+    }));
   return { blocks: ofKind(false), zeros: ofKind(true) };
 }
 

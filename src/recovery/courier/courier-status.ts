@@ -32,7 +32,7 @@ type VaultUpdate = Pick<Extract<FromVault, { tag: "welcome" }>, "points" | "outl
 const TOO_SOON = "the point was taken before that could be done";
 const EMPTY_BACKLOG: Backlog = { loggedBytes: 0, markedBytes: 0 };
 
-const isVerdict = (test: PointSummary["test"]): boolean => test !== undefined && test.isUnknown !== true;
+const isConclusive = (test: PointSummary["test"]): boolean => test !== undefined && test.isUnknown !== true;
 
 export class CourierStatus {
   state: CourierReport["state"] = "connecting";
@@ -69,9 +69,9 @@ export class CourierStatus {
 
   onVaultUpdate({ points, outlook: vaultHealth = {}, nowMs }: VaultUpdate, now: Now): void {
     // A site's status has only "passed" and "failed". An inconclusive test must not look like a failure there.
-    this.#points = points.map(({ test, ...point }) => (isVerdict(test) ? { ...point, test } : point));
+    this.#points = points.map(({ test, ...point }) => (isConclusive(test) ? { ...point, test } : point));
     const { lastTest, ...others } = vaultHealth;
-    this.#vaultHealth = isVerdict(lastTest) ? vaultHealth : others;
+    this.#vaultHealth = isConclusive(lastTest) ? vaultHealth : others;
     this.#clockSkewMs = Math.round(nowMs - now.wallMs);
     this.#pointSinceMs ??= now.monotonicMs;
     this.#failure = undefined;
@@ -90,7 +90,7 @@ export class CourierStatus {
   }
 
   /** Resets the freeze state when the spec no longer requests application-consistent points. */
-  forgetFreeze(): void {
+  resetFreeze(): void {
     this.#freezeTriedAtMs = -Infinity;
     this.#notFrozen = undefined;
   }
@@ -180,8 +180,8 @@ export class CourierStatus {
     };
   }
 
-  viewFreeze({ monotonicMs, wallMs }: Now): Pick<FrozenPointView, "points" | "triedForMs" | "nowMs"> {
-    return { points: this.#points, triedForMs: monotonicMs - this.#freezeTriedAtMs, nowMs: wallMs };
+  viewFreeze({ monotonicMs, wallMs }: Now): Pick<FrozenPointView, "points" | "sinceAttemptMs" | "nowMs"> {
+    return { points: this.#points, sinceAttemptMs: monotonicMs - this.#freezeTriedAtMs, nowMs: wallMs };
   }
 
   report(objectiveSeconds: number, now: Now): CourierReport {

@@ -8,7 +8,7 @@ import {
 } from "./cut-schedule.ts";
 
 const MIB = 1024 * 1024;
-const calm: CutView = {
+const baseline: CutView = {
   rpoMs: 60_000,
   sinceCutMs: 10_000,
   ageMs: 10_000,
@@ -31,15 +31,15 @@ test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
     waitMs: 0,
   },
   { when: "something has to be copied first", view: { backlog: { loggedBytes: 0, markedBytes: 1 } }, waitMs: 0 },
-  { when: "the log is filling", view: { backlog: { ...calm.backlog, isLogFilling: true } }, waitMs: 0 },
+  { when: "the log is filling", view: { backlog: { ...baseline.backlog, isLogFilling: true } }, waitMs: 0 },
   { when: "the last cut was a moment ago", view: { sinceCutMs: 300, ageMs: Infinity }, waitMs: 700 },
 ])("$when", ({ view, waitMs }) => {
-  expect(decideCutWaitMs({ ...calm, ...view })).toBe(waitMs);
+  expect(decideCutWaitMs({ ...baseline, ...view })).toBe(waitMs);
 });
 
 test("a steady guest's points are never older than the RPO", () => {
   const rpoMs = 15_000;
-  let [estimate, ageMs, worstMs] = [calm.estimate, Infinity, 0];
+  let [estimate, ageMs, worstMs] = [baseline.estimate, Infinity, 0];
   for (let point = 0; point < 50; point += 1) {
     let [sinceCutMs, loggedBytes] = [0, 0];
     while (decideCutWaitMs({ rpoMs, sinceCutMs, ageMs, estimate, backlog: { loggedBytes, markedBytes: 0 } }) > 0) {

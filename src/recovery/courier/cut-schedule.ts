@@ -70,7 +70,7 @@ export type InFlightSegment = {
 };
 
 /** A link that only matches the guest's rate of writes would never catch up. */
-const CATCH_UP = 1.25;
+const CATCH_UP_FACTOR = 1.25;
 const MIB = 1024 * 1024;
 
 /**
@@ -83,7 +83,7 @@ export function findNeededMiBPerSecond(segment: InFlightSegment, rpoMs: number):
     return undefined;
   }
   const totalBytes = sentBytes * (bytes / doneBytes);
-  const neededBytesPerMs = (totalBytes / writtenForMs) * CATCH_UP;
+  const neededBytesPerMs = (totalBytes / writtenForMs) * CATCH_UP_FACTOR;
   const isFastEnough = sentBytes / Math.max(1, inFlightMs) >= neededBytesPerMs;
   return isFastEnough ? undefined : Math.ceil((neededBytesPerMs * 10_000) / MIB) / 10;
 }

@@ -24,7 +24,7 @@ import type {
   StoredGuest,
 } from "../../replication/core/journal/recovery-spec.ts";
 import { viewAtPoint } from "../core/wire/point-view.ts";
-import { type MarkedFailbackOrder, FAILBACK_MARKER } from "../core/wire/failback-marker.ts";
+import { type MarkedFailbackSpec, FAILBACK_MARKER } from "../core/wire/failback-marker.ts";
 import {
   CHANGED_BLOCKS_HEADER_FILE,
   CHANGED_BLOCKS_MARKS_FILE,
@@ -34,11 +34,11 @@ import {
 import { type DiskRun, HASH_BYTES, REQUESTED_RUNS_MAX } from "../core/wire/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { listDiffering, readDiskExtents, roundUpToSectors } from "./disk-shipping.ts";
-import { MARKED_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
+import { MARK_GRANULE_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
 
 export type DiskFailbackOptions = {
   readonly config: CourierConfig;
-  readonly failback: MarkedFailbackOrder;
+  readonly failback: MarkedFailbackSpec;
   readonly credentials: TlsCredentials;
   readonly signal: AbortSignal;
   /** Called with the bytes of all disks that are done, and their total size. */
@@ -97,7 +97,7 @@ export class DiskFailback {
       const localChanges = await (this.#localChanges ??= this.#readLocalChanges(disks));
       // These writes are not tracked. If they are interrupted, a failback to another point has to compare hashes.
       await rm(join(this.#runDirectory, CHANGED_BLOCKS_HEADER_FILE), { force: true });
-      await this.#mark(FAILBACK_MARKER.partial);
+      await this.#writeMarker(FAILBACK_MARKER.partial);
       await this.#assertNotRun();
       for (const disk of disks) {
         const diskRef = { guest: guest.uid, point: point.number, disk: all.indexOf(disk) };
@@ -105,14 +105,14 @@ export class DiskFailback {
       }
       await this.#assertNotRun();
       await this.#resetLocalChanges(disks, point.id);
-      await this.#mark(FAILBACK_MARKER.consistent);
+      await this.#writeMarker(FAILBACK_MARKER.consistent);
       return await vault.confirmFailback(guest.uid, point.number);
     } finally {
       vault.close();
     }
   }
 
-  async #mark(text: string): Promise<void> {
+  async #writeMarker(text: string): Promise<void> {
     const { markPath } = this.#options.failback;
     if (markPath !== undefined) {
       await writeFile(markPath, text, { mode: 0o600, flush: true });
@@ -173,8 +173,8 @@ export class DiskFailback {
     const requestHashes = (window: MarkedRun): Promise<Buffer> =>
       hashing.readHashes(diskRef, window.first, window.count);
     try {
-      const first = Math.floor(from / MARKED_BYTES);
-      const count = Math.ceil(disk.bytes / MARKED_BYTES) - first;
+      const first = Math.floor(from / MARK_GRANULE_BYTES);
+      const count = Math.ceil(disk.bytes / MARK_GRANULE_BYTES) - first;
       const windows = [...splitRun({ first, count }, WINDOW_GRANULES)];
       let next = windows[0] && requestHashes(windows[0]);
       for (const [index, window] of windows.entries()) {
@@ -184,13 +184,13 @@ export class DiskFailback {
         next?.catch(() => undefined); // It is awaited in its turn, unless this one fails.
         const runs: DiskRun[] = [];
         for await (const extent of readDiskExtents(local.file, { ...disk, path }, window)) {
-          const hashes = vaultHashes.subarray((extent.offset / MARKED_BYTES - window.first) * HASH_BYTES);
+          const hashes = vaultHashes.subarray((extent.offset / MARK_GRANULE_BYTES - window.first) * HASH_BYTES);
           runs.push(...[...listDiffering(extent, hashes)].map(({ offset, bytes }) => ({ offset, bytes })));
         }
         if (runs.length > 0) {
           await vault.readDifference({ ...diskRef, since: [], runs, from: 0 }, writer.writeFrame);
         }
-        this.#recordProgress(work, Math.min(disk.bytes, (window.first + window.count) * MARKED_BYTES));
+        this.#recordProgress(work, Math.min(disk.bytes, (window.first + window.count) * MARK_GRANULE_BYTES));
       }
     } finally {
       hashing.close();
@@ -216,10 +216,10 @@ export class DiskFailback {
   async #openDisk(disk: StoredDisk): Promise<OpenedDisk> {
     const path = this.#pathOf(disk);
     const opened = await openForWriting(path).catch((cause: unknown) => {
-      const why = cause instanceof Error ? cause.message : String(cause);
+      const detail = cause instanceof Error ? cause.message : String(cause);
       throw new CourierFailure(
         { code: "DiskReadFailed" },
-        `disk ${disk.id} cannot be written: ${why}; repair its volume`,
+        `disk ${disk.id} cannot be written: ${detail}; repair its volume`,
       );
     });
     // KubeVirt enlarges the file of a volume whenever it makes a pod for it, so a longer one is usual.
@@ -240,7 +240,7 @@ export class DiskFailback {
       if ((version as number) !== CHANGED_BLOCKS_VERSION || writer !== null || points.length === 0 || !isSame) {
         return undefined;
       }
-      const granuleCounts = marked.map(({ bytes }) => Math.ceil(bytes / MARKED_BYTES));
+      const granuleCounts = marked.map(({ bytes }) => Math.ceil(bytes / MARK_GRANULE_BYTES));
       const marks = { path: join(this.#runDirectory, CHANGED_BLOCKS_MARKS_FILE), granuleCounts };
       const sizes = new Map(disks.map(({ id, bytes }) => [id, bytes]));
       return {
@@ -269,7 +269,7 @@ export class DiskFailback {
     if (!hasSizesOf(sizes, disks)) {
       return;
     }
-    const marksBytes = sizes.reduce((sum, { bytes }) => sum + Math.ceil(Math.ceil(bytes / MARKED_BYTES) / 8), 0);
+    const marksBytes = sizes.reduce((sum, { bytes }) => sum + Math.ceil(Math.ceil(bytes / MARK_GRANULE_BYTES) / 8), 0);
     await writeFile(join(this.#runDirectory, CHANGED_BLOCKS_MARKS_FILE), Buffer.alloc(marksBytes), { mode: 0o600 });
     const stamps = Object.fromEntries(local.map(({ id, path }) => [id, readFileStamp(path)]));
     const header: ChangedBlocksHeader = {
@@ -303,8 +303,8 @@ async function measure(id: string, path: string): Promise<StoredDisk> {
 async function listMarked(marked: AsyncIterable<MarkedRun>, diskBytes: number): Promise<readonly DiskRun[]> {
   const runs: DiskRun[] = [];
   for await (const { first, count } of marked) {
-    const offset = first * MARKED_BYTES;
-    runs.push({ offset, bytes: Math.min(count * MARKED_BYTES, diskBytes - offset) });
+    const offset = first * MARK_GRANULE_BYTES;
+    runs.push({ offset, bytes: Math.min(count * MARK_GRANULE_BYTES, diskBytes - offset) });
   }
   return runs;
 }

@@ -8,12 +8,12 @@ import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import { HASH_BYTES, type VaultFrame } from "../core/wire/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { type DiskShipping, shipDisk } from "./disk-shipping.ts";
-import { MARKED_BYTES, type MarkedRun } from "./marked-runs.ts";
+import { MARK_GRANULE_BYTES, type MarkedRun } from "./marked-runs.ts";
 import { PointStream } from "./point-stream.ts";
 
 const GIB = 1024 ** 3;
 const bytes = 64 * GIB;
-const all: MarkedRun = { first: 0, count: bytes / MARKED_BYTES };
+const all: MarkedRun = { first: 0, count: bytes / MARK_GRANULE_BYTES };
 
 let directory: string;
 let path: string;
@@ -70,10 +70,10 @@ test("only differences are sent: data to an empty vault, and also zeros to one t
   expect(empty.frames.filter(({ tag }) => tag === "blocks")).toEqual([expect.objectContaining(data)]);
   expect(requests.reduce((sum, { count }) => sum + count, 0)).toBe(all.count);
   const zeros = empty.frames.flatMap((frame) => (frame.tag === "zeros" ? frame.runs : []));
-  expect(zeros.reduce((sum, run) => sum + run.bytes, 0)).toBeLessThan(MARKED_BYTES);
+  expect(zeros.reduce((sum, run) => sum + run.bytes, 0)).toBeLessThan(MARK_GRANULE_BYTES);
   const full = await ship({ runs: [{ first: 5, count: 2 }], requestHashes: respond(1) });
   expect(full.frames).toEqual([
-    { tag: "zeros", disk: 0, runs: [{ offset: 5 * MARKED_BYTES, bytes: 2 * MARKED_BYTES }] },
+    { tag: "zeros", disk: 0, runs: [{ offset: 5 * MARK_GRANULE_BYTES, bytes: 2 * MARK_GRANULE_BYTES }] },
   ]);
 });
 

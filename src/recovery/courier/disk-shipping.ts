@@ -10,7 +10,7 @@ import { findData } from "../../platform/memory/sparse-file.ts";
 import { HASH_BYTES, SECTOR_BYTES } from "../core/wire/vault-wire.ts";
 import type { LoggedDisk } from "../../replication/core/journal/source-port.ts";
 import { CourierFailure } from "./courier-failure.ts";
-import { MARKED_BYTES, type MarkedRun, splitRun } from "./marked-runs.ts";
+import { MARK_GRANULE_BYTES, type MarkedRun, splitRun } from "./marked-runs.ts";
 import type { PointStream } from "./point-stream.ts";
 
 export type DiskShipping = {
@@ -41,7 +41,7 @@ const AHEAD_GRANULES = 2 * REQUEST_GRANULES;
 const AHEAD_RUNS = 64;
 const READ_BYTES = 1024 * 1024;
 const ZERO_HASH = Buffer.alloc(HASH_BYTES);
-const ZEROS = Buffer.alloc(MARKED_BYTES);
+const ZEROS = Buffer.alloc(MARK_GRANULE_BYTES);
 
 export async function shipDisk(shipping: DiskShipping): Promise<void> {
   const { source } = shipping;
@@ -69,7 +69,7 @@ async function shipRun(
   { run, hashes }: RunWithHashes,
 ): Promise<void> {
   for await (const extent of readRun(run)) {
-    const vaultHashes = hashes?.subarray((extent.offset / MARKED_BYTES - run.first) * HASH_BYTES);
+    const vaultHashes = hashes?.subarray((extent.offset / MARK_GRANULE_BYTES - run.first) * HASH_BYTES);
     for (const part of vaultHashes === undefined ? [extent] : listDiffering(extent, vaultHashes)) {
       await addExtent(shipping, part);
     }
@@ -96,10 +96,10 @@ export async function findDiffering(
   try {
     const granules: number[] = [];
     for await (const extent of readDiskExtents(file, source, run)) {
-      const vaultHashes = hashes.subarray((extent.offset / MARKED_BYTES - run.first) * HASH_BYTES);
+      const vaultHashes = hashes.subarray((extent.offset / MARK_GRANULE_BYTES - run.first) * HASH_BYTES);
       for (const { offset, bytes } of listDiffering(extent, vaultHashes)) {
         granules.push(
-          ...Array.from({ length: Math.ceil(bytes / MARKED_BYTES) }, (_, at) => offset / MARKED_BYTES + at),
+          ...Array.from({ length: Math.ceil(bytes / MARK_GRANULE_BYTES) }, (_, at) => offset / MARK_GRANULE_BYTES + at),
         );
       }
     }
@@ -144,10 +144,10 @@ export async function* readDiskExtents(
   { id, path, bytes }: LoggedDisk,
   run: MarkedRun,
 ): AsyncGenerator<Extent> {
-  const end = Math.min((run.first + run.count) * MARKED_BYTES, bytes);
-  for (let at = run.first * MARKED_BYTES; at < end;) {
+  const end = Math.min((run.first + run.count) * MARK_GRANULE_BYTES, bytes);
+  for (let at = run.first * MARK_GRANULE_BYTES; at < end;) {
     const dataAt = findData(file.fd, at, end) ?? end;
-    const hole = dataAt === end ? end - at : Math.floor((dataAt - at) / MARKED_BYTES) * MARKED_BYTES;
+    const hole = dataAt === end ? end - at : Math.floor((dataAt - at) / MARK_GRANULE_BYTES) * MARK_GRANULE_BYTES;
     if (hole > 0) {
       yield { offset: at, bytes: hole, data: null };
       at += hole;
@@ -178,15 +178,15 @@ async function readPadded(file: FileHandle, offset: number, length: number): Pro
 
 /** Yields the granules of an extent that differ from the vault's hashes. Neighbouring granules are joined. */
 export function listDiffering(extent: Extent, vaultHashes: Uint8Array): Iterable<Extent> {
-  const isSameHole = extent.data === null && areZeroHashes(vaultHashes, Math.ceil(extent.bytes / MARKED_BYTES));
+  const isSameHole = extent.data === null && areZeroHashes(vaultHashes, Math.ceil(extent.bytes / MARK_GRANULE_BYTES));
   return isSameHole ? [] : compareGranules(extent, vaultHashes);
 }
 
 function* compareGranules({ offset, bytes, data }: Extent, vaultHashes: Uint8Array): Generator<Extent> {
   let start: number | undefined;
-  for (let at = 0; at < bytes; at += MARKED_BYTES) {
-    const hashAt = (at / MARKED_BYTES) * HASH_BYTES;
-    const local = data?.subarray(at, Math.min(bytes, at + MARKED_BYTES)) ?? null;
+  for (let at = 0; at < bytes; at += MARK_GRANULE_BYTES) {
+    const hashAt = (at / MARK_GRANULE_BYTES) * HASH_BYTES;
+    const local = data?.subarray(at, Math.min(bytes, at + MARK_GRANULE_BYTES)) ?? null;
     if (isSame(local, vaultHashes.subarray(hashAt, hashAt + HASH_BYTES))) {
       if (start !== undefined) {
         yield sliceExtent({ offset, bytes, data }, start, at);
@@ -228,8 +228,8 @@ async function addExtent(
 }
 
 function readFailure(id: string, path: string, cause: unknown): CourierFailure {
-  const why = cause instanceof Error ? cause.message : String(cause);
-  const message = `disk ${id} (${path}) cannot be read: ${why}; repair the volume, or move the VM off it`;
+  const detail = cause instanceof Error ? cause.message : String(cause);
+  const message = `disk ${id} (${path}) cannot be read: ${detail}; repair the volume, or move the VM off it`;
   return new CourierFailure({ code: "DiskReadFailed" }, message, { cause });
 }
 

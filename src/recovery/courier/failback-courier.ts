@@ -7,7 +7,7 @@ import type {
   FromCourier,
   FailbackTarget,
 } from "../../replication/core/journal/recovery-spec.ts";
-import type { MarkedFailbackOrder } from "../core/wire/failback-marker.ts";
+import type { MarkedFailbackSpec } from "../core/wire/failback-marker.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 import { type CourierFailure, decideRetryMs, parseCourierFailure } from "./courier-failure.ts";
@@ -17,7 +17,7 @@ type FailbackPoint = FailbackTarget["point"];
 
 export type FailbackCourierOptions = {
   readonly config: CourierConfig;
-  readonly failback: MarkedFailbackOrder;
+  readonly failback: MarkedFailbackSpec;
   readonly sendToAgent: (message: FromCourier) => void;
   readonly log: Log;
 };
@@ -26,7 +26,7 @@ const REPORT_MS = 1_000;
 const POLL_INTERVAL_MS = 500;
 
 type PollOptions = {
-  readonly order: CourierConfig["order"];
+  readonly spec: CourierConfig["order"];
   readonly superseded: CourierConfig["superseded"];
   readonly credentials: TlsCredentials;
   readonly signal: AbortSignal;
@@ -37,13 +37,13 @@ type PollOptions = {
  * this never resolves, and the agent stops the process.
  */
 async function awaitNextPoint(
-  { order, superseded, credentials, signal }: PollOptions,
+  { spec, superseded, credentials, signal }: PollOptions,
   last?: FailbackPoint,
 ): Promise<FailbackPoint | null> {
-  const vault = await VaultReader.open({ target: order.vault, credentials, signal });
+  const vault = await VaultReader.open({ target: spec.vault, credentials, signal });
   try {
     for (;;) {
-      const location = await vault.findOtherSite(order.guest.uid, true, superseded);
+      const location = await vault.findOtherSite(spec.guest.uid, true, superseded);
       if (location === null) {
         return null;
       }
@@ -59,7 +59,7 @@ async function awaitNextPoint(
 
 export class FailbackCourier {
   readonly #options: FailbackCourierOptions;
-  readonly #end = new AbortController();
+  readonly #abortController = new AbortController();
   #remainingBytes = 0;
   #failure: CourierFailure | undefined;
 
@@ -82,12 +82,17 @@ export class FailbackCourier {
       config,
       failback,
       credentials,
-      signal: this.#end.signal,
+      signal: this.#abortController.signal,
       onProgress: (doneBytes, allBytes) => {
         this.#remainingBytes = allBytes - doneBytes;
       },
     });
-    const pollOptions = { order: config.order, superseded: config.superseded, credentials, signal: this.#end.signal };
+    const pollOptions = {
+      spec: config.order,
+      superseded: config.superseded,
+      credentials,
+      signal: this.#abortController.signal,
+    };
     let restored: FailbackPoint | undefined;
     // Each attempt queries the vault, because the point in the configuration is stale if an earlier courier has restored it.
     const restoreNext = async (): Promise<boolean> => {
@@ -117,7 +122,7 @@ export class FailbackCourier {
         const failure = parseCourierFailure(error);
         this.#failure = failure;
         this.#options.log.warn({ error: failure }, `cannot restore the VM's disks yet: ${failure.message}`);
-        await sleep(decideRetryMs(failure.detail.code, failuresCount, Math.random()), this.#end.signal);
+        await sleep(decideRetryMs(failure.detail.code, failuresCount, Math.random()), this.#abortController.signal);
       }
     }
   }

@@ -13,7 +13,7 @@ const view: FrozenPointView = {
   consistency: "Application",
   objectiveSeconds: 60,
   points: [pointOf("Crash", 1), pointOf("Application", 61)],
-  triedForMs: Infinity,
+  sinceAttemptMs: Infinity,
   nowMs,
 };
 
@@ -22,7 +22,7 @@ test.each<[string, Partial<FrozenPointView>, number | undefined]>([
   ["the last one is from the future", { points: [pointOf("Application", -600)] }, 10_000],
   ["there is none", { points: [] }, 10_000],
   ["the last one is newer", { points: [pointOf("Crash", 1), pointOf("Application", 59)] }, undefined],
-  ["it has just failed", { triedForMs: 60_000 }, undefined],
+  ["it has just failed", { sinceAttemptMs: 60_000 }, undefined],
   ["nobody wants any", { consistency: "Crash" }, undefined],
   ["points must not be late for it", { objectiveSeconds: 15 }, 5_000],
   ["the RPO allows more", { objectiveSeconds: 180 }, 30_000],

@@ -50,7 +50,7 @@ export class GuestCourier {
   readonly #throttle = new Throttle();
   #config: CourierConfig;
   /** Aborted to restart the session with a new spec. */
-  #change = new AbortController();
+  #session = new AbortController();
   #source: SourceLink | undefined;
   #ahead: CutAhead | undefined;
   /** Consecutive failures with the same code. */
@@ -86,17 +86,17 @@ export class GuestCourier {
     const needsNewSession = JSON.stringify(sessionKeyOf(message.config)) !== JSON.stringify(sessionKeyOf(this.#config));
     this.#config = message.config;
     if (message.config.order.consistency !== "Application") {
-      this.#status.forgetFreeze();
+      this.#status.resetFreeze();
     }
     if (needsNewSession) {
       this.#restart("the configuration has changed");
     }
   }
 
-  #restart(why: string): void {
-    const change = this.#change;
-    this.#change = new AbortController();
-    change.abort(new CourierFailure({ code: "SourceGone" }, why));
+  #restart(reason: string): void {
+    const session = this.#session;
+    this.#session = new AbortController();
+    session.abort(new CourierFailure({ code: "SourceGone" }, reason));
   }
 
   #readFinalPoint(): FinalPoint | undefined {
@@ -106,7 +106,7 @@ export class GuestCourier {
 
   async run(): Promise<never> {
     for (;;) {
-      const { signal } = this.#change;
+      const { signal } = this.#session;
       try {
         await this.#runSession(signal);
       } catch (error) {
@@ -132,23 +132,23 @@ export class GuestCourier {
   }
 
   async #runSession(signal: AbortSignal): Promise<void> {
-    const { order } = this.#config;
-    const credentials = await TlsCredentials.open(order.tls);
+    const { order: spec } = this.#config;
+    const credentials = await TlsCredentials.open(spec.tls);
     let vault: VaultLink | undefined;
     const close = (): void => vault?.close(signal.reason as CourierFailure);
     signal.addEventListener("abort", close);
     try {
       const connect = (protocols?: readonly string[]): Promise<VaultLink> =>
-        VaultLink.connect({ vault: order.vault, credentials, throttle: this.#throttle, signal, protocols });
+        VaultLink.connect({ vault: spec.vault, credentials, throttle: this.#throttle, signal, protocols });
       const final = this.#readFinalPoint();
       this.#finalId = final?.id;
       const source = final ?? (await this.#openSource(this.#status.newestPoint));
       await this.#assertNotForgotten();
       vault = await connect();
-      vault.onSite = (elsewhere): void => this.#onPlannedMove(elsewhere);
+      vault.onLocation = (location): void => this.#onPlannedMove(location);
       await (source instanceof SourceLink
-        ? this.#serve(await source.begun, vault, order, connect)
-        : this.#sendFinal(source, vault, order));
+        ? this.#serve(await source.handshake, vault, spec, connect)
+        : this.#sendFinal(source, vault, spec));
     } finally {
       signal.removeEventListener("abort", close);
       vault?.close();
@@ -161,11 +161,11 @@ export class GuestCourier {
 
   /** A vault without a record of a superseded VM would accept it as a new one, which the agent would treat as a release. */
   async #assertNotForgotten(): Promise<void> {
-    const { order, superseded } = this.#config;
+    const { order: spec, superseded } = this.#config;
     if (superseded === undefined) {
       return;
     }
-    const query = { order, superseded, takesBack: false, timeoutMs: QUERY_TIMEOUT_MS };
+    const query = { spec, superseded, canFailBack: false, timeoutMs: QUERY_TIMEOUT_MS };
     const response = await queryOtherSite(query).catch((cause: unknown) => {
       throw new CourierFailure({ code: "VaultUnreachable" }, messageOf(cause), { cause });
     });
@@ -176,13 +176,13 @@ export class GuestCourier {
 
   #handshake(
     vault: VaultLink,
-    order: RecoverySpec,
+    spec: RecoverySpec,
     disks: readonly VaultDisk[],
     term: number,
   ): ReturnType<VaultLink["handshake"]> {
     return vault.handshake({
       tag: "hello",
-      ...describeOrder(order),
+      ...helloFieldsOf(spec),
       disks: disks.map(({ id, bytes }) => ({ id, bytes })),
       node: this.#config.node,
       term,
@@ -190,10 +190,10 @@ export class GuestCourier {
     });
   }
 
-  async #sendFinal(point: FinalPoint, vault: VaultLink, order: RecoverySpec): Promise<void> {
+  async #sendFinal(point: FinalPoint, vault: VaultLink, spec: RecoverySpec): Promise<void> {
     const status = this.#status;
     const disks = roundUp(point.disks);
-    const welcome = await this.#handshake(vault, order, disks, point.term);
+    const welcome = await this.#handshake(vault, spec, disks, point.term);
     status.onVaultUpdate(welcome, readNow());
     await sendFinalPoint({ point, welcome, vault, disks, status });
     this.#options.log.info({ point: point.id }, "the vault has the last writes before the shutdown");
@@ -207,23 +207,23 @@ export class GuestCourier {
   async #serve(
     first: SourceHandshake,
     vault: VaultLink,
-    order: RecoverySpec,
+    spec: RecoverySpec,
     connect: (protocols: readonly string[]) => Promise<VaultLink>,
   ): Promise<never> {
     const disks = roundUp(first.disks);
     const sendHello = (link: VaultLink, sent: readonly VaultDisk[]): ReturnType<VaultLink["handshake"]> =>
-      this.#handshake(link, order, sent, first.term);
+      this.#handshake(link, spec, sent, first.term);
     const welcome = await sendHello(vault, disks);
     this.#status.onVaultUpdate(welcome, readNow());
     this.#status.newestPoint = welcome.newestPoint;
     const source = await this.#openSource(welcome.newestPoint);
-    const begun = await source.begun;
-    if (JSON.stringify(roundUp(begun.disks)) !== JSON.stringify(disks)) {
+    const handshake = await source.handshake;
+    if (JSON.stringify(roundUp(handshake.disks)) !== JSON.stringify(disks)) {
       throw new CourierFailure({ code: "SourceGone" }, "the VM's disks have changed");
     }
     const close = (): void => vault.close(source.ended.reason as CourierFailure);
     source.ended.addEventListener("abort", close, { signal: vault.ended });
-    const isKnown = begun.isKnown || source.hasCommitted;
+    const isKnown = handshake.isKnown || source.hasCommitted;
     this.#options.log.info({ newestPoint: welcome.newestPoint, isKnown }, "sending recovery points");
     this.#ahead = new CutAhead(source);
     const memory = new MemoryProducer({
@@ -250,7 +250,7 @@ export class GuestCourier {
       disks,
       isKnown,
       status: this.#status,
-      order: () => this.#config.order,
+      spec: () => this.#config.order,
       onChanged: () => this.#report(),
       onCommitted: () => {
         this.#failures = undefined;
@@ -282,15 +282,15 @@ export class GuestCourier {
       this.#status.backlog = backlog;
     };
     this.#source = source;
-    await source.begun;
+    await source.handshake;
     return source;
   }
 
   /** Passes a planned move on to the agent. The engine then stops the guest for its last point. */
-  #onPlannedMove(elsewhere: GuestLocation | null): void {
-    this.#status.move = elsewhere?.at;
-    if (elsewhere !== null) {
-      const { generation, by, reason, at, isPlanned } = elsewhere;
+  #onPlannedMove(location: GuestLocation | null): void {
+    this.#status.move = location?.at;
+    if (location !== null) {
+      const { generation, by, reason, at, isPlanned } = location;
       this.#options.sendToAgent({ tag: "superseded", generation, by, reason, at, isPlanned });
     }
     this.#report();
@@ -305,15 +305,15 @@ export class GuestCourier {
 }
 
 /** The part of a recovery spec that is sent in `hello`. */
-const describeOrder = ({ guest, objectiveSeconds, tests }: RecoverySpec) => ({
+const helloFieldsOf = ({ guest, objectiveSeconds, tests }: RecoverySpec) => ({
   guest,
   objectiveSeconds,
   testEveryDays: tests?.everyDays,
 });
 
 /** The parts of a configuration whose change needs a new session. */
-function sessionKeyOf({ order, sourceSocket }: CourierConfig): unknown {
-  return [sourceSocket, order.vault, order.tls, describeOrder(order)];
+function sessionKeyOf({ order: spec, sourceSocket }: CourierConfig): unknown {
+  return [sourceSocket, spec.vault, spec.tls, helloFieldsOf(spec)];
 }
 
 const roundUp = (disks: readonly LoggedDisk[]): readonly LoggedDisk[] =>

@@ -46,11 +46,11 @@ async function shipRead(
   const { bytesRead } = await file.read(data, 0, bytes, at);
   assert(bytesRead === bytes, `the log ends before ${at + bytes}`);
   for (const write of writes) {
-    await stream.addBlocks({ ...space.positionOf(write.address), data: cutData(data, at, write) });
+    await stream.addBlocks({ ...space.positionOf(write.address), data: sliceData(data, at, write) });
   }
 }
 
-function cutData(data: Buffer, at: number, { dataAt, bytes }: LoggedWrite): Buffer {
+function sliceData(data: Buffer, at: number, { dataAt, bytes }: LoggedWrite): Buffer {
   const start = (dataAt ?? at) - at;
   return data.subarray(start, start + bytes);
 }

@@ -6,37 +6,37 @@ import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../lib/qe
 import type { SavedArgument, SavedMachine } from "../core/wire/saved-memory.ts";
 
 /**
- * `first` is the implied key of a leading value. `keys` lists the keys sent to the vault; default: all. Paths are
+ * `impliedKey` is the implied key of a leading value. `keys` lists the keys sent to the vault; default: all. Paths are
  * always omitted.
  */
-type ArgumentRule = { readonly as?: string; readonly first: string; readonly keys?: readonly string[] };
+type ArgumentRule = { readonly as?: string; readonly impliedKey: string; readonly keys?: readonly string[] };
 
 const ARGUMENT_RULES: Readonly<Record<string, ArgumentRule>> = {
-  machine: { first: "type" },
-  M: { as: "machine", first: "type" },
-  cpu: { first: "model" },
-  smp: { first: "cpus" },
-  m: { first: "size" },
-  numa: { first: "type" },
-  device: { first: "driver" },
-  global: { first: "driver" },
-  vga: { first: "type" },
-  rtc: { first: "base" },
-  usb: { first: "on", keys: [] },
-  nodefaults: { first: "on", keys: [] },
-  "no-acpi": { first: "on", keys: [] },
-  "no-hpet": { first: "on", keys: [] },
-  serial: { first: "chardev", keys: ["chardev"] },
-  parallel: { first: "chardev", keys: ["chardev"] },
-  chardev: { first: "backend", keys: ["id"] },
-  netdev: { first: "type", keys: ["id"] },
-  audiodev: { first: "driver", keys: ["id"] },
-  object: { first: "qom-type", keys: ["qom-type", "id"] },
-  drive: { first: "file", keys: ["if", "unit", "id"] },
+  machine: { impliedKey: "type" },
+  M: { as: "machine", impliedKey: "type" },
+  cpu: { impliedKey: "model" },
+  smp: { impliedKey: "cpus" },
+  m: { impliedKey: "size" },
+  numa: { impliedKey: "type" },
+  device: { impliedKey: "driver" },
+  global: { impliedKey: "driver" },
+  vga: { impliedKey: "type" },
+  rtc: { impliedKey: "base" },
+  usb: { impliedKey: "on", keys: [] },
+  nodefaults: { impliedKey: "on", keys: [] },
+  "no-acpi": { impliedKey: "on", keys: [] },
+  "no-hpet": { impliedKey: "on", keys: [] },
+  serial: { impliedKey: "chardev", keys: ["chardev"] },
+  parallel: { impliedKey: "chardev", keys: ["chardev"] },
+  chardev: { impliedKey: "backend", keys: ["id"] },
+  netdev: { impliedKey: "type", keys: ["id"] },
+  audiodev: { impliedKey: "driver", keys: ["id"] },
+  object: { impliedKey: "qom-type", keys: ["qom-type", "id"] },
+  drive: { impliedKey: "file", keys: ["if", "unit", "id"] },
 };
 
 /** These arguments change nothing for a running guest, or are covered by other parts of the description. */
-const WITHOUT_EFFECT = new Set([
+const IGNORED_ARGUMENTS = new Set([
   ...[
     "S",
     "accel",
@@ -68,12 +68,12 @@ export function describeMachine({ command, processor, ...machine }: DescribedQem
   const given = [...listArguments(command)];
   const retained = given.flatMap(({ name, value }) => {
     const rule = ARGUMENT_RULES[name];
-    const picked = rule && pickValues(parseQemuValues(value, rule.first), rule);
+    const picked = rule && pickValues(parseQemuValues(value, rule.impliedKey), rule);
     return picked === undefined ? [] : [{ name: rule?.as ?? name, value: encodeQemuValues(picked) }];
   });
   const unknown = given
     .map(({ name }) => name)
-    .filter((name) => ARGUMENT_RULES[name] === undefined && !WITHOUT_EFFECT.has(name));
+    .filter((name) => ARGUMENT_RULES[name] === undefined && !IGNORED_ARGUMENTS.has(name));
   const accelerator = given.some(enablesKvm) ? "kvm" : "tcg";
   const model = parseQemuValues(retained.findLast(({ name }) => name === "cpu")?.value ?? "", "model")["model"];
   const isHostCpu = accelerator === "kvm" && (model === "host" || model === "max");
@@ -85,10 +85,10 @@ const enablesKvm = ({ name, value }: SavedArgument): boolean =>
 
 /** One or two dashes begin an argument's name; what follows without any is its value. */
 function* listArguments(command: readonly string[]): Generator<SavedArgument> {
-  for (const [index, word] of command.entries()) {
-    if (index > 0 && /^--?[A-Za-z]/.test(word)) {
+  for (const [index, arg] of command.entries()) {
+    if (index > 0 && /^--?[A-Za-z]/.test(arg)) {
       const next = command[index + 1] ?? "-";
-      yield { name: word.replace(/^--?/, ""), value: next.startsWith("-") ? "" : next };
+      yield { name: arg.replace(/^--?/, ""), value: next.startsWith("-") ? "" : next };
     }
   }
 }

@@ -5,7 +5,7 @@ import type { MarksFile } from "../../replication/core/journal/source-port.ts";
 import { openSourceFile } from "./source-file.ts";
 
 /** The size of a granule, which one mark or one hash covers. */
-export const MARKED_BYTES = 64 * 1024;
+export const MARK_GRANULE_BYTES = 64 * 1024;
 
 /** Granules of one disk. */
 export type MarkedRun = { readonly first: number; readonly count: number };

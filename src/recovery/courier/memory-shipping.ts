@@ -19,7 +19,7 @@ import type { SourceFile, SourceMemory } from "../../replication/core/journal/so
 import { CourierFailure } from "./courier-failure.ts";
 import { shipRuns, roundUpToSectors } from "./disk-shipping.ts";
 import { describeMachine } from "./machine-description.ts";
-import { MARKED_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
+import { MARK_GRANULE_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
 import type { PointStream } from "./point-stream.ts";
 
 export type MemoryShipping = {
@@ -43,7 +43,7 @@ export async function shipMemory({ memory, stream, requestHashes, endReading }: 
     if (isKnown) {
       await shipPages(guest, readMarks(marks, 0), stream);
     } else {
-      const all = { first: 0, count: Math.ceil((guest.pageCount * PAGE_BYTES) / MARKED_BYTES) };
+      const all = { first: 0, count: Math.ceil((guest.pageCount * PAGE_BYTES) / MARK_GRANULE_BYTES) };
       const shipping = { disk: MEMORY_DISK_INDEX, runs: [all], stream, requestHashes, onDone: () => undefined };
       await shipRuns(shipping, (run) => readGranules(guest, run));
     }
@@ -107,8 +107,8 @@ function* readGranules(
   guest: GuestMemory,
   { first, count }: MarkedRun,
 ): Generator<{ readonly offset: number; readonly bytes: number; readonly data: Buffer }> {
-  const end = Math.min((first + count) * MARKED_BYTES, guest.pageCount * PAGE_BYTES);
-  for (let offset = first * MARKED_BYTES; offset < end; offset += READ_BYTES) {
+  const end = Math.min((first + count) * MARK_GRANULE_BYTES, guest.pageCount * PAGE_BYTES);
+  for (let offset = first * MARK_GRANULE_BYTES; offset < end; offset += READ_BYTES) {
     const bytes = Math.min(READ_BYTES, end - offset);
     yield { offset, bytes, data: readPages(guest, offset / PAGE_BYTES, bytes / PAGE_BYTES) };
   }

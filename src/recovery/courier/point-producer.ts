@@ -18,7 +18,7 @@ import { shipDisk } from "./disk-shipping.ts";
 import { DiskAddressSpace } from "./disk-space.ts";
 import { decideFreezeTimeoutMs, decideGroupTimeoutMs } from "./frozen-points.ts";
 import { shipLog } from "./log-shipping.ts";
-import { countMarks, listRuns, type LoadedMarks, loadMarks, MARKED_BYTES } from "./marked-runs.ts";
+import { countMarks, listRuns, type LoadedMarks, loadMarks, MARK_GRANULE_BYTES } from "./marked-runs.ts";
 import type { MemoryProducer } from "./memory-producer.ts";
 import { PointStream } from "./point-stream.ts";
 import type { ScheduledComparison } from "./scheduled-comparison.ts";
@@ -38,7 +38,7 @@ export type PointProducer = {
   readonly isKnown: boolean;
   readonly status: CourierStatus;
   /** The current recovery spec, which may change between points. */
-  readonly order: () => Pick<RecoverySpec, "objectiveSeconds" | "consistency" | "group">;
+  readonly spec: () => Pick<RecoverySpec, "objectiveSeconds" | "consistency" | "group">;
   /** Called when the status has changed. */
   readonly onChanged: () => void;
   readonly onCommitted: () => void;
@@ -150,14 +150,14 @@ async function catchUp(
 }
 
 async function awaitCut(producer: PointProducer): Promise<void> {
-  const { ahead, source, vault, status, order } = producer;
+  const { ahead, source, vault, status, spec } = producer;
   const ended = AbortSignal.any([source.ended, vault.ended]);
   for (;;) {
     ended.throwIfAborted();
     if (status.state === "current" && status.move === undefined) {
       await producer.comparison.advance();
     }
-    const dueMs = decideCutWaitMs(status.viewCut(order().objectiveSeconds, readNow()));
+    const dueMs = decideCutWaitMs(status.viewCut(spec().objectiveSeconds, readNow()));
     const waitMs = status.isFinalPointCommitted ? POLL_INTERVAL_MS : dueMs;
     if (waitMs === 0 || ahead.isCut || findFreezeTimeout(producer) !== undefined) {
       return;
@@ -168,7 +168,7 @@ async function awaitCut(producer: PointProducer): Promise<void> {
 
 /** During a planned move the guest is paused, so it cannot be frozen or cut with its group. */
 function planCutRequest(producer: PointProducer): CutRequest {
-  const { objectiveSeconds, group } = producer.order();
+  const { objectiveSeconds, group } = producer.spec();
   if (producer.status.move !== undefined) {
     return {};
   }
@@ -182,8 +182,8 @@ function planCutRequest(producer: PointProducer): CutRequest {
  * Returns how long the next cut may wait for a freeze, or undefined if none is wanted. None is wanted when blocks have
  * to be copied first, because that takes longer than a guest may be frozen.
  */
-function findFreezeTimeout({ status, order }: PointProducer): number | undefined {
-  const { objectiveSeconds, consistency = "Crash" } = order();
+function findFreezeTimeout({ status, spec }: PointProducer): number | undefined {
+  const { objectiveSeconds, consistency = "Crash" } = spec();
   const mustCopy = status.backlog.markedBytes > 0 || status.newestPoint === null;
   return mustCopy || status.move !== undefined
     ? undefined
@@ -197,11 +197,11 @@ export async function shipDisks(
   betweenReads?: () => Promise<void>,
 ): Promise<void> {
   status.onCopyStart(
-    scope === "everything" ? disks.reduce((sum, { bytes }) => sum + bytes, 0) : countMarks(scope) * MARKED_BYTES,
+    scope === "everything" ? disks.reduce((sum, { bytes }) => sum + bytes, 0) : countMarks(scope) * MARK_GRANULE_BYTES,
   );
   const mayHaveSome = scope === "everything" || status.mayHavePartialPoint;
   for (const [disk, source] of disks.entries()) {
-    const all = { first: 0, count: Math.ceil(source.bytes / MARKED_BYTES) };
+    const all = { first: 0, count: Math.ceil(source.bytes / MARK_GRANULE_BYTES) };
     await shipDisk({
       disk,
       source,
@@ -215,14 +215,14 @@ export async function shipDisks(
 }
 
 async function commitPoint(
-  { source, vault, status, order, onCommitted, memory }: PointProducer,
+  { source, vault, status, spec, onCommitted, memory }: PointProducer,
   segment: SourceSegment,
   stream: PointStream,
 ): Promise<void> {
   const { number, atMs, epoch, freeze, together, lastOf } = segment;
   const id = randomUUID();
   const kind = freeze?.isFrozen === true ? "Application" : "Crash";
-  const [name, size] = [order().group, together?.groupSize ?? null];
+  const [name, size] = [spec().group, together?.groupSize ?? null];
   const group = name === undefined || size === null ? undefined : { name, size };
   source.offer(number, id);
   const committed = await vault.commitPoint({

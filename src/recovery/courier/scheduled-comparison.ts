@@ -12,7 +12,7 @@ import { COMPARED_GRANULES_MAX, type LoggedDisk } from "../../replication/core/j
 import { CourierFailure } from "./courier-failure.ts";
 import type { CourierStatus } from "./courier-status.ts";
 import { findDiffering } from "./disk-shipping.ts";
-import { MARKED_BYTES } from "./marked-runs.ts";
+import { MARK_GRANULE_BYTES } from "./marked-runs.ts";
 import type { SourceLink } from "./source-link.ts";
 import type { VaultLink } from "./vault-link.ts";
 
@@ -47,7 +47,7 @@ const START = {
   mismatchedBytes: 0,
 } as const;
 
-const countSlices = ({ bytes }: LoggedDisk): number => Math.ceil(bytes / (COMPARED_GRANULES_MAX * MARKED_BYTES));
+const countSlices = ({ bytes }: LoggedDisk): number => Math.ceil(bytes / (COMPARED_GRANULES_MAX * MARK_GRANULE_BYTES));
 
 export class ScheduledComparison {
   readonly #options: ScheduledComparisonOptions;
@@ -84,7 +84,7 @@ export class ScheduledComparison {
       lastSliceAtMs: Date.now(),
       urgentSlices: mismatched > 0 && before.urgentSlices === 0 ? count - 1 : Math.max(0, before.urgentSlices - 1),
       completedAtMs: nextSlice === 0 ? Date.now() : before.completedAtMs,
-      mismatchedBytes: before.mismatchedBytes + mismatched * MARKED_BYTES,
+      mismatchedBytes: before.mismatchedBytes + mismatched * MARK_GRANULE_BYTES,
     });
     this.#report();
   }
@@ -110,7 +110,7 @@ export class ScheduledComparison {
 
   async #compare(index: number, disk: LoggedDisk, first: number): Promise<number> {
     const { source, vault, log } = this.#options;
-    const run = { first, count: Math.min(COMPARED_GRANULES_MAX, Math.ceil(disk.bytes / MARKED_BYTES) - first) };
+    const run = { first, count: Math.min(COMPARED_GRANULES_MAX, Math.ceil(disk.bytes / MARK_GRANULE_BYTES) - first) };
     const hashes = await vault.requestHashes(index, run);
     const differing = await findDiffering(disk, run, hashes);
     const suspects = differing.length === 0 ? [] : await source.findMismatched(index, differing, false);
@@ -121,7 +121,7 @@ export class ScheduledComparison {
     const confirmed = (await findDiffering(disk, run, hashes)).filter((granule) => suspects.includes(granule));
     const { length } = await source.findMismatched(index, confirmed, true);
     if (length > 0) {
-      const found = { disk: disk.id, offset: first * MARKED_BYTES, mismatchedBytes: length * MARKED_BYTES };
+      const found = { disk: disk.id, offset: first * MARK_GRANULE_BYTES, mismatchedBytes: length * MARK_GRANULE_BYTES };
       log.error(
         found,
         "the vault differs from the disk; the next recovery point corrects that, earlier ones may be wrong",

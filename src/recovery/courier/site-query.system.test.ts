@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
-import { FAILBACK_POLICY } from "../../api/failback-order.ts";
+import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
 import { filesOf } from "../../platform/net/pki.ts";
 import { queryOtherSite } from "./site-query.ts";
 
@@ -16,11 +16,11 @@ beforeAll(async () => {
 afterAll(() => bench.remove());
 
 test("a guest unknown to the vault may run, but not one whose failback it has forgotten", async () => {
-  const order = buildRecoveryOrder({ vault: { host: "127.0.0.1", port: bench.port }, tls: filesOf(bench.pki, site) });
-  const query = { order, takesBack: true, timeoutMs: 10_000 };
+  const spec = buildRecoveryOrder({ vault: { host: "127.0.0.1", port: bench.port }, tls: filesOf(bench.pki, site) });
+  const query = { spec, canFailBack: true, timeoutMs: 10_000 };
   expect(await queryOtherSite(query)).toBeNull();
   const superseded = { generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
   expect(await queryOtherSite({ ...query, superseded })).toBe("forgotten");
-  const ofReturn = { ...order, policy: FAILBACK_POLICY, guest: { ...order.guest, uid: "return-1" } };
-  await expect(queryOtherSite({ ...query, order: ofReturn })).rejects.toThrow(failureWith("NotFound"));
+  const failbackOrder = { ...spec, policy: FAILBACK_POLICY, guest: { ...spec.guest, uid: "return-1" } };
+  await expect(queryOtherSite({ ...query, spec: failbackOrder })).rejects.toThrow(failureWith("NotFound"));
 });

@@ -1,13 +1,13 @@
 /** Queries a guest's vault for its location. The query is read-only, and does not displace a connected courier. */
-import { isFailbackOrder } from "../../api/failback-order.ts";
+import { isFailbackSpec } from "../../api/failback-policy.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
 import type { GuestLocation, RecoverySpec, Supersession } from "../../replication/core/journal/recovery-spec.ts";
 
 export type SiteQuery = {
-  readonly order: RecoverySpec;
+  readonly spec: RecoverySpec;
   /** Whether this host can perform a failback. */
-  readonly takesBack: boolean;
+  readonly canFailBack: boolean;
   readonly timeoutMs: number;
   /** Why the VM is stopped here, if it is. */
   readonly superseded?: Supersession | undefined;
@@ -24,12 +24,12 @@ export const explainForgotten = ({ by, at }: Supersession): string =>
  * Rejects when the vault does not answer within the time.
  */
 export async function queryOtherSite({
-  order,
-  takesBack,
+  spec,
+  canFailBack,
   timeoutMs,
   superseded,
 }: SiteQuery): Promise<GuestLocation | null | "forgotten"> {
-  const { vault: target, tls, guest } = order;
+  const { vault: target, tls, guest } = spec;
   const signal = AbortSignal.timeout(timeoutMs);
   const credentials = await TlsCredentials.open(tls);
   try {
@@ -37,14 +37,14 @@ export async function queryOtherSite({
     const disconnect = (): void => vault.close();
     signal.addEventListener("abort", disconnect);
     try {
-      return await vault.findOtherSite(guest.uid, takesBack, superseded);
+      return await vault.findOtherSite(guest.uid, canFailBack, superseded);
     } finally {
       signal.removeEventListener("abort", disconnect);
       vault.close();
     }
   } catch (error) {
     // A vault accepts a failback before it is ordered. If it has lost that record, the source site may be running the guest.
-    if (error instanceof VaultReadFailure && error.detail.code === "NotFound" && !isFailbackOrder(order)) {
+    if (error instanceof VaultReadFailure && error.detail.code === "NotFound" && !isFailbackSpec(spec)) {
       return superseded === undefined ? null : "forgotten";
     }
     throw error;

@@ -16,7 +16,7 @@ import type { Backlog } from "./cut-schedule.ts";
 export type SourceHandshake = Extract<FromSource, { readonly tag: "begun" }>;
 
 export class SourceLink {
-  readonly begun: Promise<SourceHandshake>;
+  readonly handshake: Promise<SourceHandshake>;
   /** The newest point at the vault: the initial one, or a later one that was committed. */
   newestPoint: string | null;
   /** Whether a segment was cut that is not yet part of a committed point. */
@@ -27,7 +27,7 @@ export class SourceLink {
   memoryBytes: number | undefined;
   onBacklog: (backlog: Backlog) => void = () => undefined;
   readonly #socket: Socket;
-  readonly #end = new AbortController();
+  readonly #abortController = new AbortController();
   /** Segments are numbered from 1. */
   #cutsCount = 0;
   readonly #handshakes = new PendingReplies<SourceHandshake>();
@@ -50,13 +50,13 @@ export class SourceLink {
       // The engine is from the same build, so its messages need no validation.
       this.#onMessage(JSON.parse(line) as FromSource);
     });
-    this.begun = this.#handshakes.next();
+    this.handshake = this.#handshakes.next();
     this.#send({ tag: "begin", version: SOURCE_PORT_VERSION, newestPoint });
   }
 
   /** Aborted with a {@link CourierFailure} when the connection ends. */
   get ended(): AbortSignal {
-    return this.#end.signal;
+    return this.#abortController.signal;
   }
 
   cut(request: CutRequest = {}): Promise<SourceSegment> {
@@ -162,12 +162,12 @@ export class SourceLink {
     }
   }
 
-  #fail(why: string): void {
+  #fail(reason: string): void {
     if (this.ended.aborted) {
       return;
     }
-    const failure = new CourierFailure({ code: "SourceGone" }, why);
-    this.#end.abort(failure);
+    const failure = new CourierFailure({ code: "SourceGone" }, reason);
+    this.#abortController.abort(failure);
     this.#socket.destroy();
     this.#handshakes.rejectAll(failure);
     this.#segments.rejectAll(failure);

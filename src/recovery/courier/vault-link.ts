@@ -24,7 +24,7 @@ import {
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { PendingReplies } from "./pending-replies.ts";
 import { CourierFailure } from "./courier-failure.ts";
-import { MARKED_BYTES, type MarkedRun } from "./marked-runs.ts";
+import { MARK_GRANULE_BYTES, type MarkedRun } from "./marked-runs.ts";
 import type { Throttle } from "../../platform/telemetry/throttle.ts";
 
 type MessageOf<Tag extends FromVault["tag"]> = Extract<FromVault, { readonly tag: Tag }>;
@@ -48,10 +48,10 @@ const RESPONSE_TIMEOUT_MS = 180_000;
 
 export class VaultLink {
   /** Called when a planned move starts, and with null when it is cancelled. */
-  onSite: (elsewhere: GuestLocation | null) => void = () => undefined;
+  onLocation: (location: GuestLocation | null) => void = () => undefined;
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #throttle: Throttle;
-  readonly #end = new AbortController();
+  readonly #abortController = new AbortController();
   readonly #messages = new PendingReplies<FromVault>();
   readonly #pending: HashRequest[] = [];
   readonly #hashes = new PendingReplies<Uint8Array>();
@@ -89,7 +89,7 @@ export class VaultLink {
 
   /** Aborted with a {@link CourierFailure} when the connection ends. */
   get ended(): AbortSignal {
-    return this.#end.signal;
+    return this.#abortController.signal;
   }
 
   get sentBytes(): number {
@@ -107,8 +107,8 @@ export class VaultLink {
   }
 
   /** Resolves once the point is complete and durable at the vault. */
-  commitPoint(end: Extract<ToVault, { readonly tag: "pointEnd" }>): Promise<MessageOf<"pointKept">> {
-    return this.#request(end, "pointKept");
+  commitPoint(pointEnd: Extract<ToVault, { readonly tag: "pointEnd" }>): Promise<MessageOf<"pointKept">> {
+    return this.#request(pointEnd, "pointKept");
   }
 
   /** Asks for the hashes of these granules as the vault has them now, HASH_BYTES for each. */
@@ -156,7 +156,7 @@ export class VaultLink {
       this.#onHashes(frame.firstGranule, frame.hashes.length / HASH_BYTES, frame.hashes);
     } else if (frame.tag === "zeros") {
       for (const { offset, bytes } of frame.runs) {
-        this.#onHashes(offset / MARKED_BYTES, bytes / MARKED_BYTES);
+        this.#onHashes(offset / MARK_GRANULE_BYTES, bytes / MARK_GRANULE_BYTES);
       }
     } else if (frame.tag === "message") {
       this.#onMessage(frame.message as FromVault);
@@ -168,7 +168,7 @@ export class VaultLink {
   /** A vault may send a refusal or a location change at any time. */
   #onMessage(message: FromVault): void {
     if (message.tag === "site") {
-      this.onSite(message.elsewhere);
+      this.onLocation(message.elsewhere);
     } else if (!this.#messages.resolveNext(message)) {
       this.#fail(toRefusalFailure(message, "nothing"));
     }
@@ -208,18 +208,18 @@ export class VaultLink {
       return;
     }
     clearInterval(this.#timer);
-    this.#end.abort(failure);
+    this.#abortController.abort(failure);
     this.#connection.destroy();
     this.#messages.rejectAll(failure);
     this.#hashes.rejectAll(failure);
   }
 }
 
-const REFUSED_FOR: Readonly<Partial<Record<VaultRefusalCode, "VaultFull">>> = { StorageFull: "VaultFull" };
+const FAILURE_CODES: Readonly<Partial<Record<VaultRefusalCode, "VaultFull">>> = { StorageFull: "VaultFull" };
 
 function toRefusalFailure(response: FromVault, to: ToVault["tag"] | "nothing"): CourierFailure {
   if (response.tag === "refused") {
-    const code = REFUSED_FOR[response.code] ?? "Refused";
+    const code = FAILURE_CODES[response.code] ?? "Refused";
     return new CourierFailure({ code }, `the vault refuses: ${response.message}`);
   }
   if (response.tag === "superseded") {

@@ -31,9 +31,9 @@ export type FreezeSessionOptions = {
 };
 
 /** The time that the guest agent gives VSS. The engine requests a thaw earlier if the RPO does not allow that much. */
-const FREEZE_MS = 60_000;
+const FREEZE_TIMEOUT_MS = 60_000;
 /** The longest time that file systems stay frozen: Windows thaws by itself after 10 s. */
-const HOLD_MS = 8_000;
+const FROZEN_MS_MAX = 8_000;
 const RETRY_MS = 1_000;
 /**
  * How long a thaw is retried for a guest that may or may not be frozen. For a guest that is known to be frozen it is
@@ -59,8 +59,8 @@ export class FreezeSession {
     }
   }
 
-  /** Also called when the process that asked for the freeze is gone. `why` is given if the freeze is cut short. */
-  thaw(why = ""): void {
+  /** Also called when the process that asked for the freeze is gone. `reason` is given if the freeze is cut short. */
+  thaw(reason = ""): void {
     const before = this.#state;
     if (before === "thawing") {
       return;
@@ -69,14 +69,14 @@ export class FreezeSession {
     clearTimeout(this.#timer);
     if (before === "freezing") {
       // Report immediately: the guest is not frozen yet, and may never be.
-      this.#options.report({ tag: "thawed", why: why === "" ? "they were not frozen yet" : why });
+      this.#options.report({ tag: "thawed", why: reason === "" ? "they were not frozen yet" : reason });
       void this.#thaw(monotonicMs() + THAW_RETRY_MS_MAX).then(() => this.#end());
       return;
     }
     void this.#thaw(Infinity).then((wasFrozen) => {
       this.#options.report({
         tag: "thawed",
-        why: why === "" && !wasFrozen ? "the guest has thawed them by itself" : why,
+        why: reason === "" && !wasFrozen ? "the guest has thawed them by itself" : reason,
       });
       this.#end();
     });
@@ -89,7 +89,10 @@ export class FreezeSession {
 
   async #freeze(): Promise<void> {
     const { freezer, report } = this.#options;
-    this.#timer = setTimeout(() => this.thaw(`they were not frozen within ${FREEZE_MS / 1000} s`), FREEZE_MS);
+    this.#timer = setTimeout(
+      () => this.thaw(`they were not frozen within ${FREEZE_TIMEOUT_MS / 1000} s`),
+      FREEZE_TIMEOUT_MS,
+    );
     try {
       await freezer.freeze();
     } catch (error) {
@@ -107,7 +110,10 @@ export class FreezeSession {
       this.#state = "frozen";
       clearTimeout(this.#timer);
       report({ tag: "frozen" });
-      this.#timer = setTimeout(() => this.thaw(`the recovery point was not taken within ${HOLD_MS / 1000} s`), HOLD_MS);
+      this.#timer = setTimeout(
+        () => this.thaw(`the recovery point was not taken within ${FROZEN_MS_MAX / 1000} s`),
+        FROZEN_MS_MAX,
+      );
     }
   }
 

@@ -9,9 +9,9 @@ import { type Freezer, FreezeRefusal } from "./freeze-session.ts";
 type AgentResponse = { readonly return?: unknown; readonly error?: { readonly desc?: string } };
 
 /** Timeout of guest-sync for an idle guest agent. */
-const SYNC_MS = 3_000;
+const SYNC_TIMEOUT_MS = 3_000;
 /** A command may take long, because a freeze first flushes everything that the guest has not written yet. */
-const COMMAND_MS = 60_000;
+const COMMAND_TIMEOUT_MS = 60_000;
 /** This limit is longer than any response to the commands that are sent here. */
 const LINE_LENGTH_MAX = 64 * 1024;
 
@@ -61,8 +61,12 @@ export class GuestAgentClient implements Freezer {
   async #execute(command: string): Promise<AgentResponse> {
     this.#socket ??= this.#connect();
     const id = randomInt(1, 2 ** 31);
-    await this.#request({ execute: "guest-sync", arguments: { id } }, SYNC_MS, (response) => response.return === id);
-    return this.#request({ execute: command }, COMMAND_MS, () => true);
+    await this.#request(
+      { execute: "guest-sync", arguments: { id } },
+      SYNC_TIMEOUT_MS,
+      (response) => response.return === id,
+    );
+    return this.#request({ execute: command }, COMMAND_TIMEOUT_MS, () => true);
   }
 
   #request(message: object, timeoutMs: number, matches: (response: AgentResponse) => boolean): Promise<AgentResponse> {

@@ -22,7 +22,7 @@ import { type Freezer, FreezeRefusal } from "./freeze-session.ts";
 
 /** This time is longer than Twinrun ever keeps a guest frozen. */
 const THAW_AFTER_SECONDS = 20;
-const CALL_MS = 60_000;
+const CALL_TIMEOUT_MS = 60_000;
 const RESPONSE_BYTES_MAX = 64 * 1024;
 
 type Launcher = Extract<FreezeTarget, { readonly tag: "launcher" }>;
@@ -96,15 +96,15 @@ export class LauncherClient implements Freezer {
       call.on("response", readStatus);
       call.on("trailers", readStatus);
       call.on("error", reject);
-      call.setTimeout(CALL_MS, () => {
+      call.setTimeout(CALL_TIMEOUT_MS, () => {
         call.destroy(new Error("KubeVirt's launcher does not answer"));
       });
       call.on("close", () => {
         if (status === "0") {
           resolve(Buffer.concat(parts));
         } else {
-          const why = detail?.toString() ?? `status ${status?.toString() ?? "unknown"} of gRPC`;
-          reject(new Error(`KubeVirt's launcher refuses: ${why}`));
+          const reason = detail?.toString() ?? `status ${status?.toString() ?? "unknown"} of gRPC`;
+          reject(new Error(`KubeVirt's launcher refuses: ${reason}`));
         }
       });
       call.end(encodeGrpcMessage(message));

@@ -58,14 +58,14 @@ export class DrPolicyReconciler {
       return RECONCILE_INTERVAL_MS - sinceMs;
     }
     const found = await credentials.reconcile(caches.drPolicies.list().map((each) => parseDrPolicy(each, "DRPolicy")));
-    const own = found.get(name);
-    if (own === undefined || caches.drPolicies.get(name) === undefined) {
+    const policyCredentials = found.get(name);
+    if (policyCredentials === undefined || caches.drPolicies.get(name) === undefined) {
       this.#written.delete(name);
       this.#reconciledAtMs.delete(name);
       return name === NO_POLICY ? credentials.checkAfterMs : undefined;
     }
     this.#reconciledAtMs.set(name, now);
-    return Math.min(credentials.checkAfterMs, (await this.#report(name, own, now)) ?? Infinity);
+    return Math.min(credentials.checkAfterMs, (await this.#report(name, policyCredentials, now)) ?? Infinity);
   }
 
   /** Returns the delay of a deferred status write, if any. */

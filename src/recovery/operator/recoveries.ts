@@ -216,7 +216,7 @@ export class Recoveries {
   /** Errors are returned, for the status. */
   async #requestFailback(step: FailbackStep, protectedVm: ProtectedVm): Promise<FailbackStepResult> {
     const { openCredentials, nowMs = Date.now } = this.#options;
-    const { id, uid: guest, tag: asked } = step;
+    const { id, uid: guest, tag: stepTag } = step;
     let reader: VaultReader | undefined;
     try {
       const { host, port } = await this.#findVault();
@@ -235,12 +235,12 @@ export class Recoveries {
       const credentials = await openCredentials();
       reader = await VaultReader.open({ target: { host, port }, credentials, idleTimeoutMs: FAILBACK_TIMEOUT_MS });
       const progress = await reader.advanceFailback(request);
-      return { tag: "told", id, step: asked, atMs: nowMs(), progress, vault: { host, port } };
+      return { tag: "told", id, step: stepTag, atMs: nowMs(), progress, vault: { host, port } };
     } catch (error) {
       return {
         tag: "failed",
         id,
-        step: asked,
+        step: stepTag,
         atMs: nowMs(),
         message: formatFailbackFailure(error, reader !== undefined),
       };
@@ -318,8 +318,8 @@ export class Recoveries {
       name,
     });
     const text = found?.metadata.annotations?.[CONSENT_ANNOTATION] ?? "";
-    const own = this.#options.vault?.allowsSameNamespace === true ? [name] : [];
-    return [...text.split(","), ...own].map((each) => each.trim()).filter((each) => each !== "");
+    const sameNamespace = this.#options.vault?.allowsSameNamespace === true ? [name] : [];
+    return [...text.split(","), ...sameNamespace].map((each) => each.trim()).filter((each) => each !== "");
   }
 
   /** Reads the progress from the log of the pod that fills a volume; undefined until the pod has logged any. */
@@ -395,9 +395,9 @@ function formatFailbackFailure(error: unknown, wasConnected: boolean): string {
 }
 
 function formatFailure({ tag, guest }: VaultQueryStep, error: unknown): string {
-  const why = messageOf(error);
+  const detail = messageOf(error);
   return tag === "askVault"
-    ? `cannot list the recovery points at this site's vault: ${why}`
+    ? `cannot list the recovery points at this site's vault: ${detail}`
     : `cannot notify the vault that ${guest} runs here from now on. The VM is not started until then, because its source site could ` +
-        `run it, too: ${why}`;
+        `run it, too: ${detail}`;
 }

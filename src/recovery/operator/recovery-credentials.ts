@@ -4,7 +4,7 @@
  */
 import { CREDENTIAL_ENTRIES, credentialFileName, RECOVERY_CREDENTIALS_SECRET } from "../../api/recovery-credentials.ts";
 import { FAILBACK_SECRET } from "../../api/failback.ts";
-import { FAILBACK_POLICY } from "../../api/failback-order.ts";
+import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
 import type { DrPolicy } from "../../api/dr-policy.ts";
 import type { PolicyCredentials } from "../core/plan/dr-policy-status.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
@@ -105,4 +105,4 @@ export class RecoveryCredentials {
 
 /** Equal entries give the same text, whatever their order. */
 const encodeEntries = (data: Readonly<Record<string, string>> = {}): string =>
-  JSON.stringify(Object.entries(data).toSorted(([one], [other]) => (one < other ? -1 : 1)));
+  JSON.stringify(Object.entries(data).toSorted(([a], [b]) => (a < b ? -1 : 1)));

@@ -23,13 +23,13 @@ export function validateSiteCredentials(
   if (problem !== undefined) {
     return { tag: "unusable", reason: "SecretUnusable", message: `Secret ${secretName}: ${problem}` };
   }
-  const endsAtMs = Math.min(...readExpiries(cert, caBundle).map(({ expiresAtMs }) => expiresAtMs));
-  if (endsAtMs <= nowMs) {
-    const ended = new Date(endsAtMs).toISOString();
-    const message = `the certificate in Secret ${secretName} expired at ${ended}: put a new one there, with its key`;
+  const expiresAtMs = Math.min(...readExpiries(cert, caBundle).map(({ expiresAtMs }) => expiresAtMs));
+  if (expiresAtMs <= nowMs) {
+    const expiredAt = new Date(expiresAtMs).toISOString();
+    const message = `the certificate in Secret ${secretName} expired at ${expiredAt}: put a new one there, with its key`;
     return { tag: "unusable", reason: "CertificateExpired", message };
   }
-  return { tag: "usable", endsAtMs };
+  return { tag: "usable", expiresAtMs };
 }
 
 type Pems = { readonly cert: string; readonly key: string; readonly caBundle: string };
@@ -39,14 +39,14 @@ function validatePems({ cert, key, caBundle }: Pems): string | undefined {
   if (missing.length > 0) {
     return `${missing.join(" and ")} ${missing.length === 1 ? "is" : "are"} missing`;
   }
-  const facts = readCertificate(cert);
-  if (facts === undefined) {
+  const certificate = readCertificate(cert);
+  if (certificate === undefined) {
     return "tls.crt is not a PEM certificate";
   }
   if (!hasKey(cert, key)) {
     return "tls.key is not the key of tls.crt";
   }
-  if (facts.identity?.service !== "site") {
+  if (certificate.identity?.service !== "site") {
     return "tls.crt is not a site certificate: its alternative name has to be the URI twinrun://site/NAME";
   }
   return readCertificates(caBundle).some(({ pem }) => isIssuedBy(cert, pem))

@@ -24,8 +24,8 @@ afterEach(() => {
 
 test("reloads a changed file except for fields that need a restart, and ignores an invalid one", async () => {
   const messages: { readonly fields: object; readonly message: string }[] = [];
-  const note = (fields: object, message: string): void => void messages.push({ fields, message });
-  const log: Log = { ...silentLog, info: note, error: note };
+  const record = (fields: object, message: string): void => void messages.push({ fields, message });
+  const log: Log = { ...silentLog, info: record, error: record };
   const changes: VaultConfig[] = [];
   file = ConfigFile.open(path);
   file.watch(log, (config) => changes.push(config), 5);

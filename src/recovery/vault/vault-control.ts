@@ -215,8 +215,8 @@ export class VaultControl {
     call: ControlCall,
   ): Promise<ControlResults["return"]> {
     const guest = this.#find(name);
-    const returned = await this.#vault.moves.failBack(guest, { ...request, ...call });
-    return { guest: guest.name, site: guest.record.site, ...returned };
+    const result = await this.#vault.moves.failBack(guest, { ...request, ...call });
+    return { guest: guest.name, site: guest.record.site, ...result };
   }
 
   async #stop({ guest: name, ...request }: Request<"stop">): Promise<ControlResults["stop"]> {

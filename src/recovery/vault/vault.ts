@@ -49,7 +49,7 @@ export class Vault implements VaultHost {
   readonly refusals = new RefusedSenders(({ site, uid }) => this.#guests.get(`${site}/${uid}`));
   readonly #log: Log;
   readonly #rpoMonitor: VaultRpoMonitor;
-  readonly #hasFailback = new ClusterFailbacks();
+  readonly #clusterFailbacks = new ClusterFailbacks();
   readonly #guests = new Map<string, VaultGuest>();
   readonly #creating = new Map<string, { readonly name: string; readonly guest: Promise<VaultGuest> }>();
   /** The load error of each guest directory that is not served. */
@@ -104,7 +104,7 @@ export class Vault implements VaultHost {
   /** All guests, sorted by site and name. */
   get guests(): readonly VaultGuest[] {
     const key = ({ record, name }: VaultGuest): string => `${record.site}\n${name}`;
-    return [...this.#guests.values()].sort((one, other) => (key(one) < key(other) ? -1 : 1));
+    return [...this.#guests.values()].sort((a, b) => (key(a) < key(b) ? -1 : 1));
   }
 
   /** User-facing errors from startup. */
@@ -246,8 +246,8 @@ export class Vault implements VaultHost {
       advanceFailback: async (guest, request) => {
         assertOperator("may fail VMs back from a cluster");
         return request.tag === "returnCalledOff"
-          ? this.#hasFailback.cancel(guest, request.uid, request.unlessOvertaken)
-          : this.#hasFailback.advance(guest, {
+          ? this.#clusterFailbacks.cancel(guest, request.uid, request.unlessOvertaken)
+          : this.#clusterFailbacks.advance(guest, {
               ...request,
               by: `${request.by} (operator ${name})`.slice(0, BY_LENGTH_MAX),
             });
@@ -269,10 +269,9 @@ export class Vault implements VaultHost {
         if (isOperator) {
           throw new VaultRefusal("NotAllowed", "only a VM's source site may confirm its failback");
         }
-        return (findActiveFailback(guest.record) === undefined ? this.moves : this.#hasFailback).confirmFailbackPoint(
-          guest,
-          point,
-        );
+        return (
+          findActiveFailback(guest.record) === undefined ? this.moves : this.#clusterFailbacks
+        ).confirmFailbackPoint(guest, point);
       },
     };
   }
@@ -287,7 +286,7 @@ export class Vault implements VaultHost {
     this.#rpoMonitor.close();
     await this.copies.close();
     this.moves.close();
-    await this.#hasFailback.close();
+    await this.#clusterFailbacks.close();
     await this.tests.close();
     await this.scrubber.close();
     await this.starts.close();

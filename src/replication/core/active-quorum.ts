@@ -26,7 +26,7 @@
  * If it returns anyway, its record still looks live. A reader of both sees that it is older, even while the forced
  * record is frozen for a move there, which then overwrites it.
  */
-import { type QuorumRecord, type QuorumName, unlessPlaceholder } from "./quorum-record.ts";
+import { type QuorumRecord, type QuorumName, ignorePlaceholder } from "./quorum-record.ts";
 
 export type RecordReading =
   { readonly tag: "read"; readonly record: QuorumRecord | undefined } | { readonly tag: "unreachable" };
@@ -71,7 +71,7 @@ function findIncompleteMove(readings: RecordReadings, frozen: QuorumRecord): Act
 }
 
 const recordOf = (reading: RecordReading): QuorumRecord | undefined =>
-  reading.tag === "read" ? unlessPlaceholder(reading.record) : undefined;
+  reading.tag === "read" ? ignorePlaceholder(reading.record) : undefined;
 
 /** Reachability of a guest's quorums from one side; undefined while not reported. */
 export type QuorumReachability = { readonly [Name in QuorumName]: boolean | undefined };

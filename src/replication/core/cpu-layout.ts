@@ -20,8 +20,8 @@ export function findCpuDifference(primary: CpuLayout, standby: CpuLayout): strin
   );
 }
 
-function findExtraFeature(role: string, own: CpuLayout, other: CpuLayout): string | undefined {
-  for (const { name, bits } of own.features) {
+function findExtraFeature(role: string, layout: CpuLayout, other: CpuLayout): string | undefined {
+  for (const { name, bits } of layout.features) {
     const extra = bits & ~(other.features.find((feature) => feature.name === name)?.bits ?? 0);
     if (extra !== 0) {
       const feature = name.startsWith("CPUID") ? `${name} bit ${31 - Math.clz32(extra)}` : name;

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { decideRestart, freshHistory, type EngineTermination, type RestartHistory } from "./engine-restart.ts";
 
-const calm: { readonly end: EngineTermination; readonly history: RestartHistory } = {
+const baseline: { readonly end: EngineTermination; readonly history: RestartHistory } = {
   end: { reason: undefined, uptimeMs: 100 },
   history: freshHistory,
 };
@@ -43,7 +43,7 @@ test.each<{
   },
   { when: "asked for a restart", end: { reason: "restart", uptimeMs: 2_000 }, afterMs: 0, failuresAfter: 0 },
 ])("$when waits $afterMs ms", ({ end, failuresBefore = 0, afterMs, failuresAfter }) => {
-  expect(decideRestart({ ...calm.end, ...end }, { failuresCount: failuresBefore })).toEqual({
+  expect(decideRestart({ ...baseline.end, ...end }, { failuresCount: failuresBefore })).toEqual({
     tag: "restart",
     afterMs,
     history: { failuresCount: failuresAfter },

@@ -14,10 +14,10 @@ test("a silent link times out, and not before the predicted time", () => {
   const opened = stepLiveness(addLink(addLink({}, "r0", 1_000), "r1", 1_000), 1_000, limits);
   expect(opened.actions.map(({ tag }) => tag)).toEqual(["sendHeartbeat", "sendHeartbeat"]);
   const liveness = recordLinkActivity(opened.liveness, "r1", 1_070);
-  const look = { ...limits, heartbeatMs: Infinity };
+  const withoutHeartbeats = { ...limits, heartbeatMs: Infinity };
   expect(nextLinkTimeoutMs(liveness, 1_100, limits.silenceMs)).toBe(300);
-  expect(stepLiveness(liveness, 1_400, look).actions).toEqual([]);
-  const { actions, liveness: left } = stepLiveness(liveness, 1_401, look);
+  expect(stepLiveness(liveness, 1_400, withoutHeartbeats).actions).toEqual([]);
+  const { actions, liveness: left } = stepLiveness(liveness, 1_401, withoutHeartbeats);
   expect(actions).toEqual([{ tag: "timedOut", link: "r0" }]);
   expect(nextLinkTimeoutMs(left, 1_401, limits.silenceMs)).toBe(69);
   expect(nextLinkTimeoutMs(left, 2_000, limits.silenceMs)).toBe(0);
@@ -29,9 +29,9 @@ type Heartbeat = Parameters<typeof recordLinkHeartbeat>[2];
 /** Simulates two sides that exchange heartbeats, and returns the first one's round-trip estimate. */
 function measure(heartbeatMs: number, oneWayMs: number, encode: (sent: Heartbeat) => Heartbeat): number | null {
   const sides: [Liveness, Liveness] = [addLink({}, "r0", 0), addLink({}, "r0", 0)];
-  const underWay: { readonly to: 0 | 1; readonly atMs: number; readonly heartbeat: Heartbeat }[] = [];
+  const inFlight: { readonly to: 0 | 1; readonly atMs: number; readonly heartbeat: Heartbeat }[] = [];
   for (let nowMs = 0; nowMs < 20 * heartbeatMs; nowMs += 0.5) {
-    for (const { to, heartbeat } of underWay.filter(({ atMs }) => atMs === nowMs)) {
+    for (const { to, heartbeat } of inFlight.filter(({ atMs }) => atMs === nowMs)) {
       sides[to] = recordLinkHeartbeat(sides[to], "r0", heartbeat, nowMs);
     }
     for (const from of [0, 1] as const) {
@@ -41,7 +41,7 @@ function measure(heartbeatMs: number, oneWayMs: number, encode: (sent: Heartbeat
       sides[from] = step?.liveness ?? sides[from];
       for (const action of step?.actions ?? []) {
         if (action.tag === "sendHeartbeat") {
-          underWay.push({ to: from === 0 ? 1 : 0, atMs: nowMs + oneWayMs, heartbeat: encode(action) });
+          inFlight.push({ to: from === 0 ? 1 : 0, atMs: nowMs + oneWayMs, heartbeat: encode(action) });
         }
       }
     }

@@ -41,8 +41,8 @@ const RTT_SAMPLES_MAX = 8;
 
 export function addLink(liveness: Liveness, link: string, nowMs: number): Liveness {
   const received = { lastSeenAtMs: nowMs, receivedSequence: 0, sequenceAtMs: nowMs };
-  const fresh = { ...received, sentSequence: 0, sentAtMs: -Infinity, sent: [], rttSamplesMs: [], rttMs: null };
-  return { ...liveness, [link]: fresh };
+  const initial = { ...received, sentSequence: 0, sentAtMs: -Infinity, sent: [], rttSamplesMs: [], rttMs: null };
+  return { ...liveness, [link]: initial };
 }
 
 export function removeLink(liveness: Liveness, link: string): Liveness {

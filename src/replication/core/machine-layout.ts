@@ -38,14 +38,14 @@ function compareCpus(primary: MachineLayout, standby: MachineLayout): LayoutRefu
 }
 
 function compareRam(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
-  const differs = primary.ramBlocks.find((block, index) => {
-    const other = standby.ramBlocks[index];
-    return other?.name !== block.name || other.bytes !== block.bytes;
+  const mismatch = primary.ramBlocks.find((block, index) => {
+    const standbyBlock = standby.ramBlocks[index];
+    return standbyBlock?.name !== block.name || standbyBlock.bytes !== block.bytes;
   });
-  if (differs === undefined && primary.ramBlocks.length === standby.ramBlocks.length) {
+  if (mismatch === undefined && primary.ramBlocks.length === standby.ramBlocks.length) {
     return undefined;
   }
-  const name = differs?.name ?? standby.ramBlocks[primary.ramBlocks.length]?.name ?? "";
+  const name = mismatch?.name ?? standby.ramBlocks[primary.ramBlocks.length]?.name ?? "";
   const bytes = (side: MachineLayout): string =>
     side.ramBlocks.find((block) => block.name === name)?.bytes.toString() ?? "no";
   const difference = `RAM block ${name} has ${bytes(primary)} bytes on the primary and ${bytes(standby)} on the standby`;
@@ -56,26 +56,26 @@ function compareRam(primary: MachineLayout, standby: MachineLayout): LayoutRefus
 function compareDevices(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
   const countOf = ({ devices }: MachineLayout, deviceModel: string): number =>
     devices.find(({ model }) => model === deviceModel)?.count ?? 0;
-  const differs = [...primary.devices, ...standby.devices].find(
+  const mismatch = [...primary.devices, ...standby.devices].find(
     ({ model }) => countOf(primary, model) !== countOf(standby, model),
   );
-  if (differs === undefined) {
+  if (mismatch === undefined) {
     return undefined;
   }
-  const [primaryCount, standbyCount] = [countOf(primary, differs.model), countOf(standby, differs.model)];
-  const difference = `the VM has ${primaryCount.toString()} ${differs.model} devices and the standby ${standbyCount.toString()}`;
+  const [primaryCount, standbyCount] = [countOf(primary, mismatch.model), countOf(standby, mismatch.model)];
+  const difference = `the VM has ${primaryCount.toString()} ${mismatch.model} devices and the standby ${standbyCount.toString()}`;
   const fix = "hot-plugging is not supported: undo the change, or restart the VM";
   return { code: "MachineMismatch", message: `${difference}; ${fix}` };
 }
 
 function compareDisks(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
   for (const disk of primary.disks) {
-    const other = standby.disks.find((candidate) => candidate.id === disk.id);
-    if (other === undefined) {
+    const standbyDisk = standby.disks.find((candidate) => candidate.id === disk.id);
+    if (standbyDisk === undefined) {
       return { code: "DiskTooSmall", message: `the standby has no disk ${disk.id}: add it to its assignment` };
     }
-    if (other.bytes !== null && other.bytes < (disk.bytes ?? 0)) {
-      const difference = `disk ${disk.id} has ${String(disk.bytes)} bytes, the standby's only ${other.bytes.toString()}`;
+    if (standbyDisk.bytes !== null && standbyDisk.bytes < (disk.bytes ?? 0)) {
+      const difference = `disk ${disk.id} has ${String(disk.bytes)} bytes, the standby's only ${standbyDisk.bytes.toString()}`;
       return { code: "DiskTooSmall", message: `${difference}: enlarge the standby's volume` };
     }
   }

@@ -26,7 +26,7 @@ import {
   aName,
   anObject,
   aNumber,
-  aText,
+  aString,
   aVariant,
   anEnum,
   optional,
@@ -121,7 +121,7 @@ export const aMessage = aVariant({
     /** True when the disks belong to the epoch in `holds`, so that a delta suffices for them as well. */
     disksKnown: aBoolean,
   },
-  refuse: { code: aRefusalCode, message: aText, term: aNumber },
+  refuse: { code: aRefusalCode, message: aString, term: aNumber },
   /**
    * `waitedUs`: microseconds since the sender received the echoed number. Only sent to peers that support it (revision.ts).
    */
@@ -135,7 +135,7 @@ export const aMessage = aVariant({
   /** The standby has all of `epoch`, and has discarded partial later epochs. */
   resumed: { session: aName, epoch: aNumber },
   /** The standby can no longer replicate (disk full, apply failed); the primary continues alone. */
-  stale: { session: aName, reason: aText },
+  stale: { session: aName, reason: aString },
   /**
    * The guest is paused and resumes on the standby once the quorum grants that, so client traffic must queue there.
    * This transfers no ownership: if the guest stays, the primary announces it again.

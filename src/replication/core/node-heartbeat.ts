@@ -25,7 +25,7 @@ const TYPES = ["ping", "pong"] as const;
 const UPLINK_DOWN = 16;
 const HARDWARE_HEALTHY = 2 ** 31;
 
-export const markSequence = (sequence: number, isHealthy: boolean): number =>
+export const encodeHealthInSequence = (sequence: number, isHealthy: boolean): number =>
   (sequence % HARDWARE_HEALTHY) + (isHealthy ? HARDWARE_HEALTHY : 0);
 
 export const isHardwareHealthy = (sequence: number): boolean => sequence >= HARDWARE_HEALTHY;
@@ -62,10 +62,10 @@ export class NodeHeartbeatDecoder {
     const heartbeats: NodeHeartbeat[] = [];
     let offset = 0;
     while (offset < chunk.byteLength) {
-      const taken = Math.min(NODE_HEARTBEAT_BYTES - this.#pendingBytes, chunk.byteLength - offset);
-      this.#pending.set(chunk.subarray(offset, offset + taken), this.#pendingBytes);
-      this.#pendingBytes += taken;
-      offset += taken;
+      const copiedBytes = Math.min(NODE_HEARTBEAT_BYTES - this.#pendingBytes, chunk.byteLength - offset);
+      this.#pending.set(chunk.subarray(offset, offset + copiedBytes), this.#pendingBytes);
+      this.#pendingBytes += copiedBytes;
+      offset += copiedBytes;
       if (this.#pendingBytes === NODE_HEARTBEAT_BYTES) {
         heartbeats.push(decodeNodeHeartbeat(this.#pending));
         this.#pendingBytes = 0;

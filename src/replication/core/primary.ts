@@ -43,9 +43,9 @@ import type {
 } from "./side-state.ts";
 import { Draft } from "./step.ts";
 
-type In<Tag extends PrimaryState["tag"]> = Extract<PrimaryState, { readonly tag: Tag }>;
+type StateOf<Tag extends PrimaryState["tag"]> = Extract<PrimaryState, { readonly tag: Tag }>;
 type QuorumResponseEvent = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
-type Session = In<"declaring"> | In<"protected"> | In<"handingOver">;
+type Session = StateOf<"declaring"> | StateOf<"protected"> | StateOf<"handingOver">;
 
 /**
  * Enters the primary role according to the state in which the guest was found. A Stale record is not permission to run
@@ -76,9 +76,9 @@ export function enterAlone(draft: Draft, last: LastReceived | null): Draft {
 export function stepPrimary(side: PrimarySide, event: SideEvent): Draft {
   const draft = new Draft(side);
   const { state } = side;
-  const general = inAnyState(draft, event, state);
-  if (general !== undefined) {
-    return general;
+  const common = inAnyState(draft, event, state);
+  if (common !== undefined) {
+    return common;
   }
   switch (state.tag) {
     case "alone":
@@ -166,7 +166,7 @@ function onRefused(draft: Draft, link: string, message: Extract<Message, { tag: 
 }
 
 /** Only this side can declare the peer in sync, so it still has the quorum's permission to run alone. */
-function whileDiverged(draft: Draft, event: SideEvent, state: In<"diverged">): Draft {
+function whileDiverged(draft: Draft, event: SideEvent, state: StateOf<"diverged">): Draft {
   const isForced = (draft.side.record?.override?.term ?? 0) > state.overrideTerm && isStillOwner(draft);
   if (isForced || (event.tag === "received" && event.message.tag === "welcome")) {
     return enterAlone(draft, null).add({ tag: "resumeGuest" });
@@ -233,7 +233,7 @@ function whileBooting(draft: Draft, event: SideEvent): Draft {
   }
 }
 
-function whileAlone(draft: Draft, event: SideEvent, state: In<"alone">): Draft {
+function whileAlone(draft: Draft, event: SideEvent, state: StateOf<"alone">): Draft {
   if (event.tag === "received" && event.message.tag === "welcome") {
     return startSync(draft, event.link, event.message, { last: state.last, held: false });
   }
@@ -280,8 +280,8 @@ function startSync(
   return from.held ? draft : draft.add({ tag: "announceGuest" });
 }
 
-function whileSyncing(draft: Draft, event: SideEvent, state: In<"syncing">): Draft {
-  if (isLoss(event, state)) {
+function whileSyncing(draft: Draft, event: SideEvent, state: StateOf<"syncing">): Draft {
+  if (isStandbyLoss(event, state)) {
     draft.add({ tag: "endSession", session: state.session, acked: 0 });
     closeDataLink(draft, state.link);
     // This session's partial copy is unusable, and has overwritten part of any earlier state on the standby.
@@ -307,7 +307,7 @@ function whileSyncing(draft: Draft, event: SideEvent, state: In<"syncing">): Dra
   }
 }
 
-function onFirstCaptured(draft: Draft, epoch: number, state: In<"syncing">): Draft {
+function onFirstCaptured(draft: Draft, epoch: number, state: StateOf<"syncing">): Draft {
   const epochs = { first: epoch, captured: epoch, acked: epoch - 1 };
   return draft
     .set({ epoch })
@@ -325,7 +325,7 @@ function onFirstCaptured(draft: Draft, epoch: number, state: In<"syncing">): Dra
 }
 
 /** Applies the runAlone response of an arbitration that the returning standby interrupted. */
-function onResponseWhileHeld(draft: Draft, event: QuorumResponseEvent, state: In<"syncing">): Draft {
+function onResponseWhileHeld(draft: Draft, event: QuorumResponseEvent, state: StateOf<"syncing">): Draft {
   if (isStaleResponse(draft, event)) {
     return draft;
   }
@@ -342,8 +342,8 @@ function onResponseWhileHeld(draft: Draft, event: QuorumResponseEvent, state: In
   }
 }
 
-function whileDeclaring(draft: Draft, event: SideEvent, state: In<"declaring">): Draft {
-  if (isLoss(event, state)) {
+function whileDeclaring(draft: Draft, event: SideEvent, state: StateOf<"declaring">): Draft {
+  if (isStandbyLoss(event, state)) {
     return onStandbyLost(draft, state, state.requested || state.held);
   }
   switch (event.tag) {
@@ -372,7 +372,7 @@ function whileDeclaring(draft: Draft, event: SideEvent, state: In<"declaring">):
   }
 }
 
-function onDeclareResponse(draft: Draft, event: QuorumResponseEvent, state: In<"declaring">): Draft {
+function onDeclareResponse(draft: Draft, event: QuorumResponseEvent, state: StateOf<"declaring">): Draft {
   if (isStaleResponse(draft, event)) {
     return draft;
   }
@@ -402,8 +402,8 @@ function onDeclareResponse(draft: Draft, event: QuorumResponseEvent, state: In<"
   }
 }
 
-function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">): Draft {
-  if (isLoss(event, state)) {
+function whileProtected(draft: Draft, event: SideEvent, state: StateOf<"protected">): Draft {
+  if (isStandbyLoss(event, state)) {
     const [link] = event.tag === "linkDown" && isResumable(state) ? draft.side.links : [];
     return link === undefined ? onStandbyLost(draft, state, true) : resume(draft, link, state);
   }
@@ -435,12 +435,12 @@ function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">):
 const isDeclared = ({ side }: Draft): boolean => side.record?.peerState !== "Stale";
 
 /** The bulk copy before the first epoch is never resent, so it must have been acknowledged. */
-function isResumable({ mode, epochs }: In<"protected">): boolean {
+function isResumable({ mode, epochs }: StateOf<"protected">): boolean {
   return mode === "FaultTolerant" && epochs.acked >= epochs.first;
 }
 
 /** Resumes the session on another link. The response has the same timeout as an acknowledgement. */
-function resume(draft: Draft, link: string, state: In<"protected">): Draft {
+function resume(draft: Draft, link: string, state: StateOf<"protected">): Draft {
   return draft
     .becomePrimary({ ...state, link, isResuming: true })
     .arm("ackOverdue")
@@ -448,7 +448,7 @@ function resume(draft: Draft, link: string, state: In<"protected">): Draft {
 }
 
 type Received = Extract<SideEvent, { tag: "received" }>;
-type InSyncState = In<"protected"> | In<"handingOver">;
+type InSyncState = StateOf<"protected"> | StateOf<"handingOver">;
 type OnProgress = (epochs: EpochProgress) => Draft;
 
 /** Tracks the standby's progress. While resuming, only `resumed` on the new link is accepted. */
@@ -484,7 +484,7 @@ function onResumed(draft: Draft, epoch: number, { session, link, epochs }: InSyn
 }
 
 /** Converts the session to the desired mode while the guest runs. */
-function reconcileMode(draft: Draft, state: In<"protected">): Draft {
+function reconcileMode(draft: Draft, state: StateOf<"protected">): Draft {
   if (state.mode === draft.side.mode) {
     return draft;
   }
@@ -497,14 +497,14 @@ function reconcileMode(draft: Draft, state: In<"protected">): Draft {
 function isExpectedMemoryCopy(
   draft: Draft,
   event: Extract<SideEvent, { tag: "copied" }>,
-  state: In<"protected"> | In<"handingOver">,
+  state: StateOf<"protected"> | StateOf<"handingOver">,
 ): boolean {
   const needsMemory = state.tag === "handingOver" || draft.side.mode === "FaultTolerant";
   return event.session === state.session && state.mode === "HighAvailability" && needsMemory;
 }
 
 /** Makes the session FaultTolerant, once the next epoch will complete the standby's copy of the memory. */
-function startCheckpoints(draft: Draft, state: In<"protected"> | In<"handingOver">): Draft {
+function startCheckpoints(draft: Draft, state: StateOf<"protected"> | StateOf<"handingOver">): Draft {
   const first = draft.side.epoch + 1;
   return draft
     .becomePrimary({ ...state, mode: "FaultTolerant", epochs: { ...state.epochs, first } })
@@ -536,7 +536,7 @@ function onAck(draft: Draft, message: Message, state: Session, onProgress: (epoc
   return onProgress({ ...epochs, acked: message.epoch });
 }
 
-function isLoss(event: SideEvent, state: { readonly session: string; readonly link: string }): boolean {
+function isStandbyLoss(event: SideEvent, state: { readonly session: string; readonly link: string }): boolean {
   switch (event.tag) {
     case "linkDown":
       return event.link === state.link;
@@ -591,7 +591,7 @@ function mayYield({ side: { isImpaired, record } }: Draft): boolean {
   return isImpaired && record?.peerState === "InSync";
 }
 
-function whileArbitrating(draft: Draft, event: SideEvent, state: In<"arbitrating">): Draft {
+function whileArbitrating(draft: Draft, event: SideEvent, state: StateOf<"arbitrating">): Draft {
   switch (event.tag) {
     case "quorumAnswered":
       return isStaleResponse(draft, event) ? draft : onArbitrated(draft, event, state);
@@ -615,7 +615,7 @@ function whileArbitrating(draft: Draft, event: SideEvent, state: In<"arbitrating
   }
 }
 
-function onArbitrated(draft: Draft, event: QuorumResponseEvent, state: In<"arbitrating">): Draft {
+function onArbitrated(draft: Draft, event: QuorumResponseEvent, state: StateOf<"arbitrating">): Draft {
   switch (event.outcome.tag) {
     case "granted":
       draft.abandonRequest().disarm("heldTooLong");
@@ -633,7 +633,7 @@ function onWelcomeWhileArbitrating(
   draft: Draft,
   link: string,
   welcome: Extract<Message, { tag: "welcome" }>,
-  state: In<"arbitrating">,
+  state: StateOf<"arbitrating">,
 ): Draft {
   draft.disarm("heldTooLong", "yield");
   if (state.paused) {
@@ -645,7 +645,7 @@ function onWelcomeWhileArbitrating(
   return startSync(draft, link, welcome, { last: state.last, held: true });
 }
 
-function whileHandingOver(draft: Draft, event: SideEvent, state: In<"handingOver">): Draft {
+function whileHandingOver(draft: Draft, event: SideEvent, state: StateOf<"handingOver">): Draft {
   if (!state.lost && abortsHandOver(event, state)) {
     return onLostDuringHandOver(draft, state);
   }
@@ -681,8 +681,8 @@ function whileHandingOver(draft: Draft, event: SideEvent, state: In<"handingOver
 }
 
 /** A hand-over cannot be cancelled once the quorum request is sent. */
-const abortsHandOver = (event: SideEvent, state: In<"handingOver">): boolean =>
-  event.tag === "stayAsked" ? !state.requested : isLoss(event, state);
+const abortsHandOver = (event: SideEvent, state: StateOf<"handingOver">): boolean =>
+  event.tag === "stayAsked" ? !state.requested : isStandbyLoss(event, state);
 
 /** The guest is paused from here on, so client traffic must queue on the side that resumes it. */
 function captureFinal(draft: Draft, state: Pick<Session, "link" | "session">): Draft {
@@ -692,7 +692,7 @@ function captureFinal(draft: Draft, state: Pick<Session, "link" | "session">): D
 const expectGuest = (draft: Draft, { link, session }: Pick<Session, "link" | "session">): Draft =>
   draft.send(link, { tag: "expectGuest", session });
 
-function onLostDuringHandOver(draft: Draft, state: In<"handingOver">): Draft {
+function onLostDuringHandOver(draft: Draft, state: StateOf<"handingOver">): Draft {
   if (state.requested) {
     // It may have been granted, or still may be: only the response to another quorum request resolves this.
     const { session, epochs } = state;
@@ -704,7 +704,7 @@ function onLostDuringHandOver(draft: Draft, state: In<"handingOver">): Draft {
   return onStandbyLost(draft, state, true).becomePrimary({ tag: "arbitrating", last, paused: true });
 }
 
-function onHandOverResponse(draft: Draft, event: QuorumResponseEvent, state: In<"handingOver">): Draft {
+function onHandOverResponse(draft: Draft, event: QuorumResponseEvent, state: StateOf<"handingOver">): Draft {
   const { outcome } = event;
   const { session, epochs, link } = state;
   switch (outcome.tag) {
@@ -724,7 +724,7 @@ function onHandOverResponse(draft: Draft, event: QuorumResponseEvent, state: In<
 }
 
 /** handOver and runAlone were requested on the same version, so only one was applied; the record shows which. */
-function onLostHandOverResponse(draft: Draft, event: QuorumResponseEvent, state: In<"handingOver">): Draft {
+function onLostHandOverResponse(draft: Draft, event: QuorumResponseEvent, state: StateOf<"handingOver">): Draft {
   switch (event.outcome.tag) {
     case "granted":
       enterAlone(draft.abandonRequest(), lastReceivedOf(state));
@@ -736,7 +736,7 @@ function onLostHandOverResponse(draft: Draft, event: QuorumResponseEvent, state:
   }
 }
 
-function whileColdWaiting(draft: Draft, event: SideEvent, state: In<"coldWaiting">): Draft {
+function whileColdWaiting(draft: Draft, event: SideEvent, state: StateOf<"coldWaiting">): Draft {
   switch (event.tag) {
     case "timerFired":
       if (event.timer === "coldGrace") {

@@ -26,7 +26,7 @@ import {
   aList,
   aNameOf,
   aNumber,
-  aText,
+  aString,
   anEnum,
   optional,
   type Parse,
@@ -38,12 +38,12 @@ const TERM_MAX = 1_000_000;
 
 /** A name that is also a file name and an etcd key, and may be `namespace/name`. */
 export const aGuestName = refined(
-  aText,
+  aString,
   (name) => /^[A-Za-z0-9][-A-Za-z0-9._]{0,99}(?:\/[A-Za-z0-9][-A-Za-z0-9._]{0,99})?$/.test(name),
   "is not NAME or NAMESPACE/NAME, of letters, digits, '-', '.' and '_', at most 100 each",
 );
 const aNode = aNameOf(253);
-const twoNodes = refined(aList(aNode), ({ length }) => length === 2, "is not a list of two nodes") as Parse<
+const aNodePair = refined(aList(aNode), ({ length }) => length === 2, "is not a list of two nodes") as Parse<
   readonly [string, string]
 >;
 const aRequestId = aNameOf(128);
@@ -82,7 +82,7 @@ export const aQuorumRecord = aLenientObject({
   /** The latest manual override, retained for auditing. */
   override: optional(anOverride),
   /** On a frozen record: the VM's current nodes, which take precedence over `owner` and `peer`. */
-  reservedFor: optional(twoNodes),
+  reservedFor: optional(aNodePair),
 });
 
 export type QuorumChange = ParsedBy<typeof aChange>;
@@ -145,28 +145,28 @@ export type QuorumOutcome =
 export function decideQuorumRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
   const { change, by } = request;
   if (!mayChangeRecord(record, by)) {
-    return { tag: "refused", reason: findThirdNodeRefusal(record, request), record };
+    return { tag: "refused", reason: findNonMemberRefusal(record, request), record };
   }
   return change.tag === "moveAway" && change.reserveWith !== undefined
     ? decideReservation(record, request, change.to, change.reserveWith)
-    : decideMembersRequest(unlessPlaceholder(record), request);
+    : decideMemberRequest(ignorePlaceholder(record), request);
 }
 
 /**
  * Checks whether `node` may change the record. Any node may claim a name without one, because the quorum has no list of VMs.
  */
 export const mayChangeRecord = (record: QuorumRecord | undefined, node: string): boolean =>
-  record === undefined || (record.reservedFor?.includes(node) ?? isSide(record, node));
+  record === undefined || (record.reservedFor?.includes(node) ?? isMember(record, node));
 
 /** Returns the record, or undefined for a placeholder, which only carries a reservation. */
-export const unlessPlaceholder = (record: QuorumRecord | undefined): QuorumRecord | undefined =>
+export const ignorePlaceholder = (record: QuorumRecord | undefined): QuorumRecord | undefined =>
   record?.version === 0 ? undefined : record;
 
 /** Not a valid node name, so that an older engine cannot settle a placeholder. */
 const NO_NODE = "-";
 
 /** Returns the refusal for a node outside the pair. A replaced node learns from it that it has to read the record again. */
-function findThirdNodeRefusal(
+function findNonMemberRefusal(
   record: QuorumRecord | undefined,
   { change, expectedVersion }: QuorumRequest,
 ): QuorumRefusal {
@@ -205,7 +205,7 @@ function decideReservation(
     : granted({ ...stored, reservedFor: by < peer ? [by, peer] : [peer, by] });
 }
 
-function decideMembersRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
+function decideMemberRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
   if (record?.lastRequestId === request.requestId && wasWrittenBy(record, request)) {
     return { tag: "granted", record, changed: false };
   }
@@ -221,12 +221,12 @@ function decideMembersRequest(record: QuorumRecord | undefined, request: QuorumR
 /** After a hand-over the record names the requester as the peer, after most other changes as the owner. */
 function wasWrittenBy(record: QuorumRecord, { change, by }: QuorumRequest): boolean {
   if (change.tag === "moveAway" || change.tag === "settle") {
-    return isSide(record, by);
+    return isMember(record, by);
   }
   return (change.tag === "handOver" ? record.peer : record.owner) === by;
 }
 
-const isSide = ({ owner, peer }: QuorumRecord, node: string): boolean => node === owner || node === peer;
+const isMember = ({ owner, peer }: QuorumRecord, node: string): boolean => node === owner || node === peer;
 
 function decideWithoutRecord(request: QuorumRequest): QuorumDecision {
   const { change, expectedVersion } = request;
@@ -259,7 +259,7 @@ function decideChange(record: QuorumRecord, request: QuorumRequest): QuorumDecis
     return decideTakeOver(record, request);
   }
   const isAllowed = change.tag === "moveAway" || record.owner === by;
-  return isAllowed ? decideOwnersChange(record, request, change) : { tag: "refused", reason: "NotOwner", record };
+  return isAllowed ? decideOwnerChange(record, request, change) : { tag: "refused", reason: "NotOwner", record };
 }
 
 /**
@@ -267,14 +267,14 @@ function decideChange(record: QuorumRecord, request: QuorumRequest): QuorumDecis
  * An older live record is one that an override abandoned.
  */
 function decideSettle(current: QuorumRecord | undefined, request: QuorumRequest, frozen: QuorumRecord): QuorumDecision {
-  const isFree = current === undefined || current.version < frozen.version;
-  if (!isFree) {
+  const isNewer = current === undefined || current.version < frozen.version;
+  if (!isNewer) {
     return { tag: "refused", reason: "RecordExists", record: current };
   }
-  if (frozen.movedTo === undefined || frozen.guest !== request.guest || !isSide(frozen, request.by)) {
+  if (frozen.movedTo === undefined || frozen.guest !== request.guest || !isMember(frozen, request.by)) {
     return { tag: "refused", reason: "NotOwner", record: current };
   }
-  return granted(next(frozen, request, { movedTo: undefined, reservedFor: undefined }));
+  return granted(nextVersion(frozen, request, { movedTo: undefined, reservedFor: undefined }));
 }
 
 /** An upper bound on the record changes in one term. */
@@ -283,9 +283,9 @@ const VERSIONS_PER_TERM = 1_000_000_000;
 function forceRecord(
   before: QuorumRecord,
   request: QuorumRequest,
-  { peer, term: known, override }: Extract<QuorumChange, { readonly tag: "force" }>,
+  { peer, term: knownTerm, override }: Extract<QuorumChange, { readonly tag: "force" }>,
 ): QuorumRecord {
-  const term = Math.max(before.term, known) + 1;
+  const term = Math.max(before.term, knownTerm) + 1;
   const version = Math.max(before.version + 1, VERSIONS_PER_TERM * term);
   const forced = {
     owner: request.by,
@@ -295,7 +295,7 @@ function forceRecord(
     movedTo: undefined,
     reservedFor: undefined,
   } as const;
-  return { ...next(before, request, { ...forced, override: { ...override, term } }), version };
+  return { ...nextVersion(before, request, { ...forced, override: { ...override, term } }), version };
 }
 
 function decideTakeOver(record: QuorumRecord, request: QuorumRequest): QuorumDecision {
@@ -307,20 +307,20 @@ function decideTakeOver(record: QuorumRecord, request: QuorumRequest): QuorumDec
     : { tag: "refused", reason: "PeerStale", record };
 }
 
-function decideOwnersChange(
+function decideOwnerChange(
   record: QuorumRecord,
   request: QuorumRequest,
   change: Exclude<QuorumChange, { readonly tag: "create" | "takeOver" | "settle" | "force" }>,
 ): QuorumDecision {
   switch (change.tag) {
     case "runAlone":
-      return granted(next(record, request, { peerState: "Stale" }));
+      return granted(nextVersion(record, request, { peerState: "Stale" }));
     case "declareInSync":
-      return granted(next(record, request, { peerState: "InSync", epoch: change.epoch }));
+      return granted(nextVersion(record, request, { peerState: "InSync", epoch: change.epoch }));
     case "replacePeer":
-      return granted(next(record, request, { peer: change.peer, peerState: "Stale" }));
+      return granted(nextVersion(record, request, { peer: change.peer, peerState: "Stale" }));
     case "moveAway":
-      return granted(next(record, request, { movedTo: change.to }));
+      return granted(nextVersion(record, request, { movedTo: change.to }));
     case "handOver":
       return record.peerState === "InSync"
         ? granted(changeOwner(record, request, change.epoch))
@@ -338,11 +338,11 @@ function createRecord({ guest, by, requestId }: QuorumRequest, peer: string): Qu
   return { guest, version: 1, term: 1, owner: by, peer, peerState: "Stale", epoch: 0, lastRequestId: requestId };
 }
 
-function next(record: QuorumRecord, request: QuorumRequest, change: Partial<QuorumRecord>): QuorumRecord {
+function nextVersion(record: QuorumRecord, request: QuorumRequest, change: Partial<QuorumRecord>): QuorumRecord {
   return { ...record, ...change, version: record.version + 1, lastRequestId: request.requestId };
 }
 
 function changeOwner(record: QuorumRecord, request: QuorumRequest, epoch: number): QuorumRecord {
   const swapped = { owner: record.peer, peer: record.owner, term: record.term + 1, peerState: "Stale", epoch } as const;
-  return next(record, request, swapped);
+  return nextVersion(record, request, swapped);
 }

@@ -13,14 +13,14 @@ const hello: SideEvent = {
   message: { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 2, shape },
 };
 
-const takeAll = (side: Side, events: readonly SideEvent[]): Side =>
+const applyEvents = (side: Side, events: readonly SideEvent[]): Side =>
   events.reduce((before, event) => step(before, event).side, side);
 
 /** Starts node b's next engine and sends it the primary's hello; `holds`: the epoch found in its QEMU. */
 function receiveHello(holds: StandbyPosition | null): Step {
   const mode = "FaultTolerant";
   const fresh = startSide({ guest: "web", node: "b", peer: "a", createsRecord: false, mode, nonce: "m" });
-  const waiting = takeAll(fresh, [
+  const waiting = applyEvents(fresh, [
     { tag: "started", found: "incoming", shape },
     { tag: "recordRead", record },
     { tag: "guestReady", shape, holds },
@@ -45,14 +45,14 @@ describe("a standby that is asked to stop", () => {
   });
 
   test("can no longer take over, and accepts no session", () => {
-    const deaf = takeAll(leaving.side, [{ tag: "linkDown", link: "one", by: "closed" }]);
-    const greeted = step(takeAll(deaf, [{ tag: "linkDown", link: "two", by: "closed" }]), hello);
+    const disconnected = applyEvents(leaving.side, [{ tag: "linkDown", link: "one", by: "closed" }]);
+    const greeted = step(applyEvents(disconnected, [{ tag: "linkDown", link: "two", by: "closed" }]), hello);
     expect(greeted.effects).toMatchObject([{ tag: "send", message: { code: "NotStandby" } }, { tag: "closeLink" }]);
     expect(greeted.side.state).toEqual({ role: "standby", tag: "leaving" });
   });
 
   test("stays while the guest is being handed over to it, and takes it", () => {
-    const expecting = takeAll(buildSide("b", holding, ["one"], 8), [
+    const expecting = applyEvents(buildSide("b", holding, ["one"], 8), [
       { tag: "received", link: "one", message: { tag: "expectGuest", session } },
     ]);
     const requested = step(expecting, { tag: "stopAsked" });
@@ -81,7 +81,7 @@ describe("the next engine", () => {
   test("discards the position at the first frame of another session", () => {
     const full = { tag: "full" } as const;
     const message = { tag: "syncBegin", session: "2.n.2", ram: full, disks: full } as const;
-    const broken = takeAll(receiveHello(held).side, [
+    const broken = applyEvents(receiveHello(held).side, [
       { tag: "received", link: "one", message },
       { tag: "linkDown", link: "one", by: "closed" },
       { tag: "linkUp", link: "one" },
@@ -94,12 +94,12 @@ test("after a hand-over the new owner polls the record until it has its term, de
   const message = { tag: "handOver", session, epoch: 8, term: 3 } as const;
   const received = step(buildSide("b", holding, ["one"], 8), { tag: "received", link: "one", message });
   expect(received.effects.map(({ tag }) => tag)).toContain("readRecord");
-  const running = takeAll(received.side, [{ tag: "recordUnread" }, { tag: "activated" }]);
+  const running = applyEvents(received.side, [{ tag: "recordUnread" }, { tag: "activated" }]);
   expect([running.state.tag, running.timers]).toEqual(["alone", ["look"]]);
-  const looked = step(running, { tag: "timerFired", timer: "look" });
-  expect(looked.effects).toEqual([{ tag: "readRecord" }]);
+  const polled = step(running, { tag: "timerFired", timer: "look" });
+  expect(polled.effects).toEqual([{ tag: "readRecord" }]);
   const own = { ...record, version: 5, term: 3, owner: "b", peer: "a", peerState: "Stale" } as const;
-  const known = takeAll(looked.side, [{ tag: "recordUnread" }, { tag: "recordRead", record: own }]);
+  const known = applyEvents(polled.side, [{ tag: "recordUnread" }, { tag: "recordRead", record: own }]);
   expect(known.record?.term).toBe(3);
   expect(step(known, { tag: "timerFired", timer: "look" }).effects).toEqual([]);
 });

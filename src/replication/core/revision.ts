@@ -26,7 +26,7 @@ export const VERIFICATION_REVISION = 1;
 const ROUND_TRIP_REVISION = 2;
 
 /** The first revision in which guestDied names its session. */
-const DEATH_SESSION_REVISION = 3;
+const GUEST_DIED_SESSION_REVISION = 3;
 
 /** The first revision in which the replicas compare their CPUs. */
 const CPU_REVISION = 5;
@@ -56,7 +56,7 @@ export function downgradeMessage(full: Message, revision: number): Message {
     const { tag, sequence, echo } = message;
     return { tag, sequence, echo };
   }
-  if (message.tag === "guestDied" && revision < DEATH_SESSION_REVISION) {
+  if (message.tag === "guestDied" && revision < GUEST_DIED_SESSION_REVISION) {
     const { tag, epoch } = message;
     return { tag, epoch };
   }

@@ -36,7 +36,7 @@ export type TimerName =
   | "coldGrace";
 
 /** The cause of the last link's loss, which determines a standby's grace period. */
-export type LostBy = "closed" | "silent";
+export type LinkLossCause = "closed" | "silent";
 
 /** The state in which a new engine found its guest. */
 export type FoundGuestState = "none" | "incoming" | "running";
@@ -181,7 +181,7 @@ export type SideEvent =
   /** The guest shut itself down. */
   | { readonly tag: "guestShutDown" }
   | { readonly tag: "linkUp"; readonly link: string }
-  | { readonly tag: "linkDown"; readonly link: string; readonly by: LostBy }
+  | { readonly tag: "linkDown"; readonly link: string; readonly by: LinkLossCause }
   | { readonly tag: "received"; readonly link: string; readonly message: Message }
   /** Primary: the copy of `beginSync` or `copyMemory` has caught up; what is left goes with the first epoch. */
   | { readonly tag: "copied"; readonly session: SessionId }

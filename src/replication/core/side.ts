@@ -107,7 +107,7 @@ function recordEvent(side: Side, event: SideEvent): Side {
     case "started":
       return { ...side, shape: event.shape, generation: event.generation };
     case "recordRead":
-      return { ...side, record: newer(side.record, event.record) };
+      return { ...side, record: newerRecord(side.record, event.record) };
     case "quorumAnswered":
       return recordResponse(side, event);
     case "healthChanged":
@@ -121,7 +121,7 @@ function recordEvent(side: Side, event: SideEvent): Side {
 
 function recordResponse(side: Side, event: Extract<SideEvent, { tag: "quorumAnswered" }>): Side {
   const { outcome } = event;
-  const record = "record" in outcome ? newer(side.record, outcome.record ?? null) : side.record;
+  const record = "record" in outcome ? newerRecord(side.record, outcome.record ?? null) : side.record;
   if (side.ask?.request.requestId !== event.requestId) {
     return { ...side, record };
   }
@@ -129,7 +129,7 @@ function recordResponse(side: Side, event: Extract<SideEvent, { tag: "quorumAnsw
   return { ...side, record, ask: { ...side.ask, inFlight: false, mayBeDelivered } };
 }
 
-function newer(known: QuorumRecord | null, read: QuorumRecord | null): QuorumRecord | null {
+function newerRecord(known: QuorumRecord | null, read: QuorumRecord | null): QuorumRecord | null {
   return read === null || (known !== null && known.version >= read.version) ? known : read;
 }
 
@@ -143,7 +143,7 @@ function whileStarting(draft: Draft, event: SideEvent): Draft {
     case "timerFired":
       return draft.add({ tag: "readRecord" });
     case "recordRead":
-      return event.record === null ? withoutRecord(draft) : enterRole(draft, event.record);
+      return event.record === null ? onRecordMissing(draft) : enterRole(draft, event.record);
     case "quorumAnswered":
       return onCreateResponse(draft, event);
     case "received":
@@ -157,7 +157,7 @@ function whileStarting(draft: Draft, event: SideEvent): Draft {
   }
 }
 
-function withoutRecord(draft: Draft): Draft {
+function onRecordMissing(draft: Draft): Draft {
   return draft.side.createsRecord ? draft.requestChange({ tag: "create", peer: draft.side.peer }) : draft.arm("look");
 }
 

@@ -29,7 +29,7 @@ import { enterAlone, pollOwnRecord } from "./primary.ts";
 import type { SideEvent, StandbySide, StandbyState } from "./side-state.ts";
 import { Draft } from "./step.ts";
 
-type In<Tag extends StandbyState["tag"]> = Extract<StandbyState, { readonly tag: Tag }>;
+type StateOf<Tag extends StandbyState["tag"]> = Extract<StandbyState, { readonly tag: Tag }>;
 type QuorumResponseEvent = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
 type Hello = Extract<Message, { readonly tag: "hello" }>;
 
@@ -43,9 +43,9 @@ export function enterStandby(draft: Draft): Draft {
 
 export function stepStandby(side: StandbySide, event: SideEvent): Draft {
   const draft = new Draft(side);
-  const general = inAnyState(draft, event, side.state);
-  if (general !== undefined) {
-    return general;
+  const common = inAnyState(draft, event, side.state);
+  if (common !== undefined) {
+    return common;
   }
   const { state } = side;
   switch (state.tag) {
@@ -186,12 +186,12 @@ function positionOf(state: StandbyState): StandbyPosition | null {
   }
 }
 
-function becomeHolding(draft: Draft, state: In<"asking">): Draft {
+function becomeHolding(draft: Draft, state: StateOf<"asking">): Draft {
   const { session, term, epoch } = state;
   return draft.becomeStandby({ tag: "holding", session, term, epoch, link: null, expectsGuest: false });
 }
 
-function whileWaiting(draft: Draft, event: SideEvent, state: In<"waiting">): Draft {
+function whileWaiting(draft: Draft, event: SideEvent, state: StateOf<"waiting">): Draft {
   switch (event.tag) {
     case "guestReady":
       return draft
@@ -249,7 +249,7 @@ function isFromPreviousEngine({ state, links }: Draft["side"], link: string, ses
 /** A session id consists of term, engine nonce and count. */
 const engineOf = (session: string): string | undefined => session.split(".")[1];
 
-function whileReceiving(draft: Draft, event: SideEvent, state: In<"receiving">): Draft {
+function whileReceiving(draft: Draft, event: SideEvent, state: StateOf<"receiving">): Draft {
   switch (event.tag) {
     case "epochHeld":
       return event.session === state.session ? acceptEpoch(draft, event.epoch, state) : draft;
@@ -267,7 +267,7 @@ function whileReceiving(draft: Draft, event: SideEvent, state: In<"receiving">):
 function acceptEpoch(
   draft: Draft,
   epoch: number,
-  from: In<"receiving"> | (In<"holding"> & { readonly link: string }),
+  from: StateOf<"receiving"> | (StateOf<"holding"> & { readonly link: string }),
 ): Draft {
   const { session, link, term } = from;
   const expectsGuest = from.tag === "holding" && from.expectsGuest;
@@ -294,7 +294,7 @@ function declareStale(
   return draft.end("failed", `the standby cannot replicate: ${event.reason}`);
 }
 
-function whileHolding(draft: Draft, event: SideEvent, state: In<"holding">): Draft {
+function whileHolding(draft: Draft, event: SideEvent, state: StateOf<"holding">): Draft {
   switch (event.tag) {
     case "epochHeld":
       return event.session === state.session && state.link !== null
@@ -313,14 +313,14 @@ function whileHolding(draft: Draft, event: SideEvent, state: In<"holding">): Dra
   }
 }
 
-function onLinkLost(draft: Draft, event: Extract<SideEvent, { tag: "linkDown" }>, state: In<"holding">): Draft {
+function onLinkLost(draft: Draft, event: Extract<SideEvent, { tag: "linkDown" }>, state: StateOf<"holding">): Draft {
   if (event.link === state.link) {
     draft.becomeStandby({ ...state, link: null }).add({ tag: "discardStaged" });
   }
   return draft.side.links.length === 0 ? draft.arm("grace").add({ tag: "announceGuest" }) : draft;
 }
 
-function onMessageWhileHolding(draft: Draft, link: string, message: Message, state: In<"holding">): Draft {
+function onMessageWhileHolding(draft: Draft, link: string, message: Message, state: StateOf<"holding">): Draft {
   switch (message.tag) {
     case "syncBegin":
       return onSyncBegin(draft, link, message);
@@ -349,13 +349,13 @@ function onMessageWhileHolding(draft: Draft, link: string, message: Message, sta
 }
 
 /** The record is read first: it may have changed since the primary's last message, and only its newest version can be granted. */
-function startTakeover(draft: Draft, state: In<"holding">): Draft {
+function startTakeover(draft: Draft, state: StateOf<"holding">): Draft {
   const { session, term, epoch } = state;
   draft.disarm("grace", "retry", "look").becomeStandby({ tag: "asking", session, term, epoch });
   return draft.add({ tag: "discardStaged" }, { tag: "readRecord" });
 }
 
-function whileRequestingTakeover(draft: Draft, event: SideEvent, state: In<"asking">): Draft {
+function whileRequestingTakeover(draft: Draft, event: SideEvent, state: StateOf<"asking">): Draft {
   switch (event.tag) {
     case "recordRead":
       return draft.side.ask === null ? decideByRecord(draft, state) : draft;
@@ -370,7 +370,7 @@ function whileRequestingTakeover(draft: Draft, event: SideEvent, state: In<"aski
   }
 }
 
-function decideByRecord(draft: Draft, state: In<"asking">): Draft {
+function decideByRecord(draft: Draft, state: StateOf<"asking">): Draft {
   const { record, node } = draft.side;
   if (record?.owner === node) {
     return activate(draft, record.term, state); // Handed over, or granted but the response was lost.
@@ -381,7 +381,7 @@ function decideByRecord(draft: Draft, state: In<"asking">): Draft {
   return becomeHolding(draft.abandonRequest(), state).arm("look");
 }
 
-function onQuorumResponse(draft: Draft, event: QuorumResponseEvent, state: In<"asking">): Draft {
+function onQuorumResponse(draft: Draft, event: QuorumResponseEvent, state: StateOf<"asking">): Draft {
   switch (event.outcome.tag) {
     case "granted":
     case "refused":
@@ -392,7 +392,7 @@ function onQuorumResponse(draft: Draft, event: QuorumResponseEvent, state: In<"a
 }
 
 /** If a link is back and no request can be in flight, the primary may be accepted again. */
-function abortOrRetry(draft: Draft, state: In<"asking">): Draft {
+function abortOrRetry(draft: Draft, state: StateOf<"asking">): Draft {
   const mayBeDelivered = draft.side.ask?.mayBeDelivered ?? false;
   if (!mayBeDelivered && draft.side.links.length > 0) {
     return becomeHolding(draft.abandonRequest(), state);
@@ -408,7 +408,7 @@ function retryRequest(draft: Draft): Draft {
   return draft.set({ ask: { ...ask, inFlight: true } }).add({ tag: "askQuorum", request: ask.request });
 }
 
-function activate(draft: Draft, term: number, state: In<"holding"> | In<"asking">): Draft {
+function activate(draft: Draft, term: number, state: StateOf<"holding"> | StateOf<"asking">): Draft {
   const { session, epoch } = state;
   return draft
     .abandonRequest()

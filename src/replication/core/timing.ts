@@ -18,7 +18,7 @@
  * standby last echoed. The standby therefore waits at least `graceLeasedMs` after its last contact on any link, by when
  * the lease has been expired for a quarter of the timeout. If all links timed out, this adds no delay.
  */
-import type { LostBy, TimerName } from "./side-state.ts";
+import type { LinkLossCause, TimerName } from "./side-state.ts";
 
 export type Timing = {
   readonly heartbeatMs: number;
@@ -75,7 +75,7 @@ export function timerMs(
   timer: TimerName,
   context: {
     readonly attempt: number;
-    readonly lostBy: LostBy;
+    readonly lostBy: LinkLossCause;
     readonly isImpaired?: boolean | undefined;
     /** Standby: the primary has an output lease. */
     readonly isLeased?: boolean | undefined;

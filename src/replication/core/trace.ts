@@ -17,7 +17,7 @@ import {
   aList,
   anObject,
   aNumber,
-  aTextOf,
+  aStringOf,
   aVariant,
   anEnum,
   type FieldParsers,
@@ -32,7 +32,7 @@ import { aGeneration } from "./generation.ts";
 
 export const TRACE_VERSION = 3;
 
-export type TraceHead = { readonly trace: number; readonly atMs: number; readonly side: Side };
+export type TraceHeader = { readonly trace: number; readonly atMs: number; readonly side: Side };
 export type TraceEvent = {
   readonly atMs: number;
   readonly event: SideEvent;
@@ -40,7 +40,7 @@ export type TraceEvent = {
   readonly epoch: number;
   readonly effects: readonly string[];
 };
-export type TraceLine = ({ readonly tag: "head" } & TraceHead) | ({ readonly tag: "event" } & TraceEvent);
+export type TraceLine = ({ readonly tag: "head" } & TraceHeader) | ({ readonly tag: "event" } & TraceEvent);
 
 /** A trace line that is invalid for this release. */
 export class TraceFailure extends Failure<{
@@ -52,9 +52,9 @@ export class TraceFailure extends Failure<{
 const LINE_CHARACTERS_MAX = 65_536;
 const EFFECTS_MAX = 256;
 
-export function encodeTraceHead(side: Side, atMs: number): string {
-  const head: TraceHead = { trace: TRACE_VERSION, atMs, side };
-  return `${JSON.stringify(head)}\n`;
+export function encodeTraceHeader(side: Side, atMs: number): string {
+  const header: TraceHeader = { trace: TRACE_VERSION, atMs, side };
+  return `${JSON.stringify(header)}\n`;
 }
 
 export function encodeTraceEvent(atMs: number, event: SideEvent, side: Side, effects: readonly Effect[]): string {
@@ -76,7 +76,7 @@ export function parseTraceLine(text: string): TraceLine {
   }
   try {
     const fields = parseFields(value, "line");
-    return Object.hasOwn(fields, "trace") ? parseHead(fields) : parseEventLine(fields);
+    return Object.hasOwn(fields, "trace") ? parseHeader(fields) : parseEventLine(fields);
   } catch (error) {
     throw error instanceof MessageFailure ? invalidLine(error.detail.field, error.detail.problem) : error;
   }
@@ -89,7 +89,7 @@ const aTime: Parse<void> = (value, path) => {
     throw invalidLine(path, "is not a time");
   }
 };
-const aLongText = aTextOf(1_024);
+const aLongText = aStringOf(1_024);
 
 const aWireMessage: Parse<void> = (value, path) => {
   try {
@@ -173,7 +173,7 @@ const anEventLine = anObject({
   effects: aList(aLongText, EFFECTS_MAX),
 });
 
-function parseHead(fields: Fields): TraceLine {
+function parseHeader(fields: Fields): TraceLine {
   if (fields["trace"] !== TRACE_VERSION) {
     throw invalidLine("line.trace", `is not ${TRACE_VERSION}: check it with the release that wrote it`);
   }
@@ -185,13 +185,13 @@ function parseHead(fields: Fields): TraceLine {
   });
   aBoolean(createsRecord, "line.side.createsRecord");
   aMode(mode, "line.side.mode");
-  const fresh = startSide({ guest, node, peer, nonce, createsRecord, mode } as Parameters<typeof startSide>[0]);
-  for (const key of new Set([...Object.keys(side), ...Object.keys(fresh)])) {
-    if (JSON.stringify(side[key]) !== JSON.stringify((fresh as Fields)[key])) {
+  const initial = startSide({ guest, node, peer, nonce, createsRecord, mode } as Parameters<typeof startSide>[0]);
+  for (const key of new Set([...Object.keys(side), ...Object.keys(initial)])) {
+    if (JSON.stringify(side[key]) !== JSON.stringify((initial as Fields)[key])) {
       throw invalidLine(`line.side.${key.slice(0, 64)}`, "is not that of a side before its first event");
     }
   }
-  return { tag: "head", trace: TRACE_VERSION, atMs: fields["atMs"] as number, side: fresh };
+  return { tag: "head", trace: TRACE_VERSION, atMs: fields["atMs"] as number, side: initial };
 }
 
 function parseEventLine(fields: Fields): TraceLine {

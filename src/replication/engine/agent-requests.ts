@@ -16,7 +16,7 @@ export class AgentRequests {
   readonly #lifecycle: GuestLifecycle;
   readonly #engine: EngineControl;
   #isReleasing = false;
-  #isLeaving = false;
+  #isDetaching = false;
   #isStopPending = false;
   #isNodeImpaired = false;
 
@@ -27,8 +27,8 @@ export class AgentRequests {
   }
 
   /** True if the agent has stopped this engine without a switchover, so that no other engine follows. */
-  get isLeaving(): boolean {
-    return this.#isLeaving;
+  get isDetaching(): boolean {
+    return this.#isDetaching;
   }
 
   get #canQuorumDecide(): boolean {
@@ -93,7 +93,7 @@ export class AgentRequests {
         this.requestRelease();
         return;
       case "keepGuest":
-        this.#keepGuest();
+        this.#cancelSwitchoverAndRelease();
         return;
       case "stop":
         this.#onStopRequested(message.handOver);
@@ -101,7 +101,7 @@ export class AgentRequests {
     }
   }
 
-  #keepGuest(): void {
+  #cancelSwitchoverAndRelease(): void {
     if (this.#parts.watch.isShuttingDown) {
       return;
     }
@@ -150,7 +150,7 @@ export class AgentRequests {
       this.#isStopPending = true;
       this.#parts.post({ tag: "stopAsked" });
     } else if (!this.#parts.machine.isOver) {
-      this.#isLeaving = true;
+      this.#isDetaching = true;
       this.#engine.end("stopped", "stopped on request, leaving the VM as it is");
     }
   }

@@ -162,7 +162,7 @@ export class EngineParts {
       log: this.log,
       faultReporter: this.#faultReporter,
       mayRun: () => mayRunAlone(this.side) && this.otherSite.blocker === undefined,
-      complete: () => this.attached.makeDurable({ isRetry: true }),
+      applyPendingWrites: () => this.attached.makeDurable({ isRetry: true }),
       onChanged: () => {
         this.#engine.onDiskHealthChanged();
       },
@@ -181,7 +181,7 @@ export class EngineParts {
       config: this.config,
       log: this.log,
       problems: this.problems,
-      onDeath: (why) => this.watch.onQemuLost(why),
+      onDeath: (reason) => this.watch.onQemuLost(reason),
       onEvent: (event) => this.watch.onGuestEvent(event),
       onRunning: () => {
         this.disks.resetLatency();
@@ -225,7 +225,7 @@ export class EngineParts {
       attached: this.attached,
       side: this.#readSide,
       send: this.#sendInSession,
-      onQemuHangs: (why) => this.watch.onQemuLost(why),
+      onQemuHangs: (reason) => this.watch.onQemuLost(reason),
     });
   }
 
@@ -305,7 +305,7 @@ export class EngineParts {
         sendToAgent: (update) => {
           this.options.sendToAgent({ tag: "groupCutNews", news: update });
         },
-        delayAcknowledgements: this.acknowledgements.delay,
+        delayAcknowledgements: this.acknowledgements.setDelayed,
       },
       plannedMove: () => this.otherSite.plannedMove,
     });
@@ -325,7 +325,7 @@ export class EngineParts {
       onProblem: this.#engine.report,
       contract: () => this.config.checkpoint,
       linkShare: () => this.linkShare,
-      onGuestFailed: (why) => this.watch.onQemuUnresponsive(why),
+      onGuestFailed: (reason) => this.watch.onQemuUnresponsive(reason),
       verifyDevices: (guest) => this.watch.verifyDevices(guest),
     });
   }
@@ -350,7 +350,7 @@ export class EngineParts {
       log: this.log,
       problems: this.problems,
       output: this.output,
-      onPaused: (isStill) => this.recovery.source.setPaused(isStill),
+      onPaused: (isPaused) => this.recovery.source.setPaused(isPaused),
       leavePair: () => this.#leavePair(),
       watch: this.watch,
       quorum: this.quorum,

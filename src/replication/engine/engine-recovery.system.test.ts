@@ -84,7 +84,7 @@ test("a standby that takes over sends points of what the guest writes there, onc
   const disks = [{ id: "disk0", bytes: BYTES, path: pathOf() }];
   recovery.source.openDisks({ disks, writer: null, writerBefore: null, settle });
   become({ ...holding, tag: "holding", link: "one" });
-  recovery.trackUnseenWrites();
+  recovery.trackUnmirroredWrites();
   await new Promise((resolve) => setTimeout(resolve, 10));
   expect(bitmaps).toHaveLength(1);
   expect(recovery.report?.hasDuty).toBe(false);
@@ -99,19 +99,19 @@ test("a standby that takes over sends points of what the guest writes there, onc
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 
-  const taker = new MinimalCourier();
-  await taker.connect(join(directory, SOURCE_SOCKET));
-  await taker.takePoint();
+  const courier = new MinimalCourier();
+  await courier.connect(join(directory, SOURCE_SOCKET));
+  await courier.takePoint();
   const data = Buffer.alloc(4096, 7);
   const file = openSync(pathOf(), "r+");
   writeSync(file, data, 0, data.length, 8192);
   closeSync(file);
   primaryDisks.writeDisk(0, 8192, data);
-  expect(await taker.takePoint()).toMatchObject({ copiedCount: 0 });
-  const wanted = Buffer.alloc(BYTES, 1);
-  data.copy(wanted, 8192);
-  expect(taker.images[0]?.equals(wanted)).toBe(true);
-  taker.close();
+  expect(await courier.takePoint()).toMatchObject({ copiedCount: 0 });
+  const expected = Buffer.alloc(BYTES, 1);
+  data.copy(expected, 8192);
+  expect(courier.images[0]?.equals(expected)).toBe(true);
+  courier.close();
   await primaryDisks.close();
 });
 
@@ -119,7 +119,7 @@ test("a primary with a flapping link keeps the writes that QEMU has tracked", as
   attached.primaryDisks = { sizes: [{ bytes: BYTES }] };
   for (let loss = 0; loss < 4; loss += 1) {
     await new Promise((resolve) => setImmediate(resolve));
-    recovery.trackUnseenWrites();
+    recovery.trackUnmirroredWrites();
   }
   await new Promise((resolve) => setImmediate(resolve));
   expect(bitmaps).toEqual(["twinrun-unseen-1"]);

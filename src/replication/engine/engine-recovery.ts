@@ -15,7 +15,7 @@ import { FreezeRelay } from "./freeze-relay.ts";
 import type { AttachedGuest } from "./guest/attached-guest.ts";
 import { linkOf, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
 import type { GroupCutsOptions } from "./journal/group-cuts.ts";
-import { type UnseenWriteScan, qemuIdOf } from "./journal/source-disks.ts";
+import { type UnmirroredWriteScan, qemuIdOf } from "./journal/source-disks.ts";
 import { RecoverySource } from "./journal/recovery-source.ts";
 import type { Links } from "./session/links.ts";
 
@@ -106,16 +106,16 @@ export class EngineRecovery {
   }
 
   /** Applies the recovery spec. Undefined disables recovery points. */
-  configure(order: EngineConfig["recovery"]): void {
-    const unseen = this.#unseenWrites;
-    this.#isEnabled = order !== undefined;
-    this.source.configure(order);
-    if (order === undefined) {
-      unseen?.end().catch((error: unknown) => {
+  configure(spec: EngineConfig["recovery"]): void {
+    const unmirrored = this.#unmirroredWrites;
+    this.#isEnabled = spec !== undefined;
+    this.source.configure(spec);
+    if (spec === undefined) {
+      unmirrored?.stopRecording().catch((error: unknown) => {
         this.#options.log.warn({ error }, "cannot stop QEMU's tracking of the VM's writes, which is no longer needed");
       });
-    } else if (unseen === undefined) {
-      this.trackUnseenWrites();
+    } else if (unmirrored === undefined) {
+      this.trackUnmirroredWrites();
     }
   }
 
@@ -153,15 +153,15 @@ export class EngineRecovery {
       writerBefore: guest.hasRun ? writer : null,
       settle: () => Promise.resolve(),
     };
-    this.source.openDisks(disks, guest.hasRun || guest.isIncoming ? this.#markUnseenWrites : undefined);
+    this.source.openDisks(disks, guest.hasRun || guest.isIncoming ? this.#markUnmirroredWrites : undefined);
   }
 
   /** Suspends recovery points until the mirrors run again and the unmirrored writes are marked. */
   onMirrorLost(): void {
-    void this.source.markUnseenWrites(this.#markUnseenWrites);
+    void this.source.markUnmirroredWrites(this.#markUnmirroredWrites);
   }
 
-  readonly #markUnseenWrites: UnseenWriteScan = async (mark) => {
+  readonly #markUnmirroredWrites: UnmirroredWriteScan = async (mark) => {
     const { attached, isOver } = this.#options;
     for (let isReady = false; !isReady && !isOver();) {
       isReady = await attached.waitUntilReady().then(
@@ -169,11 +169,11 @@ export class EngineRecovery {
         () => sleep(MIRRORS_RETRY_MS, false),
       );
     }
-    return (await this.#unseenWrites?.take(mark)) ?? false;
+    return (await this.#unmirroredWrites?.collect(mark)) ?? false;
   };
 
   /** Undefined if there is no QEMU, or recovery points are disabled. */
-  get #unseenWrites(): UnmirroredWrites | undefined {
+  get #unmirroredWrites(): UnmirroredWrites | undefined {
     const { guest, primaryDisks, standbyDisks } = this.#options.attached;
     if (guest === undefined || !this.#isEnabled) {
       return undefined;
@@ -184,16 +184,16 @@ export class EngineRecovery {
   }
 
   /** Makes QEMU track the guest's disk writes, to cover periods without an engine. Existing marks are retained. */
-  trackUnseenWrites(): void {
+  trackUnmirroredWrites(): void {
     this.#updateBitmaps("start");
   }
 
   /** Only the timer renews: two renewals in quick succession would drop writes that are still on their way to this engine. */
   #updateBitmaps(action: "start" | "renew"): void {
-    if (this.#options.attached.primaryDisks !== undefined && this.source.hasUnseenWrites) {
+    if (this.#options.attached.primaryDisks !== undefined && this.source.hasUnmirroredWrites) {
       return; // The tracked writes have not been read yet.
     }
-    const updated = action === "start" ? this.#unseenWrites?.note() : this.#unseenWrites?.renew();
+    const updated = action === "start" ? this.#unmirroredWrites?.startRecording() : this.#unmirroredWrites?.rotate();
     updated?.catch((error: unknown) => {
       const message = "QEMU cannot track the VM's writes: after a failover its disks are compared with the vault";
       this.#options.log.warn({ error }, message);

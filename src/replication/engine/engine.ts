@@ -20,7 +20,7 @@ import {
   type Side,
   type SideEvent,
 } from "../core/side-state.ts";
-import { releaseOwnMemory } from "../../platform/memory/own-memory.ts";
+import { trimHeap } from "../../platform/memory/heap-trim.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { limitsOf } from "./session/heartbeats.ts";
 import type { AppliedStep } from "./side-machine.ts";
@@ -55,24 +55,24 @@ export class Engine {
   readonly #parts: EngineParts;
   readonly #lifecycle: GuestLifecycle;
   readonly #requests: AgentRequests;
-  readonly #performers: EffectHandlers;
+  readonly #effectHandlers: EffectHandlers;
   #releaseMemoryTimer: NodeJS.Timeout | undefined;
   readonly #intervals: NodeJS.Timeout[] = [];
 
   constructor(options: EngineOptions) {
     this.#parts = new EngineParts(options, {
       perform: (effect) => {
-        this.#parts.failPoints.pass(effect.tag, this.#killGuestNow);
-        runEffect(this.#performers, effect);
+        this.#parts.failPoints.hit(effect.tag, this.#killGuestNow);
+        runEffect(this.#effectHandlers, effect);
       },
       onPerformed: (step) => this.#onPerformed(step),
       report: this.#report,
-      restart: (message) => this.#end("restart", message),
+      restart: (message) => this.#exit("restart", message),
       onDiskHealthChanged: () => this.#requests.updateHealth(),
     });
-    this.#lifecycle = new GuestLifecycle(this.#parts, this.#end);
-    this.#requests = new AgentRequests(this.#parts, this.#lifecycle, { report: this.#report, end: this.#end });
-    this.#performers = this.#listPerformers();
+    this.#lifecycle = new GuestLifecycle(this.#parts, this.#exit);
+    this.#requests = new AgentRequests(this.#parts, this.#lifecycle, { report: this.#report, end: this.#exit });
+    this.#effectHandlers = this.#createEffectHandlers();
   }
 
   async start(): Promise<void> {
@@ -117,7 +117,7 @@ export class Engine {
     }
     // Disks of an unknown generation are neither booted nor overwritten. A VM that runs on them is not interrupted.
     if (loaded.status === "rejected" && state !== "running") {
-      this.#end("failed", messageOf(loaded.reason));
+      this.#exit("failed", messageOf(loaded.reason));
       return;
     }
     const generation = loaded.status === "fulfilled" ? loaded.value : undefined;
@@ -129,7 +129,7 @@ export class Engine {
   }
 
   /** Maps each effect of the state machine to its implementation. */
-  #listPerformers(): EffectHandlers {
+  #createEffectHandlers(): EffectHandlers {
     return {
       ...this.#parts.timers.performers,
       ...this.#parts.quorum.performers,
@@ -160,7 +160,7 @@ export class Engine {
         }
       },
       announceGuest: this.#announceGuest,
-      exit: ({ reason, message }) => this.#end(reason, message),
+      exit: ({ reason, message }) => this.#exit(reason, message),
     };
   }
 
@@ -168,7 +168,7 @@ export class Engine {
     this.#parts.problems.recordSent(message);
     if (message.tag === "ack") {
       this.#parts.standbyHealth.acknowledge(() => {
-        this.#parts.acknowledgements.pass(() => this.#parts.links.send(link, message));
+        this.#parts.acknowledgements.sendOrQueue(() => this.#parts.links.send(link, message));
       });
     } else if (message.tag === "hello") {
       this.#parts.links.send(link, { ...message, shape: this.#parts.attached.completeLayout(message.shape) });
@@ -192,7 +192,7 @@ export class Engine {
   // Reactions to state machine steps.
 
   #onPerformed({ before, event }: AppliedStep): void {
-    this.#parts.failPoints.pass(event.tag, this.#killGuestNow);
+    this.#parts.failPoints.hit(event.tag, this.#killGuestNow);
     this.#parts.recovery.onSideChanged(before);
     const { recordConflict, generation } = this.#parts.side;
     if (recordConflict !== undefined && before.recordConflict === undefined) {
@@ -235,12 +235,12 @@ export class Engine {
       }
     }
     if (transition.to === "holding" || transition.to === "alone") {
-      this.#parts.recovery.trackUnseenWrites();
+      this.#parts.recovery.trackUnmirroredWrites();
     }
     if (transition.to === "protected" || transition.to === "holding") {
       this.#parts.disks.markRepaired();
       clearTimeout(this.#releaseMemoryTimer);
-      this.#releaseMemoryTimer = setTimeout(releaseOwnMemory, RELEASE_MEMORY_AFTER_MS).unref();
+      this.#releaseMemoryTimer = setTimeout(trimHeap, RELEASE_MEMORY_AFTER_MS).unref();
     }
   }
 
@@ -269,7 +269,7 @@ export class Engine {
 
   // Shutdown and reporting.
 
-  readonly #end = (reason: ExitReason, message: string): void => {
+  readonly #exit = (reason: ExitReason, message: string): void => {
     this.#parts.machine.end();
     this.#parts.attached.end();
     this.#parts.log.info({ reason }, message);
@@ -284,7 +284,7 @@ export class Engine {
     this.#parts.sessions.replication?.end(0);
     this.#report();
     // If no engine follows this one, QEMU must be left as if none had ever attached.
-    const isLast = reason === "released" || this.#requests.isLeaving;
+    const isLast = reason === "released" || this.#requests.isDetaching;
     if (reason === "released") {
       // The standby announces the guest when its links close; the local QEMU must still be announcing it then.
       this.#parts.links.close();

@@ -28,7 +28,7 @@ export class FailPoints {
   }
 
   /** Kills with SIGKILL when `step` is the armed one. `killGuest` must be synchronous. */
-  pass(step: string, killGuest: () => void): void {
+  hit(step: string, killGuest: () => void): void {
     if (this.#step !== step) {
       return;
     }

@@ -50,15 +50,15 @@ export class FreezeRelay {
 
   /** Forwards the agent's report of a freeze or thaw to the requester. */
   onAgentUpdate(update: FreezeUpdate): void {
-    const by = this.#requestedBy;
+    const requester = this.#requestedBy;
     const { source, sendToPeer } = this.#options;
     const { epoch } = source(); // All earlier guest writes have been mirrored by now.
     if (update.tag === "thawed") {
       this.#requestedBy = undefined;
     }
-    if (by === "source") {
+    if (requester === "source") {
       source().onFreezeUpdate({ ...update, epoch });
-    } else if (by === "peer" && !sendToPeer({ ...update, epoch })) {
+    } else if (requester === "peer" && !sendToPeer({ ...update, epoch })) {
       this.onPeerLost();
     }
   }
@@ -70,9 +70,9 @@ export class FreezeRelay {
     }
   }
 
-  #sendToAgent(request: FreezeRequest, by: "source" | "peer"): void {
+  #sendToAgent(request: FreezeRequest, requester: "source" | "peer"): void {
     if (request === "freeze") {
-      this.#requestedBy = by;
+      this.#requestedBy = requester;
     }
     this.#options.sendToAgent(request);
   }

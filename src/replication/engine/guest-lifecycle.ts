@@ -9,12 +9,12 @@ import type { EngineParts } from "./engine-parts.ts";
 
 export class GuestLifecycle {
   readonly #parts: EngineParts;
-  readonly #end: (reason: ExitReason, message: string) => void;
-  #requestedShape: "primary" | "standby" | undefined;
+  readonly #exit: (reason: ExitReason, message: string) => void;
+  #requestedRole: "primary" | "standby" | undefined;
 
-  constructor(parts: EngineParts, end: (reason: ExitReason, message: string) => void) {
+  constructor(parts: EngineParts, exit: (reason: ExitReason, message: string) => void) {
     this.#parts = parts;
-    this.#end = end;
+    this.#exit = exit;
   }
 
   /**
@@ -22,15 +22,15 @@ export class GuestLifecycle {
    * elsewhere. If it may be the running guest itself it is left alone, and the agent reports the error.
    */
   async mayReplace(found: FoundGuest, error: unknown): Promise<boolean> {
-    const why = messageOf(error);
+    const reason = messageOf(error);
     this.#parts.log.warn({ error }, "the engine cannot attach to the QEMU that was found");
     await this.#releaseGuestParts();
-    const reading = await this.#parts.quorums.read(this.#parts.config.guest);
-    const owner = reading.tag === "read" ? reading.record?.owner : this.#parts.config.node;
+    const result = await this.#parts.quorums.read(this.#parts.config.guest);
+    const owner = result.tag === "read" ? result.record?.owner : this.#parts.config.node;
     if (readStartTime(found.pid) !== found.startTime || (owner !== undefined && owner !== this.#parts.config.node)) {
       return true;
     }
-    this.#end("failed", `the running VM cannot be protected: ${why}`);
+    this.#exit("failed", `the running VM cannot be protected: ${reason}`);
     return false;
   }
 
@@ -38,7 +38,7 @@ export class GuestLifecycle {
     if (as === "standby" && (await this.#reuseWaitingQemu())) {
       return;
     }
-    this.#requestedShape = as;
+    this.#requestedRole = as;
     await this.#releaseGuest();
     if (as === "primary" && this.mustStayPaused()) {
       this.#parts.post({ tag: "guestFailed" });
@@ -78,10 +78,10 @@ export class GuestLifecycle {
   }
 
   async onGuestFound(found: FoundGuest): Promise<void> {
-    if (this.#requestedShape === undefined) {
+    if (this.#requestedRole === undefined) {
       return;
     }
-    this.#requestedShape = undefined;
+    this.#requestedRole = undefined;
     try {
       await this.attach(found);
       this.#postGuestReady(null);

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "@jest/globals";
 import { startSide } from "../core/side.ts";
-import type { LostBy, SideEvent } from "../core/side-state.ts";
+import type { LinkLossCause, SideEvent } from "../core/side-state.ts";
 import { planTiming } from "../core/timing.ts";
 import { MachineTimers } from "./machine-timers.ts";
 
@@ -61,7 +61,7 @@ function openTimers({
 }
 
 /** Returns how long a standby waits after losing its last link before it requests a takeover. */
-function readGrace(by: LostBy, peer: { readonly isLeased: boolean; readonly peerSilentMs: number }): number {
+function readGrace(by: LinkLossCause, peer: { readonly isLeased: boolean; readonly peerSilentMs: number }): number {
   const timers = openTimers(peer);
   timers.recordLinkLost(by);
   timers.performers.startTimer({ tag: "startTimer", timer: "grace" });

@@ -1,5 +1,5 @@
 /** Runs the timers of the protocol machine, at most one of each name, with the durations of replication/core/timing.ts. */
-import type { LostBy, EffectHandlers, Side, SideEvent, TimerName } from "../core/side-state.ts";
+import type { LinkLossCause, EffectHandlers, Side, SideEvent, TimerName } from "../core/side-state.ts";
 import { type Timing, timerMs } from "../core/timing.ts";
 import type { ProcessTime } from "../../platform/telemetry/clock.ts";
 
@@ -23,7 +23,7 @@ export class MachineTimers {
   readonly #options: MachineTimersOptions;
   /** Maps each running timer to the function that cancels it. */
   readonly #running = new Map<TimerName, () => void>();
-  #lostBy: LostBy = "closed";
+  #lostBy: LinkLossCause = "closed";
 
   constructor(options: MachineTimersOptions) {
     this.#options = options;
@@ -45,7 +45,7 @@ export class MachineTimers {
   };
 
   /** To be called when a link is lost: how the last one was lost decides how long to wait for a sign of the peer. */
-  recordLinkLost(by: LostBy): void {
+  recordLinkLost(by: LinkLossCause): void {
     this.#lostBy = by;
   }
 

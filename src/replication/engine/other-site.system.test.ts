@@ -11,14 +11,14 @@ import { OtherSite } from "./other-site.ts";
 
 let runDirectory: string;
 let problems: Map<string, string>;
-let did: string[];
-let stills: boolean[];
+let calls: string[];
+let pauseChanges: boolean[];
 
 beforeEach(() => {
   runDirectory = mkdtempSync(join(tmpdir(), "twinrun-site-"));
   problems = new Map();
-  did = [];
-  stills = [];
+  calls = [];
+  pauseChanges = [];
 });
 
 afterEach(() => {
@@ -32,7 +32,7 @@ function open(role: "primary" | "standby"): OtherSite {
       ? ({ role, tag: "alone", last: null } as const)
       : ({ role, tag: "waiting", ready: true, holds: null } as const);
   const recordCall = (what: string) => () => {
-    did.push(what);
+    calls.push(what);
   };
   return new OtherSite({
     runDirectory,
@@ -49,22 +49,22 @@ function open(role: "primary" | "standby"): OtherSite {
     },
     watch: {
       pause: async (verb) => {
-        did.push(`pause ${verb}`);
+        calls.push(`pause ${verb}`);
         return true;
       },
     },
     quorum: {
       request: async ({ change }) => {
-        did.push(change.tag);
+        calls.push(change.tag);
       },
       force: async () => undefined,
     },
     side: () => ({ ...startSide(start), state }),
     post: (event) => {
-      did.push(event.tag === "quorumAnswered" ? event.outcome.tag : event.tag);
+      calls.push(event.tag === "quorumAnswered" ? event.outcome.tag : event.tag);
     },
-    onPaused: (isStill) => {
-      stills.push(isStill);
+    onPaused: (isPaused) => {
+      pauseChanges.push(isPaused);
     },
     leavePair: recordCall("leave the pair"),
     onProblem: recordCall("report"),
@@ -80,10 +80,10 @@ const request = (tag: "takeOver" | "runAlone"): QuorumRequest =>
 test("a running guest is paused with its output buffered, also under the next engine, while it is superseded", () => {
   const site = open("primary");
   site.performers.openOutput({ tag: "openOutput" });
-  expect(did.splice(0)).toEqual(["open"]);
+  expect(calls.splice(0)).toEqual(["open"]);
   site.update(superseded);
   site.update(superseded);
-  expect(did.splice(0)).toEqual(["hold", "pause begin", "report"]);
+  expect(calls.splice(0)).toEqual(["hold", "pause begin", "report"]);
   expect(problems.get("superseded")).toEqual(textWith("ann", "flooded"));
 
   problems.clear();
@@ -91,9 +91,9 @@ test("a running guest is paused with its output buffered, also under the next en
   expect(problems.get("superseded")).toBe(next.blocker);
   next.performers.openOutput({ tag: "openOutput" });
   next.performers.leaseOutput({ tag: "leaseOutput" });
-  expect(did.splice(0)).toEqual(["hold", "pause begin", "hold", "pause begin"]);
+  expect(calls.splice(0)).toEqual(["hold", "pause begin", "hold", "pause begin"]);
   next.update(over);
-  expect([did.splice(0), problems.size, open("primary").blocker]).toEqual([["leave", "report"], 0, undefined]);
+  expect([calls.splice(0), problems.size, open("primary").blocker]).toEqual([["leave", "report"], 0, undefined]);
 });
 
 test("a planned move ends the pair's session, and the last point is cut once the guest is paused", async () => {
@@ -101,17 +101,17 @@ test("a planned move ends the pair's session, and the last point is cut once the
   site.update({ ...superseded, move: "at noon" });
   expect([site.isMoving, site.plannedMove]).toEqual([true, undefined]);
   await new Promise(setImmediate);
-  expect([did.splice(0), site.plannedMove, stills]).toEqual([
+  expect([calls.splice(0), site.plannedMove, pauseChanges]).toEqual([
     ["hold", "pause begin", "leave the pair", "report"],
     "at noon",
     [true],
   ]);
   site.update(over);
-  expect([did.splice(0), site.plannedMove, stills]).toEqual([["leave", "report"], undefined, [true, false]]);
+  expect([calls.splice(0), site.plannedMove, pauseChanges]).toEqual([["leave", "report"], undefined, [true, false]]);
 
   const standby = open("standby");
   standby.update({ ...superseded, move: "at noon" });
-  expect([did, standby.plannedMove]).toEqual([["leave the pair", "report"], undefined]);
+  expect([calls, standby.plannedMove]).toEqual([["leave the pair", "report"], undefined]);
 });
 
 test("a standby does not request a takeover", async () => {
@@ -122,5 +122,5 @@ test("a standby does not request a takeover", async () => {
   await site.quorum.request(request("runAlone"));
   site.update(over);
   await site.quorum.request(request("takeOver"));
-  expect(did).toEqual(["takeOver", "report", "unreachable", "runAlone", "report", "takeOver"]);
+  expect(calls).toEqual(["takeOver", "report", "unreachable", "runAlone", "report", "takeOver"]);
 });

@@ -18,7 +18,7 @@ test.each([
   ],
   ["was followed by other owners", { ...forced, term: 4 }, ["recordRead", "recordRead"]],
 ])("an override whose response is lost, and that %s", async (_what, record, expected) => {
-  const did: string[] = [];
+  const calls: string[] = [];
   const problems = new Map<string, string>();
   const quorums = {
     force: async () => ({ tag: "unknown", why: "the connection ended" }),
@@ -32,12 +32,12 @@ test.each([
     problems,
     side: () => buildSide("b", holding, [], 8),
     storeGeneration: () => Promise.resolve(),
-    post: ({ tag }) => did.push(tag),
+    post: ({ tag }) => calls.push(tag),
   });
-  await requests.force(order, () => did.push("the disks are accepted"));
-  expect([did, problems.get("override")]).toEqual([[], textWith("the connection ended")]);
+  await requests.force(order, () => calls.push("the disks are accepted"));
+  expect([calls, problems.get("override")]).toEqual([[], textWith("the connection ended")]);
   requests.performers.readRecord({ tag: "readRecord" });
   requests.performers.readRecord({ tag: "readRecord" });
   await new Promise(setImmediate);
-  expect([did, problems.has("override")]).toEqual([expected, record !== forced]);
+  expect([calls, problems.has("override")]).toEqual([expected, record !== forced]);
 });

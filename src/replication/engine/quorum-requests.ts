@@ -65,8 +65,8 @@ export class QuorumRequests {
     }
     this.#undecidedReason = isDecided ? undefined : formatUndecided(outcome);
     this.#checkForOverride(isDecided ? outcome.record : undefined);
-    const plain = isDecided ? outcome : { tag: outcome.tag };
-    const event = { tag: "quorumAnswered", requestId: request.requestId, outcome: plain } as const;
+    const eventOutcome = isDecided ? outcome : { tag: outcome.tag };
+    const event = { tag: "quorumAnswered", requestId: request.requestId, outcome: eventOutcome } as const;
     // The generation must be durable before the VM runs alone. A takeover waits for that while it activates the VM.
     if (outcome.tag === "granted" && request.change.tag !== "takeOver") {
       await this.#options.storeGeneration(step(this.#options.side(), event).side.generation);
@@ -95,7 +95,7 @@ export class QuorumRequests {
   }
 
   /** A record counts as outdated only if the read began after the generation was reached. */
-  async #read(use: (reading: QuorumReading) => void): Promise<void> {
+  async #read(onReading: (reading: QuorumReading) => void): Promise<void> {
     const { quorums, guest, side } = this.#options;
     const before = side().generation;
     const reading = await quorums.read(guest);
@@ -103,9 +103,9 @@ export class QuorumRequests {
     const isBehind =
       reading.tag === "read" && findRecordConflict(generation, reading.record ?? null, node) !== undefined;
     if (isBehind && generation !== before) {
-      await this.#read(use);
+      await this.#read(onReading);
     } else {
-      use(reading);
+      onReading(reading);
     }
   }
 

@@ -4,7 +4,7 @@
  */
 import { startSide, step } from "../core/side.ts";
 import type { Effect, Side, SideEvent, Step } from "../core/side-state.ts";
-import { encodeTraceEvent, encodeTraceHead } from "../core/trace.ts";
+import { encodeTraceEvent, encodeTraceHeader } from "../core/trace.ts";
 
 /** One event and its result. */
 export type AppliedStep = Step & { readonly event: SideEvent; readonly before: Side };
@@ -33,7 +33,7 @@ export class SideMachine {
     const { start, trace } = options;
     this.#options = options;
     this.#side = startSide(start);
-    trace?.write(encodeTraceHead(this.#side, trace.nowMs()));
+    trace?.write(encodeTraceHeader(this.#side, trace.nowMs()));
   }
 
   get side(): Side {

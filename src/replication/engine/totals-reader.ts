@@ -18,7 +18,7 @@ import { readRequestTotals } from "../../platform/qemu/request-totals.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import type { AttachedGuest } from "./guest/attached-guest.ts";
-import type { GuestRequests } from "./guest/disk-health.ts";
+import type { GuestDiskTotals } from "./guest/disk-health.ts";
 import type { Guest } from "./guest/guest.ts";
 import type { CheckpointMeter } from "./session/checkpoint-stats.ts";
 
@@ -31,7 +31,7 @@ export type TotalsReaderOptions = {
   /** Interval between calls of `tick`. */
   readonly tickMs: number;
   /** Called about every five seconds, however often the agent asks. `requests` is empty unless the guest runs here. */
-  readonly onPoll: (requests: readonly GuestRequests[]) => void;
+  readonly onPoll: (requests: readonly GuestDiskTotals[]) => void;
 };
 
 const POLL_MS = 5_000;
@@ -48,7 +48,7 @@ export class TotalsReader {
   #polling: Promise<void> | undefined;
   #polledAtMs = -Infinity;
   #notifiedAtMs = -Infinity;
-  #requests: { readonly of: Guest; readonly disks: readonly GuestRequests[] } | undefined;
+  #requests: { readonly of: Guest; readonly disks: readonly GuestDiskTotals[] } | undefined;
   #balloon: { readonly of: Guest; readonly dueAtMs: number; readonly statistics?: BalloonStatistics } | undefined;
 
   constructor(options: TotalsReaderOptions) {
@@ -126,7 +126,7 @@ export class TotalsReader {
     return this.#polling;
   }
 
-  async #readRequests(): Promise<readonly GuestRequests[]> {
+  async #readRequests(): Promise<readonly GuestDiskTotals[]> {
     const { guest, primaryDisks } = this.#options.attached;
     if (guest === undefined || primaryDisks === undefined) {
       return [];

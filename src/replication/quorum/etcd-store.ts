@@ -194,7 +194,7 @@ export class EtcdStore implements RecordStore {
   #reload(): void {
     try {
       const material = readMaterial(this.#tls);
-      if (isSame(material, this.#material)) {
+      if (isSameMaterial(material, this.#material)) {
         return;
       }
       const [before, next] = [this.#https, createHttpsAgent(material)];
@@ -320,13 +320,13 @@ export class EtcdStore implements RecordStore {
       });
       // "Sent" means that the request may have reached the member, which is impossible before the socket connects.
       request.on("socket", (socket) => {
-        const mark = (): void => {
+        const markSent = (): void => {
           isSent = true;
         };
         if (socket.connecting) {
-          socket.once(isHttps ? "secureConnect" : "connect", mark);
+          socket.once(isHttps ? "secureConnect" : "connect", markSent);
         } else {
-          mark();
+          markSent();
         }
       });
       request.end(body);
@@ -402,11 +402,11 @@ function decodeKeyValues(guest: string, kvs: unknown): StoredRecord | undefined 
 type TlsMaterial = { readonly ca?: Buffer; readonly cert?: Buffer; readonly key?: Buffer };
 
 function readMaterial({ caPath, certPath, keyPath }: EtcdTls): TlsMaterial {
-  return defined({ ca: readPem(caPath), cert: readPem(certPath), key: readPem(keyPath) });
+  return withoutUndefined({ ca: readPem(caPath), cert: readPem(certPath), key: readPem(keyPath) });
 }
 
-const isSame = (one: TlsMaterial, other: TlsMaterial): boolean =>
-  (["ca", "cert", "key"] as const).every((part) => one[part]?.toString("hex") === other[part]?.toString("hex"));
+const isSameMaterial = (left: TlsMaterial, right: TlsMaterial): boolean =>
+  (["ca", "cert", "key"] as const).every((part) => left[part]?.toString("hex") === right[part]?.toString("hex"));
 
 /** Throws if the certificate and key do not match. */
 function createHttpsAgent(material: TlsMaterial): HttpsAgent {
@@ -435,7 +435,9 @@ function unavailable(why: string): StoreFailure {
 }
 
 /** Leaves out fields that are undefined. */
-function defined<T extends Record<string, unknown>>(options: T): Partial<{ [K in keyof T]: Exclude<T[K], undefined> }> {
+function withoutUndefined<T extends Record<string, unknown>>(
+  options: T,
+): Partial<{ [K in keyof T]: Exclude<T[K], undefined> }> {
   return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as Partial<{
     [K in keyof T]: Exclude<T[K], undefined>;
   }>;

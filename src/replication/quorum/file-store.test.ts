@@ -41,8 +41,8 @@ async function runWriter(directory: string, killAt: number, killAfterMs?: number
   const script = new URL("../../../test/fixtures/quorum/file-store-writer.ts", import.meta.url).pathname;
   const child = spawn(process.execPath, [script, directory, String(killAt)], { stdio: ["ignore", "pipe", "pipe"] });
   let output = "";
-  let complaint = "";
-  child.stderr.on("data", (chunk: Buffer) => (complaint += chunk.toString()));
+  let stderr = "";
+  child.stderr.on("data", (chunk: Buffer) => (stderr += chunk.toString()));
   child.stdout.on("data", (chunk: Buffer) => {
     if (output === "" && killAfterMs !== undefined) {
       setTimeout(() => child.kill("SIGKILL"), killAfterMs);
@@ -51,7 +51,7 @@ async function runWriter(directory: string, killAt: number, killAfterMs?: number
   });
   const signal = await new Promise((resolve) => child.once("close", (_code, name) => { resolve(name); })); // prettier-ignore
   if (signal !== "SIGKILL") {
-    throw new Error(`the writer was not killed but said: ${complaint}`);
+    throw new Error(`the writer was not killed but said: ${stderr}`);
   }
   const versions = new Map<string, number>();
   for (const line of output.split("\n").slice(0, -1)) {

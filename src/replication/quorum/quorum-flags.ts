@@ -87,7 +87,7 @@ function parseStore(text: string, values: Values): StoreChoice {
   if (tag === undefined) {
     throw new FlagFailure(`--store ${text} is none of file:DIRECTORY, etcd:URL[,URL...] and lease`);
   }
-  refuseForeignFlags(tag, values);
+  rejectOtherStoreFlags(tag, values);
   switch (tag) {
     case "file":
       return { tag, directory: rest };
@@ -98,7 +98,7 @@ function parseStore(text: string, values: Values): StoreChoice {
   }
 }
 
-function refuseForeignFlags(tag: StoreChoice["tag"], values: Values): void {
+function rejectOtherStoreFlags(tag: StoreChoice["tag"], values: Values): void {
   for (const [owner, flags] of Object.entries(FLAGS_BY_STORE)) {
     const flag = owner === tag ? undefined : flags.find((candidate) => values[candidate] !== undefined);
     if (flag !== undefined) {
@@ -117,9 +117,9 @@ function parseEtcd(rest: string, values: Values): EtcdOptions {
   return { urls, tls, prefix: values["etcd-prefix"], ...user };
 }
 
-function requireBothOrNeither(values: Values, one: Flag, other: Flag): void {
-  if ((values[one] === undefined) !== (values[other] === undefined)) {
-    throw new FlagFailure(`--${one} and --${other} belong together: give both or neither`);
+function requireBothOrNeither(values: Values, first: Flag, second: Flag): void {
+  if ((values[first] === undefined) !== (values[second] === undefined)) {
+    throw new FlagFailure(`--${first} and --${second} belong together: give both or neither`);
   }
 }
 

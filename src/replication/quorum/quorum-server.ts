@@ -172,7 +172,7 @@ class Caller {
     while (this.#queue.length > 0 && this.#inFlight < IN_FLIGHT_MAX && this.#takeToken()) {
       const message = this.#queue.shift();
       if (message !== undefined) {
-        void this.#respond(message);
+        void this.#response(message);
       }
     }
     if (this.#queue.length > 0) {
@@ -198,32 +198,32 @@ class Caller {
   }
 
   /** Any error other than a StoreFailure is a bug: it is not caught, and the process exits. */
-  async #respond(message: CallMessage): Promise<void> {
+  async #response(message: CallMessage): Promise<void> {
     const startedMs = performance.now();
     this.#inFlight += 1;
-    const respond: QuorumResponse = this.#isStopping
+    const response: QuorumResponse = this.#isStopping
       ? { tag: "notDone", code: "Stopping", why: "this quorum process is stopping: retry, or use another replica" }
       : await this.#service.respond(this.#connection.peer, message);
     this.#inFlight -= 1;
-    this.#send(message.id, respond);
-    this.#logCall(message, respond, performance.now() - startedMs);
+    this.#send(message.id, response);
+    this.#logCall(message, response, performance.now() - startedMs);
     if (!this.#connection.isClosed) {
       this.#dispatch();
     }
   }
 
-  #send(id: number, respond: QuorumResponse): void {
-    this.#connection.send([encodeQuorumMessage({ version: QUORUM_WIRE_VERSION, id, answer: respond })]);
+  #send(id: number, response: QuorumResponse): void {
+    this.#connection.send([encodeQuorumMessage({ version: QUORUM_WIRE_VERSION, id, answer: response })]);
   }
 
-  #logCall({ call }: CallMessage, respond: QuorumResponse, tookMs: number): void {
-    const fields = { call: call.tag, answer: respond, tookMs: Math.round(tookMs * 100) / 100 };
+  #logCall({ call }: CallMessage, response: QuorumResponse, tookMs: number): void {
+    const fields = { call: call.tag, answer: response, tookMs: Math.round(tookMs * 100) / 100 };
     // Engines poll the health constantly, and report failures themselves.
-    if (call.tag !== "health" && (respond.tag === "notDone" || respond.tag === "unknown")) {
+    if (call.tag !== "health" && (response.tag === "notDone" || response.tag === "unknown")) {
       this.#log.warn({ ...fields, ...(call.tag === "change" ? call : {}) }, "call failed");
     } else if (call.tag === "change") {
       const { guest, by, change, requestId, expectedVersion } = call.request;
-      this.#log.info({ ...fields, guest, by, change, requestId, expectedVersion }, `${change.tag} ${respond.tag}`);
+      this.#log.info({ ...fields, guest, by, change, requestId, expectedVersion }, `${change.tag} ${response.tag}`);
     } else {
       this.#log.debug(fields, "answered");
     }

@@ -54,39 +54,39 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
 
 describe("an etcd that misbehaves", () => {
   test("a silent member is not waited for", async () => {
-    const way = await openLossyProxy(present(one.urls[0], "url"));
-    const urls = [way.url, present(one.urls[0], "url")];
+    const proxy = await openLossyProxy(present(one.urls[0], "url"));
+    const urls = [proxy.url, present(one.urls[0], "url")];
     const store = new EtcdStore({ urls, attemptTimeoutMs: 60_000, timeoutMs: 120_000 });
     const record = aRecord({ guest: "hedged" });
     await store.read("hedged");
-    way.freeze();
+    proxy.freeze();
     expect(await store.compareAndSet("hedged", undefined, record)).toMatchObject({ tag: "stored" });
     expect(await store.read("hedged")).toMatchObject({ record });
-    way.close();
+    proxy.close();
     await store.close();
   });
 
   test("a response lost on every path is unknown, and a later read shows that it was stored", async () => {
-    const way = await openLossyProxy(present(one.urls[0], "url"));
-    const store = new EtcdStore({ urls: [way.url], timeoutMs: 2_000 });
+    const proxy = await openLossyProxy(present(one.urls[0], "url"));
+    const store = new EtcdStore({ urls: [proxy.url], timeoutMs: 2_000 });
     await store.read("warm");
-    way.dropsResponses = true;
+    proxy.dropsResponses = true;
     expect(await store.compareAndSet("lost", undefined, aRecord({ guest: "lost" }))).toMatchObject({ tag: "unknown" });
     expect(await codeOf(store.read("lost"))).toBe("StoreUnavailable");
-    way.dropsResponses = false;
+    proxy.dropsResponses = false;
     expect((await store.read("lost"))?.record).toEqual(aRecord({ guest: "lost" }));
-    way.close();
+    proxy.close();
     await store.close();
   });
 
   test("a write whose response is lost is retried on another path and applied once", async () => {
-    const way = await openLossyProxy(present(one.urls[0], "url"));
-    const store = new EtcdStore({ urls: [way.url, ...one.urls] });
+    const proxy = await openLossyProxy(present(one.urls[0], "url"));
+    const store = new EtcdStore({ urls: [proxy.url, ...one.urls] });
     await store.read("warm");
-    way.dropsResponses = true;
+    proxy.dropsResponses = true;
     const outcome = await store.compareAndSet("twice", undefined, aRecord({ guest: "twice" }));
     expect(outcome).toEqual({ tag: "stored", revision: (await store.read("twice"))?.revision });
-    way.close();
+    proxy.close();
     await store.close();
   });
 

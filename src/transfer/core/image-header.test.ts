@@ -11,13 +11,13 @@ function qcow2(fields: readonly Field[] = [], length = 4096): Uint8Array {
   const head = new Uint8Array(length);
   const header = new DataView(head.buffer);
   head.set([0x51, 0x46, 0x49, 0xfb]);
-  const calm: readonly Field[] = [
+  const defaults: readonly Field[] = [
     [4, 3],
     [20, 16],
     [24, BigInt(GIB)],
     [100, 104],
   ];
-  for (const [at, value] of [...calm, ...fields]) {
+  for (const [at, value] of [...defaults, ...fields]) {
     if (typeof value === "bigint") {
       header.setBigUint64(at, value);
     } else {

@@ -42,7 +42,7 @@ export function parseImageHeader(start: ImageStart): ImageHeader {
   if (refused !== undefined) {
     throw new ImageFailure("FormatRefused", `it is ${refused.what}; ${refused.remedy}`).withSubcode("ForeignFormat");
   }
-  const header = parseKnown(start);
+  const header = parseSupportedHeader(start);
   if (expectedFormat !== undefined && expectedFormat !== header.format) {
     throw new ImageFailure(
       "FormatRefused",
@@ -53,7 +53,7 @@ export function parseImageHeader(start: ImageStart): ImageHeader {
   return header;
 }
 
-function parseKnown({ name, head, tail, fileBytes, expectedFormat, isNamedByOvf }: ImageStart): ImageHeader {
+function parseSupportedHeader({ name, head, tail, fileBytes, expectedFormat, isNamedByOvf }: ImageStart): ImageHeader {
   if (hasBytes(head, 0, "QFI\xfb")) {
     return { format: "qcow2", virtualBytes: parseQcow2Header(head) };
   }
@@ -93,30 +93,30 @@ type UnsupportedFormat = {
   readonly remedy: string;
 };
 
-const unpack = "unpack it first";
-const convert = "if you trust it, convert it yourself: qemu-img convert -f FORMAT -O qcow2 FILE NEW.qcow2";
+const UNPACK_REMEDY = "unpack it first";
+const CONVERT_REMEDY = "if you trust it, convert it yourself: qemu-img convert -f FORMAT -O qcow2 FILE NEW.qcow2";
 /** Formats that are recognised and refused. */
 const UNSUPPORTED_FORMATS: readonly UnsupportedFormat[] = [
-  { what: "compressed with gzip", at: 0, magic: "\x1f\x8b", remedy: unpack },
-  { what: "compressed with xz", at: 0, magic: "\xfd7zXZ\0", remedy: unpack },
-  { what: "compressed with zstd", at: 0, magic: "\x28\xb5\x2f\xfd", remedy: unpack },
-  { what: "compressed with bzip2", at: 0, magic: "BZh", remedy: unpack },
-  { what: "compressed with lz4", at: 0, magic: "\x04\x22\x4d\x18", remedy: unpack },
-  { what: "compressed with lzip", at: 0, magic: "LZIP", remedy: unpack },
-  { what: "a zip archive", at: 0, magic: "PK\x03\x04", remedy: unpack },
-  { what: "a 7z archive", at: 0, magic: "7z\xbc\xaf\x27\x1c", remedy: unpack },
-  { what: "a rar archive", at: 0, magic: "Rar!\x1a\x07", remedy: unpack },
+  { what: "compressed with gzip", at: 0, magic: "\x1f\x8b", remedy: UNPACK_REMEDY },
+  { what: "compressed with xz", at: 0, magic: "\xfd7zXZ\0", remedy: UNPACK_REMEDY },
+  { what: "compressed with zstd", at: 0, magic: "\x28\xb5\x2f\xfd", remedy: UNPACK_REMEDY },
+  { what: "compressed with bzip2", at: 0, magic: "BZh", remedy: UNPACK_REMEDY },
+  { what: "compressed with lz4", at: 0, magic: "\x04\x22\x4d\x18", remedy: UNPACK_REMEDY },
+  { what: "compressed with lzip", at: 0, magic: "LZIP", remedy: UNPACK_REMEDY },
+  { what: "a zip archive", at: 0, magic: "PK\x03\x04", remedy: UNPACK_REMEDY },
+  { what: "a 7z archive", at: 0, magic: "7z\xbc\xaf\x27\x1c", remedy: UNPACK_REMEDY },
+  { what: "a rar archive", at: 0, magic: "Rar!\x1a\x07", remedy: UNPACK_REMEDY },
   {
     what: "the descriptor of a VMDK in several files",
     at: 0,
     magic: "# Disk DescriptorFile",
     remedy: "merge them into one file: qemu-img convert -f vmdk -O qcow2 FILE NEW.qcow2",
   },
-  { what: "a VMDK of ESX 2 (COWD)", at: 0, magic: "COWD", remedy: convert },
-  { what: "a VDI image", at: 0x40, magic: "\x7f\x10\xda\xbe", remedy: convert },
-  { what: "a VHDX image", at: 0, magic: "vhdxfile", remedy: convert },
-  { what: "a dynamic VHD image", at: 0, magic: "conectix", remedy: convert },
-  { what: "a QED image", at: 0, magic: "QED\0", remedy: convert },
+  { what: "a VMDK of ESX 2 (COWD)", at: 0, magic: "COWD", remedy: CONVERT_REMEDY },
+  { what: "a VDI image", at: 0x40, magic: "\x7f\x10\xda\xbe", remedy: CONVERT_REMEDY },
+  { what: "a VHDX image", at: 0, magic: "vhdxfile", remedy: CONVERT_REMEDY },
+  { what: "a dynamic VHD image", at: 0, magic: "conectix", remedy: CONVERT_REMEDY },
+  { what: "a QED image", at: 0, magic: "QED\0", remedy: CONVERT_REMEDY },
   {
     what: "encrypted by LUKS",
     at: 0,

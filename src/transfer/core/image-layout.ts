@@ -28,8 +28,8 @@ export type ImageLayout = {
 /** QEMU's own limit for the directory of a qcow2 file. */
 export const DIRECTORY_BYTES_MAX = 32 * 2 ** 20;
 
-export const refuseDamaged = (why: string): ImageFailure =>
-  new ImageFailure("Damaged", `it is truncated or damaged: ${why}; fetch it again, or repair a copy of it`);
+export const corruptImageError = (reason: string): ImageFailure =>
+  new ImageFailure("Damaged", `it is truncated or damaged: ${reason}; fetch it again, or repair a copy of it`);
 
 /** The entries of a table that touch `range`, each with its disk offset. */
 export function listEntries(

@@ -10,7 +10,7 @@ export const VIRTUAL_BYTES_MAX = 2 * 2 ** 40;
  * refers to one compressed cluster a million times reaches thousands.
  */
 const EXPANSION_MAX = 64;
-const EXPANSION_FREE_BYTES = GIB;
+const EXPANSION_SLACK_BYTES = GIB;
 
 /** The limit for the descriptor inside a VMDK, which usually has three to twenty lines. */
 export const DESCRIPTOR_BYTES_MAX = 64 * KIB;
@@ -27,8 +27,8 @@ export const DISKS_MAX = 8;
 export const HEAD_BYTES = 64 * KIB;
 
 /** Detects a decompression bomb. */
-export const isBomb = (fileBytes: number, contentBytes: number): boolean =>
-  contentBytes > fileBytes * EXPANSION_MAX + EXPANSION_FREE_BYTES;
+export const isDecompressionBomb = (fileBytes: number, contentBytes: number): boolean =>
+  contentBytes > fileBytes * EXPANSION_MAX + EXPANSION_SLACK_BYTES;
 
 export function formatImageBytes(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"] as const;

@@ -2,7 +2,7 @@
 import { isJson, type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import type { ImageHeader } from "./image-header.ts";
 import { ImageFailure } from "./image-failure.ts";
-import { isBomb, formatImageBytes } from "./image-limits.ts";
+import { isDecompressionBomb, formatImageBytes } from "./image-limits.ts";
 
 /**
  * Throws an {@link ImageFailure} if `info` (from `qemu-img info --output=json`) contradicts the header or refers to
@@ -65,7 +65,7 @@ export function parseContentBytes(measure: unknown, fileBytes: number): number {
 
 /** Throws TooLarge if `bytes` of content is implausible for a file of `fileBytes`. */
 export function assertExpansionRatio(fileBytes: number, bytes: number): void {
-  if (isBomb(fileBytes, bytes)) {
+  if (isDecompressionBomb(fileBytes, bytes)) {
     throw new ImageFailure(
       "TooLarge",
       `${formatImageBytes(bytes)} would come out of a file of ${formatImageBytes(fileBytes)}: this looks like a decompression bomb; ` +

@@ -16,18 +16,18 @@ export type OvaDisk<Content> = {
 /** The parts of the file, in order. The standard requires the descriptor first and the manifest after it. */
 export function listOvaParts<Content>(
   machine: OvaMachine,
-  given: readonly OvaDisk<Content>[],
+  sourceDisks: readonly OvaDisk<Content>[],
   nowMs: number,
 ): readonly (Uint8Array | Content)[] {
   const { name } = machine;
-  const disks = given.map((disk, index) => ({ ...disk, file: `${name}-disk${index + 1}.vmdk` }));
+  const disks = sourceDisks.map((disk, index) => ({ ...disk, file: `${name}-disk${index + 1}.vmdk` }));
   const ovf = encodeOvf({ ...machine, disks });
   const manifest = [{ file: `${name}.ovf`, sum: sha256(ovf) }, ...disks]
     .map(({ file, sum }) => `SHA256(${file})= ${sum}\n`)
     .join("");
-  const texts = Object.entries({ ovf, mf: manifest }).map(([end, text]) => {
+  const texts = Object.entries({ ovf, mf: manifest }).map(([extension, text]) => {
     const content = new TextEncoder().encode(text);
-    return { file: `${name}.${end}`, content, fileBytes: content.length };
+    return { file: `${name}.${extension}`, content, fileBytes: content.length };
   });
   return [
     ...[...texts, ...disks].flatMap(({ file, content, fileBytes }) => [

@@ -27,12 +27,12 @@ export class OvfElement {
   /** Lists all descendants of this name. Iterative, because the depth is untrusted. */
   listAll(name: string): readonly OvfElement[] {
     const found: OvfElement[] = [];
-    const open = this.children.toReversed();
-    for (let next = open.pop(); next !== undefined; next = open.pop()) {
+    const stack = this.children.toReversed();
+    for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
       if (next.name === name) {
         found.push(next);
       }
-      open.push(...next.children.toReversed());
+      stack.push(...next.children.toReversed());
     }
     return found;
   }

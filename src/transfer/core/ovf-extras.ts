@@ -19,10 +19,12 @@ export function listExtras(
   machine: OvfElement,
   items: readonly OvfElement[],
 ): readonly OvfExtra[] {
-  const hasItem = (types: readonly string[], field: string, form: RegExp): boolean =>
-    items.some((item) => types.includes(item.readText("ResourceType") ?? "") && form.test(item.readText(field) ?? ""));
+  const hasItem = (types: readonly string[], field: string, pattern: RegExp): boolean =>
+    items.some(
+      (item) => types.includes(item.readText("ResourceType") ?? "") && pattern.test(item.readText(field) ?? ""),
+    );
   const has: Readonly<Record<OvfExtra, boolean>> = {
-    tpm: items.some((item) => item.readText("ResourceSubType") === "vmware.vtpm") || hasTpmOfVirtualBox(machine),
+    tpm: items.some((item) => item.readText("ResourceSubType") === "vmware.vtpm") || hasVirtualBoxTpm(machine),
     secureBoot: [...machine.listAll("Config"), ...machine.listAll("ExtraConfig")].some(enablesSecureBoot),
     cdImage: hasItem(CD_DRIVES, "HostResource", /\/(file|disk)\//),
     properties: envelope.listAll("Property").some((property) => isTrue(property.attribute("userConfigurable"))),
@@ -38,5 +40,5 @@ const enablesSecureBoot = (config: OvfElement): boolean =>
   ["bootOptions.efiSecureBootEnabled", "uefi.secureBoot.enabled"].includes(config.attribute("key") ?? "") &&
   isTrue(config.attribute("value"));
 
-const hasTpmOfVirtualBox = (machine: OvfElement): boolean =>
+const hasVirtualBoxTpm = (machine: OvfElement): boolean =>
   machine.listAll("TrustedPlatformModule").some((tpm) => (tpm.attribute("type") ?? "None") !== "None");

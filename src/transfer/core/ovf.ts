@@ -52,7 +52,7 @@ export function parseOvf(text: string, configuration?: string): OvfMachine {
     name: machine.readText("Name") ?? machine.attribute("id"),
     cores: cpu === undefined ? undefined : readCount(cpu.readText("VirtualQuantity")),
     memoryBytes: memory === undefined ? undefined : readMemory(memory),
-    isEfi: hardware.some((section) => section.children.some(enablesEfi)) || isEfiOfVirtualBox(machine),
+    isEfi: hardware.some((section) => section.children.some(enablesEfi)) || hasVirtualBoxEfi(machine),
     isWindows: isWindows(machine),
     diskController: findController(items, disks[0]),
     networks: ofType(RESOURCE.ethernet).map((nic) => nic.readText("Connection") ?? ""),
@@ -108,8 +108,8 @@ function findMachine(envelope: OvfElement): OvfElement {
 function chooseConfiguration(envelope: OvfElement, requested: string | undefined): OvfMachine["configuration"] {
   const offered = envelope.list("DeploymentOptionSection").flatMap((section) => section.list("Configuration"));
   const all = offered.map((each) => each.attribute("id") ?? "");
-  const preset = offered.find((each) => ["true", "1"].includes(each.attribute("default") ?? ""))?.attribute("id");
-  const chosen = requested ?? preset ?? all[0];
+  const defaultId = offered.find((each) => ["true", "1"].includes(each.attribute("default") ?? ""))?.attribute("id");
+  const chosen = requested ?? defaultId ?? all[0];
   if (requested !== undefined && !all.includes(requested)) {
     const has = all.length === 0 ? "no configurations" : `the configurations ${all.join(", ")}`;
     throw new ImageFailure("FormatRefused", `the OVF has ${has}, and not ${requested}`).withSubcode(
@@ -127,7 +127,7 @@ function listItems(hardware: OvfElement | undefined, configuration: string | und
   const items = (hardware?.children ?? [])
     .filter(({ name }) => name.endsWith("Item"))
     .filter((item) => !["min", "max"].includes(item.attribute("bound") ?? ""));
-  const isChosen = (item: OvfElement): boolean => isNamedFor(item, configuration);
+  const isChosen = (item: OvfElement): boolean => appliesToConfiguration(item, configuration);
   const replaced = new Set(items.filter(isChosen).map((item) => item.readText("InstanceID") ?? "none"));
   return items.filter(
     (item) =>
@@ -136,7 +136,7 @@ function listItems(hardware: OvfElement | undefined, configuration: string | und
   );
 }
 
-const isNamedFor = (element: OvfElement, configuration: string | undefined): boolean =>
+const appliesToConfiguration = (element: OvfElement, configuration: string | undefined): boolean =>
   configuration !== undefined &&
   element.attribute("configuration")?.trim().split(/\s+/).includes(configuration) === true;
 
@@ -240,7 +240,7 @@ function readCapacity(envelope: OvfElement, disk: OvfElement, configuration: str
 /** Reads a property's default value: that of the configuration, else the general one. */
 function readProperty(envelope: OvfElement, key: string, configuration: string | undefined): string | undefined {
   const property = envelope.listAll("Property").find((each) => each.attribute("key") === key);
-  const chosen = property?.list("Value").find((value) => isNamedFor(value, configuration));
+  const chosen = property?.list("Value").find((value) => appliesToConfiguration(value, configuration));
   return (chosen ?? property)?.attribute("value");
 }
 
@@ -279,7 +279,7 @@ const enablesEfi = (element: OvfElement): boolean =>
   element.attribute("value")?.toLowerCase() === "efi";
 
 /** VirtualBox's own description of the machine: `<Firmware type="EFI"/>`, also EFI32, EFI64 and EFIDUAL. */
-const isEfiOfVirtualBox = (machine: OvfElement): boolean =>
+const hasVirtualBoxEfi = (machine: OvfElement): boolean =>
   machine
     .list("Machine")
     .flatMap((own) => own.listAll("Firmware"))

@@ -1,11 +1,11 @@
 /** Parses the L1 and L2 tables of a qcow2 file (QEMU's docs/interop/qcow2.txt) that qcow2-header.ts has accepted. */
 import { ImageFailure } from "./image-failure.ts";
-import { DIRECTORY_BYTES_MAX, type Extent, type ImageLayout, listEntries, refuseDamaged } from "./image-layout.ts";
+import { DIRECTORY_BYTES_MAX, type Extent, type ImageLayout, listEntries, corruptImageError } from "./image-layout.ts";
 import { inflate } from "./inflate.ts";
 
-const OTHER_COMPRESSION = 8n;
-const EXTENDED_TABLES = 16n;
-const OFFSET = 0x00ff_ffff_ffff_fe00n;
+const COMPRESSION_TYPE_BIT = 8n;
+const EXTENDED_L2_BIT = 16n;
+const OFFSET_MASK = 0x00ff_ffff_ffff_fe00n;
 const COPIED = 1n << 63n;
 const COMPRESSED = 1n << 62n;
 const ZEROS = 1n;
@@ -18,7 +18,7 @@ type Geometry = { readonly clusterBytes: number; readonly virtualBytes: number }
 export function parseQcow2Layout(head: Uint8Array, virtualBytes: number): ImageLayout {
   const header = new DataView(head.buffer, head.byteOffset, head.byteLength);
   const features = header.getUint32(4) === 3 ? header.getBigUint64(72) : 0n;
-  if ((features & OTHER_COMPRESSION) !== 0n) {
+  if ((features & COMPRESSION_TYPE_BIT) !== 0n) {
     throw new ImageFailure(
       "FormatRefused",
       "it is compressed with zstd, which only `kubectl twinrun import` unpacks; use that, or convert it first: qemu-img convert -f qcow2 -O qcow2 FILE NEW.qcow2",
@@ -26,11 +26,11 @@ export function parseQcow2Layout(head: Uint8Array, virtualBytes: number): ImageL
   }
   const clusterBytes = 2 ** header.getUint32(20);
   const geometry = { clusterBytes, virtualBytes };
-  const entryBytes = (features & EXTENDED_TABLES) === 0n ? 8 : 16;
+  const entryBytes = (features & EXTENDED_L2_BIT) === 0n ? 8 : 16;
   const count = clusterBytes / entryBytes;
   const tables = Math.ceil(virtualBytes / (count * clusterBytes));
   if (tables > header.getUint32(36) || 8 * tables > DIRECTORY_BYTES_MAX) {
-    throw refuseDamaged("its L1 table does not fit the size of its disk");
+    throw corruptImageError("its L1 table does not fit the size of its disk");
   }
   return {
     directory: { at: parseOffset(header.getBigUint64(40), 0n, geometry), bytes: 8 * tables },
@@ -53,9 +53,9 @@ export function parseQcow2Layout(head: Uint8Array, virtualBytes: number): ImageL
 
 /** `flags` are the bits that may be set beside the offset. */
 function parseOffset(entry: bigint, flags: bigint, { clusterBytes }: Geometry): number {
-  const offset = Number(entry & OFFSET);
-  if ((entry & ~(OFFSET | flags)) !== 0n || offset % clusterBytes !== 0) {
-    throw refuseDamaged("a table has an invalid cluster offset");
+  const offset = Number(entry & OFFSET_MASK);
+  if ((entry & ~(OFFSET_MASK | flags)) !== 0n || offset % clusterBytes !== 0) {
+    throw corruptImageError("a table has an invalid cluster offset");
   }
   return offset;
 }
@@ -75,7 +75,7 @@ function parseSubclusters(entry: bigint, bitmap: bigint, at: number, geometry: G
   const fileAt = parseOffset(entry, COPIED | ZEROS, geometry);
   const [present, zeros] = [Number(bitmap & 0xffff_ffffn), Number(bitmap >> 32n)];
   if ((present & zeros) !== 0 || (fileAt === 0 && present !== 0)) {
-    throw refuseDamaged("a table has an inconsistent subcluster bitmap");
+    throw corruptImageError("a table has an inconsistent subcluster bitmap");
   }
   const bytes = geometry.clusterBytes / SUBCLUSTERS;
   return Array.from({ length: present === 0 ? 0 : SUBCLUSTERS }, (_, part) => part)

@@ -22,7 +22,7 @@ const SIGNATURES: readonly { readonly at: number; readonly magic: string }[] = [
   ISO_SIGNATURE,
 ];
 /** A file with one of these extensions that begins with zeros is part of an image, not an empty disk. */
-const NAMED_OTHERWISE = /[.](vmdk|qcow2?|vhdx?|vdi|ova|ovf)$/i;
+const NON_RAW_EXTENSION = /[.](vmdk|qcow2?|vhdx?|vdi|ova|ovf)$/i;
 
 export function hasBytes(bytes: Uint8Array, at: number, magic: string): boolean {
   return (
@@ -33,7 +33,7 @@ export function hasBytes(bytes: Uint8Array, at: number, magic: string): boolean 
 
 /** Throws an {@link ImageFailure} unless the file begins like a disk and is as long as its partitions. */
 export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string): void {
-  const isEmpty = head.every((byte) => byte === 0) && !NAMED_OTHERWISE.test(name);
+  const isEmpty = head.every((byte) => byte === 0) && !NON_RAW_EXTENSION.test(name);
   if (!isEmpty && !SIGNATURES.some(({ at, magic }) => hasBytes(head, at, magic))) {
     throw new ImageFailure(
       "FormatRefused",
@@ -51,7 +51,7 @@ export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string)
 }
 
 const GPT_ENTRY_BYTES_MIN = 128;
-const PROTECTIVE = 0xee;
+const PROTECTIVE_MBR_TYPE = 0xee;
 
 /** Lists where the partitions end, in sectors. The list is empty if the table is missing, unknown or invalid. */
 function listPartitionEnds(head: Uint8Array): readonly number[] {
@@ -72,6 +72,6 @@ function listPartitionEnds(head: Uint8Array): readonly number[] {
   // A file system without partitions has boot code where the table would be.
   const isTable = entries.every((entry) => [0, 0x80].includes(head[entry] ?? 0));
   return (isTable ? entries : [])
-    .filter((entry) => ![0, PROTECTIVE].includes(head[entry + 4] ?? 0))
+    .filter((entry) => ![0, PROTECTIVE_MBR_TYPE].includes(head[entry + 4] ?? 0))
     .map((entry) => view.getUint32(entry + 8, true) + view.getUint32(entry + 12, true));
 }

@@ -96,11 +96,11 @@ export function parseTarExtension(tag: "pax" | "longName", content: Uint8Array):
 function listPaxRecords(content: Uint8Array): readonly (readonly [string, string])[] {
   const records: (readonly [string, string])[] = [];
   for (let at = 0; at < content.length;) {
-    const blankAt = content.indexOf(0x20, at);
-    const length = Number(readLatin(content, at, Math.max(0, blankAt - at)));
-    const record = new TextDecoder().decode(content.subarray(blankAt + 1, at + length - 1));
+    const spaceAt = content.indexOf(0x20, at);
+    const length = Number(readLatin(content, at, Math.max(0, spaceAt - at)));
+    const record = new TextDecoder().decode(content.subarray(spaceAt + 1, at + length - 1));
     const [, key = "", value = ""] = /^([^=]+)=([^]*)$/.exec(record) ?? [];
-    if (blankAt < 0 || !(length > blankAt - at) || key === "") {
+    if (spaceAt < 0 || !(length > spaceAt - at) || key === "") {
       throw new ImageFailure("Damaged", "the archive has an invalid header; fetch it again").withSubcode(
         "BadPaxHeader",
       );

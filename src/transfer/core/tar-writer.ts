@@ -40,11 +40,13 @@ function splitPath(path: string): { readonly prefix: string; readonly name: stri
   if (countBytes(path) <= 100) {
     return { prefix: "", name: path };
   }
-  const cuts = [...path.matchAll(/\//g)].map(({ index }) => index);
-  const cut = cuts.find((index) => countBytes(path.slice(index + 1)) <= 100 && countBytes(path.slice(0, index)) <= 155);
-  return cut === undefined
+  const slashIndexes = [...path.matchAll(/\//g)].map(({ index }) => index);
+  const splitAt = slashIndexes.find(
+    (index) => countBytes(path.slice(index + 1)) <= 100 && countBytes(path.slice(0, index)) <= 155,
+  );
+  return splitAt === undefined
     ? { prefix: "", name: `${path.slice(0, 40)}...${path.slice(-40)}` }
-    : { prefix: path.slice(0, cut), name: path.slice(cut + 1) };
+    : { prefix: path.slice(0, splitAt), name: path.slice(splitAt + 1) };
 }
 
 /** A file that fits into memory. */

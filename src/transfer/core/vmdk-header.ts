@@ -9,7 +9,7 @@ const HEADER_BYTES = 80;
 const SECTOR_BYTES = 512n;
 const TYPES = ["monolithicSparse", "streamOptimized"];
 const NO_PARENT = "ffffffff";
-const convert = "convert it to a single file at its source: qemu-img convert -f vmdk -O qcow2 FILE NEW.qcow2";
+const CONVERT_REMEDY = "convert it to a single file at its source: qemu-img convert -f vmdk -O qcow2 FILE NEW.qcow2";
 
 /** The size of the guest's disk in bytes. Throws an {@link ImageFailure}. */
 export function parseVmdkHeader(head: Uint8Array): number {
@@ -20,7 +20,9 @@ export function parseVmdkHeader(head: Uint8Array): number {
   const [capacity, descriptorAt, descriptorSectors] = [12, 28, 36].map((at) => header.getBigUint64(at, true));
   // QEMU then looks for the disk in the files that the descriptor names.
   if (capacity === undefined || capacity === 0n) {
-    throw new ImageFailure("RefersToFiles", `its disk is not in this file; ${convert}`).withSubcode("ExternalDisk");
+    throw new ImageFailure("RefersToFiles", `its disk is not in this file; ${CONVERT_REMEDY}`).withSubcode(
+      "ExternalDisk",
+    );
   }
   if (header.getUint8(72) !== 0) {
     throw new ImageFailure(
@@ -34,7 +36,7 @@ export function parseVmdkHeader(head: Uint8Array): number {
 
 function readDescriptor(head: Uint8Array, at: bigint, bytes: bigint): string {
   if (at === 0n || bytes === 0n || bytes > DESCRIPTOR_BYTES_MAX || at + bytes > BigInt(head.length)) {
-    throw new ImageFailure("Damaged", `it has no embedded descriptor; ${convert}`).withSubcode("NoDescriptor");
+    throw new ImageFailure("Damaged", `it has no embedded descriptor; ${CONVERT_REMEDY}`).withSubcode("NoDescriptor");
   }
   const text = new TextDecoder("latin1").decode(head.subarray(Number(at), Number(at + bytes)));
   return text.replace(/\0[^]*$/, "");
@@ -51,21 +53,21 @@ function assertDescriptor(text: string): void {
   if ((parent !== undefined && parent !== NO_PARENT) || read("parentFileNameHint") !== undefined) {
     throw new ImageFailure(
       "RefersToFiles",
-      `it is a snapshot of another VMDK, and only part of the disk is in it; ${convert}`,
+      `it is a snapshot of another VMDK, and only part of the disk is in it; ${CONVERT_REMEDY}`,
     ).withSubcode("Snapshot");
   }
   const type = read("createType") ?? "without a type";
   if (!TYPES.includes(type)) {
     throw new ImageFailure(
       "RefersToFiles",
-      `it is a VMDK ${type}, but only ${TYPES.join(" and ")} are supported; ${convert}`,
+      `it is a VMDK ${type}, but only ${TYPES.join(" and ")} are supported; ${CONVERT_REMEDY}`,
     );
   }
   const extents = lines.filter((line) => /^(RW|RDONLY|NOACCESS)\s/.test(line));
   if (extents.length !== 1 || !/^(RW|RDONLY)\s+[0-9]+\s+SPARSE\s/.test(extents[0] ?? "")) {
     throw new ImageFailure(
       "RefersToFiles",
-      `its disk is in ${extents.length} parts or not in this file; ${convert}`,
+      `its disk is in ${extents.length} parts or not in this file; ${CONVERT_REMEDY}`,
     ).withSubcode("Extents");
   }
 }

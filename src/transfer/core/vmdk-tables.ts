@@ -1,5 +1,5 @@
 /** The tables of a VMDK (VMware's "Virtual Disk Format", sparse extent), whose header vmdk-header.ts has accepted. */
-import { DIRECTORY_BYTES_MAX, type Extent, type ImageLayout, listEntries, refuseDamaged } from "./image-layout.ts";
+import { DIRECTORY_BYTES_MAX, type Extent, type ImageLayout, listEntries, corruptImageError } from "./image-layout.ts";
 import { inflateZlib } from "./inflate.ts";
 import { hasBytes } from "./raw-disk.ts";
 
@@ -23,7 +23,7 @@ export function parseVmdkLayout(head: Uint8Array, end: Uint8Array, virtualBytes:
   const count = header.getUint32(44, true);
   const tables = Math.ceil(virtualBytes / (count * grainBytes));
   if (grainBytes > GRAIN_BYTES_MAX || count > ENTRIES_MAX || 4 * tables > DIRECTORY_BYTES_MAX) {
-    throw refuseDamaged("its header has invalid grain or table sizes");
+    throw corruptImageError("its header has invalid grain or table sizes");
   }
   const isCompressed = header.getUint16(77, true) === 1;
   const hasMarkers = (flags & HAS_MARKERS) !== 0;
@@ -58,11 +58,11 @@ function chooseHeader(head: Uint8Array, end: Uint8Array): DataView {
     return header;
   }
   if (end.length < VMDK_END_BYTES || !hasBytes(end, SECTOR_BYTES, "KDMV")) {
-    throw refuseDamaged("the footer that says where its tables are is missing");
+    throw corruptImageError("the footer that says where its tables are is missing");
   }
   const footer = viewOf(end.subarray(SECTOR_BYTES));
   if (footer.getBigUint64(12, true) !== header.getBigUint64(12, true)) {
-    throw refuseDamaged("its header and its footer give different sizes");
+    throw corruptImageError("its header and its footer give different sizes");
   }
   return footer;
 }

@@ -2,7 +2,7 @@
  * Reads the virtual disk of an image through its tables. The browser uses this to convert an image to raw in chunks,
  * without qemu-img or a copy. No other file is ever read.
  */
-import { type Extent, type FileRange, type ImageLayout, refuseDamaged } from "../core/image-layout.ts";
+import { type Extent, type FileRange, type ImageLayout, corruptImageError } from "../core/image-layout.ts";
 import { HEAD_BYTES } from "../core/image-limits.ts";
 import { assertExpansionRatio } from "../core/image-report.ts";
 import { parseQcow2Layout } from "../core/qcow2-tables.ts";
@@ -78,7 +78,7 @@ export class ImageDisk {
     }
     const content = new Uint8Array(bytes);
     let buffered: { readonly at: number; readonly content: Uint8Array } = { at: 0, content: new Uint8Array(0) };
-    const inFileOrder = extents.toSorted((one, other) => one.stored.at - other.stored.at);
+    const inFileOrder = extents.toSorted((a, b) => a.stored.at - b.stored.at);
     for (const [index, extent] of inFileOrder.entries()) {
       const { stored, unpack = (same: Uint8Array) => same } = extent;
       if (this.#findEnd(stored) > buffered.at + buffered.content.length) {
@@ -89,7 +89,7 @@ export class ImageDisk {
       }
       const part = unpack(buffered.content.subarray(stored.at - buffered.at, stored.at - buffered.at + stored.bytes));
       if (part.length < extent.bytes) {
-        throw refuseDamaged("a compressed part is shorter than it should be");
+        throw corruptImageError("a compressed part is shorter than it should be");
       }
       const from = Math.max(at, extent.at);
       content.set(part.subarray(from - extent.at, Math.min(extent.bytes, at + bytes - extent.at)), from - at);
@@ -117,7 +117,7 @@ export class ImageDisk {
     const offsets = layout.parseDirectory(await this.#readView(layout.directory));
     // A directory that names one table a million times would keep the reader busy for days.
     if (offsets.filter((offset) => offset !== 0).length * layout.tableBytes > fileBytes) {
-      throw refuseDamaged("it refers to more tables than fit in the file");
+      throw corruptImageError("it refers to more tables than fit in the file");
     }
     return { layout, offsets };
   }
@@ -142,7 +142,7 @@ export class ImageDisk {
     if (
       extents.some(({ stored, unpack }) => stored.at + (unpack === undefined ? stored.bytes : 1) > this.#disk.fileBytes)
     ) {
-      throw refuseDamaged(TRUNCATED);
+      throw corruptImageError(TRUNCATED);
     }
     return extents;
   }
@@ -160,7 +160,7 @@ export class ImageDisk {
       ? await this.#files.read(location.path, (location.part?.offset ?? 0) + at, bytes)
       : undefined;
     if (content?.length !== bytes) {
-      throw refuseDamaged(TRUNCATED);
+      throw corruptImageError(TRUNCATED);
     }
     return content;
   }

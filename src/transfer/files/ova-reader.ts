@@ -122,9 +122,10 @@ export async function verifyChecksums(
   options: VerifyOptions,
 ): Promise<void> {
   const { print } = options;
-  const isOfDescriptor = ({ name }: PackageFile): boolean => name === descriptor.name.replace(/([.]ovf)?$/i, ".mf");
+  const isDescriptorManifest = ({ name }: PackageFile): boolean =>
+    name === descriptor.name.replace(/([.]ovf)?$/i, ".mf");
   const inArchive = descriptor.location.part === undefined ? [] : files.filter(({ name }) => /[.]mf$/i.test(name));
-  const manifest = files.find(isOfDescriptor) ?? inArchive[0];
+  const manifest = files.find(isDescriptorManifest) ?? inArchive[0];
   if (manifest === undefined) {
     print(`${path} has no manifest: its files are not checked against checksums`);
     return;
@@ -157,7 +158,7 @@ export async function verifyChecksums(
   }
 }
 
-const PART_BYTES = 4 * 2 ** 20;
+const CHUNK_BYTES = 4 * 2 ** 20;
 
 async function hashFile(
   source: FileSource,
@@ -167,10 +168,10 @@ async function hashFile(
 ): Promise<string> {
   const hash = source.startHash(algorithm);
   const start = location.part?.offset ?? 0;
-  for (let at = 0; at < bytes; at += PART_BYTES) {
+  for (let at = 0; at < bytes; at += CHUNK_BYTES) {
     signal.throwIfAborted();
     onProgress?.(name, at / bytes);
-    hash.update(await source.read(location.path, start + at, Math.min(PART_BYTES, bytes - at)));
+    hash.update(await source.read(location.path, start + at, Math.min(CHUNK_BYTES, bytes - at)));
   }
   return hash.digest("hex");
 }

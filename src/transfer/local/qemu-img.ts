@@ -45,13 +45,13 @@ export function runQemuImg({ args, cpuSeconds, memoryBytes, signal, onOutput }: 
     signal,
     env: { PATH: process.env["PATH"] ?? "/usr/bin:/bin", LC_ALL: "C" },
   });
-  let [output, errors] = ["", ""];
+  let [output, stderr] = ["", ""];
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     onOutput?.(text);
     output = onOutput === undefined ? (output + text).slice(0, OUTPUT_LENGTH_MAX) : "";
   });
   child.stderr.setEncoding("utf8").on("data", (text: string) => {
-    errors = (errors + text).slice(0, 4_096);
+    stderr = (stderr + text).slice(0, 4_096);
   });
   return new Promise((resolve, reject) => {
     child.once("error", (cause) => reject(signal.aborted ? cause : needsQemuImg(cause)));
@@ -59,7 +59,7 @@ export function runQemuImg({ args, cpuSeconds, memoryBytes, signal, onOutput }: 
       if (status === 0) {
         resolve(output);
       } else {
-        reject(status === NOT_FOUND ? needsQemuImg() : explainExit(args, { status, killedBy, errors }));
+        reject(status === NOT_FOUND ? needsQemuImg() : explainExit(args, { status, killedBy, stderr }));
       }
     });
   });
@@ -78,20 +78,23 @@ const needsQemuImg = (cause?: unknown): CliFailure =>
     { cause },
   );
 
-type Exit = { readonly status: number | null; readonly killedBy: NodeJS.Signals | null; readonly errors: string };
+type Exit = { readonly status: number | null; readonly killedBy: NodeJS.Signals | null; readonly stderr: string };
 
-function explainExit([verb = ""]: readonly string[], { status, killedBy, errors }: Exit): ImageFailure {
+function explainExit([subcommand = ""]: readonly string[], { status, killedBy, stderr }: Exit): ImageFailure {
   if (killedBy !== null) {
-    return new ImageFailure("TooLarge", `qemu-img ${verb} needed more time or memory than it is given (${killedBy})`);
+    return new ImageFailure(
+      "TooLarge",
+      `qemu-img ${subcommand} needed more time or memory than it is given (${killedBy})`,
+    );
   }
-  const lastError = errors
+  const lastError = stderr
     .trim()
     .split("\n")
     .at(-1)
     ?.replaceAll(/json:\{[^']*\}/g, "the image");
   return new ImageFailure(
     "Damaged",
-    `qemu-img ${verb} rejects it (${lastError === "" ? `status ${status}` : lastError})`,
+    `qemu-img ${subcommand} rejects it (${lastError === "" ? `status ${status}` : lastError})`,
   );
 }
 

@@ -34,9 +34,9 @@ function startPod(path: string, access: "read" | "write", bytesMax = Infinity): 
     take(part);
   });
   const served = serveVolume({ path, access, input, output, onRequest: () => undefined });
-  let breakOff = (): void => undefined;
+  let disconnect = (): void => undefined;
   const ended = new Promise<void>((resolve, reject) => {
-    breakOff = () => {
+    disconnect = () => {
       reject(new Error("broken off"));
     };
     void served.then(() => {
@@ -46,13 +46,13 @@ function startPod(path: string, access: "read" | "write", bytesMax = Infinity): 
   ended.catch(() => undefined);
   const pod = {
     ended,
-    onOutput: (taker: typeof take) => (take = taker),
+    onOutput: (listener: typeof take) => (take = listener),
     write: async (content: Uint8Array) => {
       left -= content.length;
       if (left < 0) {
         take = () => undefined;
         input.end();
-        breakOff();
+        disconnect();
         throw new Error("broken off");
       }
       input.write(Buffer.from(content));
@@ -95,55 +95,55 @@ const content = (): Buffer =>
   ]);
 
 test("data arrives, and zeros are neither sent nor allocated", async () => {
-  const wanted = content();
-  writeFileSync(file("source"), wanted);
+  const expected = content();
+  writeFileSync(file("source"), expected);
   const { sentBytes, allBytes } = await send();
-  expect(readFileSync(file("target")).equals(wanted)).toBe(true);
-  expect(allBytes).toBe(wanted.length);
+  expect(readFileSync(file("target")).equals(expected)).toBe(true);
+  expect(allBytes).toBe(expected.length);
   // Two whole blocks, one and the beginning of the next, and the last with its 1512 bytes.
-  expect(sentBytes).toBe(4 * BLOCK + wanted.length - 9 * BLOCK);
+  expect(sentBytes).toBe(4 * BLOCK + expected.length - 9 * BLOCK);
   expect(statSync(file("target")).blocks * 512).toBeLessThan(7 * BLOCK);
 });
 
 test("what arrived before the connection broke is not sent again", async () => {
-  const wanted = content();
-  writeFileSync(file("source"), wanted);
+  const expected = content();
+  writeFileSync(file("source"), expected);
   await expect(send(2 * BLOCK + 1_000)).rejects.toThrow(failureWith("Error", "broken off"));
   const { sentBytes } = await send();
-  expect(readFileSync(file("target")).equals(wanted)).toBe(true);
+  expect(readFileSync(file("target")).equals(expected)).toBe(true);
   expect(sentBytes).toBeGreaterThan(0);
   expect(sentBytes).toBeLessThanOrEqual(5 * BLOCK);
   expect((await send()).sentBytes).toBe(0);
 });
 
 test("whatever was there before is written over, zeros too", async () => {
-  const wanted = content();
-  writeFileSync(file("source"), wanted);
-  writeFileSync(file("target"), randomBytes(wanted.length));
+  const expected = content();
+  writeFileSync(file("source"), expected);
+  writeFileSync(file("target"), randomBytes(expected.length));
   await send();
-  expect(readFileSync(file("target")).equals(wanted)).toBe(true);
+  expect(readFileSync(file("target")).equals(expected)).toBe(true);
 });
 
 test("a volume may be larger than the disk", async () => {
-  const wanted = content();
-  writeFileSync(file("source"), wanted);
+  const expected = content();
+  writeFileSync(file("source"), expected);
   await send(Infinity, 12 * BLOCK);
   const found = readFileSync(file("target"));
   expect(found.length).toBe(12 * BLOCK);
-  expect(found.subarray(0, wanted.length).equals(wanted)).toBe(true);
-  expect(found.subarray(wanted.length).every((byte) => byte === 0)).toBe(true);
+  expect(found.subarray(0, expected.length).equals(expected)).toBe(true);
+  expect(found.subarray(expected.length).every((byte) => byte === 0)).toBe(true);
   await send(Infinity, 12 * BLOCK);
   expect(readFileSync(file("target")).equals(found)).toBe(true);
 });
 
 test("a volume is copied back to a local file", async () => {
-  const wanted = content();
-  writeFileSync(file("volume"), wanted);
+  const expected = content();
+  writeFileSync(file("volume"), expected);
   const source = await RemoteVolume.open(startPod(file("volume"), "read"), 0);
   const target = await LocalVolume.open(file("copy"), "write", source.bytes);
   await copyBlocks({ source, target, signal, onProgress: () => undefined });
   await Promise.all([source.close(), target.close()]);
-  expect(readFileSync(file("copy")).equals(wanted)).toBe(true);
+  expect(readFileSync(file("copy")).equals(expected)).toBe(true);
 });
 
 test("a pod that cannot read its volume says why", async () => {

@@ -43,7 +43,7 @@ const REPORT_INTERVAL_MS = 2_000;
 
 const hashOf = (content: Uint8Array): Buffer => createHash("sha256").update(content).digest();
 const hashZeros = (bytes: number): Buffer => hashOf(Buffer.alloc(bytes));
-const BLOCK_OF_ZEROS = hashZeros(VOLUME_BLOCK_BYTES);
+const ZERO_BLOCK_HASH = hashZeros(VOLUME_BLOCK_BYTES);
 
 /** Resolves with the totals once the target is flushed. */
 export async function copyBlocks({ source, target, signal, onProgress }: BlockCopy): Promise<CopyProgress> {
@@ -87,7 +87,7 @@ async function copyBatch(
     const at = batchAt + index * VOLUME_BLOCK_BYTES;
     const bytes = Math.min(VOLUME_BLOCK_BYTES, source.bytes - at);
     const isFullBlock = bytes === VOLUME_BLOCK_BYTES;
-    const zeros = isFullBlock ? BLOCK_OF_ZEROS : hashZeros(bytes);
+    const zeros = isFullBlock ? ZERO_BLOCK_HASH : hashZeros(bytes);
     // If the target's last block is longer than the source's, the hashes are not comparable and the block is sent.
     const targetHash = target.isEmpty
       ? zeros

@@ -4,7 +4,7 @@
  * It reads from the side that runs the guest or ran it last, because the other has only the acknowledged writes. A
  * running guest is pre-copied until few changes remain, then paused, compared in full, and resumed.
  */
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
 import { findObject, kinds } from "../../platform/kube/cluster-reader.ts";
@@ -15,11 +15,11 @@ import { type Json, readObject, readPath } from "../../lib/json-merge.ts";
 import { valueOr } from "../../lib/known.ts";
 import { type BlockTarget, copyBlocks, type CopyProgress } from "./block-copy.ts";
 import {
-  assertUntouched,
+  assertNotRestarted,
   chooseDisks,
   type CurrentSide,
   decideCurrentSide,
-  type EndedGuest,
+  type StoppedGuestState,
   type GuestDisk,
   listGuestDisks,
 } from "./export-plan.ts";
@@ -53,7 +53,7 @@ export async function findExport(
 }
 
 async function readMachine(session: TransferSession, { metadata, spec }: ProtectedVmView): Promise<Json> {
-  const name = machineNameOf({ metadata, spec });
+  const name = virtualMachineNameOf({ metadata, spec });
   if (name === undefined) {
     return readObject(spec, "virtualMachineTemplate", "spec");
   }
@@ -97,7 +97,7 @@ export async function copyDisks(session: TransferSession, options: ExportCopyOpt
     } else {
       const now = await readVm(session, vm.metadata.namespace ?? "", vm.metadata.name);
       const sideNow = decideCurrentSide(now, await tryReadPair(session, now), false);
-      assertUntouched(vm.metadata.name, stopped, await readStoppedState(session, sideNow));
+      assertNotRestarted(vm.metadata.name, stopped, await readStoppedState(session, sideNow));
     }
   } finally {
     for (const { pod } of targets) {
@@ -106,7 +106,7 @@ export async function copyDisks(session: TransferSession, options: ExportCopyOpt
   }
 }
 
-async function readStoppedState(session: TransferSession, side: CurrentSide): Promise<EndedGuest> {
+async function readStoppedState(session: TransferSession, side: CurrentSide): Promise<StoppedGuestState> {
   const instance = await findObject(session, { kind: kinds.vmi, ...side.vmi });
   return { side, instance: instance?.metadata.uid };
 }
@@ -150,15 +150,15 @@ async function copyPaused(
 ): Promise<void> {
   const { side } = options;
   const { terminal, signal } = session;
-  for (let [pass, before] = [1, Infinity]; pass < PASSES_MAX; pass += 1) {
+  for (let [pass, previousBytes] = [1, Infinity]; pass < PASSES_MAX; pass += 1) {
     const changed = await copyAll(session, targets);
     terminal.log(`${formatImageBytes(changed)} had changed meanwhile`);
-    if (changed <= CONVERGED_BYTES || changed > before / 2) {
+    if (changed <= CONVERGED_BYTES || changed > previousBytes / 2) {
       break;
     }
-    before = changed;
+    previousBytes = changed;
   }
-  await command(session, side, "pause").catch(async (error: unknown) => {
+  await callVmiSubresource(session, side, "pause").catch(async (error: unknown) => {
     await assertSameSide(session, options);
     throw error;
   });
@@ -187,7 +187,7 @@ async function copyAll(session: TransferSession, targets: readonly DiskCopy[]): 
 async function resume(session: TransferSession, options: ExportCopyOptions): Promise<void> {
   const uncancellable = { ...session, call: {} };
   const { side, vm } = options;
-  await command(uncancellable, side, "unpause").catch(async (cause: unknown) => {
+  await callVmiSubresource(uncancellable, side, "unpause").catch(async (cause: unknown) => {
     // A takeover may have resumed it.
     await assertSameSide(uncancellable, options);
     const { namespace, name } = side.vmi;
@@ -197,8 +197,8 @@ async function resume(session: TransferSession, options: ExportCopyOptions): Pro
 }
 
 /** Resumes a guest that an earlier attempt may have left paused. KubeVirt refuses that for one that is not paused. */
-export async function endPause(session: TransferSession, side: CurrentSide): Promise<void> {
-  await command(session, side, "unpause").catch((error: unknown) => {
+export async function ensureUnpaused(session: TransferSession, side: CurrentSide): Promise<void> {
+  await callVmiSubresource(session, side, "unpause").catch((error: unknown) => {
     if (!hasKubeCode(error, "Conflict", "Refused", "NotFound")) {
       throw error;
     }
@@ -218,11 +218,11 @@ async function assertSameSide(
   }
 }
 
-async function command(
+async function callVmiSubresource(
   { cluster, call }: Pick<TransferSession, "cluster" | "call">,
   { vmi }: CurrentSide,
-  verb: "pause" | "unpause",
+  subresource: "pause" | "unpause",
 ): Promise<void> {
   const ref: ObjectRef = { kind: { ...kinds.vmi, apiVersion: "subresources.kubevirt.io/v1" }, ...vmi };
-  await cluster.putSubresource(ref, verb, {}, call);
+  await cluster.putSubresource(ref, subresource, {}, call);
 }

@@ -5,7 +5,7 @@ import { sideSuffix } from "../../api/guest-names.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import {
-  assertUntouched,
+  assertNotRestarted,
   chooseDisks,
   type CurrentSide,
   decideCurrentSide,
@@ -41,7 +41,7 @@ function buildPair(reports: readonly [Report, Report], notes?: Json): GuestPairV
 }
 
 const ended = (term: number, primaryNode: string): Report => ({ role: "ended", term, primaryNode });
-const resting = buildVmView({
+const stopped = buildVmView({
   status: { primary: undefined, standby: undefined },
   conditions: [buildCondition("Ready", "False", "NotRunning", "the guest shut itself down")],
 });
@@ -76,35 +76,35 @@ describe("the side with the current disk", () => {
     },
     {
       when: "it was shut down on its second side",
-      vm: resting,
+      vm: stopped,
       pair: known(buildPair([ended(4, "node-b"), ended(4, "node-b")])),
       isLive: false,
       message: /^node-b rests$/,
     },
     {
       when: "one side has not heard of the end",
-      vm: resting,
+      vm: stopped,
       pair: known(buildPair([{ role: "standby", term: 3 }, ended(4, "node-b")])),
       isLive: false,
       message: /^node-b rests$/,
     },
     {
       when: "a side ended, but in an earlier term",
-      vm: resting,
+      vm: stopped,
       pair: known(buildPair([ended(3, "node-a"), { role: "starting", term: 4 }])),
       isLive: true,
       message: ["Refused", "web"],
     },
     {
       when: "the pair may not be seen",
-      vm: resting,
+      vm: stopped,
       pair: { tag: "unknown", why: "forbidden" },
       isLive: false,
       message: ["Refused", "forbidden"],
     },
     {
       when: "there is no pair",
-      vm: resting,
+      vm: stopped,
       pair: { tag: "absent" },
       isLive: false,
       message: ["Refused", "web"],
@@ -122,7 +122,7 @@ test.each<{ what: string; node?: string; instance: string | undefined; isRefused
 ])("a guest that was shut down when its disk was read: $what", ({ node = "node-a", instance, isRefused }) => {
   const side = { ...first, isRunning: false };
   const compare = expect(() => {
-    assertUntouched("web", { side, instance: "u-7" }, { side: { ...side, node }, instance });
+    assertNotRestarted("web", { side, instance: "u-7" }, { side: { ...side, node }, instance });
   });
   if (isRefused) {
     compare.toThrow(failureWith("Refused", "web"));
@@ -154,21 +154,24 @@ const list = (side: Omit<CurrentSide, "isRunning">, of: ProtectedVmView, pair?: 
     ({ disk, namespace, claim }) => `${disk} ${namespace}/${claim}`,
   );
 /** The second suffix is not derived from the uid, as after a restore. */
-const [markA, markB] = [sideSuffix("u-1", "node-a"), "abcdef"];
+const [suffixA, suffixB] = [sideSuffix("u-1", "node-a"), "abcdef"];
 
 describe("the volumes of its disks", () => {
   test("on the side it was started from: those made for it, and those that were there", () => {
-    expect(list(first, vm)).toEqual([`system shop/system-${markA}`, "data shop/archive"]);
+    expect(list(first, vm)).toEqual([`system shop/system-${suffixA}`, "data shop/archive"]);
   });
 
   test("on the other side all were made", () => {
-    expect(list(second, vm)).toEqual([`system twinrun-guests/system-${markB}`, `data twinrun-guests/data-${markB}`]);
+    expect(list(second, vm)).toEqual([
+      `system twinrun-guests/system-${suffixB}`,
+      `data twinrun-guests/data-${suffixB}`,
+    ]);
   });
 
   test("a tenant exports the second replica's volumes, not the stale originals in the same namespace", () => {
     const own = { ...second, vmi: { ...second.vmi, namespace: "shop" } };
     const reported = { ...vm, status: { ...vm.status, originNode: "node-a" } };
-    expect(list(own, reported)).toEqual([`system shop/system-${markB}`, `data shop/data-${markB}`]);
+    expect(list(own, reported)).toEqual([`system shop/system-${suffixB}`, `data shop/data-${suffixB}`]);
     expect(list(first, reported)).toContain("data shop/archive");
   });
 
@@ -184,20 +187,20 @@ describe("the volumes of its disks", () => {
       ],
       { first: "node-a" },
     );
-    expect(list(first, vm, pair)).toEqual([`system shop/system-${markA}`, `data shop/data-${markA}`]);
+    expect(list(first, vm, pair)).toEqual([`system shop/system-${suffixA}`, `data shop/data-${suffixA}`]);
   });
 
   test("without access to the notes, the replacement of an adopted VirtualMachine is recognized by its name", () => {
-    const replacement = { node: "node-b", vmi: { namespace: "shop", name: `web-${markB}` } };
-    expect(list(replacement, adopted)).toEqual([`system shop/system-${markB}`, `data shop/data-${markB}`]);
+    const replacement = { node: "node-b", vmi: { namespace: "shop", name: `web-${suffixB}` } };
+    expect(list(replacement, adopted)).toEqual([`system shop/system-${suffixB}`, `data shop/data-${suffixB}`]);
   });
 
   test("a read-only one is exported only from the side it was started from, because the other may have zeros", () => {
     const disks = [{ name: "system" }, { name: "data", disk: { readonly: true } }, { name: "iso", cdrom: {} }];
     const readOnly = { template: { spec: { ...machine.template.spec, domain: { devices: { disks } } } } };
-    const choose = (side: Omit<CurrentSide, "isRunning">, wanted?: string): readonly string[] => {
+    const choose = (side: Omit<CurrentSide, "isRunning">, requested?: string): readonly string[] => {
       const all = listGuestDisks({ vm, pair: undefined, side: { ...side, isRunning: true }, machine: readOnly });
-      return chooseDisks(all, wanted, true).map(({ disk }) => disk);
+      return chooseDisks(all, requested, true).map(({ disk }) => disk);
     };
     expect(choose(first)).toEqual(["system", "data"]);
     expect(choose(second, "system")).toEqual(["system"]);

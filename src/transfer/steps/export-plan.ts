@@ -1,6 +1,6 @@
 /** Finds the volume that has the present content of a guest's disk, and decides whether it may be read. */
 import { applyKubevirtDefaults } from "../../api/kubevirt-defaults.ts";
-import { isWrittenDisk } from "../../api/written-disk.ts";
+import { isWritableDisk } from "../../api/writable-disk.ts";
 import { parseSideSuffix, sideSuffix, sideName } from "../../api/guest-names.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
 import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
@@ -16,7 +16,7 @@ import {
   type ProtectedVmView,
 } from "../../cluster/core/objects/vm-views.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 
 export type CurrentSide = {
   readonly node: string;
@@ -50,7 +50,7 @@ export function decideCurrentSide(vm: ProtectedVmView, pair: Known<GuestPairView
       `${message}: let an administrator export it, or start it and export it with --live`,
     );
   }
-  const found = findEndedSide(valueOr(pair, undefined));
+  const found = findShutDownSide(valueOr(pair, undefined));
   if (found === undefined) {
     const ready = findVmCondition(vm, "Ready");
     const message = `${name} is not running and was not shut down cleanly (${ready?.message ?? "its state is unknown"})`;
@@ -70,7 +70,7 @@ export const buildPauseConfirmation = (name: string, { vmi }: CurrentSide): Conf
 });
 
 /** If both sides report a shutdown in the same term, the owner in the quorum record ran the guest last. */
-function findEndedSide(pair: GuestPairView | undefined): Pick<CurrentSide, "node" | "vmi"> | undefined {
+function findShutDownSide(pair: GuestPairView | undefined): Pick<CurrentSide, "node" | "vmi"> | undefined {
   const reports = pair?.status?.sides ?? [];
   const term = Math.max(0, ...reports.map((report) => report.term));
   const ended = reports.filter((report) => report.role === "ended" && report.term === term);
@@ -80,10 +80,10 @@ function findEndedSide(pair: GuestPairView | undefined): Pick<CurrentSide, "node
 }
 
 /** The side on which a guest shut down, and the UID of its VMI. Each start creates a new VMI. */
-export type EndedGuest = { readonly side: CurrentSide; readonly instance: string | undefined };
+export type StoppedGuestState = { readonly side: CurrentSide; readonly instance: string | undefined };
 
 /** Throws Refused if a guest that was shut down has run since, even if it has stopped again. */
-export function assertUntouched(name: string, before: EndedGuest, now: EndedGuest): void {
+export function assertNotRestarted(name: string, before: StoppedGuestState, now: StoppedGuestState): void {
   const isStarted = now.instance !== undefined && now.instance !== before.instance;
   if (isStarted || now.side.node !== before.side.node) {
     const message = `${name} was started while its disk was read`;
@@ -118,7 +118,7 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly
     if (given === undefined) {
       return [];
     }
-    const warning = isOrigin || isWrittenDisk(attached) ? {} : { mayBeEmptyOn: side.node };
+    const warning = isOrigin || isWritableDisk(attached) ? {} : { mayBeEmptyOn: side.node };
     return isOperatorCreated(given)
       ? [
           {
@@ -134,7 +134,7 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly
 
 const readBootOrder = ({ bootOrder }: Json): number =>
   typeof bootOrder === "number" ? bootOrder : Number.MAX_SAFE_INTEGER;
-const byBootOrder = (one: Json, other: Json): number => readBootOrder(one) - readBootOrder(other);
+const byBootOrder = (a: Json, b: Json): number => readBootOrder(a) - readBootOrder(b);
 
 const readClaim = (volume: Json): string | undefined =>
   readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");
@@ -148,7 +148,7 @@ function isOriginSide(side: CurrentSide, pair: GuestPairView | undefined, vm: Pr
 
 /** For the status of an earlier operator, which created the second replica in another namespace. */
 function guessIsOrigin({ vmi }: CurrentSide, vm: ProtectedVmView): boolean {
-  return vmi.namespace === vm.metadata.namespace && (!isAdopted(vm) || vmi.name === machineNameOf(vm));
+  return vmi.namespace === vm.metadata.namespace && (!isAdopted(vm) || vmi.name === virtualMachineNameOf(vm));
 }
 
 /** Selects all disks for an OVA, else one. Throws Refused if one of them may be empty on this side. */

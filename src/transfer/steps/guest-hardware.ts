@@ -11,7 +11,7 @@ const MODELS = ["virtio", "e1000e"] as const;
 export type DiskBus = (typeof BUSES)[number];
 export type NicModel = (typeof MODELS)[number];
 
-type GivenHardware = { readonly diskBus: string | undefined; readonly nicModel: string | undefined };
+type HardwareFlags = { readonly diskBus: string | undefined; readonly nicModel: string | undefined };
 type Hardware = {
   readonly diskBus: DiskBus;
   readonly nicModel: NicModel;
@@ -33,7 +33,7 @@ const UNSUPPORTED_WARNINGS: Readonly<Record<OvfExtra, string>> = {
 };
 
 /** Throws UsageWrong for unsupported values in `given`. */
-export function chooseHardware(given: GivenHardware, machine: OvfMachine | undefined): Hardware {
+export function chooseHardware(given: HardwareFlags, machine: OvfMachine | undefined): Hardware {
   const ovfBus = chooseDiskBus(machine);
   const isWindows = machine?.isWindows === true;
   const hasNics = isWindows && machine.networks.length > 0;
@@ -54,7 +54,7 @@ type ChosenBus = { readonly bus: DiskBus; readonly note?: string };
 
 function chooseDiskBus(machine: OvfMachine | undefined): ChosenBus {
   const faster = "--disk-bus virtio is faster, for a guest with virtio drivers";
-  const isMissing = "the OVF has its disks on an adapter that KubeVirt does not have";
+  const unsupportedAdapter = "the OVF has its disks on an adapter that KubeVirt does not have";
   switch (machine?.diskController) {
     case "sata":
       return { bus: "sata", note: `the disks are on SATA, as in the OVF (${faster})` };
@@ -69,7 +69,7 @@ function chooseDiskBus(machine: OvfMachine | undefined): ChosenBus {
         ? { bus: "virtio" }
         : {
             bus: "virtio",
-            note: `${isMissing}: they are on virtio (--disk-bus sata is for a guest without virtio drivers)`,
+            note: `${unsupportedAdapter}: they are on virtio (--disk-bus sata is for a guest without virtio drivers)`,
           };
   }
 }

@@ -22,9 +22,9 @@ export async function assertAcceptable(session: TransferSession, spec: ImportSpe
   );
   validateImportedVm(plan.vm, await findHookMode(session));
   for (const object of [plan.vm, ...plan.volumes.map((volume) => volume.object)]) {
-    await tryCreating(session, object);
+    await dryRunCreate(session, object);
   }
-  await tryInstance(session, plan.vm);
+  await dryRunVmi(session, plan.vm);
 }
 
 /** Preflight for a standalone volume, created for `node` if one is given. */
@@ -36,7 +36,7 @@ export async function assertVolumeAcceptable(
   const storageClass = session.invocation.texts.get("storage-class");
   await assertNodes(session, node === undefined ? [] : [node]);
   await assertStorageClasses(session, storageClass === undefined ? [] : [storageClass]);
-  await tryCreating(session, object);
+  await dryRunCreate(session, object);
 }
 
 /** Skipped if the user may not list nodes. */
@@ -111,10 +111,10 @@ async function findHookMode(session: TransferSession): Promise<string | undefine
 }
 
 /** Existing objects and missing kinds are handled by later steps. */
-async function tryCreating({ cluster, call, invocation }: TransferSession, object: KubeObject): Promise<void> {
+async function dryRunCreate({ cluster, call, invocation }: TransferSession, object: KubeObject): Promise<void> {
   await cluster.create(object, { ...call, dryRun: true }).catch((error: unknown) => {
-    const isDry = invocation.switches.has("dry-run");
-    if (!hasKubeCode(error, "AlreadyExists") && !(isDry && hasKubeCode(error, "NotFound", "Forbidden"))) {
+    const isDryRun = invocation.switches.has("dry-run");
+    if (!hasKubeCode(error, "AlreadyExists") && !(isDryRun && hasKubeCode(error, "NotFound", "Forbidden"))) {
       throw error;
     }
   });
@@ -124,7 +124,7 @@ async function tryCreating({ cluster, call, invocation }: TransferSession, objec
  * Has KubeVirt validate the VMI that the operator will create. Other errors are ignored: users need no permission to
  * create VMIs.
  */
-async function tryInstance({ cluster, call }: TransferSession, vm: KubeObject): Promise<void> {
+async function dryRunVmi({ cluster, call }: TransferSession, vm: KubeObject): Promise<void> {
   const spec = readObject(vm, "spec", "virtualMachineTemplate", "spec", "template", "spec");
   const { name, namespace } = vm.metadata;
   const instance = {

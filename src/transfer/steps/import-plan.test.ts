@@ -39,9 +39,9 @@ function plan({ flags = [], machine, template = {}, disksCount = 1 }: Given): Re
   );
 }
 
-const reported = (given: Given): string => notesOf(() => (plan(given), "taken"));
+const reported = (given: Given): string => outcomeOf(() => (plan(given), "taken"));
 
-const notesOf = (attempt: () => string): string => {
+const outcomeOf = (attempt: () => string): string => {
   try {
     return attempt();
   } catch (error) {
@@ -256,7 +256,7 @@ describe("the command line wins over the template, and the template over the OVF
   const efi = { efi: { secureBoot: false } };
   const small = { requests: { cpu: "2", memory: "1Gi" } };
   const onSata = { disks: [{ name: "disk", serial: "S1", disk: { bus: "sata" } }] };
-  const cards = { interfaces: [{ name: "lan", bridge: {}, model: "virtio" }] };
+  const nics = { interfaces: [{ name: "lan", bridge: {}, model: "virtio" }] };
   test.each<{ what: string; own: Json; flags?: readonly string[]; hasOvf?: false; path: string; is: unknown }>([
     {
       what: "--cpus counts all CPUs",
@@ -314,7 +314,7 @@ describe("the command line wins over the template, and the template over the OVF
     },
     {
       what: "--nic-model",
-      own: { devices: cards },
+      own: { devices: nics },
       flags: ["--nic-model", "e1000e"],
       path: "devices.interfaces",
       is: [{ name: "lan", bridge: {}, model: "e1000e" }],
@@ -337,8 +337,8 @@ describe("a volume of an earlier import of the same image", () => {
     kind: "PersistentVolumeClaim",
     metadata: { name: "web-disk", namespace: "shop", annotations },
   });
-  const begun = claimOf({ "twinrun.dev/import-of": "0a1b2c3d" });
-  const whole = claimOf({ "twinrun.dev/import-of": "0a1b2c3d", "twinrun.dev/imported": "0a1b2c3d" });
+  const partial = claimOf({ "twinrun.dev/import-of": "0a1b2c3d" });
+  const complete = claimOf({ "twinrun.dev/import-of": "0a1b2c3d", "twinrun.dev/imported": "0a1b2c3d" });
   const podOn = (claimName: string, phase = "Running", labels = {}): PodView => ({
     apiVersion: "v1",
     kind: "Pod",
@@ -354,24 +354,24 @@ describe("a volume of an earlier import of the same image", () => {
 
   test.each<{ what: string; given: Partial<FoundVolume>; does: string }>([
     { what: "there is none yet", given: {}, does: "copies" },
-    { what: "it was interrupted", given: { claim: begun }, does: "copies" },
-    { what: "it is complete: a guest may have written to it", given: { claim: whole }, does: "keeps" },
-    { what: "it is complete and to be overwritten", given: { claim: whole, isOverwriting: true }, does: "copies" },
+    { what: "it was interrupted", given: { claim: partial }, does: "copies" },
+    { what: "it is complete: a guest may have written to it", given: { claim: complete }, does: "keeps" },
+    { what: "it is complete and to be overwritten", given: { claim: complete, isOverwriting: true }, does: "copies" },
     { what: "it holds another image", given: { claim: claimOf({ "twinrun.dev/imported": "ffff" }) }, does: "copies" },
-    { what: "a pod uses another volume", given: { claim: begun, pods: [podOn("db-disk")] }, does: "copies" },
+    { what: "a pod uses another volume", given: { claim: partial, pods: [podOn("db-disk")] }, does: "copies" },
     {
       what: "a pod that used it has ended",
-      given: { claim: begun, pods: [podOn("web-disk", "Failed")] },
+      given: { claim: partial, pods: [podOn("web-disk", "Failed")] },
       does: "copies",
     },
     {
       what: "CDI still makes it",
-      given: { claim: begun, pods: [podOn("web-disk", "Running", { app: "containerized-data-importer" })] },
+      given: { claim: partial, pods: [podOn("web-disk", "Running", { app: "containerized-data-importer" })] },
       does: "copies",
     },
     {
       what: "a pod uses it",
-      given: { claim: whole, isOverwriting: true, pods: [podOn("web-disk")] },
+      given: { claim: complete, isOverwriting: true, pods: [podOn("web-disk")] },
       does: "Refused: pod virt-launcher-web uses volume web-disk: give another --name, or stop its workload first",
     },
   ])("$what", ({ given, does }) => {
@@ -379,7 +379,7 @@ describe("a volume of an earlier import of the same image", () => {
       throw new Error("a disk has a volume");
     }
     const found = { volume, claim: undefined, pods: [], isOverwriting: false, ...given };
-    expect(notesOf(() => (decideCopy(found) ? "copies" : "keeps"))).toBe(does);
+    expect(outcomeOf(() => (decideCopy(found) ? "copies" : "keeps"))).toBe(does);
   });
 });
 

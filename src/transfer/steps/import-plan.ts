@@ -92,7 +92,7 @@ export function parseImportSpec({ texts, numbers }: TransferFlags, inputs: Impor
     namespace,
     template,
     nodes: parseNodes(texts.get("nodes"), template),
-    ...parseSizeOfMachine({ cores: numbers.get("cpus"), memory: texts.get("memory") }, inputs),
+    ...parseVmSize({ cores: numbers.get("cpus"), memory: texts.get("memory") }, inputs),
     networks: parseNetworks(texts.get("network"), machine, template),
     firmware,
     diskBus: hardware.diskBus,
@@ -119,7 +119,7 @@ function parseFirmware(given: string | undefined, { machine, template }: ImportI
 /** Finds the template's hard disk of this name. */
 const findTemplateDisk = (template: Json, name: string): Json | undefined =>
   readObjects(template, ...INSTANCE_PATH, "domain", "devices", "disks").find(
-    (fromTemplate) => fromTemplate["name"] === name && (fromTemplate["cdrom"] ?? fromTemplate["lun"]) === undefined,
+    (disk) => disk["name"] === name && (disk["cdrom"] ?? disk["lun"]) === undefined,
   );
 
 function describeDroppedNics(given: string | undefined, machine: OvfMachine | undefined): readonly string[] {
@@ -149,10 +149,10 @@ function requireName(given: string | undefined, { machine, template }: ImportInp
   return name;
 }
 
-type SizeOfMachine = Pick<ImportSpec, "cores" | "memory">;
+type VmSize = Pick<ImportSpec, "cores" | "memory">;
 
 /** A field that is undefined is taken from the template. */
-function parseSizeOfMachine({ cores, memory }: SizeOfMachine, { machine, template }: ImportInputs): SizeOfMachine {
+function parseVmSize({ cores, memory }: VmSize, { machine, template }: ImportInputs): VmSize {
   const fromTemplate = readObject(template, ...INSTANCE_PATH);
   const ovfBytes = machine?.memoryBytes;
   const ovfMemory = ovfBytes === undefined ? undefined : `${Math.ceil(ovfBytes / MIB)}Mi`;
@@ -222,15 +222,15 @@ function parseNetworks(
 ): readonly string[] | undefined {
   const names = given?.split(",").map((network) => network.trim());
   assertNetworkNames(names ?? []);
-  const hasOwn = readPath(template, "spec", "virtualMachineTemplate") !== undefined;
+  const hasTemplate = readPath(template, "spec", "virtualMachineTemplate") !== undefined;
   const ovfNetworks = machine?.networks ?? [];
-  if (names === undefined && !hasOwn && ovfNetworks.length > 0) {
+  if (names === undefined && !hasTemplate && ovfNetworks.length > 0) {
     throw usageError(
       `the OVF's VM has ${ovfNetworks.length} NICs (${ovfNetworks.join(", ")}): name a network of this cluster for each ` +
         "with --network NAME,... (a NetworkAttachmentDefinition, or pod)",
     );
   }
-  return names ?? (hasOwn ? undefined : ["pod"]);
+  return names ?? (hasTemplate ? undefined : ["pod"]);
 }
 
 /** Pure and deterministic. */
@@ -350,7 +350,7 @@ function buildProtectedVm(options: ImportSpec, volumes: readonly PlannedVolume[]
     ...buildInterfaces(options, readObjects(fromTemplate, "domain", "devices", "interfaces")),
   };
   const instance = {
-    domain: { ...buildMachine(options), devices },
+    domain: { ...buildDomainPatch(options), devices },
     volumes: [
       ...volumes.map(({ disk, claim }) => ({
         name: disk,
@@ -386,7 +386,7 @@ function buildDisk({ template, diskBus, isBusGiven }: ImportSpec, name: string, 
 }
 
 /** A merge patch for the template's domain. Null removes sockets and threads, which would multiply the cores. */
-function buildMachine(options: ImportSpec): Json {
+function buildDomainPatch(options: ImportSpec): Json {
   const { cores, memory } = options;
   return {
     ...(cores === undefined ? {} : { cpu: { cores, sockets: null, threads: null } }),

@@ -30,7 +30,7 @@ const CONTAINER = "volume";
 const PROGRAM = ["node", "src/main/volume.ts"];
 const MOUNT_PATH = "/volume";
 const DEVICE_PATH = "/dev/volume";
-const START_MS_MAX = 10 * 60_000;
+const START_TIMEOUT_MS = 10 * 60_000;
 const POLL_INTERVAL_MS = 500;
 
 const pathInPod = ({ isBlock }: VolumeRef): string => (isBlock ? DEVICE_PATH : `${MOUNT_PATH}/disk.img`);
@@ -102,7 +102,7 @@ export async function startTransferPod(session: TransferSession, options: Transf
   const { cluster, terminal, signal, call } = session;
   const desired = buildTransferPod(options, session.invocation.texts.get("pull-secret"));
   const { namespace = "", name } = desired.metadata;
-  const untilMs = performance.now() + START_MS_MAX;
+  const deadlineMs = performance.now() + START_TIMEOUT_MS;
   for (;;) {
     signal.throwIfAborted();
     const pod = await findObject<PodView>(session, { kind: kinds.pod, namespace, name });
@@ -115,7 +115,7 @@ export async function startTransferPod(session: TransferSession, options: Transf
     } else if (state.tag === "ended") {
       await cluster.remove({ kind: kinds.pod, namespace, name }, { ...call, uid: pod.metadata.uid });
     }
-    if (performance.now() > untilMs) {
+    if (performance.now() > deadlineMs) {
       throw new CliFailure("TimedOut", `transfer pod ${name} is not running: ${state.message}`);
     }
     terminal.showProgress(`waiting for pod ${name}: ${state.message}`);
@@ -147,11 +147,11 @@ function decidePodState(pod: PodView | undefined): PodState {
   const state = readPath(readObjects(pod.status, "containerStatuses")[0], "state");
   return phase === "Running" && readPath(state, "running") !== undefined
     ? { tag: "running", message: "runs" }
-    : { tag: "starting", message: findWaiting(pod, readPath(state, "waiting")) ?? phase };
+    : { tag: "starting", message: findWaitingReason(pod, readPath(state, "waiting")) ?? phase };
 }
 
 /** Returns the kubelet's or the scheduler's reason why the pod is not running yet. */
-function findWaiting({ status }: PodView, waiting: unknown): string | undefined {
+function findWaitingReason({ status }: PodView, waiting: unknown): string | undefined {
   const unscheduled = status?.conditions?.find((each) => each.type === "PodScheduled" && each.status === "False");
   return readText(waiting, "message") ?? readText(waiting, "reason") ?? unscheduled?.message;
 }

@@ -25,8 +25,8 @@ export type TransferSession = ClusterReader & {
   readonly invocation: TransferFlags;
   readonly terminal: {
     log(line: string): void;
-    /** Shows the current activity. `share` is the progress from 0 to 1, if known. */
-    showProgress(line: string, share?: number): void;
+    /** Shows the current activity. `fraction` is the progress from 0 to 1, if known. */
+    showProgress(line: string, fraction?: number): void;
   };
   readonly systemNamespace: string;
   /** Aborted by ^C, or when the page is closed. */

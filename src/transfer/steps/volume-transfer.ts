@@ -15,7 +15,7 @@ export type Transfer = {
 
 /** Consecutive attempts without progress before the transfer fails. */
 const ATTEMPTS_MAX = 8;
-const PAUSE_MS_MAX = 30_000;
+const BACKOFF_MS_MAX = 30_000;
 
 /** Returns what was sent in all attempts together. */
 export async function transfer(session: TransferSession, { pod, bytes, copy }: Transfer): Promise<CopyProgress> {
@@ -26,14 +26,14 @@ export async function transfer(session: TransferSession, { pod, bytes, copy }: T
       await startTransferPod(session, pod);
       const volume = await RemoteVolume.open(await openVolumeStream(session, pod), bytes);
       try {
-        const track = trackProgress((line, share) => {
-          terminal.showProgress(`${pod.volume.claim}: ${line}`, share);
+        const track = trackProgress((line, fraction) => {
+          terminal.showProgress(`${pod.volume.claim}: ${line}`, fraction);
         });
-        let sentNow = 0;
+        let attemptSentBytes = 0;
         const done = await copy(volume, (progress) => {
-          failures = progress.sentBytes > sentNow ? 0 : failures;
-          sentBytes += progress.sentBytes - sentNow;
-          sentNow = progress.sentBytes;
+          failures = progress.sentBytes > attemptSentBytes ? 0 : failures;
+          sentBytes += progress.sentBytes - attemptSentBytes;
+          attemptSentBytes = progress.sentBytes;
           track(progress);
         });
         await volume.close();
@@ -47,7 +47,7 @@ export async function transfer(session: TransferSession, { pod, bytes, copy }: T
         throw error;
       }
       terminal.log(`${(error as Error).message}; trying again`);
-      await sleep(Math.min(PAUSE_MS_MAX, 500 * 2 ** failures), undefined, { signal });
+      await sleep(Math.min(BACKOFF_MS_MAX, 500 * 2 ** failures), undefined, { signal });
     }
   }
 }
@@ -55,16 +55,16 @@ export async function transfer(session: TransferSession, { pod, bytes, copy }: T
 const MIB = 2 ** 20;
 
 /** Formats a progress line with the average rate. */
-function trackProgress(show: (line: string, share: number) => void): (progress: CopyProgress) => void {
+function trackProgress(show: (line: string, fraction: number) => void): (progress: CopyProgress) => void {
   const startedAtMs = performance.now();
   return ({ doneBytes, allBytes, sentBytes }) => {
     const seconds = Math.max(0.001, (performance.now() - startedAtMs) / 1_000);
     const perSecond = doneBytes / seconds;
-    const leftSeconds = Math.ceil((allBytes - doneBytes) / Math.max(1, perSecond));
+    const remainingSeconds = Math.ceil((allBytes - doneBytes) / Math.max(1, perSecond));
     const percent = allBytes === 0 ? 100 : Math.floor((100 * doneBytes) / allBytes);
     show(
       `${percent}% of ${formatImageBytes(allBytes)}, ${formatImageBytes(sentBytes)} sent, ` +
-        `${Math.round(perSecond / MIB)} MiB/s, ${leftSeconds} s left`,
+        `${Math.round(perSecond / MIB)} MiB/s, ${remainingSeconds} s left`,
       doneBytes / Math.max(1, allBytes),
     );
   };

@@ -26,8 +26,9 @@ import { known } from "../../lib/known.ts";
 import type { VmiView } from "../../cluster/core/objects/object-views.ts";
 import { checkNodes } from "../doctor/core/node-checks.ts";
 
-const calm = (level: Finding["level"]): boolean => level === "ok" || level === "note";
-const wrongOf = (findings: readonly Finding[]): readonly Finding[] => findings.filter(({ level }) => !calm(level));
+const isPassing = (level: Finding["level"]): boolean => level === "ok" || level === "note";
+const listProblems = (findings: readonly Finding[]): readonly Finding[] =>
+  findings.filter(({ level }) => !isPassing(level));
 
 test("a healthy cluster has no warnings", () => {
   const groups = [
@@ -35,7 +36,7 @@ test("a healthy cluster has no warnings", () => {
     ...checkNodes(buildClusterFacts()),
     checkGuest(buildClusterFacts(), buildGuestFacts()),
   ];
-  expect(groups.flatMap(({ findings }) => wrongOf(findings))).toEqual([]);
+  expect(groups.flatMap(({ findings }) => listProblems(findings))).toEqual([]);
   expect(hasFailure(groups)).toBe(false);
 });
 
@@ -48,7 +49,7 @@ type ExpectedFinding = {
 };
 
 function expectFinding(findings: readonly Finding[], { level, check, message, remedy }: ExpectedFinding): void {
-  const wrong = wrongOf(findings);
+  const wrong = listProblems(findings);
   expect(wrong.map((finding) => `${finding.level} ${finding.check}`)).toEqual([`${level} ${check}`]);
   expect(wrong[0]?.message).toEqual(textWith(message));
   if (remedy !== undefined) {
@@ -349,7 +350,7 @@ describe("of the cluster", () => {
       new RegExp(`serviceaccount default -n ${namespace} -p '{"imagePullSecrets":\\[{"name":"registry"}]}'`);
     expectFinding(checkGuest(cluster, buildGuestFacts()).findings, { when: "", ...wrong, remedy: remedyIn("shop") });
     const account = known({ ...buildObject("ServiceAccount", "default"), imagePullSecrets: [{ name: "own" }] });
-    expect(wrongOf(checkGuest(cluster, buildGuestFacts({ account })).findings)).toEqual([]);
+    expect(listProblems(checkGuest(cluster, buildGuestFacts({ account })).findings)).toEqual([]);
   });
 
   test("a quorum elsewhere and kubemacpool are no problem of the cluster", () => {
@@ -363,7 +364,7 @@ describe("of the cluster", () => {
       workloads: known(workloads),
       hasMacPool: known(true),
     });
-    const wrong = wrongOf(checkCluster(facts).findings);
+    const wrong = listProblems(checkCluster(facts).findings);
     expect(wrong.map(({ check }) => check)).toEqual(["QuorumStore"]); // An external quorum's store is unknown.
   });
 });
@@ -479,11 +480,11 @@ describe("of a node", () => {
     [{ userfaultfd, softDirty: { error: "no bits" } }, ["comparison", "softDirty: no bits"]],
   ])("has the fallback tracker that its probe found, whatever its version: %j", (report, message) => {
     expect(checkProbed(report).find(({ check }) => check === "Kernel")?.message).toEqual(textWith(message));
-    expect(wrongOf(checkProbed(report))).toEqual([]);
+    expect(listProblems(checkProbed(report))).toEqual([]);
   });
 
   test("on which engines cannot attach to QEMU is not fit", () => {
-    expect(wrongOf(checkProbed({ shim: { error: "pidfd_getfd failed with ENOSYS" } }))).toMatchObject([
+    expect(listProblems(checkProbed({ shim: { error: "pidfd_getfd failed with ENOSYS" } }))).toMatchObject([
       { level: "warning", check: "NodeFit" },
       { level: "failure", check: "Shim", message: expect.stringContaining("ENOSYS") },
     ]);

@@ -6,7 +6,7 @@ import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { EXIT_STATUSES } from "./shell/cli-failure.ts";
 import { type Invocation, parseCommandLine } from "./shell/command-line.ts";
 import { COMMAND_NAMES, type CommandName, resolveCommandName, SHELLS } from "./shell/command-table.ts";
-import { COMPLETE_WORD, formatCompletionScript } from "./shell/completion.ts";
+import { COMPLETE_COMMAND, formatCompletionScript } from "./shell/completion.ts";
 import { openCluster } from "./shell/connection.ts";
 import { formatCommandHelp, formatCliHelp } from "./shell/help.ts";
 import { runFailover, runSwitchover, runUnprotect } from "./commands/run-changes.ts";
@@ -44,7 +44,7 @@ export type CliContext = {
 export async function run(args: readonly string[], context: CliContext): Promise<number> {
   const { terminal, environment, signal } = context;
   try {
-    if (args[0] === COMPLETE_WORD) {
+    if (args[0] === COMPLETE_COMMAND) {
       terminal.print(await runComplete(args.slice(1), environment));
       return 0;
     }

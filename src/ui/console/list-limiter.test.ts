@@ -9,10 +9,10 @@ afterEach(() => {
 });
 
 test("two pages are read at a time, and a slow one releases its slot exactly once", async () => {
-  const turns = new ListLimiter();
+  const limiter = new ListLimiter();
   const ends: (() => void)[] = [];
   for (let count = 0; count < 6; count += 1) {
-    void turns.acquire().then((end) => ends.push(end));
+    void limiter.acquire().then((end) => ends.push(end));
   }
   await jest.advanceTimersByTimeAsync(100);
   expect(ends).toHaveLength(2);

@@ -78,15 +78,15 @@ export function servePage(files: PageFiles, { url = "/", headers }: IncomingMess
 
 type ServeOptions = { readonly isHashed: boolean; readonly acceptsGzip: boolean };
 
-function serveFile(file: PageFile, { isHashed, acceptsGzip: isGzipped }: ServeOptions, response: ServerResponse): void {
+function serveFile(file: PageFile, { isHashed, acceptsGzip }: ServeOptions, response: ServerResponse): void {
   response
     .writeHead(200, {
       "content-type": file.type,
       "cache-control": isHashed ? "public, max-age=31536000, immutable" : "no-cache",
       vary: "accept-encoding",
-      ...(isGzipped ? { "content-encoding": "gzip" } : {}),
+      ...(acceptsGzip ? { "content-encoding": "gzip" } : {}),
     })
-    .end(isGzipped ? file.gzipped : gunzipSync(file.gzipped));
+    .end(acceptsGzip ? file.gzipped : gunzipSync(file.gzipped));
 }
 
 function serveIndex({ type, gzipped }: PageFile, response: ServerResponse): void {

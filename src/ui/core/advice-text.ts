@@ -1,5 +1,5 @@
 /** The advice for a protected VM, as `advise` and the console show it. */
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { type Advice, decideAdvice } from "../../monitoring/core/slowdown/advice.ts";
 import type { DescribedField } from "./described-fields.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
@@ -11,7 +11,7 @@ export function adviseVm(vm: ProtectedVmView, nowMs: number): Advice {
       namespace: metadata.namespace ?? "default",
       name: metadata.name,
       mode: spec.mode ?? "FaultTolerant",
-      machine: machineNameOf(vm),
+      machine: virtualMachineNameOf(vm),
       spec: spec.monitoring ?? {},
       status: status.monitoring,
       primary: status.primary?.node,
@@ -25,7 +25,7 @@ export function adviseVm(vm: ProtectedVmView, nowMs: number): Advice {
 
 /** The history is sorted newest first. */
 function findMoveTime({ history = [], primary }: NonNullable<ProtectedVmView["status"]>): number | undefined {
-  const elsewhere = history.findIndex((turn) => turn.primary !== undefined && turn.primary !== primary?.node);
+  const elsewhere = history.findIndex((entry) => entry.primary !== undefined && entry.primary !== primary?.node);
   const arrival = elsewhere < 0 ? undefined : history[Math.max(0, elsewhere - 1)];
   return arrival && Date.parse(arrival.at);
 }

@@ -2,7 +2,7 @@
  * User actions on a protected VM: preconditions, confirmation prompts and request patches. Shared by the CLI and the console.
  */
 import { FULL_RESYNC_ANNOTATION, DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import { matchesClearRequest } from "../../cluster/core/faults/component-faults.ts";
 import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./requests.ts";
@@ -110,14 +110,14 @@ const isDiscarding = ({ metadata }: ProtectedVmView): boolean =>
   metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
 const WAITS_FOR_CONSENT = ["LastCopy", "PairLost"];
-const MACHINE_GONE = ["VirtualMachineNotFound", "VirtualMachineReplaced"];
+const VM_MISSING_REASONS = ["VirtualMachineNotFound", "VirtualMachineReplaced"];
 const RESTORING = ["RestoreIncomplete", "RestoreUnconfirmed"];
 const isStalledBy = (vm: ProtectedVmView, reasons: readonly string[]): boolean =>
   reasons.includes(findVmCondition(vm, "Stalled")?.reason ?? "");
 
 const hasOnlyLastCopy = (vm: ProtectedVmView): boolean =>
   isStalledBy(vm, [...WAITS_FOR_CONSENT, ...RESTORING]) ||
-  (isStalledBy(vm, MACHINE_GONE) && vm.status?.term !== undefined);
+  (isStalledBy(vm, VM_MISSING_REASONS) && vm.status?.term !== undefined);
 
 /** Describes the effect of a deletion on a VM that cannot simply keep running unprotected. */
 function findSpecialOutcome(
@@ -158,7 +158,7 @@ export function buildUnprotectConfirmation(vm: ProtectedVmView): ConfirmationPro
     return { explains: unusual.explains, asks: `Delete ProtectedVM ${name}?`, word: name };
   }
   if (isAdopted(vm)) {
-    const reference = machineNameOf(vm) ?? name;
+    const reference = virtualMachineNameOf(vm) ?? name;
     return {
       explains: [
         `VirtualMachine ${reference} keeps running where it is, unprotected, and gets its original settings back.`,
@@ -179,32 +179,36 @@ export function buildUnprotectConfirmation(vm: ProtectedVmView): ConfirmationPro
   };
 }
 
-export function decideUnprotectStep(now: ProtectedVmView | undefined, before: ProtectedVmView): WaitStep {
+export function decideUnprotectStep(current: ProtectedVmView | undefined, before: ProtectedVmView): WaitStep {
   const { name, uid } = before.metadata;
-  if (now === undefined || now.metadata.uid !== uid) {
+  if (current === undefined || current.metadata.uid !== uid) {
     const rest = isAdopted(before)
       ? describeReleased(before)
       : "the VM is gone, with the volumes that were created for it";
     return { tag: "done", message: `${name} is not protected any more; ${findSpecialOutcome(before)?.result ?? rest}` };
   }
-  return decideDeletionWait(now);
+  return decideDeletionWait(current);
 }
 
 /** An instance that was started for Twinrun is tied to its node, whatever KubeVirt's condition LiveMigratable claims. */
 function describeReleased(vm: ProtectedVmView): string {
   const { name, namespace = "default" } = vm.metadata;
-  const machine = machineNameOf(vm) ?? name;
-  const returned = `VirtualMachine ${machine} has its original spec again`;
+  const vmName = virtualMachineNameOf(vm) ?? name;
+  const returned = `VirtualMachine ${vmName} has its original spec again`;
   return vm.status?.term === undefined
     ? returned
-    : `${returned}. If it is running, it needs a restart to apply that spec and to be live-migrated: virtctl restart ${machine} -n ${namespace}`;
+    : `${returned}. If it is running, it needs a restart to apply that spec and to be live-migrated: virtctl restart ${vmName} -n ${namespace}`;
 }
 
-function decideDeletionWait(now: ProtectedVmView): WaitStep {
-  if (isStalledBy(now, WAITS_FOR_CONSENT) && !isDiscarding(now)) {
-    return { tag: "refused", message: `the deletion waits: ${findVmCondition(now, "Stalled")?.message ?? ""}` };
+function decideDeletionWait(current: ProtectedVmView): WaitStep {
+  if (isStalledBy(current, WAITS_FOR_CONSENT) && !isDiscarding(current)) {
+    return { tag: "refused", message: `the deletion waits: ${findVmCondition(current, "Stalled")?.message ?? ""}` };
   }
-  const messages = [findVmCondition(now, "Stalled"), findVmCondition(now, "Reconciling"), findVmCondition(now, "Ready")]
+  const messages = [
+    findVmCondition(current, "Stalled"),
+    findVmCondition(current, "Reconciling"),
+    findVmCondition(current, "Ready"),
+  ]
     .filter((condition) => condition?.status === "True" || condition?.reason === "Deleting")
     .flatMap(({ message } = { type: "", status: "" }) => (message === undefined || message === "" ? [] : [message]));
   return { tag: "waiting", message: messages[0] ?? "the replicas are being deleted" };

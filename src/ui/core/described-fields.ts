@@ -1,6 +1,6 @@
 /** The fields of `describe`, which the console shows as a VM's details. */
 import { decideDetectionMs } from "../../api/fault-tolerance.ts";
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import type { Palette } from "../../lib/colors.ts";
 import { round } from "../../lib/round.ts";
@@ -30,7 +30,7 @@ export function listOverviewFields(vm: ProtectedVmView, nowMs: number): readonly
 }
 
 function formatSource(vm: ProtectedVmView): string {
-  const name = machineNameOf(vm);
+  const name = virtualMachineNameOf(vm);
   const point = vm.spec?.recoverFrom;
   const from = point === undefined ? "" : ` (from a recovery point of ${point.guest})`;
   if (name !== undefined) {
@@ -113,10 +113,10 @@ export function listFailoverFields({ status }: ProtectedVmView, nowMs: number): 
 }
 
 /** Lists the agent's report for one side. */
-export function listReportFields(side: SideStatusView, nowMs: number, paint: Palette): readonly DescribedField[] {
+export function listReportFields(side: SideStatusView, nowMs: number, palette: Palette): readonly DescribedField[] {
   const links = side.links.map(({ name, alive, rttMs }) => {
     const trip = rttMs === undefined ? "" : ` ${round(rttMs)} ms`;
-    return alive ? `${name}${trip}` : `${name} ${paint.bad("down")}`;
+    return alive ? `${name}${trip}` : `${name} ${palette.bad("down")}`;
   });
   const takeover = side.lastTakeover;
   const lasted = takeover?.durationMs === undefined ? "" : ` in ${formatAge(takeover.durationMs)}`;

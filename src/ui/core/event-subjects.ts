@@ -1,5 +1,5 @@
 /** The objects whose events count as events of a ProtectedVM: itself, its VirtualMachine, both instances and its GuestPair. */
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import type { KubeEvent } from "../../cluster/core/objects/object-views.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
@@ -8,7 +8,7 @@ type ObjectOfGuest = { readonly kind: string; readonly namespace: string; readon
 export function listEventSubjects(vms: readonly ProtectedVmView[], systemNamespace: string): readonly ObjectOfGuest[] {
   return vms.flatMap(({ metadata, spec, status }) => {
     const namespace = metadata.namespace ?? "";
-    const vm = machineNameOf({ metadata, spec });
+    const vm = virtualMachineNameOf({ metadata, spec });
     const sides = [status?.primary, status?.standby].filter((side) => side !== undefined);
     return [
       { kind: "ProtectedVM", namespace, name: metadata.name },

@@ -1,6 +1,6 @@
 /** Failback of a recovered guest and its cancellation: confirmation prompts and progress. */
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
-import { hasLeft, FAILBACK_ANNOTATION, type FailbackStatus } from "../../api/failback.ts";
+import { isPausedForFailback, FAILBACK_ANNOTATION, type FailbackStatus } from "../../api/failback.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import { formatSize } from "../../lib/size.ts";
 import type { GuestChange } from "./guest-changes.ts";
@@ -91,7 +91,7 @@ export function offerFailbackCancellation(vm: ProtectedVmView): GuestChange {
     refused: failback?.phase === "Returned" ? formatTooLate(vm) : refused,
     confirmation: {
       explains: [
-        `${name} ${hasLeft(failback) ? "resumes here" : "stays here"}, unless ${site} already has all its data.`,
+        `${name} ${isPausedForFailback(failback) ? "resumes here" : "stays here"}, unless ${site} already has all its data.`,
         `The disks at ${site} may be partly overwritten, so the VM can run there only after another failback.`,
       ],
       asks: `Cancel the failback of ${name}?`,

@@ -25,17 +25,17 @@ const PAINTS: Readonly<Record<FaultStatus["state"], keyof Palette>> = {
 };
 
 export function listFaultColumns({ withNamespace, withName, isWide, nowMs }: FaultTable): readonly Column<FaultView>[] {
-  const column = (head: string, cell: (fault: FaultStatus) => string): Column<FaultView> => ({
-    head,
+  const column = (header: string, cell: (fault: FaultStatus) => string): Column<FaultView> => ({
+    header,
     cell: ({ fault }) => cell(fault),
   });
   const age = (time: string | undefined): string => (time === undefined ? "<none>" : formatAgeOf(time, nowMs));
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: FaultView) => vm.metadata.namespace ?? "" }] : []),
-    ...(withName ? [{ head: "NAME", cell: ({ vm }: FaultView) => vm.metadata.name }] : []),
+    ...(withNamespace ? [{ header: "NAMESPACE", cell: ({ vm }: FaultView) => vm.metadata.namespace ?? "" }] : []),
+    ...(withName ? [{ header: "NAME", cell: ({ vm }: FaultView) => vm.metadata.name }] : []),
     column("NODE", ({ node }) => node),
     column("COMPONENT", ({ component }) => component),
-    { ...column("STATE", ({ state }) => state), paint: ({ fault }) => PAINTS[fault.state] },
+    { ...column("STATE", ({ state }) => state), color: ({ fault }) => PAINTS[fault.state] },
     column("FAULT", ({ code }) => code),
     column("COUNT", ({ count }) => String(count)),
     ...(isWide ? [column("FIRST SEEN", ({ firstAt }) => age(firstAt))] : []),

@@ -13,10 +13,10 @@ export const validateName = (text: string): string | undefined =>
     ? undefined
     : `must be a name of at most ${NAME_LENGTH_MAX} lower-case letters, digits, "-" and "."`;
 
-export const validateCount = (text: string, low: number, high: number): string | undefined =>
-  /^\d+$/.test(text) && Number(text) >= low && Number(text) <= high
+export const validateCount = (text: string, min: number, max: number): string | undefined =>
+  /^\d+$/.test(text) && Number(text) >= min && Number(text) <= max
     ? undefined
-    : `must be a whole number from ${low} to ${high}`;
+    : `must be a whole number from ${min} to ${max}`;
 
 /** A number without a unit would be bytes, which nobody means. */
 const SIZE_BYTES_MIN = 2 ** 20;

@@ -13,7 +13,7 @@ export type GuestChange = {
   /** A merge patch that includes the uid, so it fails on a recreated object. */
   readonly patch: Json;
   /** Determines the progress from the current object. */
-  readonly evaluate: (now: ProtectedVmView) => WaitStep;
+  readonly evaluate: (current: ProtectedVmView) => WaitStep;
 };
 
 const encodeAnnotation = ({ metadata }: ProtectedVmView, name: string): Json => ({
@@ -30,14 +30,14 @@ export const awaitsRestart = (vm: ProtectedVmView): boolean =>
 export const isRestartAllowed = ({ metadata }: ProtectedVmView): boolean =>
   metadata.annotations?.[ALLOW_RESTART_ANNOTATION] === "true";
 
-function evaluateRunning(now: ProtectedVmView): WaitStep {
-  const node = now.status?.primary?.node;
-  const stalled = findVmCondition(now, "Stalled");
+function evaluateRunning(current: ProtectedVmView): WaitStep {
+  const node = current.status?.primary?.node;
+  const stalled = findVmCondition(current, "Stalled");
   if (node !== undefined) {
     return { tag: "done", message: `the VM runs on ${node}` };
   }
   // The operator may not have seen yet that the restart is allowed.
-  return stalled?.status === "True" && !awaitsRestart(now)
+  return stalled?.status === "True" && !awaitsRestart(current)
     ? { tag: "refused", message: `action required: ${stalled.message ?? ""}` }
     : { tag: "waiting", message: "the VM is being started" };
 }
@@ -84,11 +84,11 @@ export function offerLongerPause(vm: ProtectedVmView): GuestChange | undefined {
 /** The two protection modes, and their effect on clients. */
 export const MODE_LABELS = {
   FaultTolerant: {
-    word: "keeps running",
+    label: "keeps running",
     description: "Connections survive a failover. Each reply waits a few milliseconds for the standby.",
   },
   HighAvailability: {
-    word: "starts again",
+    label: "starts again",
     description:
       "It boots on the other node with no disk writes lost. Each disk write waits for the other node; network replies do not.",
   },
@@ -100,11 +100,11 @@ export const findOtherMode = ({ spec }: ProtectedVmView): keyof typeof MODE_LABE
 export function offerOtherMode(vm: ProtectedVmView): GuestChange {
   const { name } = vm.metadata;
   const mode = findOtherMode(vm);
-  const { word, description } = MODE_LABELS[mode];
+  const { label, description } = MODE_LABELS[mode];
   return {
     confirmation: {
       explains: [
-        `From then on ${name} ${word} when its node fails. ${description}`,
+        `From then on ${name} ${label} when its node fails. ${description}`,
         "The VM keeps running, but is unprotected until its standby is in sync again.",
       ],
       asks: `Change ${name} to ${mode}?`,
@@ -159,7 +159,7 @@ export function offerPause(vm: ProtectedVmView): Omit<GuestChange, "patch"> & { 
       verb: "unpause",
       refused,
       confirmation: { explains: ["The VM continues from where it was paused."], asks: `Resume ${name}?` },
-      evaluate: (now) => (isPaused(now) ? waiting : { tag: "done", message: `${name} has resumed` }),
+      evaluate: (current) => (isPaused(current) ? waiting : { tag: "done", message: `${name} has resumed` }),
     };
   }
   return {
@@ -169,6 +169,6 @@ export function offerPause(vm: ProtectedVmView): Omit<GuestChange, "patch"> & { 
       explains: ["The VM stops responding, but stays protected. A failover or switchover resumes it."],
       asks: `Pause ${name}?`,
     },
-    evaluate: (now) => (isPaused(now) ? { tag: "done", message: `${name} is paused` } : waiting),
+    evaluate: (current) => (isPaused(current) ? { tag: "done", message: `${name} is paused` } : waiting),
   };
 }

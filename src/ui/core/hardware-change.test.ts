@@ -2,20 +2,20 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { type Json, mergeJson, readPath } from "../../lib/json-merge.ts";
 import {
-  type ChangedMachine,
+  type EditableVm,
   validateHardwareFields,
   type HardwareFields,
   planHardwareChange,
-  proposeHardware,
+  defaultHardwareFields,
 } from "./hardware-change.ts";
-import { readHardware } from "./machine-hardware.ts";
+import { readHardware } from "./vm-hardware.ts";
 
 const claim = (name: string, storage: string): Json => ({
   metadata: { name },
   spec: { storageClassName: "fast", accessModes: ["ReadWriteMany"], resources: { requests: { storage } } },
 });
 
-const machine: ChangedMachine = {
+const machine: EditableVm = {
   name: "web",
   claims: [claim("web-system", "20Gi"), claim("web-data", "100Gi"), claim("web-disk2", "1Gi")],
   spec: {
@@ -50,7 +50,7 @@ const listErrors = (fields: HardwareFields): unknown =>
   JSON.parse(JSON.stringify(validateHardwareFields(machine, fields)));
 
 test("unchanged fields produce no change", () => {
-  const fields = proposeHardware(machine);
+  const fields = defaultHardwareFields(machine);
   expect(fields).toEqual({
     processors: "4",
     memory: "4Gi",

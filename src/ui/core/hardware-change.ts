@@ -16,11 +16,11 @@ import {
   readHardware,
   readInstanceSpec,
   readItemName,
-} from "./machine-hardware.ts";
+} from "./vm-hardware.ts";
 
 export type HardwareFields = Readonly<Record<string, string>>;
 
-export type ChangedMachine = {
+export type EditableVm = {
   readonly name: string;
   /** The spec of the VirtualMachine as its owner wrote it, or that of a ProtectedVM's template. */
   readonly spec: Json;
@@ -36,11 +36,11 @@ export type HardwareChange = {
   readonly enlarged: readonly { readonly claim: string; readonly size: string }[];
 };
 
-const findClaim = ({ claims }: ChangedMachine, name: string | undefined): Json | undefined =>
+const findClaim = ({ claims }: EditableVm, name: string | undefined): Json | undefined =>
   claims.find((claim) => readText(claim, "metadata", "name") === name);
 
 /** Returns the form's initial values. */
-export function proposeHardware(machine: ChangedMachine): HardwareFields {
+export function defaultHardwareFields(machine: EditableVm): HardwareFields {
   const { cpus, memory, nics, disks } = readHardware(machine.spec);
   const sizes = disks.flatMap(({ name, claim, isCdrom }) => {
     const size = readText(findClaim(machine, claim), "spec", "resources", "requests", "storage");
@@ -58,11 +58,11 @@ export function proposeHardware(machine: ChangedMachine): HardwareFields {
 const listFilled = (fields: HardwareFields, prefix: string): readonly (readonly [string, string])[] =>
   Object.entries(fields).filter(([field, value]) => field.startsWith(`${prefix} `) && value !== "");
 
-export function validateHardwareFields(machine: ChangedMachine, given: HardwareFields): FieldErrors {
-  const before = proposeHardware(machine);
+export function validateHardwareFields(machine: EditableVm, given: HardwareFields): FieldErrors {
+  const before = defaultHardwareFields(machine);
   const fields = { ...before, ...given };
-  const cards = [...listFilled(fields, "card"), ...listFilled(fields, "newCard")];
-  const [, ...extraPodNics] = cards.filter(([, network]) => network === POD_NETWORK).map(([field]) => field);
+  const nics = [...listFilled(fields, "card"), ...listFilled(fields, "newCard")];
+  const [, ...extraPodNics] = nics.filter(([, network]) => network === POD_NETWORK).map(([field]) => field);
   const { disks } = readHardware(machine.spec);
   const detached = listFilled(fields, "detach");
   const validateGrowth = (field: string, size: string): string | undefined =>
@@ -70,7 +70,7 @@ export function validateHardwareFields(machine: ChangedMachine, given: HardwareF
       ? `must be ${before[field] ?? ""} or more: a disk cannot shrink`
       : undefined;
   const deviceErrors: readonly (readonly [string, string | undefined])[] = [
-    ...cards.map(([field, network]) => [field, validateNetwork(network)] as const),
+    ...nics.map(([field, network]) => [field, validateNetwork(network)] as const),
     ...extraPodNics.map((field) => [field, "must be another network: only one NIC can be on the pod network"] as const),
     ...listFilled(fields, "size").map(
       ([field, size]) => [field, validateSize(size) ?? validateGrowth(field, size)] as const,
@@ -88,8 +88,8 @@ export function validateHardwareFields(machine: ChangedMachine, given: HardwareF
 }
 
 /** The fields must be valid. */
-export function planHardwareChange(machine: ChangedMachine, given: HardwareFields): HardwareChange {
-  const before = proposeHardware(machine);
+export function planHardwareChange(machine: EditableVm, given: HardwareFields): HardwareChange {
+  const before = defaultHardwareFields(machine);
   const fields = { ...before, ...given };
   const { processors = "", memory = "" } = fields;
   const domain = encodeGuestSize(machine.spec, { cpus: Number(processors), memory });
@@ -101,9 +101,9 @@ export function planHardwareChange(machine: ChangedMachine, given: HardwareField
     patch: { template: { spec: { domain } } },
   };
   const enlarged = readHardware(machine.spec).disks.flatMap(({ name, claim = "" }) => {
-    const [now = "", desired = ""] = [before[`size ${name}`], fields[`size ${name}`]];
-    return (parseQuantity(desired) ?? 0) > (parseQuantity(now) ?? Infinity)
-      ? [{ name, claim, now, size: desired }]
+    const [current = "", desired = ""] = [before[`size ${name}`], fields[`size ${name}`]];
+    return (parseQuantity(desired) ?? 0) > (parseQuantity(current) ?? Infinity)
+      ? [{ name, claim, current, size: desired }]
       : [];
   });
   const parts = [size, planNics(machine, fields), planDisks(machine, fields)].filter(
@@ -112,7 +112,7 @@ export function planHardwareChange(machine: ChangedMachine, given: HardwareField
   return {
     summary: [
       ...parts.flatMap(({ summary }) => summary),
-      ...enlarged.map(({ name, now, size: desired }) => `Disk ${name}: ${desired} instead of ${now}.`),
+      ...enlarged.map(({ name, current, size: desired }) => `Disk ${name}: ${desired} instead of ${current}.`),
     ],
     // The first patch is taken as it is, because merging it would drop its nulls; the others have none.
     patch: parts.slice(1).reduce((all, { patch }) => mergeJson(all, patch), parts[0]?.patch ?? {}),
@@ -134,7 +134,7 @@ function listFreeNames(prefix: string, count: number, isTaken: (name: string) =>
 const pickText = (from: Json | undefined, field: string): Json =>
   readText(from, field) === undefined ? {} : { [field]: readText(from, field) };
 
-function planNics({ spec }: ChangedMachine, fields: HardwareFields): Part {
+function planNics({ spec }: EditableVm, fields: HardwareFields): Part {
   const instance = readInstanceSpec(spec);
   const interfaces = readObjects(instance, "domain", "devices", "interfaces");
   const { nics } = readHardware(spec);
@@ -153,7 +153,7 @@ function planNics({ spec }: ChangedMachine, fields: HardwareFields): Part {
         };
   });
   const networks = listFilled(fields, "newCard").map(([, network]) => network);
-  const added = listFreeNames("net", networks.length, (name) => nics.some((card) => card.name === name)).map(
+  const added = listFreeNames("net", networks.length, (name) => nics.some((nic) => nic.name === name)).map(
     (name, index) => ({
       summary: [`A new NIC ${name} on ${networks[index] ?? ""}.`],
       // The guest has a driver for the model of its first NIC.
@@ -174,7 +174,7 @@ function planNics({ spec }: ChangedMachine, fields: HardwareFields): Part {
   };
 }
 
-function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
+function planDisks(machine: EditableVm, fields: HardwareFields): Part {
   const instance = readInstanceSpec(machine.spec);
   const { disks } = readHardware(machine.spec);
   const detached = disks.filter(({ name }) => (fields[`detach ${name}`] ?? "") !== "");

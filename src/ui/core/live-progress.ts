@@ -1,6 +1,6 @@
 /** Live protection texts: progress, result, and remedies after a refusal. */
 import { liveProtection, type LiveProtectionStatus, MAX_PAUSE_MS_DEFAULT } from "../../api/live-protection.ts";
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import { formatSize } from "../../lib/size.ts";
 import type { DescribedField } from "./described-fields.ts";
@@ -52,7 +52,7 @@ export function findVacatedNode({ status = {} }: ProtectedVmView): string | unde
 
 /** Warns that KubeVirt's tools do not reach the guest by the VirtualMachine's name; `node` is what {@link findVacatedNode} found. */
 export const formatVirtctlWarning = (vm: ProtectedVmView, node: string): string =>
-  `virtctl on VirtualMachine ${machineNameOf(vm) ?? vm.metadata.name} now shows the standby on ${node}`;
+  `virtctl on VirtualMachine ${virtualMachineNameOf(vm) ?? vm.metadata.name} now shows the standby on ${node}`;
 
 /** Empty for a guest that was started under protection. */
 export function listLiveFields(vm: ProtectedVmView, nowMs: number): readonly DescribedField[] {

@@ -76,9 +76,9 @@ export function layOutMap(map: ServiceMap): MapDrawing | undefined {
     const [upper, lower] = edge.isBack
       ? [findBox(edge.to), findBox(edge.from)]
       : [findBox(edge.from), findBox(edge.to)];
-    return { edge, upper, lower, passed: reserveRoute(upper, lower) };
+    return { edge, upper, lower, waypoints: reserveRoute(upper, lower) };
   });
-  const slots = [...boxes.values(), ...routes.flatMap(({ passed }) => passed)];
+  const slots = [...boxes.values(), ...routes.flatMap(({ waypoints }) => waypoints)];
   const width = placeSlots(slots);
   return {
     width,
@@ -145,11 +145,11 @@ type Route = {
   readonly edge: Edge;
   readonly upper: Slot;
   readonly lower: Slot;
-  readonly passed: readonly [Slot, ...Slot[]];
+  readonly waypoints: readonly [Slot, ...Slot[]];
 };
 
-function traceLine({ edge: { isBack, ...edge }, upper, lower, passed }: Route): MapLine {
-  const [first] = passed;
+function traceLine({ edge: { isBack, ...edge }, upper, lower, waypoints }: Route): MapLine {
+  const [first] = waypoints;
   const label = { x: first.x, y: topOf(first) + LABEL.height / 2 };
   const reach = MAP_BOX.width / 2 - INSET;
   const onBox = (box: Slot, x: number): number => Math.max(box.x - reach, Math.min(box.x + reach, x));
@@ -160,8 +160,8 @@ function traceLine({ edge: { isBack, ...edge }, upper, lower, passed }: Route): 
   }
   const points = [
     leave(first.x),
-    ...passed.flatMap((slot) => [topOf(slot), bottomOf(slot)].map((y) => ({ x: slot.x, y }))),
-    { x: onBox(lower, (passed.at(-1) ?? first).x), y: topOf(lower) },
+    ...waypoints.flatMap((slot) => [topOf(slot), bottomOf(slot)].map((y) => ({ x: slot.x, y }))),
+    { x: onBox(lower, (waypoints.at(-1) ?? first).x), y: topOf(lower) },
   ];
   return { ...edge, label, points: isBack ? points.reverse() : points };
 }

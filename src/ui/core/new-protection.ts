@@ -9,7 +9,7 @@ export type NewProtection = {
   readonly placement: Readonly<Record<string, unknown>>;
   /** A running VM is restarted once, instead of being protected while it runs. */
   readonly mayRestart: boolean;
-  readonly more?: Readonly<Record<string, unknown>>;
+  readonly extraSpec?: Readonly<Record<string, unknown>>;
 };
 
 export type NewProtectedVm = {
@@ -24,11 +24,11 @@ export type NewProtectedVm = {
 
 /** Fields that have their default value are left out. */
 export function encodeProtection(options: NewProtection): NewProtectedVm {
-  const { name, namespace, virtualMachine, mode, placement, mayRestart, more } = options;
+  const { name, namespace, virtualMachine, mode, placement, mayRestart, extraSpec } = options;
   const annotations = { [ALLOW_RESTART_ANNOTATION]: "true" };
   return {
     metadata: { name, namespace, ...(mayRestart ? { annotations } : {}) },
-    spec: { mode, virtualMachineRef: { name: virtualMachine }, placement, ...more },
+    spec: { mode, virtualMachineRef: { name: virtualMachine }, placement, ...extraSpec },
   };
 }
 

@@ -12,7 +12,7 @@ import {
   encodeMaintenanceStart,
   encodeMaintenanceEnd,
   evaluatePowerOff,
-  type MaintenanceFacts,
+  type MaintenanceSnapshot,
 } from "./node-maintenance.ts";
 import type { GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 
@@ -22,7 +22,7 @@ const maintained = { annotations: { "twinrun.dev/maintenance": mark } };
 
 type Cluster = { readonly marked?: string; readonly away?: string };
 
-function facts(pairs: readonly GuestPairView[], { marked, away }: Cluster = {}): MaintenanceFacts {
+function facts(pairs: readonly GuestPairView[], { marked, away }: Cluster = {}): MaintenanceSnapshot {
   const nodes = ["node-a", "node-b", "node-c"].map((name) =>
     buildNode(name, { ...(name === marked ? maintained : {}), ready: name === away ? "Unknown" : "True" }),
   );

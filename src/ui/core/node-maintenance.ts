@@ -19,7 +19,7 @@ import type { Node } from "../../cluster/core/objects/object-views.ts";
 import type { Palette } from "../../lib/colors.ts";
 import type { Column } from "../../lib/table.ts";
 
-export type MaintenanceFacts = {
+export type MaintenanceSnapshot = {
   readonly node: Node;
   readonly nodes: readonly Node[];
   readonly pairs: readonly PairLike[];
@@ -40,7 +40,7 @@ export type GuestOnNode = {
   readonly awaits: string | undefined;
 };
 
-export function listGuestsOn({ node, nodes, pairs }: MaintenanceFacts): readonly GuestOnNode[] {
+export function listGuestsOn({ node, nodes, pairs }: MaintenanceSnapshot): readonly GuestOnNode[] {
   const { name } = node.metadata;
   const maintenance = findMaintenance(node);
   const readyNodes = new Set(nodes.filter(isReady).map(({ metadata }) => metadata.name));
@@ -79,7 +79,7 @@ function viewGuest(context: NodeContext, pair: PairLike): GuestOnNode {
     otherNode,
     isInSync: isRedundant && !isStopped,
     lacks,
-    awaits: lacks ?? findAwaited(viewMove(context, otherNode, pair), { primary, isWhole: isRedundant, isStopped }),
+    awaits: lacks ?? findPendingStep(viewMove(context, otherNode, pair), { primary, isRedundant, isStopped }),
   };
 }
 
@@ -89,7 +89,7 @@ function viewMove({ name, maintenance, readyNodes }: NodeContext, otherNode: str
   return { name, otherNode, isMoving, isOtherReady: readyNodes.has(otherNode) };
 }
 
-type PairState = { readonly primary: string | undefined; readonly isWhole: boolean; readonly isStopped: boolean };
+type PairState = { readonly primary: string | undefined; readonly isRedundant: boolean; readonly isStopped: boolean };
 
 type Move = {
   readonly name: string;
@@ -98,12 +98,12 @@ type Move = {
   readonly isOtherReady: boolean;
 };
 
-function findAwaited(
+function findPendingStep(
   { name, otherNode, isMoving, isOtherReady }: Move,
-  { primary, isWhole, isStopped }: PairState,
+  { primary, isRedundant, isStopped }: PairState,
 ): string | undefined {
   if (primary === name) {
-    return isWhole ? `its switchover to ${otherNode}` : `its standby on ${otherNode} to be in sync`;
+    return isRedundant ? `its switchover to ${otherNode}` : `its standby on ${otherNode} to be in sync`;
   }
   if (primary === undefined && !isStopped) {
     return "a primary";
@@ -116,15 +116,15 @@ function findAwaited(
   return isMoving ? message : undefined;
 }
 
-export type SwitchOffVerdict = { readonly mayBeSwitchedOff: boolean; readonly message: string };
+export type PowerOffDecision = { readonly mayBeSwitchedOff: boolean; readonly message: string };
 
 /** Decides whether the node can be powered off without an outage or data loss. */
-export function evaluatePowerOff(facts: MaintenanceFacts): SwitchOffVerdict {
-  const { name } = facts.node.metadata;
-  const guests = listGuestsOn(facts);
+export function evaluatePowerOff(snapshot: MaintenanceSnapshot): PowerOffDecision {
+  const { name } = snapshot.node.metadata;
+  const guests = listGuestsOn(snapshot);
   const waiting = guests.filter(({ awaits }) => awaits !== undefined);
   const [first] = waiting;
-  if (findMaintenance(facts.node) === undefined) {
+  if (findMaintenance(snapshot.node) === undefined) {
     return { mayBeSwitchedOff: false, message: formatNotBegun(name, guests) };
   }
   if (first !== undefined) {
@@ -149,8 +149,8 @@ export type MaintenanceStartDecision =
   | { readonly tag: "begun" }
   | { readonly tag: "possible"; readonly explains: readonly string[] };
 
-export function decideMaintenanceStart(facts: MaintenanceFacts): MaintenanceStartDecision {
-  const { node, nodes } = facts;
+export function decideMaintenanceStart(snapshot: MaintenanceSnapshot): MaintenanceStartDecision {
+  const { node, nodes } = snapshot;
   const { name } = node.metadata;
   const other = nodes.find((each) => each.metadata.name !== name && findMaintenance(each) !== undefined);
   if (other !== undefined) {
@@ -159,11 +159,13 @@ export function decideMaintenanceStart(facts: MaintenanceFacts): MaintenanceStar
   if (findMaintenance(node) !== undefined) {
     return { tag: "begun" };
   }
-  const migration = formatMigration(facts);
-  return migration === undefined ? evaluateGuests(name, listGuestsOn(facts)) : { tag: "refused", message: migration };
+  const migration = formatMigration(snapshot);
+  return migration === undefined
+    ? evaluateGuests(name, listGuestsOn(snapshot))
+    : { tag: "refused", message: migration };
 }
 
-function formatMigration({ node, pairs }: MaintenanceFacts): string | undefined {
+function formatMigration({ node, pairs }: MaintenanceSnapshot): string | undefined {
   const pair = pairs.find(
     ({ spec }) =>
       spec?.liveProtection !== undefined && spec.sides?.some((side) => side.node === node.metadata.name) === true,
@@ -254,18 +256,18 @@ export function encodeMaintenanceEnd(node: Node): Json {
 }
 
 /** Progress until the node can be powered off. */
-export function decideEvacuationStep(facts: MaintenanceFacts): WaitStep {
-  if (findMaintenance(facts.node) === undefined) {
+export function decideEvacuationStep(snapshot: MaintenanceSnapshot): WaitStep {
+  if (findMaintenance(snapshot.node) === undefined) {
     return { tag: "refused", message: "another user ended the maintenance" };
   }
-  const { mayBeSwitchedOff, message } = evaluatePowerOff(facts);
+  const { mayBeSwitchedOff, message } = evaluatePowerOff(snapshot);
   return { tag: mayBeSwitchedOff ? "done" : "waiting", message };
 }
 
 /** Progress until every guest with a side on the node is protected again. */
-export function decideReprotectionStep(facts: MaintenanceFacts): WaitStep {
-  const { name } = facts.node.metadata;
-  const guests = listGuestsOn(facts);
+export function decideReprotectionStep(snapshot: MaintenanceSnapshot): WaitStep {
+  const { name } = snapshot.node.metadata;
+  const guests = listGuestsOn(snapshot);
   const unprotected = guests.filter(({ isInSync, here }) => !isInSync && here !== "resting");
   return unprotected.length === 0
     ? { tag: "done", message: `${name} is back in service, and every VM with a replica there is protected` }
@@ -284,10 +286,10 @@ export function formatMaintenance({ metadata }: Node, { by, since, reason }: Mai
 const paintAwaited = ({ awaits }: GuestOnNode): keyof Palette => (awaits === undefined ? "good" : "doubtful");
 
 export const guestColumns: readonly Column<GuestOnNode>[] = [
-  { head: "GUEST", cell: ({ guest }) => guest },
-  { head: "HERE", cell: ({ here }) => here },
-  { head: "RUNS-ON", cell: ({ runsOn }) => runsOn ?? "<none>" },
-  { head: "OTHER-SIDE", cell: ({ otherNode }) => otherNode },
-  { head: "IN-SYNC", cell: ({ isInSync }) => (isInSync ? "yes" : "no") },
-  { head: "AWAITS", cell: ({ awaits }) => awaits ?? "nothing", paint: paintAwaited },
+  { header: "GUEST", cell: ({ guest }) => guest },
+  { header: "HERE", cell: ({ here }) => here },
+  { header: "RUNS-ON", cell: ({ runsOn }) => runsOn ?? "<none>" },
+  { header: "OTHER-SIDE", cell: ({ otherNode }) => otherNode },
+  { header: "IN-SYNC", cell: ({ isInSync }) => (isInSync ? "yes" : "no") },
+  { header: "AWAITS", cell: ({ awaits }) => awaits ?? "nothing", color: paintAwaited },
 ];

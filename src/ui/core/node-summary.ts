@@ -1,7 +1,7 @@
 /** Node summary: its primaries and standbys, and the impact of its failure. */
 import { isTrue } from "../../api/conditions.ts";
 import { findMaintenance, type Maintenance } from "../../cluster/core/objects/maintenance.ts";
-import type { MachineView } from "./protection-summary.ts";
+import type { SummarizedVm } from "./protection-summary.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { warnOfUnknown } from "./vm-state.ts";
 
@@ -18,18 +18,18 @@ export type NodeSummary = {
 
 const LISTED_MAX = 3;
 
-export function summarizeNode(node: Node, machines: readonly MachineView[]): NodeSummary {
+export function summarizeNode(node: Node, vms: readonly SummarizedVm[]): NodeSummary {
   const { name } = node.metadata;
-  const listNames = (of: readonly MachineView[]): readonly string[] =>
+  const listNames = (of: readonly SummarizedVm[]): readonly string[] =>
     of.map(({ vm: { metadata } }) => `${metadata.namespace ?? ""}/${metadata.name}`).toSorted();
-  const here = machines.filter(({ vm }) => vm.status?.primary?.node === name);
+  const here = vms.filter(({ vm }) => vm.status?.primary?.node === name);
   const stopping = listNames(here.filter(({ summary }) => summary.tone !== "good"));
   return {
     node,
     isReady: isTrue(node.status?.conditions, "Ready"),
     maintenance: findMaintenance(node),
     running: listNames(here),
-    standingBy: listNames(machines.filter(({ vm }) => vm.status?.standby?.node === name)),
+    standingBy: listNames(vms.filter(({ vm }) => vm.status?.standby?.node === name)),
     sentence: warnOfUnknown(here.map(({ vm }) => vm)) ?? formatLoss(here.length, stopping),
   };
 }

@@ -1,6 +1,6 @@
 /** Selection and summaries of the other clusters that the VM list watches. */
 import type { ConsoleClusters } from "../api/console-protocol.ts";
-import { type MachineView, type Tone, TONES } from "./protection-summary.ts";
+import { type SummarizedVm, type Tone, TONES } from "./protection-summary.ts";
 
 /** Each uses one of a tab's few watches, and streams all its ProtectedVMs. */
 const WATCHED_MAX = 8;
@@ -29,7 +29,7 @@ export function listOtherClusters(
   }));
 }
 
-export function summarizeCluster(machines: readonly MachineView[]): { readonly tone: Tone; readonly message: string } {
+export function summarizeCluster(machines: readonly SummarizedVm[]): { readonly tone: Tone; readonly message: string } {
   const count = (tone: Tone): number => machines.filter(({ summary }) => summary.tone === tone).length;
   const [needsAttention, recovering, good] = [count("needsAttention"), count("pending"), count("good")];
   const parts = [

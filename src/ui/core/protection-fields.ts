@@ -18,7 +18,10 @@ export type ProtectionFields = {
   readonly detectionTimeoutMs: string;
 };
 
-export const proposeProtection = ([first = "", second = ""]: readonly string[], sites = ""): ProtectionFields => ({
+export const defaultProtectionFields = (
+  [first = "", second = ""]: readonly string[],
+  sites = "",
+): ProtectionFields => ({
   mode: "FaultTolerant",
   place: "nodes",
   first,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { buildCondition, buildVmView, healthyConditions } from "../../../test/fixtures/ui/vm-views.ts";
-import { sortMachines, summarizeMachines, summarizeProtection, toSentence } from "./protection-summary.ts";
+import { sortVmsBySeverity, formatVmTotals, summarizeProtection, toSentence } from "./protection-summary.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 const primary = { node: "node-a", vmi: { namespace: "shop", name: "web" } };
@@ -90,10 +90,10 @@ describe("protection summary", () => {
       const named = { ...vm, metadata: { ...vm.metadata, name: `vm-${index}` } };
       return { vm: named, summary: summarizeProtection(named) };
     });
-    const order = sortMachines(machines).map(({ vm }) => vm.metadata.name);
+    const order = sortVmsBySeverity(machines).map(({ vm }) => vm.metadata.name);
     expect(order).toEqual(["vm-7", "vm-2", "vm-4", "vm-6", "vm-3", "vm-5", "vm-0", "vm-1"]);
-    expect(summarizeMachines(machines)).toEqual(textWith("1", "4", "8"));
-    expect(summarizeMachines(machines.slice(0, 2))).toEqual(textWith());
+    expect(formatVmTotals(machines)).toEqual(textWith("1", "4", "8"));
+    expect(formatVmTotals(machines.slice(0, 2))).toEqual(textWith());
   });
 
   test("a message becomes a sentence, and a name stays a name", () => {

@@ -1,5 +1,5 @@
 /** Protection summary of a VM: a label and a sentence. */
-import { hasLeft } from "../../api/failback.ts";
+import { isPausedForFailback } from "../../api/failback.ts";
 import { formatAge } from "../../lib/age.ts";
 import { formatMigrationProgress } from "./live-progress.ts";
 import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
@@ -64,7 +64,7 @@ function describeInactive(vm: ProtectedVmView): (Description & Pick<ProtectionSu
 function describeFailback(vm: ProtectedVmView): Description | undefined {
   const failback = vm.status?.recovery?.return;
   const word = failback?.phase === "Returned" ? "Failed back" : "Failing back";
-  return failback !== undefined && hasLeft(failback)
+  return failback !== undefined && isPausedForFailback(failback)
     ? { tone: "off", word, sentence: toSentence(failback.message), remedy: failback.obstacle }
     : undefined;
 }
@@ -161,25 +161,24 @@ export function toSentence(message: string): string {
   return `${beginning}${text.slice(1)}${/[.!?:]$/.test(text) ? "" : "."}`;
 }
 
-export type MachineView = { readonly vm: ProtectedVmView; readonly summary: ProtectionSummary };
+export type SummarizedVm = { readonly vm: ProtectedVmView; readonly summary: ProtectionSummary };
 
 /** The worst first, and among equals by name. */
-export function sortMachines(machines: readonly MachineView[]): readonly MachineView[] {
-  const key = ({ vm: { metadata }, summary }: MachineView): string =>
+export function sortVmsBySeverity(vms: readonly SummarizedVm[]): readonly SummarizedVm[] {
+  const key = ({ vm: { metadata }, summary }: SummarizedVm): string =>
     `${TONES.indexOf(summary.tone)} ${metadata.name}\n${metadata.namespace ?? ""}`;
-  const keys = new Map(machines.map((machine) => [machine, key(machine)]));
-  return machines.toSorted((one, other) => ((keys.get(one) ?? "") < (keys.get(other) ?? "") ? -1 : 1));
+  const keys = new Map(vms.map((machine) => [machine, key(machine)]));
+  return vms.toSorted((one, other) => ((keys.get(one) ?? "") < (keys.get(other) ?? "") ? -1 : 1));
 }
 
 /** Counts the VMs that are down, unknown or unprotected. */
-export function summarizeMachines(machines: readonly MachineView[]): string {
-  const count = (...tones: readonly Tone[]): number =>
-    machines.filter(({ summary }) => tones.includes(summary.tone)).length;
+export function formatVmTotals(vms: readonly SummarizedVm[]): string {
+  const count = (...tones: readonly Tone[]): number => vms.filter(({ summary }) => tones.includes(summary.tone)).length;
   const [down, unknown, unsafe] = [count("down"), count("unknown"), count("needsAttention", "pending")];
   const sentences = [
-    ...(down === 0 ? [] : [`${down} of ${machines.length} ${down === 1 ? "is" : "are"} down.`]),
-    ...(unknown === 0 ? [] : [`The state of ${unknown} of ${machines.length} is unknown.`]),
-    ...(unsafe === 0 ? [] : [`${unsafe} of ${machines.length} would stop if their node failed now.`]),
+    ...(down === 0 ? [] : [`${down} of ${vms.length} ${down === 1 ? "is" : "are"} down.`]),
+    ...(unknown === 0 ? [] : [`The state of ${unknown} of ${vms.length} is unknown.`]),
+    ...(unsafe === 0 ? [] : [`${unsafe} of ${vms.length} would stop if their node failed now.`]),
   ];
   return sentences.length === 0 ? "All running VMs would survive the loss of any one node." : sentences.join(" ");
 }

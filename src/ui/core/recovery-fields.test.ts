@@ -1,17 +1,17 @@
 import { expect, test } from "@jest/globals";
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../api/protected-vm.ts";
-import { proposeProtection } from "./protection-fields.ts";
+import { defaultProtectionFields } from "./protection-fields.ts";
 import {
   encodeRecoveryFields,
   validateRecoveryFields,
-  proposeRecovery,
+  defaultRecoveryFields,
   type RecoveryFields,
 } from "./recovery-fields.ts";
 
 const fieldsOf = (verb: string, given: Partial<RecoveryFields> = {}): RecoveryFields => ({
-  ...proposeProtection(["node-a", "node-b"]),
-  ...proposeRecovery({ guest: "shop/web", verb }),
+  ...defaultProtectionFields(["node-a", "node-b"]),
+  ...defaultRecoveryFields({ guest: "shop/web", verb }),
   reason: "flood",
   ...given,
 });

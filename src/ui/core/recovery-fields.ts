@@ -7,7 +7,7 @@ import {
   encodeOptions,
   encodePlacement,
   validateProtectionFields,
-  proposeProtection,
+  defaultProtectionFields,
   type ProtectionFields,
 } from "./protection-fields.ts";
 
@@ -29,7 +29,7 @@ const REASON_LENGTH_MAX = 1_024;
 const parseOperation = (verb: string): RecoveryOperation => (verb === "start" || verb === "move" ? verb : "test");
 
 /** A guest is recovered in the namespace, and under the name, that it had. */
-export function proposeRecovery({ guest, verb }: Pick<OwnFields, "guest" | "verb">): OwnFields {
+export function defaultRecoveryFields({ guest, verb }: Pick<OwnFields, "guest" | "verb">): OwnFields {
   const [namespace = "", name = ""] = guest.split("/");
   const operation = parseOperation(verb);
   return {
@@ -46,7 +46,7 @@ export function proposeRecovery({ guest, verb }: Pick<OwnFields, "guest" | "verb
 
 /** A test is not protected, so only its placement applies. */
 const pickProtection = (fields: RecoveryFields): ProtectionFields => {
-  const { mode, policy, maxAddedLatencyMs, detectionTimeoutMs } = proposeProtection([]);
+  const { mode, policy, maxAddedLatencyMs, detectionTimeoutMs } = defaultProtectionFields([]);
   return fields.verb === "test" ? { ...fields, mode, policy, maxAddedLatencyMs, detectionTimeoutMs } : fields;
 };
 

@@ -18,17 +18,17 @@ function formatTest(test: Test, nowMs: number): string {
 }
 
 export const listPointColumns = (nowMs: number): readonly Column<ListedPoint>[] => [
-  { head: "POINT", cell: ({ number }) => String(number) },
-  { head: "TIME", cell: ({ at }) => at },
-  { head: "AGE", cell: ({ at }) => formatAgeOf(at, nowMs) },
-  { head: "KIND", cell: ({ kind, memory }) => formatPointKind(kind, memory) },
-  { head: "GROUP", cell: ({ group }) => group ?? "<none>" },
-  { head: "SENT", cell: ({ bytes }) => formatSize(bytes) },
-  { head: "LOCKED UNTIL", cell: ({ lockedUntil }) => lockedUntil ?? "<none>" },
+  { header: "POINT", cell: ({ number }) => String(number) },
+  { header: "TIME", cell: ({ at }) => at },
+  { header: "AGE", cell: ({ at }) => formatAgeOf(at, nowMs) },
+  { header: "KIND", cell: ({ kind, memory }) => formatPointKind(kind, memory) },
+  { header: "GROUP", cell: ({ group }) => group ?? "<none>" },
+  { header: "SENT", cell: ({ bytes }) => formatSize(bytes) },
+  { header: "LOCKED UNTIL", cell: ({ lockedUntil }) => lockedUntil ?? "<none>" },
   {
-    head: "TEST",
+    header: "TEST",
     cell: ({ test }) => formatTest(test, nowMs),
-    paint: ({ test }) => (test === undefined ? undefined : test.passed ? "good" : "bad"),
+    color: ({ test }) => (test === undefined ? undefined : test.passed ? "good" : "bad"),
   },
 ];
 
@@ -82,22 +82,22 @@ export function listReportColumns({
   readonly withNamespace: boolean;
   readonly nowMs: number;
 }): readonly Column<RpoReportRow>[] {
-  const known = (head: string, cell: (summary: RpoSummary) => string): Column<RpoReportRow> => ({
-    head,
+  const known = (header: string, cell: (summary: RpoSummary) => string): Column<RpoReportRow> => ({
+    header,
     cell: ({ summary }) => (summary === undefined ? "<none>" : cell(summary)),
   });
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: RpoReportRow) => vm.metadata.namespace ?? "" }] : []),
-    { head: "NAME", cell: ({ vm }) => vm.metadata.name },
-    { head: "POLICY", cell: ({ vm }) => vm.spec?.disasterRecovery?.policyRef.name ?? "<none>" },
-    { head: "OBJECTIVE", cell: ({ vm }) => formatRpo(vm) },
-    { head: "NEWEST POINT", cell: ({ vm }) => formatRecoveryPoint(vm, nowMs) },
+    ...(withNamespace ? [{ header: "NAMESPACE", cell: ({ vm }: RpoReportRow) => vm.metadata.namespace ?? "" }] : []),
+    { header: "NAME", cell: ({ vm }) => vm.metadata.name },
+    { header: "POLICY", cell: ({ vm }) => vm.spec?.disasterRecovery?.policyRef.name ?? "<none>" },
+    { header: "OBJECTIVE", cell: ({ vm }) => formatRpo(vm) },
+    { header: "NEWEST POINT", cell: ({ vm }) => formatRecoveryPoint(vm, nowMs) },
     {
-      head: "NEWEST FROZEN",
+      header: "NEWEST FROZEN",
       cell: ({ frozenPoint }) => (frozenPoint === undefined ? "<none>" : formatAgeOf(frozenPoint, nowMs)),
     },
     known("KNOWN FOR", ({ sinceMs }) => formatAge(nowMs - sinceMs)),
-    { head: "WITHIN", cell: (row) => (percentOf(row) === undefined ? "<none>" : `${percentOf(row) ?? ""}%`) },
+    { header: "WITHIN", cell: (row) => (percentOf(row) === undefined ? "<none>" : `${percentOf(row) ?? ""}%`) },
     known("MISSED", ({ missedCount, missedMs }) =>
       missedCount === 0 ? "never" : `${missedCount === 1 ? "once" : `${missedCount} times`}, ${formatAge(missedMs)}`,
     ),
@@ -105,7 +105,7 @@ export function listReportColumns({
       worstAgeSeconds === undefined ? "<none>" : formatAge(1_000 * worstAgeSeconds),
     ),
     known("NOT KNOWN", ({ unknownMs }) => formatAge(unknownMs)),
-    { head: "LAST TEST", cell: ({ test }) => formatTest(test, nowMs) },
+    { header: "LAST TEST", cell: ({ test }) => formatTest(test, nowMs) },
   ];
 }
 

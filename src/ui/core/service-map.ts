@@ -93,7 +93,7 @@ export type MapRow = {
   /** The node that depends on this one, with the latency between them; undefined at the top of a tree. */
   readonly from: { readonly node: MapNode; readonly latencyMs: number | undefined } | undefined;
   /** For each level below the top, whether the row's branch is the last one there. */
-  readonly lasts: readonly boolean[];
+  readonly isLastByLevel: readonly boolean[];
   /** The reason why the node is not expanded: it is its own ancestor, or was shown earlier. */
   readonly repeats: "cycle" | "above" | undefined;
 };
@@ -106,9 +106,9 @@ export function listMapRows(map: ServiceMap, top?: string): readonly MapRow[] {
   const rows: MapRow[] = [];
   const seen = new Set<string>();
   const path = new Set<string>();
-  const visit = (node: MapNode, from: MapRow["from"], lasts: readonly boolean[]): void => {
+  const visit = (node: MapNode, from: MapRow["from"], isLastByLevel: readonly boolean[]): void => {
     const repeats = path.has(node.key) ? "cycle" : seen.has(node.key) && node.edges.length > 0 ? "above" : undefined;
-    rows.push({ node, from, lasts, repeats });
+    rows.push({ node, from, isLastByLevel, repeats });
     seen.add(node.key);
     if (repeats !== undefined) {
       return;
@@ -117,7 +117,7 @@ export function listMapRows(map: ServiceMap, top?: string): readonly MapRow[] {
     for (const [index, { to, latencyMs }] of node.edges.entries()) {
       const next = map.get(to);
       if (next !== undefined) {
-        visit(next, { node, latencyMs }, [...lasts, index === node.edges.length - 1]);
+        visit(next, { node, latencyMs }, [...isLastByLevel, index === node.edges.length - 1]);
       }
     }
     path.delete(node.key);

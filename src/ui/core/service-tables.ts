@@ -31,9 +31,9 @@ export const TONE_PAINTS: Readonly<Record<Tone, keyof Palette>> = {
 export const formatProbeLatency = (ms: number | undefined): string => (ms === undefined ? NONE : `${round(ms)} ms`);
 
 const stateColumn: Column<{ readonly summary: ServiceSummary }> = {
-  head: "STATE",
+  header: "STATE",
   cell: ({ summary }) => summary.word,
-  paint: ({ summary }) => TONE_PAINTS[summary.tone],
+  color: ({ summary }) => TONE_PAINTS[summary.tone],
 };
 
 export function listServiceColumns(withNamespace: boolean): readonly Column<ServiceView>[] {
@@ -42,13 +42,13 @@ export function listServiceColumns(withNamespace: boolean): readonly Column<Serv
     return slowdown === undefined ? NONE : formatCauses(slowdown);
   };
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ vm }: ServiceView) => vm.metadata.namespace ?? "" }] : []),
-    { head: "NAME", cell: ({ vm }) => vm.metadata.name },
+    ...(withNamespace ? [{ header: "NAMESPACE", cell: ({ vm }: ServiceView) => vm.metadata.namespace ?? "" }] : []),
+    { header: "NAME", cell: ({ vm }) => vm.metadata.name },
     stateColumn,
-    { head: "PROBE", cell: ({ vm }) => findWorstProbe(vm)?.name ?? NONE },
-    { head: "LATENCY", cell: ({ vm }) => formatProbeLatency(findWorstProbe(vm)?.latencyMs) },
-    { head: "USUAL", cell: ({ vm }) => formatProbeLatency(findWorstProbe(vm)?.healthyMs) },
-    { head: "CAUSE", cell: formatCause },
+    { header: "PROBE", cell: ({ vm }) => findWorstProbe(vm)?.name ?? NONE },
+    { header: "LATENCY", cell: ({ vm }) => formatProbeLatency(findWorstProbe(vm)?.latencyMs) },
+    { header: "USUAL", cell: ({ vm }) => formatProbeLatency(findWorstProbe(vm)?.healthyMs) },
+    { header: "CAUSE", cell: formatCause },
   ];
 }
 
@@ -74,27 +74,30 @@ export const listProbeProblems = (probes: readonly ProbeView[], summaryText: str
     .map(({ spec, summary }) => `Probe ${spec.name}: ${summary.sentence}`);
 
 export const probeColumns: readonly Column<ProbeView>[] = [
-  { head: "PROBE", cell: ({ spec }) => spec.name },
-  { head: "ASKS", cell: ({ spec }) => `${probeKindOf(spec)}/${spec.port}` },
+  { header: "PROBE", cell: ({ spec }) => spec.name },
+  { header: "ASKS", cell: ({ spec }) => `${probeKindOf(spec)}/${spec.port}` },
   stateColumn,
-  { head: "LATENCY", cell: ({ found }) => formatProbeLatency(found?.latencyMs) },
-  { head: "USUAL", cell: ({ found }) => formatProbeLatency(found?.healthyMs) },
+  { header: "LATENCY", cell: ({ found }) => formatProbeLatency(found?.latencyMs) },
+  { header: "USUAL", cell: ({ found }) => formatProbeLatency(found?.healthyMs) },
   {
-    head: "OBJECTIVE",
+    header: "OBJECTIVE",
     cell: ({ spec: { objective } }) =>
       objective === undefined ? NONE : `${objective.percent}% in ${objective.latencyMs} ms`,
   },
-  { head: "MET", cell: ({ found }) => (found?.withinPercent === undefined ? NONE : `${round(found.withinPercent)}%`) },
-  { head: "ROUND-TRIPS", cell: ({ found }) => found?.roundTripsCount?.toString() ?? NONE },
+  {
+    header: "MET",
+    cell: ({ found }) => (found?.withinPercent === undefined ? NONE : `${round(found.withinPercent)}%`),
+  },
+  { header: "ROUND-TRIPS", cell: ({ found }) => found?.roundTripsCount?.toString() ?? NONE },
 ];
 
 /** Columns for the edges of the service map. */
 export const dependencyColumns: readonly Column<MapRow>[] = [
-  { head: "MACHINE", cell: ({ node, from }) => `${node.namespace}/${from?.node.name ?? ""}` },
-  { head: "DEPENDS-ON", cell: ({ node }) => formatMapNodeName(node) },
-  { head: "STATE", cell: ({ node }) => node.summary.word, paint: ({ node }) => TONE_PAINTS[node.summary.tone] },
-  { head: "LATENCY", cell: ({ from }) => formatProbeLatency(from?.latencyMs) },
-  { head: "NOTE", cell: (row) => (row.repeats === "above" ? "" : formatMapNote(row)) || NONE },
+  { header: "MACHINE", cell: ({ node, from }) => `${node.namespace}/${from?.node.name ?? ""}` },
+  { header: "DEPENDS-ON", cell: ({ node }) => formatMapNodeName(node) },
+  { header: "STATE", cell: ({ node }) => node.summary.word, color: ({ node }) => TONE_PAINTS[node.summary.tone] },
+  { header: "LATENCY", cell: ({ from }) => formatProbeLatency(from?.latencyMs) },
+  { header: "NOTE", cell: (row) => (row.repeats === "above" ? "" : formatMapNote(row)) || NONE },
 ];
 
 /** Machine-readable findings, without the daily usage. */

@@ -2,7 +2,7 @@
 import type { Layer, Slowdown } from "../../api/monitoring-status.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import { round } from "../../lib/round.ts";
-import { sharedMsOf } from "../../monitoring/core/slowdown/track-status.ts";
+import { attributableMsOf } from "../../monitoring/core/slowdown/track-status.ts";
 import type { DescribedField } from "./described-fields.ts";
 import { toSentence } from "./protection-summary.ts";
 
@@ -53,7 +53,7 @@ export function listShareViews({ shares, causes, unexplainedMs }: Slowdown): rea
 
 /** The title of the shares. */
 export const formatBreakdownTitle = (slowdown: Slowdown): string =>
-  `Where the ${slowdown.healthyMs === undefined ? "" : "extra "}${round(sharedMsOf(slowdown))} ms of probe ${slowdown.probe} go`;
+  `Where the ${slowdown.healthyMs === undefined ? "" : "extra "}${round(attributableMsOf(slowdown))} ms of probe ${slowdown.probe} go`;
 
 export function listSlowdownFields({ unmeasured = [], changes = [] }: Slowdown): readonly DescribedField[] {
   return [

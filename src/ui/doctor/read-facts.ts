@@ -1,5 +1,5 @@
 /** Reads the facts for doctor's checks. A denied read becomes an unknown fact; only an abort throws. */
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import { X509Certificate } from "node:crypto";
 import type { IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
@@ -159,7 +159,7 @@ export async function readGuestFacts(
   vm: ProtectedVmView,
 ): Promise<GuestFacts> {
   const namespace = vm.metadata.namespace ?? "";
-  const vmName = machineNameOf(vm);
+  const vmName = virtualMachineNameOf(vm);
   const [virtualMachine, vmis, account, pair, claims, dataVolumes, monitoring] = await Promise.all([
     vmName === undefined
       ? ({ tag: "absent" } as const)
@@ -227,7 +227,7 @@ async function readBoundVolumes(
 async function readVmis(context: DoctorContext, vm: ProtectedVmView): Promise<Known<readonly VmiView[]>> {
   const { metadata, status } = vm;
   const namespace = metadata.namespace ?? "";
-  const name = machineNameOf(vm);
+  const name = virtualMachineNameOf(vm);
   const adopted = name === undefined ? [] : [{ namespace, name }];
   const sides = [status?.primary?.vmi, status?.standby?.vmi].filter((vmi) => vmi !== undefined);
   const refs = new Map([...adopted, ...sides].map((ref) => [`${ref.namespace}/${ref.name}`, ref]));

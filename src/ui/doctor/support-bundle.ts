@@ -1,5 +1,5 @@
 /** Collects a support bundle with the caller's permissions. Unreadable items are omitted and listed. */
-import { machineNameOf } from "../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import type { SupportBundle } from "../api/support-bundle.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { encodeReport, formatFindings } from "./core/findings.ts";
@@ -75,7 +75,7 @@ function listQueries(
   const ours = { namespace, labelSelector: TWINRUN_SELECTOR };
   const guests = new Set(vms.flatMap(({ status }) => status?.guest ?? []));
   const keys = new Set(vms.map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`));
-  const machines = new Set(vms.map((vm) => `${vm.metadata.namespace ?? ""}/${machineNameOf(vm) ?? ""}`));
+  const machines = new Set(vms.map((vm) => `${vm.metadata.namespace ?? ""}/${virtualMachineNameOf(vm) ?? ""}`));
   const isOfGuest = (object: KubeObject): boolean =>
     isForGuest(object) &&
     guests.has(object.metadata.labels?.[GUEST_LABEL] ?? object.metadata.annotations?.[GUEST_LABEL] ?? "");

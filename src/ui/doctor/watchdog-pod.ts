@@ -13,7 +13,7 @@ export const readIncidents = async (context: DoctorContext): Promise<IncidentRep
   JSON.parse(await execWatchdogCommand(context, ["incidents", "--output=json"])) as IncidentReport;
 
 /** Resolves with the command's output. */
-export async function execWatchdogCommand(context: DoctorContext, words: readonly string[]): Promise<string> {
+export async function execWatchdogCommand(context: DoctorContext, args: readonly string[]): Promise<string> {
   const { cluster, systemNamespace: namespace, call } = context;
   const pods = await listObjects<PodView>(context, kinds.pod, { namespace, labelSelector: POD_SELECTOR });
   const pod = pods.find(({ status }) => status?.phase === "Running");
@@ -24,7 +24,7 @@ export async function execWatchdogCommand(context: DoctorContext, words: readonl
         : `the watchdog's pod does not run: kubectl describe pod -n ${namespace} -l app.kubernetes.io/component=watchdog`;
     throw new CliFailure("Failed", message);
   }
-  const command = [...PROGRAM, ...words, CONFIG];
+  const command = [...PROGRAM, ...args, CONFIG];
   const where = { namespace, pod: pod.metadata.name, container: "watchdog", command };
   const stream = await cluster.openPodStream(where, call);
   const parts: Buffer[] = [];

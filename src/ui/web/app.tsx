@@ -2,7 +2,7 @@ import { lazy, type ReactNode, Suspense, useCallback, useEffect, useMemo, useSta
 import type { ConsoleClusters } from "../api/console-protocol.ts";
 import { navigate, ConsoleProvider, useLocation } from "./live.tsx";
 import { LiveStore } from "./live-store.ts";
-import { MachinesPage } from "./pages/machines-page.tsx";
+import { VmListPage } from "./pages/vm-list-page.tsx";
 import { SignInPage } from "./pages/sign-in-page.tsx";
 import { parsePath, type PageRef, type Route, formatRoutePath } from "./route.ts";
 import { readClusters, signInFromUrl } from "./api-client.ts";
@@ -15,7 +15,7 @@ const CreatePage = lazy(async () => ({ default: (await import("./pages/create-pa
 const DoctorPage = lazy(async () => ({ default: (await import("./pages/doctor-page.tsx")).DoctorPage }));
 const FaultsPage = lazy(async () => ({ default: (await import("./pages/faults-page.tsx")).FaultsPage }));
 const IncidentsPage = lazy(async () => ({ default: (await import("./pages/incidents-page.tsx")).IncidentsPage }));
-const MachinePage = lazy(async () => ({ default: (await import("./pages/machine-page.tsx")).MachinePage }));
+const VmPage = lazy(async () => ({ default: (await import("./pages/vm-page.tsx")).VmPage }));
 const NodesPage = lazy(async () => ({ default: (await import("./pages/nodes-page.tsx")).NodesPage }));
 const PointsPage = lazy(async () => ({ default: (await import("./pages/points-page.tsx")).PointsPage }));
 const RecoverPage = lazy(async () => ({ default: (await import("./pages/recover-page.tsx")).RecoverPage }));
@@ -30,7 +30,7 @@ const SerialPage = lazy(async () => ({ default: (await import("./pages/serial-pa
 const YamlPage = lazy(async () => ({ default: (await import("./pages/yaml-page.tsx")).YamlPage }));
 
 const PAGES = {
-  machines: () => <MachinesPage />,
+  machines: () => <VmListPage />,
   services: () => <ServicesPage />,
   nodes: () => <NodesPage />,
   faults: () => <FaultsPage />,
@@ -45,8 +45,8 @@ const PAGES = {
   protect: () => <ProtectPage />,
 } as const;
 
-const MACHINE_PAGES = {
-  machine: MachinePage,
+const VM_PAGES = {
+  machine: VmPage,
   yaml: YamlPage,
   screen: VncPage,
   serial: SerialPage,
@@ -56,12 +56,12 @@ const MACHINE_PAGES = {
   check: DoctorPage,
 } as const;
 
-function choosePage(place: PageRef): ReactNode {
-  if (!("name" in place)) {
-    return PAGES[place.tag]();
+function choosePage(page: PageRef): ReactNode {
+  if (!("name" in page)) {
+    return PAGES[page.tag]();
   }
-  const { tag, namespace, name } = place;
-  const Page = MACHINE_PAGES[tag];
+  const { tag, namespace, name } = page;
+  const Page = VM_PAGES[tag];
   return <Page key={`${namespace}/${name}`} namespace={namespace} name={name} />;
 }
 
@@ -135,7 +135,7 @@ function SignedInApp({ clusters, route, hasClusterInUrl }: SignedInAppProps): Re
   }, [hasClusterInUrl, cluster]);
   return (
     <ConsoleProvider value={state}>
-      <PageShell place={page}>
+      <PageShell page={page}>
         <Suspense key={cluster} fallback={<p>Loading</p>}>
           {choosePage(page)}
         </Suspense>

@@ -12,14 +12,14 @@ import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../.
 import { formatBlockers } from "../../cluster/core/objects/template-blockers.ts";
 
 /** A VirtualMachine, and the cluster that it is in. */
-export type MachineInCluster = { readonly cluster: string; readonly machine: ClusterObject };
+export type ChangeTarget = { readonly cluster: string; readonly machine: ClusterObject };
 
-const scopeOf = ({ cluster, machine }: MachineInCluster) => ({ cluster, namespace: machine.metadata.namespace ?? "" });
+const scopeOf = ({ cluster, machine }: ChangeTarget) => ({ cluster, namespace: machine.metadata.namespace ?? "" });
 
-const patchMachine = (target: MachineInCluster, patch: Json, isDry = false): Promise<ClusterObject> =>
+const patchVirtualMachine = (target: ChangeTarget, patch: Json, isDry = false): Promise<ClusterObject> =>
   call({ verb: "patch", ...scopeOf(target), kind: "VirtualMachine", name: target.machine.metadata.name, patch, isDry });
 
-async function enlargeClaims(target: MachineInCluster, { enlarged }: HardwareChange, isDry: boolean): Promise<void> {
+async function enlargeClaims(target: ChangeTarget, { enlarged }: HardwareChange, isDry: boolean): Promise<void> {
   for (const { claim, size } of enlarged) {
     const patch = { spec: { resources: { requests: { storage: size } } } };
     await call({ verb: "patch", ...scopeOf(target), kind: "PersistentVolumeClaim", name: claim, patch, isDry });
@@ -27,15 +27,15 @@ async function enlargeClaims(target: MachineInCluster, { enlarged }: HardwareCha
 }
 
 /** Writes the task to the VirtualMachine, or removes it if `task` is undefined. */
-export const saveChangeTask = (target: MachineInCluster, task: ChangeTask | undefined): Promise<unknown> =>
-  patchMachine(target, encodeChangeTask(task));
+export const saveChangeTask = (target: ChangeTarget, task: ChangeTask | undefined): Promise<unknown> =>
+  patchVirtualMachine(target, encodeChangeTask(task));
 
 /** Throws if a network in the spec of a VirtualMachine cannot fail over with it. */
 export async function assertNetworksCanFailOver(
   scope: { readonly cluster: string; readonly namespace: string },
-  machineSpec: Json,
+  vmSpec: Json,
 ): Promise<void> {
-  const spec = readObject(machineSpec, "template", "spec");
+  const spec = readObject(vmSpec, "template", "spec");
   const attachments = new Map<string, ClusterObject | undefined>();
   for (const key of listAttachmentKeys(spec, scope.namespace)) {
     const [namespace = "", name] = key.split("/");
@@ -58,7 +58,7 @@ export async function assertNetworksCanFailOver(
 
 /** Checks first for volumes that cannot grow and unsupported networks, so that protection is not removed needlessly. */
 export async function unprotectForChange(
-  target: MachineInCluster,
+  target: ChangeTarget,
   task: ChangeTask,
   change: HardwareChange,
 ): Promise<void> {
@@ -77,14 +77,14 @@ const ATTEMPTS_MAX = 5;
  * The patch replaces entire lists, so it carries the resource version that it was computed from. KubeVirt also updates
  * the VM right after its protection is removed, so the patch is recomputed after a conflict.
  */
-export async function applyChange(target: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
+export async function applyChange(target: ChangeTarget, task: ChangeTask, change: HardwareChange): Promise<void> {
   const { metadata } = encodeChangeTask({ ...task, isChanged: true });
   let { machine } = target;
   let spec = change.patch;
   await enlargeClaims(target, change, false);
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     try {
-      await patchMachine(target, {
+      await patchVirtualMachine(target, {
         metadata: { ...metadata, resourceVersion: machine.metadata.resourceVersion },
         spec,
       });
@@ -95,14 +95,14 @@ export async function applyChange(target: MachineInCluster, task: ChangeTask, ch
       }
     }
     // An empty dry-run patch returns the current VM, which the page's watch may not have yet.
-    machine = await patchMachine(target, {}, true);
+    machine = await patchVirtualMachine(target, {}, true);
     spec = await replan(target, machine, task);
   }
   throw new Error(`Something else keeps changing ${machine.metadata.name}. Try again in a moment.`);
 }
 
 /** Recomputes the patch for the current VM. Throws unless it is still the change that the user confirmed. */
-async function replan(target: MachineInCluster, current: ClusterObject, task: ChangeTask): Promise<Json> {
+async function replan(target: ChangeTarget, current: ClusterObject, task: ChangeTask): Promise<Json> {
   const { name } = current.metadata;
   const listed = await call<Known<readonly Json[]>>({
     verb: "list",
@@ -119,7 +119,7 @@ async function replan(target: MachineInCluster, current: ClusterObject, task: Ch
   return plan(current).patch;
 }
 
-export async function protectAgain(target: MachineInCluster, task: ChangeTask): Promise<void> {
+export async function protectAgain(target: ChangeTarget, task: ChangeTask): Promise<void> {
   await createFormObject(target.cluster, asProtectedVm(encodeReprotection(task, target.machine)), false);
   await saveChangeTask(target, undefined);
 }

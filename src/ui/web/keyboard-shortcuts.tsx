@@ -104,10 +104,10 @@ function useShortcuts(setOpen: (isOpen: boolean) => void): void {
       if (!isForPage(event)) {
         return;
       }
-      const place = hasPrefix ? NAVIGATION.find(({ key }) => key === event.key) : undefined;
+      const entry = hasPrefix ? NAVIGATION.find(({ key }) => key === event.key) : undefined;
       hasPrefix = event.key === "g";
-      if (place !== undefined) {
-        navigate(formatRoutePath({ cluster, page: { tag: place.tag } }));
+      if (entry !== undefined) {
+        navigate(formatRoutePath({ cluster, page: { tag: entry.tag } }));
       } else if (event.key === "/") {
         event.preventDefault();
         focusSearch(cluster);

@@ -11,12 +11,12 @@ import {
   useSyncExternalStore,
 } from "react";
 import type { ConsoleClusters, WatchedKind } from "../api/console-protocol.ts";
-import { type MachineView, summarizeProtection } from "../core/protection-summary.ts";
+import { type SummarizedVm, summarizeProtection } from "../core/protection-summary.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { present } from "../../lib/assert.ts";
 import type { Feed, FeedName, LiveStore } from "./live-store.ts";
 import { recordOpenedCluster } from "./opened-clusters.ts";
-import { type MachineAddress, type PageRef, formatRoutePath } from "./route.ts";
+import { type VmAddress, type PageRef, formatRoutePath } from "./route.ts";
 import { call } from "./api-client.ts";
 import {
   findOperatorNamespace,
@@ -167,29 +167,29 @@ export function useStatusFeed<T extends DrPolicyView | SplitSitePairView>(kind: 
 }
 
 /** Cached by identity: objects are immutable, so a change produces a new object. */
-const summaries = new WeakMap<ProtectedVmView, MachineView>();
+const summaries = new WeakMap<ProtectedVmView, SummarizedVm>();
 
-export function toMachineView(vm: ProtectedVmView): MachineView {
+export function toSummarizedVm(vm: ProtectedVmView): SummarizedVm {
   const view = summaries.get(vm) ?? { vm, summary: summarizeProtection(vm) };
   summaries.set(vm, view);
   return view;
 }
 
-export function useMachines(): { readonly machines: readonly MachineView[]; readonly feed: Feed<ProtectedVmView> } {
+export function useVms(): { readonly machines: readonly SummarizedVm[]; readonly feed: Feed<ProtectedVmView> } {
   const { cluster, namespace } = useConsole();
   useEffect(() => {
     recordOpenedCluster({ cluster, namespace });
   }, [cluster, namespace]);
   const feed = useVmFeed(useFeedName("ProtectedVM"));
-  const machines = useMemo(() => feed.objects.map(toMachineView), [feed.objects]);
+  const machines = useMemo(() => feed.objects.map(toSummarizedVm), [feed.objects]);
   return { machines, feed };
 }
 
-export function useMachine({ namespace, name }: MachineAddress): {
-  readonly machine: MachineView | undefined;
+export function useVm({ namespace, name }: VmAddress): {
+  readonly machine: SummarizedVm | undefined;
   readonly feed: Feed<ProtectedVmView>;
 } {
-  const { machines, feed } = useMachines();
+  const { machines, feed } = useVms();
   return {
     machine: machines.find(({ vm: { metadata } }) => metadata.name === name && metadata.namespace === namespace),
     feed,

@@ -3,7 +3,7 @@ import {
   decideMaintenanceStart,
   encodeMaintenanceStart,
   encodeMaintenanceEnd,
-  type MaintenanceFacts,
+  type MaintenanceSnapshot,
 } from "../core/node-maintenance.ts";
 import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
@@ -21,16 +21,16 @@ const POLL_INTERVAL_MS = 100;
  */
 export async function startNodeMaintenance(
   cluster: string,
-  readFacts: () => MaintenanceFacts,
+  readSnapshot: () => MaintenanceSnapshot,
   reason: string,
 ): Promise<void> {
-  const { node } = readFacts();
+  const { node } = readSnapshot();
   const by = await fetchCurrentUser(cluster);
   await patchNode(cluster, node, encodeMaintenanceStart(node, { by, since: new Date().toISOString(), reason }));
-  while (findMaintenance(readFacts().node) === undefined) {
+  while (findMaintenance(readSnapshot().node) === undefined) {
     await new Promise((resolve) => setTimeout(resolve, POLL_INTERVAL_MS));
   }
-  const after = readFacts();
+  const after = readSnapshot();
   const decision = decideMaintenanceStart(after);
   if (decision.tag === "refused") {
     await endNodeMaintenance(cluster, after.node);

@@ -11,7 +11,7 @@ import { signOut } from "./api-client.ts";
 const findEntry = ({ tag }: PageRef): string =>
   tag === "recover" ? "recovery" : NAVIGATION.some((each) => each.tag === tag) ? tag : "machines";
 
-export function PageShell({ place, children }: { readonly place: PageRef; readonly children: ReactNode }): ReactNode {
+export function PageShell({ page, children }: { readonly page: PageRef; readonly children: ReactNode }): ReactNode {
   return (
     <div className="tw-page">
       <a href="#content" className="tw-skip">
@@ -34,7 +34,7 @@ export function PageShell({ place, children }: { readonly place: PageRef; readon
             <li key={tag}>
               <PageLink
                 to={{ tag }}
-                aria-current={tag === findEntry(place) ? "page" : undefined}
+                aria-current={tag === findEntry(page) ? "page" : undefined}
                 aria-keyshortcuts={`g ${key}`}
               >
                 {label}

@@ -17,10 +17,10 @@ const CLUSTER_PAGES = [
 ] as const;
 const VM_PAGES = ["yaml", "screen", "serial", "points", "change", "check", "export"] as const;
 
-export type MachineAddress = { readonly namespace: string; readonly name: string };
+export type VmAddress = { readonly namespace: string; readonly name: string };
 export type PageRef =
   | { readonly tag: (typeof CLUSTER_PAGES)[number] }
-  | ({ readonly tag: "machine" | (typeof VM_PAGES)[number] } & MachineAddress);
+  | ({ readonly tag: "machine" | (typeof VM_PAGES)[number] } & VmAddress);
 export type Route = { readonly cluster: string; readonly page: PageRef };
 
 export function formatRoutePath({ cluster, page }: Route): string {

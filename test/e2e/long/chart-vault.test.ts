@@ -39,7 +39,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       store: "lease",
       kinds: ["busybox"],
       images: await buildContainerfile(directory, { twinrun: twinrunImage, hook: hookImage, vault: vaultImage }),
-      installChart: (made) => made.installChart({ ...chartValues("lease"), vault }, log),
+      installChart: (started) => started.installChart({ ...chartValues("lease"), vault }, log),
       log,
     });
   }, setUpMsMax);
@@ -49,16 +49,16 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
     await (platform as Platform | undefined)?.stop();
   }, faultMsMax);
 
-  const inSystem = (...words: readonly string[]): Promise<string> =>
-    kubectl(platform, "--namespace", systemNamespace, ...words);
-  const runVaultCli = (...words: readonly string[]): Promise<string> =>
+  const inSystem = (...args: readonly string[]): Promise<string> =>
+    kubectl(platform, "--namespace", systemNamespace, ...args);
+  const runVaultCli = (...args: readonly string[]): Promise<string> =>
     inSystem(
       "exec",
       "twinrun-vault-0",
       "--",
       "node",
       "src/main/vault.ts",
-      ...words,
+      ...args,
       "--config=/etc/twinrun/vault/vault.yaml",
     );
 

@@ -242,10 +242,10 @@ function addressOf(object: Addressable | undefined): string {
 async function listPorts(platform: Platform, name: string): Promise<string[]> {
   const find = async (
     kind: ResourceKind,
-    isMeant: (object: Addressable) => boolean,
+    matches: (object: Addressable) => boolean,
   ): Promise<Addressable | undefined> => {
     const scope = kind.namespaced ? { namespace: systemNamespace } : {};
-    return (await platform.cluster.list<Addressable>(kind, scope)).items.find(isMeant);
+    return (await platform.cluster.list<Addressable>(kind, scope)).items.find(matches);
   };
   const { guest: of, standby } = (await platform.readProtectedVm(name))?.status ?? {};
   const pair = await find(kindOf("twinrun.dev/v1alpha1", "GuestPair"), ({ metadata }) => metadata.name === of);

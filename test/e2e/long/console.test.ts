@@ -117,8 +117,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
 
   /** Acts as a tenant without permissions outside the namespace. */
   async function signIn(): Promise<void> {
-    const inShop = (...words: string[]): Promise<string> =>
-      kubectl(platform, "create", ...words, "-n", tenantNamespace);
+    const inShop = (...args: string[]): Promise<string> => kubectl(platform, "create", ...args, "-n", tenantNamespace);
     await inShop("serviceaccount", "tenant");
     await inShop("rolebinding", "tenant", "--clusterrole=edit", `--serviceaccount=${tenantNamespace}:tenant`);
     // A real KubeVirt adds this to the role edit.

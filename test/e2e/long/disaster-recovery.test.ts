@@ -48,7 +48,7 @@ const MIB = 2 ** 20;
 const ballast = { offset: 64 * MIB, bytes: 32 * MIB };
 const vaultProgram = join(import.meta.dirname, "../../../src/main/vault.ts");
 const VAULT_MARKER = "TWINRUN_PLAYED_VAULT";
-const farTap = "tap-far";
+const vaultTap = "tap-far";
 
 function encodeSecret(name: string, { certPath, keyPath, caPath }: TlsFiles): KubeObject {
   const entries = Object.entries({ "tls.crt": certPath, "tls.key": keyPath, "ca.crt": caPath });
@@ -60,7 +60,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   let platform: Platform;
   let directory: string;
   /** The vault's host. */
-  let far: LabClient;
+  let vaultHost: LabClient;
   let endpoint: string;
   let vault: ChildProcess | undefined;
 
@@ -76,18 +76,18 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     rmSync(directory, { recursive: true });
   }, faultMsMax);
 
-  async function installChart(made: Platform): Promise<void> {
-    const { namespace, address } = made.lab.network.addExternalHost("third-1");
-    far = new LabClient(namespace);
+  async function installChart(started: Platform): Promise<void> {
+    const { namespace, address } = started.lab.network.addExternalHost("third-1");
+    vaultHost = new LabClient(namespace);
     endpoint = `${address}:${VAULT_PORT}`;
-    await far.execute("c", ["ip", "tuntap", "add", farTap, "mode", "tap"]);
-    await far.execute("c", ["ip", "address", "add", "10.77.0.200/24", "dev", farTap]);
-    await far.execute("c", ["ip", "link", "set", farTap, "up"]);
+    await vaultHost.execute("c", ["ip", "tuntap", "add", vaultTap, "mode", "tap"]);
+    await vaultHost.execute("c", ["ip", "address", "add", "10.77.0.200/24", "dev", vaultTap]);
+    await vaultHost.execute("c", ["ip", "link", "set", vaultTap, "up"]);
     await startVault(address);
-    await made.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, log);
-    await made.apply(encodeSecret("reader", await issueShared("admin", "operator")));
-    await made.apply(encodeSecret("far-away", await issueShared("here", "site")));
-    await made.apply(encodeSecret(FAILBACK_SECRET, await issueShared("returns", "site")));
+    await started.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, log);
+    await started.apply(encodeSecret("reader", await issueShared("admin", "operator")));
+    await started.apply(encodeSecret("far-away", await issueShared("here", "site")));
+    await started.apply(encodeSecret(FAILBACK_SECRET, await issueShared("returns", "site")));
   }
 
   async function startVault(host: string): Promise<void> {
@@ -99,7 +99,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       directory: join(directory, "points"),
       runDirectory: join(directory, "run"),
       tls: await issueShared("far", "vault"),
-      sites: { here: { guests: { "shop/web": { ...boot, proof, networks: [{ tap: farTap }] } } } },
+      sites: { here: { guests: { "shop/web": { ...boot, proof, networks: [{ tap: vaultTap }] } } } },
       operators: ["admin"],
       tests: { everyDays: 0 },
       verify: { everyDays: 0 },
@@ -108,21 +108,21 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     mkdirSync(config.runDirectory);
     writeFileSync(join(directory, "vault.json"), JSON.stringify(config));
     const logFd = openSync(join(directory, "vault.log"), "a");
-    vault = far.spawn("c", encodeCommand(), {
+    vault = vaultHost.spawn("c", encodeCommand(), {
       stdio: ["ignore", logFd, logFd],
       environment: { [VAULT_MARKER]: directory },
     });
     closeSync(logFd);
   }
 
-  const encodeCommand = (...words: readonly string[]): readonly string[] => [
-    ...[process.execPath, vaultProgram, ...words],
+  const encodeCommand = (...args: readonly string[]): readonly string[] => [
+    ...[process.execPath, vaultProgram, ...args],
     ...["--config", join(directory, "vault.json")],
   ];
 
-  async function runVaultCli(...words: readonly string[]): Promise<string> {
-    const output = await far.execute("c", ["timeout", String(waitTimeoutMs / 1_000), ...encodeCommand(...words)]);
-    log(`twinrun vault ${words.join(" ")}: ${output.trim().slice(0, 500)}`);
+  async function runVaultCli(...args: readonly string[]): Promise<string> {
+    const output = await vaultHost.execute("c", ["timeout", String(waitTimeoutMs / 1_000), ...encodeCommand(...args)]);
+    log(`twinrun vault ${args.join(" ")}: ${output.trim().slice(0, 500)}`);
     return output;
   }
 
@@ -157,7 +157,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     return kubectl(platform, "get", "drpolicies,protectedvms,guestpairs", "--all-namespaces", columns);
   }
 
-  async function expectReturn(connection: number, writtenCount: number): Promise<void> {
+  async function expectFailback(connection: number, writtenCount: number): Promise<void> {
     await runVaultCli("return", "shop/web", "--yes", "--force");
     await expectHome(connection, writtenCount);
   }
@@ -173,10 +173,10 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       expect(readFileSync(disk).subarray(0, point.length).equals(point)).toBe(true);
     }
     const [row] = JSON.parse(await runVaultCli("report", "-o", "json")) as ControlResults["report"];
-    const returns = (row?.moves ?? []).filter(({ tag }) => tag === "returned");
-    log(`bytes over the WAN: ${returns.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
-    expect(returns.length).toBeGreaterThan(0);
-    expect(Math.max(...returns.map(({ bytes }) => bytes))).toBeLessThan(ballast.bytes / 16);
+    const failbacks = (row?.moves ?? []).filter(({ tag }) => tag === "returned");
+    log(`bytes over the WAN: ${failbacks.map(({ bytes }) => bytes).join(", ")}; the disk has ${point.length}`);
+    expect(failbacks.length).toBeGreaterThan(0);
+    expect(Math.max(...failbacks.map(({ bytes }) => bytes))).toBeLessThan(ballast.bytes / 16);
   }
 
   test(
@@ -231,7 +231,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   test(
     "the guest fails back incrementally, with its writes from the recovery site",
     async () => {
-      await expectReturn(1, await writeFrom(far, 1));
+      await expectFailback(1, await writeFrom(vaultHost, 1));
       await writeFrom(platform.lab, 2);
     },
     faultMsMax,
@@ -243,7 +243,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       const homeCount = await writeFrom(platform.lab, 3);
       await runVaultCli("move", "shop/web", "--reason", "new switches", "--yes");
       await waitForFreshness("Superseded");
-      await expectReturn(4, await writeFrom(far, 4));
+      await expectFailback(4, await writeFrom(vaultHost, 4));
       const [disk = ""] = listDisks(await platform.waitUntilReady("web", waitTimeoutMs));
       expect(findMissingInImage([disk], 3, homeCount)).toBeUndefined();
     },
@@ -275,22 +275,22 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   test(
     "a guest fails back from a cluster with its writes, after a first failback was cancelled",
     async () => {
-      const sendBack = (...flags: readonly string[]): Promise<string> =>
+      const failBack = (...flags: readonly string[]): Promise<string> =>
         twinrun(platform, "recovery", "return", "moved", "--namespace", tenantNamespace, "--yes", ...flags);
       const timeout = `--timeout=${Math.round(waitTimeoutMs / 1_000)}s`;
       const readPhase = async (): Promise<string | undefined> =>
         (await platform.readProtectedVm("moved"))?.status?.recovery?.return?.phase;
       const earlyCount = await writeFrom(platform.lab, 6);
-      await sendBack("--no-wait");
+      await failBack("--no-wait");
       const isCopying = ({ status }: ProtectedVm): boolean => status?.recovery?.return?.phase === "Copying";
       await platform.waitForProtectedVm("moved", isCopying, waitTimeoutMs);
-      await sendBack("--call-off", timeout);
+      await failBack("--call-off", timeout);
       expect([undefined, "CalledOff"]).toContain(await readPhase());
 
       // It writes until the guest is paused for its last point.
       const options = { host: guestOptions.address, connectionsCount: 1, firstConnection: 7, thinkMs: 200 };
       const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
-      const output = await sendBack(timeout);
+      const output = await failBack(timeout);
       const [count = 0] = (await client.stop()).acknowledged;
       log(`${count} writes were acknowledged; ${output}`);
       expect(await readPhase()).toBe("Returned");

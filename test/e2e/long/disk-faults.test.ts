@@ -61,9 +61,9 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
 
   /** The fault appears in the record and in kubectl's output, both with the fix. */
   async function waitForFault(node: string, component: string, code: string): Promise<void> {
-    const isIt = (fault: FaultStatus): boolean =>
+    const matches = (fault: FaultStatus): boolean =>
       fault.component === component && fault.code === code && fault.state === "OutOfService";
-    await platform.waitForProtectedVm(guest, (vm) => listFaults(vm, node).some(isIt));
+    await platform.waitForProtectedVm(guest, (vm) => listFaults(vm, node).some(matches));
     const output = await twinrun(platform, "faults", guest, "-n", tenantNamespace, "-o", "wide");
     log(`\n${output}`);
     expect(output).toMatch(new RegExp(`^${guest} +${node} +${component} +\\S+ +${code} `, "m"));
@@ -83,7 +83,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   }
 
   /** The guest is protected, all of the node's components are in service, and both devices are identical. */
-  async function expectWhole(node: string): Promise<void> {
+  async function expectRecovered(node: string): Promise<void> {
     const { status } = await platform.waitUntilReady(guest, faultMsMax / 2);
     await platform.waitForProtectedVm(guest, (vm) => listFaults(vm, node).every(({ state }) => state === "InService"));
     const paths = [status?.primary?.node, status?.standby?.node].map((each) => diskOf(status?.guest ?? "", each ?? ""));
@@ -120,7 +120,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
         expect(await reading).toBe(4096);
         await waitForFault(context.primary, "disk/disk", code);
         await volumes.repair(context.primary);
-        await expectWhole(context.primary);
+        await expectRecovered(context.primary);
       },
       faultMsMax,
     );
@@ -134,7 +134,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
         await waitForFault(context.primary, "disk/disk", "DiskSlow");
         expect((await witness.readContext()).primary).toBe(context.primary);
         await volumes.repair(context.primary);
-        await expectWhole(context.primary);
+        await expectRecovered(context.primary);
       },
       faultMsMax,
     );
@@ -148,7 +148,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
         await waitForMove(context);
         await waitForFault(context.primary, "disk/disk", "DiskFailed");
         await volumes.repair(context.primary);
-        await expectWhole(context.primary);
+        await expectRecovered(context.primary);
       },
       faultMsMax,
     );
@@ -167,7 +167,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
       await waitForFault(standby, "disk/disk", code);
       await witness.waitForReplies();
       await volumes.repair(standby);
-      await expectWhole(standby);
+      await expectRecovered(standby);
       expect((await witness.readContext()).primary).toBe(primary);
     },
     faultMsMax,
@@ -186,7 +186,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
       await waitForMove(context);
       await waitForFault(context.primary, `uplink/${uplink}`, "UplinkDown");
       platform.lab.plugCable(context.primary, "lan");
-      await expectWhole(context.primary);
+      await expectRecovered(context.primary);
     },
     faultMsMax,
   );

@@ -23,63 +23,63 @@ import { describeOnCluster, log, setUpMsMax, ClusterWitness } from "../witness.t
 const root = join(import.meta.dirname, "../../..");
 const pool = { "twinrun.test/pool": "x" };
 /** Kubernetes takes 50 s to find a node gone, Twinrun waits a minute more for it. */
-const lifeMsMax = 900_000;
+const lifecycleMsMax = 900_000;
 
 /** Runs the operator locally with its service account's permissions, and restarts it after each crash. */
 class DyingOperator {
   readonly #platform: Platform;
   readonly #directory = mkdtempSync(join(tmpdir(), "twinrun-operator-"));
-  readonly #deaths = new Map<string, number>();
+  readonly #crashes = new Map<string, number>();
   /** Every action that it died after. */
   readonly #known = new Set<string>();
   /** The number of actions that the next process may complete before the one that it dies after. */
-  #unharmed = 0;
+  #allowedActionsCount = 0;
   #child: ChildProcess | undefined;
   #isStopping = false;
-  #lives: Promise<void> | undefined;
+  #restartLoop: Promise<void> | undefined;
 
   constructor(platform: Platform) {
     this.#platform = platform;
   }
 
   /** The number of crashes after each action. */
-  get deaths(): ReadonlyMap<string, number> {
-    return this.#deaths;
+  get crashes(): ReadonlyMap<string, number> {
+    return this.#crashes;
   }
 
   async start(): Promise<void> {
     const options = { namespace: systemNamespace, account: "twinrun-operator" };
     const mounted = await mountToken(this.#platform.lab.plane, options, join(this.#directory, "account"));
-    this.#lives = this.#live(writeTokenKubeconfig(this.#platform.lab.plane, mounted));
+    this.#restartLoop = this.#runLifecycle(writeTokenKubeconfig(this.#platform.lab.plane, mounted));
   }
 
   /** `lastAction` is the last action that it logged, if it got that far. It writes the status before its first action. */
-  #noteDeath(lastAction: RegExpExecArray | undefined): void {
+  #recordCrash(lastAction: RegExpExecArray | undefined): void {
     const [line = "", action = "writeStatus"] = lastAction ?? [];
-    this.#deaths.set(action, (this.#deaths.get(action) ?? 0) + 1);
+    this.#crashes.set(action, (this.#crashes.get(action) ?? 0) + 1);
     // Each process repeats this first action, so the next one must get a step further.
-    this.#unharmed = line !== "" && this.#known.has(line) ? this.#unharmed + 1 : 0;
+    this.#allowedActionsCount = line !== "" && this.#known.has(line) ? this.#allowedActionsCount + 1 : 0;
     this.#known.add(line);
   }
 
   async stop(): Promise<void> {
     this.#isStopping = true;
     this.#child?.kill("SIGTERM");
-    await this.#lives;
+    await this.#restartLoop;
     rmSync(this.#directory, { recursive: true });
   }
 
   /** Each crash leaves the leader Lease held. This avoids waiting 15 s for it to expire. */
-  async #mayLive(): Promise<boolean> {
+  async #prepareRestart(): Promise<boolean> {
     const leases = kindOf("coordination.k8s.io/v1", "Lease");
     await this.#platform.cluster.remove({ kind: leases, namespace: systemNamespace, name: "twinrun-operator" });
     return !this.#isStopping;
   }
 
-  async #live(kubeconfig: string): Promise<void> {
+  async #runLifecycle(kubeconfig: string): Promise<void> {
     const failPoint = join(this.#directory, "fail-point");
-    for (let life = 1; await this.#mayLive(); life += 1) {
-      writeFileSync(failPoint, `any ${this.#unharmed}\n`);
+    for (let life = 1; await this.#prepareRestart(); life += 1) {
+      writeFileSync(failPoint, `any ${this.#allowedActionsCount}\n`);
       const args = [
         ...["--disable-warning=ExperimentalWarning", join(root, "src/main/operator.ts")],
         ...[`--namespace=${systemNamespace}`, `--identity=dying-${life}`, `--hook-image=${hookImage}`],
@@ -95,7 +95,7 @@ class DyingOperator {
       child.stdout.on("data", (text: Buffer) => (lastAction += text.toString()));
       const [, signal] = (await once(child, "close")) as [number | null, string | null];
       if (signal === "SIGKILL") {
-        this.#noteDeath([...lastAction.matchAll(/"action":"(\w+)"(,"object":"[^"]*")?/g)].at(-1));
+        this.#recordCrash([...lastAction.matchAll(/"action":"(\w+)"(,"object":"[^"]*")?/g)].at(-1));
       }
     }
   }
@@ -141,14 +141,14 @@ async function restoreOperator(platform: Platform): Promise<void> {
 }
 
 /** Meeting the latency bound depends on the host's load, so it is not part of the final state. */
-const endOf = ({ status }: ProtectedVm): unknown =>
+const finalStateOf = ({ status }: ProtectedVm): unknown =>
   status?.conditions
     ?.filter(({ type }) => type !== "LatencyWithinBound")
     .map(({ type, status: value, reason }) => [type, value, reason]);
 
 describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   let platform: Platform;
-  let calm: Life;
+  let baseline: Lifecycle;
   let dying: DyingOperator | undefined;
 
   beforeAll(async () => {
@@ -164,16 +164,16 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
     await platform.stop();
   }, setUpMsMax);
 
-  type Life = { readonly created: readonly string[]; readonly ready: unknown; readonly reprotected: unknown };
+  type Lifecycle = { readonly created: readonly string[]; readonly ready: unknown; readonly reprotected: unknown };
 
   /** A guest may be Ready before a fault of one of its nodes or links is known to be over. */
-  async function waitForEnd(name: string): Promise<unknown> {
-    const isSound = (vm: ProtectedVm): boolean => isReady(vm) && isTrue(vm.status?.conditions, "ComponentsHealthy");
-    return endOf(await platform.waitForProtectedVm(name, isSound));
+  async function waitForFinalState(name: string): Promise<unknown> {
+    const isHealthy = (vm: ProtectedVm): boolean => isReady(vm) && isTrue(vm.status?.conditions, "ComponentsHealthy");
+    return finalStateOf(await platform.waitForProtectedVm(name, isHealthy));
   }
 
   /** Runs the lifecycle from creation to deletion. The client must not notice anything before the deletion. */
-  async function live(name: string, address: string): Promise<Life> {
+  async function runLifecycle(name: string, address: string): Promise<Lifecycle> {
     const witness = await ClusterWitness.start(platform, {
       name,
       kind: "busybox",
@@ -181,20 +181,20 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
       placement: { nodeSelector: pool },
     });
     const created = await listCreated(platform);
-    const ready = await waitForEnd(name);
+    const ready = await waitForFinalState(name);
     const { primary, standby } = await witness.readContext();
     await platform.lab.powerOff(primary);
     const moved = await platform.waitForProtectedVm(
       name,
       (vm) => isReady(vm) && vm.status?.primary?.node === standby,
-      lifeMsMax / 2,
+      lifecycleMsMax / 2,
     );
     log(`${name}: protected again on ${standby} and ${moved.status?.standby?.node ?? "no node"}, ${primary} is off`);
     expect([primary, standby]).not.toContain(moved.status?.standby?.node);
     await platform.lab.powerOn(primary);
     await waitForCreated(platform, created);
     log(`${name}: ${primary} is back, and nothing of the guest is left there`);
-    const reprotected = await waitForEnd(name);
+    const reprotected = await waitForFinalState(name);
     await witness.waitForReplies();
     const result = await witness.stop();
     expect(result).toMatchObject({ faults: [], connectionsSurvived: 4 });
@@ -210,9 +210,9 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   test(
     "that does not crash is protected again on another node when one stays off, and leaves nothing there",
     async () => {
-      calm = await live("calm", "10.77.0.63");
+      baseline = await runLifecycle("calm", "10.77.0.63");
     },
-    lifeMsMax,
+    lifecycleMsMax,
   );
 
   test(
@@ -221,16 +221,16 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
       await stopInstalledOperator(platform);
       dying = new DyingOperator(platform);
       await dying.start();
-      const life = await live("dying", "10.77.0.64");
-      while (!dying.deaths.has("removeFinalizer")) {
+      const life = await runLifecycle("dying", "10.77.0.64");
+      while (!dying.crashes.has("removeFinalizer")) {
         await sleep(100); // The ProtectedVM is gone a moment before the operator crashes.
       }
-      log(`the operator died: ${[...dying.deaths].map(([action, times]) => `${action} ${times}`).join(", ")}`);
-      expect(life).toEqual(calm);
+      log(`the operator died: ${[...dying.crashes].map(([action, times]) => `${action} ${times}`).join(", ")}`);
+      expect(life).toEqual(baseline);
       for (const action of ["applyFinalizer", "apply", "create", "delete"]) {
-        expect([...dying.deaths.keys()]).toContain(action);
+        expect([...dying.crashes.keys()]).toContain(action);
       }
     },
-    lifeMsMax,
+    lifecycleMsMax,
   );
 });

@@ -53,7 +53,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
   let baseImage: string;
 
   /** Runs a command with this test's registry, and with its own directories in place of the system's. */
-  function type(text: string, cwd = files): Promise<string> {
+  function runShell(text: string, cwd = files): Promise<string> {
     const command = text
       .replaceAll("registry.example", registry.host)
       .replaceAll("/usr/local/bin", programs)
@@ -64,7 +64,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
   }
 
   const release = (more = ""): Promise<string> =>
-    type(`${findCommand("make release")} BASE_IMAGE=${baseImage} ${more}`, tree);
+    runShell(`${findCommand("make release")} BASE_IMAGE=${baseImage} ${more}`, tree);
 
   /** With KubeVirt and without Twinrun. The lab reaches no public registry, so its etcd gets the name of the chart's. */
   async function startCluster(): Promise<void> {
@@ -86,7 +86,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
   }
 
   async function expectPulled(name: string): Promise<void> {
-    const ids = await type("kubectl get pods -A -o 'jsonpath={.items[*].status.containerStatuses[*].imageID}'");
+    const ids = await runShell("kubectl get pods -A -o 'jsonpath={.items[*].status.containerStatuses[*].imageID}'");
     const digest = await registry.readDigest(`twinrun/${name}`, version);
     expect(ids.split(" ")).toContain(`${registry.host}/twinrun/${name}@${digest}`);
   }
@@ -106,13 +106,13 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
     baseImage = `${registry.host}/debian@${await registry.readDigest("debian", "trixie")}`;
     await release();
     for (const start of ["mkdir", "tar", "ln -sf"]) {
-      await type(findCommand(start));
+      await runShell(findCommand(start));
     }
   }, setUpMsMax);
 
   afterAll(async () => {
     try {
-      await type(
+      await runShell(
         `buildah rmi ${imageNames.map((name) => `registry.example/twinrun/${name}:${version}`).join(" ")}`,
         tree,
       );
@@ -124,7 +124,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
 
   describe("the release", () => {
     test("has a checksum for every file", async () => {
-      const verified = (await type(findCommand("sha256sum"))).match(/^.+(?=:)/gm) ?? [];
+      const verified = (await runShell(findCommand("sha256sum"))).match(/^.+(?=:)/gm) ?? [];
       expect([...verified, "SHA256SUMS"].sort()).toEqual(readdirSync(files).sort());
     });
 
@@ -143,7 +143,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
     });
 
     test("is tagged, and cannot be published again or under another tag", async () => {
-      expect(await type("git tag --points-at HEAD")).toBe(`v${version}\n`);
+      expect(await runShell("git tag --points-at HEAD")).toBe(`v${version}\n`);
       await expect(release()).rejects.toThrow("AlreadyReleased");
       await expect(release("TAG=v99.0.0")).rejects.toThrow("WrongTag");
     });
@@ -158,17 +158,17 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
       "one command installs Twinrun",
       async () => {
         // It fails, because Twinrun is missing, and names the command to run.
-        expect(await type(`! ${findCommand("kubectl twinrun doctor")}`)).toContain("helm upgrade --install");
-        await type(`${findCommand("helm install twinrun oci:")} --plain-http`);
+        expect(await runShell(`! ${findCommand("kubectl twinrun doctor")}`)).toContain("helm upgrade --install");
+        await runShell(`${findCommand("helm install twinrun oci:")} --plain-http`);
         await expectPulled("twinrun");
-        await type(findCommand("helm test"));
+        await runShell(findCommand("helm test"));
       },
       faultMsMax,
     );
 
     test("the API server accepts the sample unchanged", async () => {
-      expect(await type(findCommand("kubectl apply --filename config"), root)).toContain("web created");
-      await type(`kubectl delete protectedvm web --namespace ${tenantNamespace}`);
+      expect(await runShell(findCommand("kubectl apply --filename config"), root)).toContain("web created");
+      await runShell(`kubectl delete protectedvm web --namespace ${tenantNamespace}`);
     });
 
     test(
@@ -177,14 +177,14 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
         const machine = await OrdinaryMachine.start(platform, { name: "web", address: "10.77.0.62", memoryMiB: 256 });
         witness = await ClusterWitness.watch(platform, machine);
         // The page's nodes are an example, and the scheduler has chosen where this VM runs.
-        await type(
+        await runShell(
           findCommand("kubectl twinrun protect").replace("node-a,node-b", `${machine.source},${machine.target}`),
         );
-        expect(await type(`kubectl twinrun describe web --namespace ${tenantNamespace}`)).toContain(machine.target);
+        expect(await runShell(`kubectl twinrun describe web --namespace ${tenantNamespace}`)).toContain(machine.target);
         await expectPulled("twinrun-hook");
         // A node that boots takes the CPUs of the lab's other nodes for longer than the default timeout.
         const patch = JSON.stringify({ spec: { failover: { detectionTimeoutMs: LONG_DETECTION_MS } } });
-        await type(`kubectl patch protectedvm web --namespace ${tenantNamespace} --type merge --patch '${patch}'`);
+        await runShell(`kubectl patch protectedvm web --namespace ${tenantNamespace} --type merge --patch '${patch}'`);
         await witness.injectAndRecover(present(coreFaults[0], "a fault"));
       },
       2 * faultMsMax,
@@ -201,10 +201,10 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
       "one command installs Twinrun, can be repeated, and a new VM is then protected",
       async () => {
         const apply = findCommand("kubectl apply --filename install.yaml");
-        await type(apply);
-        await type(findCommand("kubectl rollout status"));
+        await runShell(apply);
+        await runShell(findCommand("kubectl rollout status"));
         await expectPulled("twinrun");
-        await type(apply);
+        await runShell(apply);
         const placement = { nodes: ["node-a", "node-b"] };
         await platform.apply(buildProtectedGuest({ name: "web", kind: "busybox", address: "10.77.0.62", placement }));
         await platform.waitUntilReady("web");

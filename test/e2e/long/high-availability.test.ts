@@ -51,7 +51,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     await platform.stop();
   }, faultMsMax);
 
-  async function readScene(): Promise<FaultContext & { readonly id: string }> {
+  async function readContext(): Promise<FaultContext & { readonly id: string }> {
     const { status } = await platform.waitUntilReady(guest, faultMsMax / 2);
     const [primary, standby] = [status?.primary?.node ?? "", status?.standby?.node ?? ""];
     return { platform, guest, primary, standby, id: status?.guest ?? "" };
@@ -70,19 +70,19 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     what: string,
     inject: (context: FaultContext & { readonly id: string }) => unknown,
   ): Promise<void> {
-    const context = await readScene();
+    const context = await readContext();
     const { id, standby } = context;
     const options = { host: address, connectionsCount, thinkMs: 20, stallMs: STALL_MS };
     const client = startClient(platform.lab, "counted", { ...options, connectTimeoutMs: faultMsMax / 4 });
     await expectReplies(client, 100);
     const serial = new SerialLog(id, standby);
-    const struckAtMs = performance.now();
+    const injectedAtMs = performance.now();
     await inject(context);
     await serial.waitForKernel(SERVICES_MS_MAX);
-    const kernelMs = performance.now() - struckAtMs;
+    const kernelMs = performance.now() - injectedAtMs;
     await serial.waitForServices(SERVICES_MS_MAX);
     log(
-      `${what}: kernel after ${kernelMs.toFixed(0)} ms, services after ${(performance.now() - struckAtMs).toFixed(0)}`,
+      `${what}: kernel after ${kernelMs.toFixed(0)} ms, services after ${(performance.now() - injectedAtMs).toFixed(0)}`,
     );
     const { acknowledged, faultsCount } = await client.stop();
     expect(faultsCount).toMatchObject({ duplicated: 0, reordered: 0, wrong: 0 });
@@ -95,7 +95,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   test(
     "one instance runs it, the other waits, and what it writes is on both disks",
     async () => {
-      const { id, primary, standby } = await readScene();
+      const { id, primary, standby } = await readContext();
       expect([primary, standby]).toEqual(["node-a", "node-b"]);
       const { items } = await platform.cluster.list(vmis, { labelSelector: `twinrun.dev/guest=${id}` });
       expect(items.map(({ metadata }) => metadata.annotations?.[vmiAnnotations.startedAs]).sort()).toEqual([
@@ -119,11 +119,11 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   test.each(["its node loses power", "the other one, where it runs now, does too"])(
     "%s: it boots on the other node",
     async (what) => {
-      const { primary } = await readScene();
+      const { primary } = await readContext();
       await expectBoot(what, (context) => platform.lab.powerOff(context.primary));
       await platform.lab.powerOn(primary);
       await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === primary);
-      const { id, standby } = await readScene();
+      const { id, standby } = await readContext();
       const { differingOffsets } = await compareDisks(diskOf(id, primary), diskOf(id, standby), 10_000);
       expect(differingOffsets).toEqual([]);
     },
@@ -133,10 +133,10 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   test(
     "its QEMU is killed: it boots on the other node",
     async () => {
-      const { primary, standby } = await readScene();
+      const { primary, standby } = await readContext();
       await expectBoot("QEMU killed", (context) => process.kill(qemuOf(context.id, context.primary), "SIGKILL"));
       await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === primary);
-      expect((await readScene()).primary).toBe(standby);
+      expect((await readContext()).primary).toBe(standby);
     },
     faultMsMax,
   );
@@ -144,7 +144,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   test(
     "the standby's node loses power: it is paused until the quorum responds, and no connection breaks",
     async () => {
-      const { primary, standby } = await readScene();
+      const { primary, standby } = await readContext();
       const witness = await ClusterWitness.watch(platform, options);
       await platform.lab.powerOff(standby);
       await witness.waitForReplies();
@@ -152,7 +152,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
       expect(faults).toEqual([]);
       await platform.lab.powerOn(standby);
       await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === standby);
-      expect((await readScene()).primary).toBe(primary);
+      expect((await readContext()).primary).toBe(primary);
     },
     faultMsMax,
   );
@@ -161,16 +161,16 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     "clients notice no switchover, drain or mode change",
     async () => {
       const witness = await ClusterWitness.watch(platform, options);
-      const first = await readScene();
+      const first = await readContext();
       const ref = { kind: protectedVms, namespace: tenantNamespace, name: guest };
       const annotations = { [requestAnnotations.switchoverTo]: first.standby };
       await platform.cluster.patch(ref, { metadata: { annotations } });
       await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === first.standby);
       log(`switched over to ${first.standby}`);
       for (const mode of ["FaultTolerant", "HighAvailability"]) {
-        await readScene();
+        await readContext();
         await platform.cluster.patch(ref, { spec: { mode } });
-        await readScene();
+        await readContext();
         await witness.waitForReplies();
         log(`it is ${mode} now`);
       }
@@ -185,7 +185,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
       log(`${first.standby} is drained`);
       await witness.waitForReplies();
       await kubectl(platform, "uncordon", first.standby);
-      expect(await readScene()).toMatchObject({ primary: first.primary });
+      expect(await readContext()).toMatchObject({ primary: first.primary });
       await witness.expectNothingLost();
     },
     faultMsMax,
@@ -198,7 +198,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
         { kind: protectedVms, namespace: tenantNamespace, name: guest },
         { spec: { mode: "FaultTolerant" } },
       );
-      const { primary } = await readScene();
+      const { primary } = await readContext();
       const witness = await ClusterWitness.watch(platform, options);
       await platform.lab.powerOff(primary);
       await witness.waitForReplies();

@@ -16,7 +16,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
   let platform: Platform;
   let witness: ClusterWitness;
 
-  async function endure(id: string): Promise<void> {
+  async function injectFault(id: string): Promise<void> {
     const fault = coreFaults.find(({ what }) => what.startsWith(`[${id}]`));
     await witness.injectAndRecover(present(fault, id));
   }
@@ -57,7 +57,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
     async () => {
       await changeMode("Plugin");
       expect(await listHooks()).toEqual(["hook-sidecar-0", "hook-sidecar-0"]);
-      await endure("standby-vmi-deleted");
+      await injectFault("standby-vmi-deleted");
       expect(await listHooks()).toEqual(["hook-sidecar-0", "twinrun-hook"]);
     },
     2 * faultMsMax,
@@ -66,7 +66,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
   test(
     "that standby takes over, and then both sides have the Plugin",
     async () => {
-      await endure("power-loss-primary");
+      await injectFault("power-loss-primary");
       expect(await listHooks()).toEqual(["twinrun-hook", "twinrun-hook"]);
     },
     faultMsMax,
@@ -76,7 +76,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
     "after the change back the guest keeps running, and a new standby gets the sidecar",
     async () => {
       await changeMode("Sidecar");
-      await endure("switchover-requested");
+      await injectFault("switchover-requested");
       expect(await listHooks()).toEqual(["hook-sidecar-0", "twinrun-hook"]);
     },
     2 * faultMsMax,
@@ -89,8 +89,8 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
       const kubevirt = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: kubevirtNamespace, name: "kubevirt" };
       await platform.cluster.patch(kubevirt, { spec: { configuration: { network: { binding } } } });
       await changeMode("NetworkBinding");
-      await endure("standby-vmi-deleted");
-      await endure("switchover-requested");
+      await injectFault("standby-vmi-deleted");
+      await injectFault("switchover-requested");
       const { items } = await platform.cluster.list(kindOf("kubevirt.io/v1", "VirtualMachineInstance"));
       const interfaces = items.flatMap((vmi) => readObjects(vmi, "spec", "domain", "devices", "interfaces"));
       expect(interfaces.map((nic) => readText(nic, "binding", "name"))).toEqual(["twinrun", "twinrun"]);

@@ -40,7 +40,7 @@ const freshSectors = { firstConnection: 4 };
 describeOnCluster(import.meta.filename)("in a live protection", () => {
   let platform: Platform;
   let machinesCount = 0;
-  let last: { readonly machine: OrdinaryMachine; isAsNew: boolean } | undefined;
+  let last: { readonly machine: OrdinaryMachine; isReusable: boolean } | undefined;
   let current: Context | undefined;
 
   beforeAll(async () => {
@@ -67,8 +67,8 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
       const haveAgents = platform.lab.nodeNames.every((node) => listAgents(platform, node).length > 0);
       return haveAgents && listQuorumReplicas(platform).length >= quorumReplicasCount;
     });
-    if (last?.isAsNew === true) {
-      last.isAsNew = false;
+    if (last?.isReusable === true) {
+      last.isReusable = false;
       return last.machine;
     }
     const used = last?.machine;
@@ -76,7 +76,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
     machinesCount += 1;
     const options = { name: `till${machinesCount}`, address: `10.77.0.${70 + machinesCount}` };
     const [machine] = await Promise.all([OrdinaryMachine.start(platform, options), used?.remove()]);
-    last = { machine, isAsNew: false };
+    last = { machine, isReusable: false };
     return machine;
   }
 
@@ -112,10 +112,10 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   }
 
   /** Deletes the ProtectedVM. The caller has armed the first point, so that no further attempt moves the guest before that. */
-  async function expectLeftAsItWas({ machine, watch, witness, senders, original, release }: Context): Promise<void> {
-    const isCalledOff = (): boolean =>
+  async function expectUnchanged({ machine, watch, witness, senders, original, release }: Context): Promise<void> {
+    const isCancelled = (): boolean =>
       watch.pair?.spec.liveProtection?.calledOff ?? watch.pair?.spec.liveProtection === undefined;
-    await Promise.all([machine.unprotect(), waitUntil("the migration is cancelled", isCalledOff).then(release)]);
+    await Promise.all([machine.unprotect(), waitUntil("the migration is cancelled", isCancelled).then(release)]);
     await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
     await witness.waitForReplies();
     await witness.expectNothingLost();
@@ -123,7 +123,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
     expect(machine.qemu.state).toBe("alive");
     expect(await machine.readSpec()).toEqual(original);
     expect(await waitUntil("the kubelet answers", () => machine.listLeftovers())).toEqual([]);
-    last = { machine, isAsNew: true };
+    last = { machine, isReusable: true };
   }
 
   test(
@@ -141,7 +141,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
         expect(await machine.listLeftovers()).toEqual([]);
       });
       await waitUntil("the copy begins", () => halt.isReached);
-      await expectLeftAsItWas(context);
+      await expectUnchanged(context);
     },
     faultMsMax,
   );
@@ -164,7 +164,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
       });
       const [outcome] = await Promise.all([ending, inject({ ...context, release })]);
       expect(outcome).toMatchObject({ phase: "Stayed", ...(reason === undefined ? {} : { reason }) });
-      await expectLeftAsItWas(context);
+      await expectUnchanged(context);
     },
     faultMsMax,
   );

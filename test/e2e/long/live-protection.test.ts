@@ -36,7 +36,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     }
   }, faultMsMax);
 
-  async function beginWatching(disksCount: number): Promise<void> {
+  async function startWatching(disksCount: number): Promise<void> {
     original = await machine.readSpec();
     watch = new MigrationWatch(platform, machine, log);
     witness = await ClusterWitness.watch(platform, machine, { disksCount });
@@ -73,7 +73,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
   describe("of a plain machine", () => {
     beforeAll(async () => {
       machine = await OrdinaryMachine.start(platform, { name: "till", address: "10.77.0.70", memoryMiB: 256 });
-      await beginWatching(1);
+      await startWatching(1);
     }, faultMsMax);
 
     afterAll(() => watch.stop());
@@ -94,8 +94,8 @@ describeOnCluster(import.meta.filename)("live protection", () => {
         expect(status?.liveProtection?.neededPauseMs).toBeGreaterThan(MAX_PAUSE_MS_DEFAULT);
         const stalled = status?.conditions?.find(({ type }) => type === "Stalled");
         expect(stalled).toMatchObject({ status: "True", reason: "RestartNeeded" });
-        for (const words of ["maxPauseMs", ALLOW_RESTART_ANNOTATION]) {
-          expect(stalled?.message).toContain(words);
+        for (const text of ["maxPauseMs", ALLOW_RESTART_ANNOTATION]) {
+          expect(stalled?.message).toContain(text);
         }
         await waitUntil("the VirtualMachine is as before", async () => isSameJson(await machine.readSpec(), original));
         await waitUntil("the second side has ended", () => machine.findQemu(machine.target) === undefined);
@@ -133,7 +133,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       machine = await OrdinaryMachine.start(platform, options);
       await machine.plugDisk("extra");
       // Half of the connections write to the new disk, and every acknowledged number is read from there in the end.
-      await beginWatching(2);
+      await startWatching(2);
     }, faultMsMax);
 
     afterAll(() => watch.stop());

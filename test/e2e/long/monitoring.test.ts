@@ -92,18 +92,18 @@ async function expectDeletedProbersBack(): Promise<void> {
     !old.includes(metadata.uid) &&
     status?.conditions?.some((each) => each.type === "Ready" && each.status === "True") === true;
   const reasons = new Set<string | undefined>();
-  const noteReasons = async (): Promise<void> => {
+  const recordReasons = async (): Promise<void> => {
     for (const name of guests) {
       reasons.add(sloReasonOf(present(await platform.readProtectedVm(name), name)));
     }
   };
   await kubectl(platform, "delete", "pods", "--selector", component("prober"), "--wait=false", ...inNamespace);
   await waitUntil(async () => {
-    await noteReasons();
+    await recordReasons();
     return (await listProbers()).filter(isNew).length === old.length;
   });
   // A new prober's first requests have to connect, so they are the likeliest to be taken for slow ones.
-  await waitForResponses(10, noteReasons);
+  await waitForResponses(10, recordReasons);
   await monitored.waitUntilSloMet();
   log(`while the probers were recreated, ObjectiveMet had the reasons ${[...reasons].join(", ")}`);
   expect([...reasons].filter((reason) => reason !== "Met" && reason !== "NotMeasured")).toEqual([]);

@@ -30,8 +30,8 @@ const guestAddress = "10.77.0.64";
 
 /** Resolves when the guest has answered some more requests. */
 async function awaitReplies(client: Client): Promise<void> {
-  const wantedCount = client.progress.repliesCount + 20;
-  while (client.progress.repliesCount < wantedCount) {
+  const targetCount = client.progress.repliesCount + 20;
+  while (client.progress.repliesCount < targetCount) {
     await Promise.race([sleep(100), client.result]);
     expect(client.progress.faultsCount).toBe(0);
   }
@@ -46,8 +46,8 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
   const file = (name: string): string => join(directory, name);
   const qemuImg = (...args: readonly string[]): string =>
     execFileSync("qemu-img", args, { encoding: "utf8", cwd: directory });
-  const create = (namespace: string, ...words: readonly string[]): Promise<string> =>
-    kubectl(platform, "create", ...words, "--namespace", namespace);
+  const create = (namespace: string, ...args: readonly string[]): Promise<string> =>
+    kubectl(platform, "create", ...args, "--namespace", namespace);
   const account = `--serviceaccount=${tenantNamespace}:newcomer`;
   const button = (name: string): Locator => page.getByRole("button", { name, exact: true });
   const field = (label: string): Locator => page.getByLabel(label, { exact: true });

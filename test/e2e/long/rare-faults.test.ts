@@ -168,8 +168,8 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
       await platform.lab.startApiServer();
       log("the API server is back after a minute");
       // Somewhat longer than Kubernetes considers its nodes NotReady.
-      const calmMs = performance.now() + 75_000;
-      while (performance.now() < calmMs) {
+      const settledAtMs = performance.now() + 75_000;
+      while (performance.now() < settledAtMs) {
         const now = await platform.readProtectedVm(guest);
         assert(now !== undefined, "the ProtectedVM");
         expect(readReady(now)).toEqual(readReady(before));

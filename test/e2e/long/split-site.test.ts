@@ -67,7 +67,7 @@ class QuorumHost {
 }
 
 const rows: (readonly [string, string])[] = [];
-const note = (what: string, seen: string): void => void rows.push([what, seen]);
+const addRow = (what: string, seen: string): void => void rows.push([what, seen]);
 
 describeOnCluster(import.meta.filename)("two sites", () => {
   let platform: Platform;
@@ -84,9 +84,9 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       "the CA's Secret",
     );
     const read = (key: string): string => Buffer.from(data[key] ?? "", "base64").toString("utf8");
-    const authority = { certPem: read("tls.crt"), keyPem: read("tls.key") };
+    const ca = { certPem: read("tls.crt"), keyPem: read("tls.key") };
     const options = { identity: { service: "quorum", name } as const, seconds: 86_400, hosts: [place.address] };
-    const { certPem, keyPem } = await generateCertificate(authority, options);
+    const { certPem, keyPem } = await generateCertificate(ca, options);
     writeFileSync(join(own, "ca.crt"), read("ca.crt"));
     writeFileSync(join(own, "tls.crt"), certPem);
     writeFileSync(join(own, "tls.key"), keyPem, { mode: 0o600 });
@@ -194,7 +194,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       const { sites } = await until("both sites reach the quorums", readSites, ({ sites: seen }) =>
         (seen ?? []).every(({ quorums: each }) => each?.length === 2 && each.every(({ reachable }) => reachable)),
       );
-      note(
+      addRow(
         "one side in each site, records at the preferred quorum",
         JSON.stringify(sites?.map(({ quorums: q }) => q?.[0]?.latencyMs)),
       );
@@ -211,19 +211,19 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         readSites,
         (status) => (status.roundTripMs ?? 0) >= distanceMs && conditionOf(status, "LinksHealthy") === "True",
       );
-      note(`${distanceMs} ms: measured`, JSON.stringify({ roundTripMs, links }));
+      addRow(`${distanceMs} ms: measured`, JSON.stringify({ roundTripMs, links }));
       await witness.injectAndRecover({
         what: `${distanceMs} ms, the WAN link is cut`,
         ends: "there",
         inject: cutSites,
       });
-      note(`${distanceMs} ms: the WAN link is cut for 5 s`, "no reply lost");
+      addRow(`${distanceMs} ms: the WAN link is cut for 5 s`, "no reply lost");
       await witness.injectAndRecover({
         what: `${distanceMs} ms, the primary's site loses power`,
         ends: "elsewhere",
         inject: (context) => cyclePower(platform, context.primary),
       });
-      note(`${distanceMs} ms: the primary's site is lost`, "the other one takes over");
+      addRow(`${distanceMs} ms: the primary's site is lost`, "the other one takes over");
     },
     2 * faultMsMax,
   );
@@ -245,7 +245,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
           vm?.status?.conditions?.some(({ type, reason }) => type === "Stalled" && reason === "SitesTooFar") === true,
       );
       expect(stalled?.status?.primary).toBeUndefined();
-      note(`beyond ${boundMs} ms`, `${far.roundTripMs ?? 0} ms is flagged, a further guest refused`);
+      addRow(`beyond ${boundMs} ms`, `${far.roundTripMs ?? 0} ms is flagged, a further guest refused`);
       await platform.cluster.remove({
         kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
         namespace: tenantNamespace,
@@ -253,7 +253,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       });
       await platform.lab.network.setLatency("node-b", 5);
       const near = await until("within", readSites, (status) => conditionOf(status, "RoundTripWithinBound") === "True");
-      note(`within ${boundMs} ms again`, `${near.roundTripMs ?? 0} ms`);
+      addRow(`within ${boundMs} ms again`, `${near.roundTripMs ?? 0} ms`);
     },
     faultMsMax,
   );
@@ -264,18 +264,18 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       const [preferred] = quorums;
       platform.lab.cutLink("node-b", "management", "third-1");
       await until("the alternate quorum", readPair, (pair) => isActiveQuorum(pair, "alternate"));
-      note("the south does not see the preferred quorum", "both sides are on the alternate one");
+      addRow("the south does not see the preferred quorum", "both sides are on the alternate one");
       preferred?.stop();
       await witness.injectAndRecover({
         what: "the preferred quorum is gone, the primary's site loses power",
         ends: "elsewhere",
         inject: (context) => cyclePower(platform, context.primary),
       });
-      note("then it dies, then the primary's site", "the other one takes over");
+      addRow("then it dies, then the primary's site", "the other one takes over");
       preferred?.start();
       platform.lab.restoreLink("node-b", "management", "third-1");
       await until("the preferred quorum again", readPair, (pair) => isActiveQuorum(pair, "preferred"));
-      note("the preferred quorum is back", "both sides are on it again");
+      addRow("the preferred quorum is back", "both sides are on it again");
     },
     2 * faultMsMax,
   );
@@ -293,7 +293,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
         quorum.start();
       });
       await until("reached again", readSites, (status) => conditionOf(status, "QuorumReachable") === "True");
-      note("both quorums are away for a while", "the healthy pair keeps running");
+      addRow("both quorums are away for a while", "the healthy pair keeps running");
     },
     faultMsMax,
   );
@@ -315,7 +315,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       );
       const vm = await platform.waitUntilReady(guest, faultMsMax);
       expect(vm.status?.primary?.node).toBe(primary);
-      note("both sites start from cold", `${primary} boots the guest, as it ran it last`);
+      addRow("both sites start from cold", `${primary} boots the guest, as it ran it last`);
     },
     2 * faultMsMax,
   );
@@ -340,7 +340,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       );
       expect(await override(standby)).toBe(3);
       expect(await kubectl(platform, "--namespace", tenantNamespace, "get", "events")).toMatch(/OverrideRefused/);
-      note("an override while the other side is there", "refused");
+      addRow("an override while the other side is there", "refused");
       await platform.lab.powerOff(primary);
       await platform.lab.powerOn(standby);
       await until(
@@ -358,13 +358,13 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       const recorded = pair.status?.sides?.find(({ node }) => node === standby)?.override;
       expect(recorded).toMatchObject({ why: "the other site burnt down" });
       expect(await kubectl(platform, "--namespace", tenantNamespace, "get", "events")).toMatch(/OwnerForced/);
-      note(
+      addRow(
         "the owner's site is lost for good",
         `${recorded?.who ?? ""} made ${standby} the owner, term ${recorded?.term ?? 0}`,
       );
       await platform.lab.powerOn(primary);
       await platform.waitUntilReady(guest, faultMsMax);
-      note("the lost site is back", "as the standby");
+      addRow("the lost site is back", "as the standby");
     },
     3 * faultMsMax,
   );

@@ -42,11 +42,11 @@ describeOnCluster(import.meta.filename)("users", () => {
     await platform.stop();
   }, faultMsMax);
 
-  async function waitUntil<T>(what: string, look: () => Promise<T | undefined | false>): Promise<T> {
+  async function waitUntil<T>(what: string, poll: () => Promise<T | undefined | false>): Promise<T> {
     const deadlineMs = Date.now() + faultMsMax / 3;
     for (;;) {
       // Retry if the API server is slow.
-      const seen = await look().catch(() => undefined);
+      const seen = await poll().catch(() => undefined);
       if (seen !== undefined && seen !== false) {
         return seen;
       }

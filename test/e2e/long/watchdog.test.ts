@@ -25,18 +25,18 @@ import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 /** Longer than the watchdog needs to detect and report a lost node. */
 const QUIET_MS = 40_000;
 /** Without a shop only the probe queries the database, and a saturated disk delays it by less than half a second. */
-const OBJECTIVE_MS = 300;
+const LATENCY_SLO_MS = 300;
 /** The database runs on the other two. */
 const WATCHDOG_NODE = "node-c";
 
 let directory: string;
-let person: WebReceiver;
+let receiver: WebReceiver;
 let alertmanager: ServerProcess | undefined;
 let platform: Platform;
 let monitored: MonitoredShop;
 
 async function installChart(installed: Platform): Promise<void> {
-  const receivers = [{ name: "person", webhook_configs: [{ url: person.url }] }];
+  const receivers = [{ name: "person", webhook_configs: [{ url: receiver.url }] }];
   const host = installed.lab.network.machineAddress;
   alertmanager = await planAlertmanager(directory, { route: STRICT_ROUTE, receivers }, host);
   await alertmanager.start();
@@ -50,18 +50,23 @@ async function installChart(installed: Platform): Promise<void> {
 }
 
 /** All received notifications except the test alert, which resolves by itself. */
-const listNotices = (): readonly ReceivedNotification[] =>
-  person.posts.map(parseNotification).filter(({ head }) => !head.includes("TwinrunTest"));
+const listNotifications = (): readonly ReceivedNotification[] =>
+  receiver.posts.map(parseNotification).filter(({ head }) => !head.includes("TwinrunTest"));
 
 /** Resolves with the notifications received since `sinceMs`, once one of them has this heading. */
 async function waitForNotifications(head: string, sinceMs: number): Promise<readonly ReceivedNotification[]> {
-  const listSince = (): readonly ReceivedNotification[] => listNotices().filter(({ atMs }) => atMs >= sinceMs);
-  const found = await waitToSee(head, () => listSince().find((notice) => notice.head === head), faultMsMax / 2);
+  const listSince = (): readonly ReceivedNotification[] => listNotifications().filter(({ atMs }) => atMs >= sinceMs);
+  const found = await waitToSee(
+    head,
+    () => listSince().find((notification) => notification.head === head),
+    faultMsMax / 2,
+  );
   log(`after ${Math.round((found.atMs - sinceMs) / 1_000)} s: ${head}: ${found.summary} Done: ${found.done}`);
   return listSince();
 }
 
-const listHeads = (notices: readonly ReceivedNotification[]): readonly string[] => notices.map(({ head }) => head);
+const listHeads = (notifications: readonly ReceivedNotification[]): readonly string[] =>
+  notifications.map(({ head }) => head);
 
 async function listOpen(): Promise<readonly string[]> {
   const { open } = JSON.parse(await twinrun(platform, "incidents", "--output", "json")) as IncidentReport;
@@ -75,16 +80,16 @@ const scenario = (name: string, body: () => Promise<void>): void => {
 describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-alertmanager-"));
-    person = await WebReceiver.open();
+    receiver = await WebReceiver.open();
     platform = await startPlatform({ store: "lease", kinds: ["busybox"], installChart, log });
     monitored = new MonitoredShop(platform, platform.lab);
     platform.lab.provideFaultyVolumes();
-    await platform.apply(buildDatabase(OBJECTIVE_MS));
+    await platform.apply(buildDatabase(LATENCY_SLO_MS));
   }, setUpMsMax);
 
   afterAll(async () => {
     await alertmanager?.kill();
-    person.close();
+    receiver.close();
     rmSync(directory, { recursive: true });
     await platform.stop();
   }, faultMsMax);
@@ -92,10 +97,10 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
   scenario("the installation and a new guest cause no notification, and a test message arrives", async () => {
     await monitored.findDatabase();
     await twinrun(platform, "notify", "test");
-    await waitToSee("the test message", () => person.posts.find(({ body }) => body.includes("TwinrunTest")));
+    await waitToSee("the test message", () => receiver.posts.find(({ body }) => body.includes("TwinrunTest")));
     expect(await twinrun(platform, "doctor", "--output", "wide").catch(String)).toMatch(/ok +Watchdog:/);
     expect(await listOpen()).toEqual([]);
-    expect(listNotices()).toEqual([]);
+    expect(listNotifications()).toEqual([]);
   });
 
   scenario(
@@ -121,7 +126,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
 
   scenario("a node that is switched off in its maintenance causes no notification", async () => {
     const { node } = await monitored.findDatabase();
-    const before = listNotices();
+    const before = listNotifications();
     await twinrun(platform, "maintenance", node, "begin", "--yes", "--reason", "a test");
     await platform.lab.powerOff(node);
     await sleep(QUIET_MS);
@@ -129,7 +134,7 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
     await twinrun(platform, "maintenance", node, "end");
     await monitored.findDatabase();
     await sleep(QUIET_MS);
-    expect(listNotices().slice(before.length)).toEqual([]);
+    expect(listNotifications().slice(before.length)).toEqual([]);
   });
 
   scenario(
@@ -146,18 +151,18 @@ describeOnCluster(import.meta.filename)("the watchdog of a cluster", () => {
       await monitored.findDatabase();
       await waitForNotifications(`resolved ${incident}`, sinceMs);
       await sleep(QUIET_MS);
-      const heads = listHeads(listNotices().filter(({ atMs }) => atMs >= sinceMs));
+      const heads = listHeads(listNotifications().filter(({ atMs }) => atMs >= sinceMs));
       expect(heads).toEqual([`firing ${incident}`, `resolved ${incident}`]);
     },
   );
 
   scenario("an incident that is acknowledged is open, and causes no notification", async () => {
     const { node } = await monitored.findDatabase();
-    const [before, incident] = [listNotices(), `node/${node}`];
+    const [before, incident] = [listNotifications(), `node/${node}`];
     expect(await twinrun(platform, "incidents", "ack", incident, "--for", "1h")).toContain(incident);
     await platform.lab.powerOff(node);
     await waitToSee("the incident is open", async () => (await listOpen()).includes(incident) || undefined);
     await sleep(QUIET_MS);
-    expect(listNotices().slice(before.length)).toEqual([]);
+    expect(listNotifications().slice(before.length)).toEqual([]);
   });
 });

@@ -20,7 +20,7 @@ const QUIET_MS = 30_000;
 
 /** Returns what the webhook has got so far. */
 async function startWatchdog({ lab, tls }: Cluster): Promise<() => readonly Alert[]> {
-  const [configPath = "", noticesPath = ""] = ["watchdog.yaml", "notices"].map((name) =>
+  const [configPath = "", notificationsPath = ""] = ["watchdog.yaml", "notices"].map((name) =>
     join(lab.diskDirectory("q"), name),
   );
   const config = {
@@ -31,15 +31,15 @@ async function startWatchdog({ lab, tls }: Cluster): Promise<() => readonly Aler
     webhook: { url: "http://127.0.0.1:8080" },
   };
   writeFileSync(configPath, JSON.stringify(config));
-  writeFileSync(noticesPath, "");
+  writeFileSync(notificationsPath, "");
   const webhook = `http.createServer(async (request, response) => {
     fs.appendFileSync(process.argv[1], (await request.toArray()).join("") + "\\n");
     response.end();
   }).listen(8080, "127.0.0.1")`;
   const watchdog = new URL("../../../src/main/watchdog.ts", import.meta.url).pathname;
-  lab.spawn("q", [process.execPath, "-e", webhook, noticesPath], { stdio: "ignore" });
+  lab.spawn("q", [process.execPath, "-e", webhook, notificationsPath], { stdio: "ignore" });
   lab.spawn("q", [process.execPath, watchdog, "--config", configPath], { stdio: "ignore" });
-  const readLines = (): string[] => readFileSync(noticesPath, "utf8").split("\n").slice(0, -1);
+  const readLines = (): string[] => readFileSync(notificationsPath, "utf8").split("\n").slice(0, -1);
   return () => readLines().flatMap((line) => JSON.parse(line) as Alert[]);
 }
 

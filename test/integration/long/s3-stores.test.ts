@@ -182,10 +182,10 @@ test("a list of parts that is never answered ends with the vault", async () => {
 });
 
 test("[s3-proxy] copies go through HTTPS_PROXY with its password, and the store's certificate is still verified", async () => {
-  const authority = await generateCa("S3", 3_600);
+  const ca = await generateCa("S3", 3_600);
   // A loopback name that, unlike localhost itself, is not exempt from the proxy.
   const host = "s3.localhost";
-  const leaf = await generateCertificate(authority, {
+  const leaf = await generateCertificate(ca, {
     identity: { service: "vault", name: "s3" },
     hosts: [host],
     seconds: 3_600,
@@ -203,7 +203,7 @@ test("[s3-proxy] copies go through HTTPS_PROXY with its password, and the store'
   const HTTPS_PROXY = `http://vault:secret@127.0.0.1:${await listen(proxy)}`;
   jest.replaceProperty(process, "env", { ...process.env, HTTPS_PROXY, NO_PROXY: "", no_proxy: "" });
   const [endpoint, caPath] = [`https://${host}:${port}`, join(directory, "ca.crt")];
-  writeFileSync(caPath, authority.certPem);
+  writeFileSync(caPath, ca.certPem);
   await expectRoundTrip(await open({ endpoint, caPath }), "proxied");
   expect(tunnels).toEqual(Array<string>(connectionsCount).fill(`${host}:${port} Basic ${btoa("vault:secret")}`));
   await expect((await open({ endpoint })).check()).rejects.toThrow(/certificate/);

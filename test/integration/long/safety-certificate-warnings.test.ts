@@ -31,7 +31,7 @@ test("expiring certificates are reported, and renewal from a backup ends the war
     writeFileSync(at(`${name}.yaml`), JSON.stringify(config));
     return ["--config", at(`${name}.yaml`)];
   };
-  const person = await WebReceiver.open();
+  const receiver = await WebReceiver.open();
   try {
     pki("--node one --quorum one --vault one --days 29");
     pki("--watchdog one");
@@ -82,13 +82,15 @@ test("expiring certificates are reported, and renewal from a backup ends the war
       listen: watchdog,
       tls: tlsOf("watchdog"),
       stateDirectory: at("watchdog"),
-      webhook: { url: person.url },
+      webhook: { url: receiver.url },
     };
     await start("watchdog", watchdog.port, configure("watchdog", watching));
 
-    const listNotices = (): string[] =>
-      person.posts.map(({ body }) => body).filter((body) => body.includes("TwinrunCertificateExpiring"));
-    expect(await waitToSee("a person is notified", () => listNotices()[0])).toMatch(/node\/one.*quorum\/one.*--renew/);
+    const listNotifications = (): string[] =>
+      receiver.posts.map(({ body }) => body).filter((body) => body.includes("TwinrunCertificateExpiring"));
+    expect(await waitToSee("a person is notified", () => listNotifications()[0])).toMatch(
+      /node\/one.*quorum\/one.*--renew/,
+    );
     expect(await readAgentStatus(at("agent"))).toMatchObject({ conditions: [{ reason: "ExpiresSoon" }] });
     const warned = readVault();
     expect(warned.stdout).toContain("vault/one");
@@ -99,12 +101,12 @@ test("expiring certificates are reported, and renewal from a backup ends the war
       const renewed = JSON.parse(line) as { certPath: string };
       cpSync(at(renewed.certPath), join(at("installed"), basename(renewed.certPath)));
     }
-    await waitToSee("the incident ends", () => listNotices().find((body) => body.includes("Resolved at")));
+    await waitToSee("the incident ends", () => listNotifications().find((body) => body.includes("Resolved at")));
     expect(await readAgentStatus(at("agent"))).toMatchObject({ conditions: [] });
     expect(readVault().status).toBe(0);
   } finally {
     await Promise.all(servers.map((server) => server.kill()));
-    person.close();
+    receiver.close();
     rmSync(directory, { recursive: true });
   }
 }, 600_000);

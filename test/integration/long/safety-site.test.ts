@@ -26,7 +26,7 @@ jest.setTimeout(2 * TIMEOUT_MS);
 const MIB = 1024 * 1024;
 const directory = mkdtempSync(join(tmpdir(), "twinrun-site-"));
 let vault: VaultProcess;
-let line: FakeWan;
+let wan: FakeWan;
 let pair: FakePair;
 let order: RecoverySpec;
 let courier: CourierChild;
@@ -40,7 +40,7 @@ beforeAll(async () => {
 afterEach(async () => {
   await courier.kill();
   await pair.close();
-  await line.close();
+  await wan.close();
 });
 afterAll(async () => {
   await vault.close();
@@ -55,10 +55,10 @@ async function start(bytes = MIB, config: Partial<CourierConfig> = {}): Promise<
     const home = join(directory, guest, host);
     return { guest, directory: home, runDirectory: home, diskBytes: [bytes, MIB] };
   };
-  line = await FakeWan.open(vault.port);
+  wan = await FakeWan.open(vault.port);
   pair = await FakePair.start([placeOn("a"), placeOn("b")], new Random(1), (...all) => new ScriptedEngine(...all));
   order = buildRecoveryOrder({
-    vault: { host: "127.0.0.1", port: line.port },
+    vault: { host: "127.0.0.1", port: wan.port },
     tls: await issueShared("here", "site"),
     guest: { ...buildRecoveryOrder().guest, uid: guest, name: guest },
     objectiveSeconds: 1,
@@ -191,12 +191,12 @@ test("the scheduled comparison finds and repairs a write that no engine saw, whi
 
 test("a lost confirmation costs no comparison, even if the standby that waited for it fails", async () => {
   await start();
-  line.breakAfter("toCourier", 0);
-  await runUntil(() => !line.willBreak, writePage);
+  wan.breakAfter("toCourier", 0);
+  await runUntil(() => !wan.willBreak, writePage);
   await awaitPoint();
   await handOverToStandby();
-  line.breakAfter("toCourier", 0);
-  await runUntil(() => !line.willBreak, replicate);
+  wan.breakAfter("toCourier", 0);
+  await runUntil(() => !wan.willBreak, replicate);
   await courier.kill();
   await pair.replicate();
   await pair.loseStandby();
@@ -210,17 +210,17 @@ test("a lost confirmation costs no comparison, even if the standby that waited f
 test("scattered writes catch up after an outage, although the copy outlasts the log", async () => {
   await start(16 * MIB);
   courier.send({ tag: "share", bytesPerSecond: 1.5 * MIB });
-  line.setSilent(true);
+  wan.setSilent(true);
   for (let count = 0; count < 1_000; count += 1) {
     await pair.writePage();
   }
-  line.setSilent(false);
-  const before = line.transferredBytes;
+  wan.setSilent(false);
+  const before = wan.transferredBytes;
   await awaitPoint(async () => {
     await pair.writePage();
     await sleep(5);
   });
-  expect(line.transferredBytes - before).toBeLessThan(2 * 16 * MIB);
+  expect(wan.transferredBytes - before).toBeLessThan(2 * 16 * MIB);
   await awaitPoint();
   await expectNewestPoint();
 });

@@ -14,11 +14,11 @@ import { silentLog } from "../../../src/platform/telemetry/log.ts";
 import { choosePoint } from "../../../src/recovery/core/plan/point-choice.ts";
 import { isDamageMarker } from "../../../src/recovery/core/wire/damage-marker.ts";
 import { encodeBlocks } from "../../../src/recovery/core/wire/vault-wire.ts";
-import { runVaultVerb } from "../../../src/recovery/vault/cli/run-vault-verb.ts";
+import { runVaultSubcommand } from "../../../src/recovery/vault/cli/run-vault-subcommand.ts";
 import {
   type VaultClientCommand,
   parseVaultCommand,
-  type VaultVerb,
+  type VaultSubcommand,
 } from "../../../src/recovery/vault/cli/vault-command.ts";
 import { openControlServer } from "../../../src/recovery/vault/control-server.ts";
 import { evaluatePointFreshness } from "../../../src/recovery/vault/guests/rpo-monitor.ts";
@@ -72,9 +72,9 @@ afterAll(() => bench.remove());
 async function cli(...args: string[]): Promise<Outcome> {
   const lines: string[] = [];
   const print = (line: string): void => void lines.push(line);
-  const terminal = { paint: plainPalette, isInteractive: false, print, printStatus: print, prompt: async () => "" };
-  const command = parseVaultCommand(args, Date.now()) as VaultClientCommand<VaultVerb>;
-  const status = await runVaultVerb({ command, terminal, runDirectory: vault.config.runDirectory }).catch(
+  const terminal = { palette: plainPalette, isInteractive: false, print, printStatus: print, prompt: async () => "" };
+  const command = parseVaultCommand(args, Date.now()) as VaultClientCommand<VaultSubcommand>;
+  const status = await runVaultSubcommand({ command, terminal, runDirectory: vault.config.runDirectory }).catch(
     (error: unknown) => {
       print(messageOf(error));
       return 1;

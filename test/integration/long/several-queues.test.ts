@@ -11,10 +11,10 @@ const SENDING_QUEUES = [1, 3];
 
 /** Counts the packets that QEMU has taken from each sending queue, modulo 65,536. */
 async function countSent(scenario: Scenario, host: PairHost): Promise<readonly number[]> {
-  const card = present(/^(\S+) \[virtio-net\]/m.exec(await runHmp(scenario, host, "info virtio"))?.[1], "the NIC");
+  const nic = present(/^(\S+) \[virtio-net\]/m.exec(await runHmp(scenario, host, "info virtio"))?.[1], "the NIC");
   const counts: number[] = [];
   for (const queue of SENDING_QUEUES) {
-    const status = await runHmp(scenario, host, `info virtio-queue-status ${card} ${queue}`);
+    const status = await runHmp(scenario, host, `info virtio-queue-status ${nic} ${queue}`);
     counts.push(Number(present(/^\s*used_idx:\s+([0-9]+)/m.exec(status)?.[1], `a count in ${status}`)));
   }
   return counts;

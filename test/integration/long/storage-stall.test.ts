@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
-import { listAwaitedFiles } from "../../../src/replication/engine/disks/stuck-requests.ts";
+import { listBlockingFiles } from "../../../src/replication/engine/disks/stuck-requests.ts";
 import { waitForReplies } from "../../lab/load.ts";
 import { pairHosts } from "../../lab/placement.ts";
 import { type FaultyPair, shareFaultyPair } from "../faulty-pair.ts";
@@ -40,7 +40,7 @@ async function stallIdleStandby({ disks, primary, standby }: FaultyPair): Promis
 async function stallWritingStandby({ cluster, guest, disks, primary, standby }: FaultyPair): Promise<void> {
   const engine = present((await cluster.readGuest(guest.name)).sides[standby]?.enginePid, "an engine");
   disks[standby].freeze();
-  const isBlocked = (): boolean => listAwaitedFiles(engine).includes(disks[standby].path);
+  const isBlocked = (): boolean => listBlockingFiles(engine).includes(disks[standby].path);
   await cluster.waitFor("a write of the standby blocks", isBlocked, TIMEOUT_MS);
   disks[primary].freeze();
   await sleep(STALL_MS);

@@ -11,12 +11,12 @@ import { waitToSee } from "../../fixtures/monitoring/web-receiver.ts";
 
 /** Longer than the watchdog needs to detect and report a lost node, and longer than its resend interval. */
 const QUIET_MS = 60_000;
-const EVERYBODY = [...Object.keys(SITE_OF), "operator"];
+const ALL_SOURCES = [...Object.keys(SITE_OF), "operator"];
 
 type Scenario = Partial<WitnessSiteOptions> & {
-  readonly happens: (site: WitnessSite) => Promise<void>;
+  readonly run: (site: WitnessSite) => Promise<void>;
   /** All expected notifications, from the start until a minute after the end. */
-  readonly notices: readonly string[];
+  readonly notifications: readonly string[];
 };
 
 const firingAndResolved = (head: string): string[] => [`firing ${head}`, `resolved ${head}`];
@@ -40,8 +40,8 @@ function formatUnprotected(count: number): string {
 
 const loseNode = (guestsCount: number): Scenario => ({
   guestsCount,
-  notices: NODE_LOST,
-  happens: async (site) => {
+  notifications: NODE_LOST,
+  run: async (site) => {
     const summary = await failUntilNotified(site, site.sites.dead, ["node-a"]);
     expect(summary).toContain(formatUnprotected(guestsCount));
   },
@@ -51,8 +51,8 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   "a node with 10 guests is lost": loseNode(10),
   "a node with 100 guests is lost": loseNode(100),
   "a node is switched off in its maintenance": {
-    notices: [],
-    happens: async ({ sites }) => {
+    notifications: [],
+    run: async ({ sites }) => {
       sites.inMaintenance.add("node-a");
       await sleep(5_000);
       sites.dead.add("node-a");
@@ -63,29 +63,29 @@ const scenarios: Readonly<Record<string, Scenario>> = {
     },
   },
   "a site is silent": {
-    notices: firingAndResolved("TwinrunSiteSilent site/east"),
-    happens: async (site) => {
+    notifications: firingAndResolved("TwinrunSiteSilent site/east"),
+    run: async (site) => {
       expect(await failUntilNotified(site, site.sites.dead, ["node-a", "node-b"])).toContain(formatUnprotected(10));
     },
   },
   "the link between a site and the witness site is cut": {
-    notices: firingAndResolved("TwinrunSiteUnseen site/east"),
-    happens: async (site) => {
+    notifications: firingAndResolved("TwinrunSiteUnseen site/east"),
+    run: async (site) => {
       expect(await failUntilNotified(site, site.sites.partitioned, ["node-a", "node-b"])).toContain(
         formatUnprotected(0),
       );
     },
   },
   "both sites are silent": {
-    notices: firingAndResolved("TwinrunEverythingSilent everything"),
-    happens: async (site) => {
-      expect(await failUntilNotified(site, site.sites.dead, EVERYBODY)).toContain(formatVmCount(10));
+    notifications: firingAndResolved("TwinrunEverythingSilent everything"),
+    run: async (site) => {
+      expect(await failUntilNotified(site, site.sites.dead, ALL_SOURCES)).toContain(formatVmCount(10));
     },
   },
   "the witness site is cut off: only the heartbeat service reports it": {
-    notices: [],
-    happens: async ({ sites, outside }) => {
-      EVERYBODY.forEach((source) => sites.partitioned.add(source));
+    notifications: [],
+    run: async ({ sites, outside }) => {
+      ALL_SOURCES.forEach((source) => sites.partitioned.add(source));
       outside.status = 503;
       await sleep(2 * QUIET_MS);
       sites.partitioned.clear();
@@ -93,15 +93,15 @@ const scenarios: Readonly<Record<string, Scenario>> = {
     },
   },
   "the operator is dead": {
-    notices: firingAndResolved("TwinrunOperatorSilent operator"),
-    happens: async (site) => {
+    notifications: firingAndResolved("TwinrunOperatorSilent operator"),
+    run: async (site) => {
       expect(await failUntilNotified(site, site.sites.dead, ["operator"])).toContain(formatUnprotected(0));
     },
   },
   "Prometheus is dead": {
     expectsMonitoring: true,
-    notices: firingAndResolved("TwinrunMonitoringSilent monitoring"),
-    happens: async (site) => {
+    notifications: firingAndResolved("TwinrunMonitoringSilent monitoring"),
+    run: async (site) => {
       await sleep(QUIET_MS);
       await site.prometheus.kill();
       const killedAtMs = Date.now();
@@ -112,8 +112,8 @@ const scenarios: Readonly<Record<string, Scenario>> = {
     },
   },
   "the Alertmanager is dead while a node is lost: the heartbeat fails, and the notification arrives when it is back": {
-    notices: NODE_LOST,
-    happens: async (site) => {
+    notifications: NODE_LOST,
+    run: async (site) => {
       const { alertmanager, sites, outside } = site;
       await alertmanager.kill();
       sites.dead.add("node-a");
@@ -127,8 +127,8 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   },
   "the watchdog dies with an incident open: no false recovery, its heartbeat ends, and the next one reports the resolution":
     {
-      notices: NODE_LOST,
-      happens: async (site) => {
+      notifications: NODE_LOST,
+      run: async (site) => {
         const { watchdog, sites, outside } = site;
         sites.dead.add("node-a");
         await site.waitForNotification(1);
@@ -149,9 +149,9 @@ test(
   "each failure and its resolution are notified once, and no secret leaks",
   async () => {
     const outcomes = await Promise.all(
-      Object.entries(scenarios).map(async ([name, { happens, guestsCount = 10, expectsMonitoring = false }]) => {
+      Object.entries(scenarios).map(async ([name, { run, guestsCount = 10, expectsMonitoring = false }]) => {
         const received = await withWitnessSite({ guestsCount, expectsMonitoring }, async (site) => {
-          await happens(site);
+          await run(site);
           await sleep(QUIET_MS);
           expect(site.person.posts.filter(({ body }) => body.includes(MARKED_SECRET))).toEqual([]);
           return site.listNotifications().map(({ head }) => head);
@@ -159,7 +159,7 @@ test(
         return [name, received] as const;
       }),
     );
-    const expected = Object.entries(scenarios).map(([name, { notices }]) => [name, notices] as const);
+    const expected = Object.entries(scenarios).map(([name, { notifications }]) => [name, notifications] as const);
     expect(Object.fromEntries(outcomes)).toEqual(Object.fromEntries(expected));
   },
   25 * 60_000,

@@ -50,12 +50,12 @@ async function runSession(
   options: Partial<ClientSessionOptions> = {},
 ): Promise<ClientResult> {
   const port = await listenAs(respond);
-  const speaker: ClientProtocol<string> = {
+  const protocol: ClientProtocol<string> = {
     open: async () => new ReplyConnection(await connectToGuest("127.0.0.1", port, 60_000), parseLine),
     encodeRequest: (_, number) => `${number}\n`,
     checkResult: (_, number, reply) => checkCountedReply(number, reply, false),
   };
-  return new ClientSession(speaker, { ...defaultSessionOptions, requestsMax: 5, ...options }).run();
+  return new ClientSession(protocol, { ...defaultSessionOptions, requestsMax: 5, ...options }).run();
 }
 
 describe("the counted client", () => {

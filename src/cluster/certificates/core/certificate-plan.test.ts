@@ -3,13 +3,13 @@ import { planCa, planLeaf, type CaAction, type CaState, type LeafAction, type Le
 
 const dayMs = 86_400_000;
 const timing = { announceMs: dayMs, leafMs: 90 * dayMs } as const;
-const life = (fromDay: number, days: number) => ({
+const validity = (fromDay: number, days: number) => ({
   notBeforeMs: fromDay * dayMs,
   notAfterMs: (fromDay + days) * dayMs,
 });
 
-const calm: CaState = {
-  current: life(0, 3_000),
+const steady: CaState = {
+  current: validity(0, 3_000),
   next: undefined,
   isNextPublished: false,
   signingSinceMs: 0,
@@ -26,60 +26,60 @@ describe("a CA", () => {
     {
       when: "the next one was created under a clock that was ahead",
       day: 5,
-      state: { next: life(4_000, 3_000), isNextPublished: true },
+      state: { next: validity(4_000, 3_000), isNextPublished: true },
       action: "announceNext",
     },
     {
       when: "the next one was created under a clock that was behind, and has expired",
       day: 5,
-      state: { next: life(-20_000, 3_000), isNextPublished: true },
+      state: { next: validity(-20_000, 3_000), isNextPublished: true },
       action: "announceNext",
     },
     { when: "somebody asks for another one", day: 5, state: { isRotationRequested: true }, action: "announceNext" },
     {
       when: "the next one is announced, but may not have reached every peer",
       day: 2_000.5,
-      state: { next: life(2_000, 3_000), isNextPublished: true },
+      state: { next: validity(2_000, 3_000), isNextPublished: true },
       action: "none",
     },
     {
       when: "the next one is old enough, but was never published",
       day: 2_005,
-      state: { next: life(2_000, 3_000) },
+      state: { next: validity(2_000, 3_000) },
       action: "none",
     },
     {
       when: "the next one has reached every peer",
       day: 2_001,
-      state: { next: life(2_000, 3_000), isNextPublished: true },
+      state: { next: validity(2_000, 3_000), isNextPublished: true },
       action: "promoteNext",
     },
     {
       when: "what the previous one signed may still be in use",
       day: 2_090,
-      state: { current: life(2_000, 3_000), signingSinceMs: 2_001 * dayMs, hasPrevious: true },
+      state: { current: validity(2_000, 3_000), signingSinceMs: 2_001 * dayMs, hasPrevious: true },
       action: "none",
     },
     {
       when: "what the previous one signed has expired",
       day: 2_093,
-      state: { current: life(2_000, 3_000), signingSinceMs: 2_001 * dayMs, hasPrevious: true },
+      state: { current: validity(2_000, 3_000), signingSinceMs: 2_001 * dayMs, hasPrevious: true },
       action: "forgetPrevious",
     },
     {
       when: "the previous one's leaves have expired, but another rotation is under way",
       day: 2_093,
-      state: { next: life(2_092.5, 3_000), isNextPublished: true, hasPrevious: true },
+      state: { next: validity(2_092.5, 3_000), isNextPublished: true, hasPrevious: true },
       action: "none",
     },
   ])("$when => $action", ({ day, state, action }) => {
-    expect(planCa({ ...calm, ...state }, day * dayMs, timing)).toBe(action);
+    expect(planCa({ ...steady, ...state }, day * dayMs, timing)).toBe(action);
   });
 });
 
 describe("a certificate", () => {
   const good: LeafState = {
-    leaf: life(0, 90),
+    leaf: validity(0, 90),
     isIssuedByCurrentCa: true,
     matchesSpec: true,
     hasCurrentBundle: true,
@@ -87,7 +87,7 @@ describe("a certificate", () => {
   test.each<{ when: string; day: number; early?: number; state: Partial<LeafState>; action: LeafAction }>([
     { when: "all is well", day: 54, state: {}, action: "none" },
     { when: "there is none", day: 0, state: { leaf: undefined }, action: "issue" },
-    { when: "two thirds of its life are over", day: 20, state: { leaf: life(0, 30) }, action: "issue" },
+    { when: "two thirds of its life are over", day: 20, state: { leaf: validity(0, 30) }, action: "issue" },
     { when: "the warning is five days away", day: 55, state: {}, action: "issue" },
     { when: "it is to be renewed early", day: 47, early: 0.9, state: {}, action: "issue" },
     { when: "it is not yet time, not even early", day: 45, early: 0.9, state: {}, action: "none" },
@@ -101,6 +101,6 @@ describe("a certificate", () => {
 });
 
 test("a certificate that was issued under a clock that was ahead is replaced", () => {
-  const state = { leaf: life(365, 90), isIssuedByCurrentCa: true, matchesSpec: true, hasCurrentBundle: true };
+  const state = { leaf: validity(365, 90), isIssuedByCurrentCa: true, matchesSpec: true, hasCurrentBundle: true };
   expect(planLeaf(state, dayMs)).toBe("issue");
 });

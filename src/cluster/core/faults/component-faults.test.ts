@@ -1,5 +1,5 @@
 import { describe, expect, test } from "@jest/globals";
-import type { FaultStatus, SeenFault } from "../../../api/fault.ts";
+import type { FaultStatus, ObservedFault } from "../../../api/fault.ts";
 import {
   COMPONENT_FAULTS_MAX,
   type FaultSide,
@@ -13,7 +13,7 @@ import {
 const startMs = Date.parse("2026-01-31T08:00:00Z");
 const at = (seconds: number): string => new Date(startMs + seconds * 1_000).toISOString().replace(".000Z", "Z");
 
-function buildSeen(difference: Partial<SeenFault> = {}): SeenFault {
+function buildSeen(difference: Partial<ObservedFault> = {}): ObservedFault {
   return {
     node: "node-a",
     component: "disk/system",
@@ -31,7 +31,7 @@ function buildSeen(difference: Partial<SeenFault> = {}): SeenFault {
 }
 
 /** Builds a fault from its failure times, each followed by an immediate repair. */
-const failedAt = (seconds: readonly number[], difference: Partial<SeenFault> = {}): SeenFault =>
+const failedAt = (seconds: readonly number[], difference: Partial<ObservedFault> = {}): ObservedFault =>
   buildSeen({
     state: "InService",
     repairedAt: at((seconds.at(-1) ?? 0) + 1),
@@ -41,7 +41,7 @@ const failedAt = (seconds: readonly number[], difference: Partial<SeenFault> = {
     ...difference,
   });
 
-const sideOf = (node: string, seen: readonly SeenFault[] | undefined = []): FaultSide => ({
+const sideOf = (node: string, seen: readonly ObservedFault[] | undefined = []): FaultSide => ({
   node,
   seen,
   lostSinceMs: undefined,
@@ -196,13 +196,13 @@ describe("a node", () => {
   test("that is in maintenance has not failed, and what it did meanwhile does not count afterwards", () => {
     const off = buildSeen({ component: "host", code: "HostSilent", incidents: [at(0), at(20), at(40)], count: 3 });
     const given = { isInMaintenance: true, isCordoned: true, seen: undefined, lostSinceMs: startMs };
-    const resting = merge([], { a: given, b: { seen: [off] } });
-    expect(resting.map(({ code, state }) => [code, state])).toEqual([
+    const inMaintenance = merge([], { a: given, b: { seen: [off] } });
+    expect(inMaintenance.map(({ code, state }) => [code, state])).toEqual([
       ["HostSilent", "InService"],
       ["NodeAway", "InService"],
     ]);
-    expect(merge(resting, { a: given, b: { seen: [off] }, seconds: 90 })).toEqual(resting);
-    const after = merge(resting, { b: { seen: [off] }, seconds: 120 });
+    expect(merge(inMaintenance, { a: given, b: { seen: [off] }, seconds: 90 })).toEqual(inMaintenance);
+    const after = merge(inMaintenance, { b: { seen: [off] }, seconds: 120 });
     expect(after[0]).toMatchObject({ code: "HostSilent", state: "OutOfService" });
   });
 

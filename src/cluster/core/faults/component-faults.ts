@@ -11,7 +11,7 @@
  *
  * Records survive the loss of an agent's records, the replacement of a side, and an operator crash.
  */
-import type { FaultStatus, SeenFault } from "../../../api/fault.ts";
+import type { FaultStatus, ObservedFault } from "../../../api/fault.ts";
 import { FAULTS } from "./fault-catalogue.ts";
 import { INCIDENT_WINDOW_MS, INCIDENTS_MAX } from "./fault-log.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -21,7 +21,7 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 export type FaultSide = {
   readonly node: string;
   /** The faults that the node's agent reports; undefined if it has never reported or does not answer now. */
-  readonly seen: readonly SeenFault[] | undefined;
+  readonly seen: readonly ObservedFault[] | undefined;
   /** Time since which the node has been NotReady, if for longer than a restart takes. */
   readonly lostSinceMs: number | undefined;
   /** On a cordoned node, loss of the node or its agent is not a fault. */
@@ -46,9 +46,9 @@ export const COMPONENT_FAULTS_MAX = 32;
 
 export function mergeFaults(input: FaultsInput): readonly FaultStatus[] {
   const seen = [...listReported(input), ...listLost(input)];
-  const known = seen.map((each) => mergeReported(findSame(input.previous, each), each));
+  const known = seen.map((each) => mergeReported(findMatching(input.previous, each), each));
   const others = input.previous
-    .filter((record) => findSame(known, record) === undefined)
+    .filter((record) => findMatching(known, record) === undefined)
     .flatMap((record) => resolveUnreported(record, input));
   const cleared = [...known, ...others].map((record) => applyMaintenance(clearRecord(record, input), input));
   return limitFaults(cleared.map((record) => evaluateIsolation(record, cleared, input)));
@@ -56,17 +56,19 @@ export function mergeFaults(input: FaultsInput): readonly FaultStatus[] {
 
 type Identity = Pick<FaultStatus, "node" | "component" | "code">;
 
-const findSame = <Record extends Identity>(records: readonly Record[], { node, component, code }: Identity) =>
+const findMatching = <Record extends Identity>(records: readonly Record[], { node, component, code }: Identity) =>
   records.find((each) => each.node === node && each.component === component && each.code === code);
 
 /** Both agents may report the same fault; the later report counts. */
-function listReported({ sides }: FaultsInput): readonly SeenFault[] {
-  const all = sides.flatMap(({ seen }) => seen ?? []).toSorted((one, other) => compareTimes(other.lastAt, one.lastAt));
-  return all.filter((record) => findSame(all, record) === record);
+function listReported({ sides }: FaultsInput): readonly ObservedFault[] {
+  const all = sides
+    .flatMap(({ seen }) => seen ?? [])
+    .toSorted((left, right) => compareTimes(right.lastAt, left.lastAt));
+  return all.filter((record) => findMatching(all, record) === record);
 }
 
 /** Builds records for NotReady nodes. Recovered nodes are resolved with the other unreported faults. */
-function listLost({ sides, previous, nowMs }: FaultsInput): readonly SeenFault[] {
+function listLost({ sides, previous, nowMs }: FaultsInput): readonly ObservedFault[] {
   return sides.flatMap(({ node, lostSinceMs }) => {
     // If the node does not exist any more, the time of its loss is not known.
     const lostAt = lostSinceMs === undefined ? undefined : encodeTime(lostSinceMs === 0 ? nowMs : lostSinceMs);
@@ -74,10 +76,10 @@ function listLost({ sides, previous, nowMs }: FaultsInput): readonly SeenFault[]
   });
 }
 
-function encodeLost(node: string, lostAt: string, previous: readonly FaultStatus[]): SeenFault {
+function encodeLost(node: string, lostAt: string, previous: readonly FaultStatus[]): ObservedFault {
   const identity = { node, component: "host", code: "NodeAway" } as const;
-  const known = findSame(previous, identity);
-  const isOut = previous.some(
+  const known = findMatching(previous, identity);
+  const isOutOfService = previous.some(
     (each) => each.node === node && each.component === "host" && each.repairedAt === undefined,
   );
   const { done, remedy } = FAULTS.NodeAway;
@@ -87,14 +89,14 @@ function encodeLost(node: string, lostAt: string, previous: readonly FaultStatus
     return { ...identity, ...text, state: "OutOfService", firstAt, lastAt, count, incidents: [] };
   }
   const count = (known?.count ?? 0) + 1;
-  const times = { firstAt: known?.firstAt ?? lostAt, lastAt: lostAt, incidents: isOut ? [] : [lostAt] };
+  const times = { firstAt: known?.firstAt ?? lostAt, lastAt: lostAt, incidents: isOutOfService ? [] : [lostAt] };
   return { ...identity, ...text, ...times, state: "OutOfService", count };
 }
 
 const isSameLoss = ({ repairedAt, lastAt }: FaultStatus, lostAt: string): boolean =>
   repairedAt === undefined || compareTimes(lastAt, lostAt) >= 0;
 
-function mergeReported(known: FaultStatus | undefined, seen: SeenFault): FaultStatus {
+function mergeReported(known: FaultStatus | undefined, seen: ObservedFault): FaultStatus {
   if (known === undefined) {
     return { ...seen };
   }
@@ -146,7 +148,7 @@ function clearRecord(record: FaultStatus, { clear, sides, previous, nowMs }: Fau
   if (clear !== undefined && matchesClearRequest(clear, record) && isClearable(record)) {
     return { ...withoutIsolation(record), clearedAt };
   }
-  const isIsolated = findSame(previous, record)?.state === "Isolated";
+  const isIsolated = findMatching(previous, record)?.state === "Isolated";
   return !isIsolated && isPlannedOutage(record, sides) && listCountedIncidents(record).length > 0
     ? { ...record, clearedAt }
     : record;
@@ -160,7 +162,7 @@ function isPlannedOutage(record: FaultStatus, sides: readonly FaultSide[]): bool
 /** While a node is in maintenance its faults do not count. */
 function applyMaintenance(record: FaultStatus, { sides, previous, nowMs }: FaultsInput): FaultStatus {
   const isUnderMaintenance = sides.some(({ node, isInMaintenance }) => node === record.node && isInMaintenance);
-  const repairedAt = record.repairedAt ?? findSame(previous, record)?.repairedAt ?? encodeTime(nowMs);
+  const repairedAt = record.repairedAt ?? findMatching(previous, record)?.repairedAt ?? encodeTime(nowMs);
   return isUnderMaintenance ? { ...record, state: "InService", repairedAt } : record;
 }
 
@@ -188,7 +190,7 @@ function evaluateIsolation(
   { previous, limit }: FaultsInput,
 ): FaultStatus {
   const componentFaults = all.filter(({ node, component }) => node === record.node && component === record.component);
-  const before = findSame(previous, record);
+  const before = findMatching(previous, record);
   const wasCleared = record.clearedAt !== before?.clearedAt;
   const incidents = filterRecent(componentFaults.flatMap(listCountedIncidents));
   const isIsolated = !wasCleared && before?.state === "Isolated";
@@ -199,12 +201,12 @@ function evaluateIsolation(
 function limitFaults(records: readonly FaultStatus[]): readonly FaultStatus[] {
   const rank = ({ state }: FaultStatus): number => ({ Isolated: 0, OutOfService: 1, InService: 2 })[state];
   return records
-    .toSorted((one, other) => rank(one) - rank(other) || compareTimes(other.lastAt, one.lastAt))
+    .toSorted((left, right) => rank(left) - rank(right) || compareTimes(right.lastAt, left.lastAt))
     .slice(0, COMPONENT_FAULTS_MAX);
 }
 
 /** Times are compared as numbers, because an agent and a server may write the same time differently. */
-const compareTimes = (one: string, other: string): number => Date.parse(one) - Date.parse(other);
+const compareTimes = (left: string, right: string): number => Date.parse(left) - Date.parse(right);
 
 /** Components whose isolation blocks a resync to their node. Links and uplinks do not. */
 const BLOCKS_RESYNC = /^(host|agent|engine|qemu|memory|disk\/.*)$/;

@@ -26,7 +26,7 @@ const failed = (code: FaultCode = "DiskFailed", message = "write failed: EIO"): 
 const repaired: FaultEvent = { tag: "repaired", ...disk };
 
 /** Each event with the second in which it happens. */
-function follow(events: readonly (readonly [seconds: number, event: FaultEvent])[]): readonly FaultRecord[] {
+function replay(events: readonly (readonly [seconds: number, event: FaultEvent])[]): readonly FaultRecord[] {
   return events.reduce<readonly FaultRecord[]>(
     (records, [seconds, event]) => stepFaults(records, event, startMs + seconds * 1_000).records,
     [],
@@ -35,7 +35,7 @@ function follow(events: readonly (readonly [seconds: number, event: FaultEvent])
 
 describe("a fault", () => {
   test("gets a record with what, where, when, how often, what is done and what to do", () => {
-    const [record, ...others] = follow([
+    const [record, ...others] = replay([
       [0, failed()],
       [7, failed()],
     ]);
@@ -57,7 +57,7 @@ describe("a fault", () => {
   });
 
   test("that is seen again before it is repaired is the same incident, after that another one", () => {
-    const [record] = follow([
+    const [record] = replay([
       [0, failed()],
       [5, failed()],
       [60, repaired],
@@ -68,7 +68,7 @@ describe("a fault", () => {
   });
 
   test("of another kind on a component that is out of service has a record of its own, but is no incident of its own", () => {
-    const records = follow([
+    const records = replay([
       [0, failed()],
       [5, failed("DiskSlow", "1.2 s a write")],
     ]);
@@ -76,7 +76,7 @@ describe("a fault", () => {
       ["DiskSlow", 0],
       ["DiskFailed", 1],
     ]);
-    const [, after] = follow([
+    const [, after] = replay([
       [0, failed()],
       [5, failed("DiskSlow", "1.2 s a write")],
       [9, { ...repaired, code: "DiskFailed" }],
@@ -85,7 +85,7 @@ describe("a fault", () => {
   });
 
   test("of an hour ago does not count as an incident any more", () => {
-    const [record] = follow([
+    const [record] = replay([
       [0, failed()],
       [60, repaired],
       [3_600, failed()],
@@ -94,7 +94,7 @@ describe("a fault", () => {
   });
 
   test("on another node is another component's", () => {
-    const records = follow([
+    const records = replay([
       [0, failed()],
       [1, { ...failed(), node: "node-b" }],
       [2, repaired],
@@ -109,13 +109,13 @@ describe("a fault", () => {
 describe("the effects of a change", () => {
   test.each<[string, readonly FaultRecord[], FaultEvent, readonly string[]]>([
     ["a first fault", [], failed(), ["outOfService"]],
-    ["the same again", follow([[0, failed()]]), failed(), ["countedAgain"]],
-    ["a repair", follow([[0, failed()]]), repaired, ["backInService"]],
+    ["the same again", replay([[0, failed()]]), failed(), ["countedAgain"]],
+    ["a repair", replay([[0, failed()]]), repaired, ["backInService"]],
     ["a repair of what works", [], repaired, []],
-    ["a repair of another kind", follow([[0, failed()]]), { ...repaired, code: "DiskSlow" }, []],
+    ["a repair of another kind", replay([[0, failed()]]), { ...repaired, code: "DiskSlow" }, []],
     [
       "a fault after a repair",
-      follow([
+      replay([
         [0, failed()],
         [1, repaired],
       ]),
@@ -153,7 +153,7 @@ test("over the limit, the oldest repaired record is evicted before any open one"
 
 describe("by what its engine reports", () => {
   const alone: Partial<EngineReport> = { state: "alone", conditions: [] };
-  const well = { type: "DisksHealthy", status: "True", reason: "Healthy", message: "no disk has failed" } as const;
+  const healthy = { type: "DisksHealthy", status: "True", reason: "Healthy", message: "no disk has failed" } as const;
   const slow = { type: "DisksHealthy", status: "False", reason: "DiskSlow", message: "slow" } as const;
   test.each<[string, FaultCode, Partial<EngineReport>, number, boolean]>([
     ["a disk is repaired once the side is in sync", "DiskFailed", {}, 10, true],
@@ -177,14 +177,14 @@ describe("by what its engine reports", () => {
     [
       "a slow disk is when its engine, which may be another, finds nothing wrong with it",
       "DiskSlow",
-      { conditions: [well] },
+      { conditions: [healthy] },
       10,
       true,
     ],
     ["a slow disk is not while it is seen to be slow", "DiskSlow", { conditions: [slow] }, 60, false],
     ["a silent host is only by an explicit repair event", "HostSilent", {}, 60, false],
   ])("%s", (...[, code, difference, seconds, isRepaired]) => {
-    const records = follow([[0, failed(code)]]);
+    const records = replay([[0, failed(code)]]);
     const seen = { node: "node-a", report: buildReport(difference), nowMs: startMs + seconds * 1_000 };
     expect(listRepairs(records, seen)).toEqual(isRepaired ? [{ tag: "repaired", ...disk, code }] : []);
   });
@@ -197,7 +197,7 @@ describe("by what its engine reports", () => {
       code: "HostSilent",
       message: "node-b fell silent",
     };
-    const records = follow([
+    const records = replay([
       [0, failed()],
       [1, silent],
     ]);
@@ -213,7 +213,7 @@ describe("by what its engine reports", () => {
       code: "UplinkDown",
       message: "eth1 of node-a is down",
     };
-    const records = follow([[0, down]]);
+    const records = replay([[0, down]]);
     const node = "node-a";
     expect(listFormerUplinks(records, { node, uplinks: ["eth0", "eth1"] })).toEqual([]);
     const repaired = { tag: "repaired", node, component: "uplink/eth1", code: "UplinkDown" };
@@ -221,7 +221,7 @@ describe("by what its engine reports", () => {
   });
 
   test("no repairs are reported for another node's components", () => {
-    const records = follow([[0, failed()]]);
+    const records = replay([[0, failed()]]);
     expect(listRepairs(records, { node: "node-b", report: buildReport(), nowMs: startMs + 60_000 })).toEqual([]);
   });
 });

@@ -116,7 +116,7 @@ function limitRecords(records: readonly FaultRecord[]): readonly FaultRecord[] {
     return records;
   }
   const rank = ({ state, lastAt }: FaultRecord): string => `${state === "OutOfService" ? 1 : 0} ${lastAt}`;
-  const [oldest] = records.toSorted((one, other) => rank(one).localeCompare(rank(other)));
+  const [oldest] = records.toSorted((left, right) => rank(left).localeCompare(rank(right)));
   return records.filter((record) => record !== oldest);
 }
 
@@ -125,7 +125,7 @@ export function listRepairs(
   records: readonly FaultRecord[],
   { node, report, nowMs }: { readonly node: string; readonly report: EngineReport; readonly nowMs: number },
 ): readonly FaultEvent[] {
-  const has = {
+  const isMet = {
     working: isWorking(report),
     inSync: isTrue(report.conditions, "InSync"),
     disksHealthy: isTrue(report.conditions, "DisksHealthy"),
@@ -134,7 +134,7 @@ export function listRepairs(
   return records
     .filter((record) => record.node === node && record.state === "OutOfService")
     .filter(
-      ({ lastAt, code }) => elapsedSince(Date.parse(lastAt), nowMs) >= SETTLE_MS && has[recoveryConditionOf(code)],
+      ({ lastAt, code }) => elapsedSince(Date.parse(lastAt), nowMs) >= SETTLE_MS && isMet[recoveryConditionOf(code)],
     )
     .map(({ component, code }) => {
       return { tag: "repaired", node, component, code } as FaultEvent;

@@ -69,11 +69,11 @@ export function rankHardwareFaults(
   max = HARDWARE_FAULTS_MAX,
 ): readonly HardwareFault[] {
   const ranked = faults.toSorted(
-    (one, other) => Number(other.predictsLoss) - Number(one.predictsLoss) || one.part.localeCompare(other.part),
+    (left, right) => Number(right.predictsLoss) - Number(left.predictsLoss) || left.part.localeCompare(right.part),
   );
   const worstPerKind = ranked.filter((fault) => ranked.find((other) => kindOf(other) === kindOf(fault)) === fault);
   const retained = [...new Set([...worstPerKind, ...ranked])].slice(0, max);
-  return retained.toSorted((one, other) => ranked.indexOf(one) - ranked.indexOf(other));
+  return retained.toSorted((left, right) => ranked.indexOf(left) - ranked.indexOf(right));
 }
 
 /** The record has no incidents: a degraded part has not caused a resync, so it never leads to isolation. */

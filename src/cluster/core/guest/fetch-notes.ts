@@ -46,8 +46,8 @@ export function planFetchNotes(
   const fetches = fetchable.flatMap((disk) =>
     sides
       .filter(({ isOrigin }) => !isOrigin)
-      .map(({ suffix: mark, vmiName: { namespace } }) => {
-        const name = sideName(disk, mark);
+      .map(({ suffix, vmiName: { namespace } }) => {
+        const name = sideName(disk, suffix);
         const ref = { namespace, name };
         return { disk, name, dataVolume: observed.findDataVolume(ref), claim: observed.findClaim(ref) };
       }),

@@ -6,7 +6,7 @@ import { hasJustLostPair, isPairLost } from "./lost-pair.ts";
 import type { Observed } from "./plan-types.ts";
 
 export function chooseGuestName(
-  { protectedVm, previous, sameName: namesakes }: Pick<Observed, "protectedVm" | "previous" | "sameName">,
+  { protectedVm, previous, sameName }: Pick<Observed, "protectedVm" | "previous" | "sameName">,
   findPair: (guest: string) => GuestPair | undefined,
 ): string {
   const fresh = newGuestName(protectedVm.metadata);
@@ -15,12 +15,12 @@ export function chooseGuestName(
   }
   // A status that was restored into another namespace names the original's GuestPair.
   const named = previous?.guest ?? fresh;
-  const isOwn = findPair(named) === undefined || namesakes.pairs.some(({ metadata }) => metadata.name === named);
+  const isOwn = findPair(named) === undefined || sameName.pairs.some(({ metadata }) => metadata.name === named);
   const last = isOwn ? named : fresh;
   // A deletion removes the GuestPair first, and must not continue with another VM's.
   if (isTerminating(protectedVm)) {
     return last;
   }
-  const hadPair = [isPairLost, hasJustLostPair].some((holds) => holds({ pair: undefined, previous }, last));
-  return choosePair(namesakes.pairs, protectedVm.metadata)?.metadata.name ?? (hadPair ? last : fresh);
+  const hadPair = [isPairLost, hasJustLostPair].some((predicate) => predicate({ pair: undefined, previous }, last));
+  return choosePair(sameName.pairs, protectedVm.metadata)?.metadata.name ?? (hadPair ? last : fresh);
 }

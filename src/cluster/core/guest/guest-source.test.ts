@@ -53,17 +53,17 @@ test.each([
   expect(findAnySource(given).tag).toBe("found");
 });
 
-const withCard = (card: Json): Json => ({ spec: { domain: { devices: { interfaces: [{ name: "lan", ...card }] } } } });
+const withNic = (nic: Json): Json => ({ spec: { domain: { devices: { interfaces: [{ name: "lan", ...nic }] } } } });
 const withSidecar = (sidecar: Json): Json => ({
   metadata: { annotations: { "hooks.kubevirt.io/hookSidecars": JSON.stringify([sidecar]) } },
   spec: { domain: {} },
 });
 
 test.each([
-  { hookMode: "NetworkBinding", when: "a bridge", template: withCard({ bridge: {} }) },
-  { hookMode: "NetworkBinding", when: "Twinrun's binding", template: withCard({ binding: { name: "twinrun" } }) },
-  { hookMode: "NetworkBinding", when: "no bridge", template: withCard({ masquerade: {} }), message: [] },
-  { hookMode: "Sidecar", when: "no bridge", template: withCard({ masquerade: {} }) },
+  { hookMode: "NetworkBinding", when: "a bridge", template: withNic({ bridge: {} }) },
+  { hookMode: "NetworkBinding", when: "Twinrun's binding", template: withNic({ binding: { name: "twinrun" } }) },
+  { hookMode: "NetworkBinding", when: "no bridge", template: withNic({ masquerade: {} }), message: [] },
+  { hookMode: "Sidecar", when: "no bridge", template: withNic({ masquerade: {} }) },
   { hookMode: "Sidecar", when: "a sidecar of its own", template: withSidecar({ image: "other" }) },
   { hookMode: "Sidecar", when: "a sidecar's script", template: withSidecar({ configMap: {} }), message: "ConfigMap" },
   {

@@ -2,7 +2,7 @@
 import type { StalledReason } from "../../../api/conditions.ts";
 import { findPresetBlocker } from "../../../api/guest-blockers.ts";
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
-import { isWrittenDisk } from "../../../api/written-disk.ts";
+import { isWritableDisk } from "../../../api/writable-disk.ts";
 import { present } from "../../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
@@ -79,7 +79,7 @@ function readStringMap(value: unknown, ...path: readonly string[]): Readonly<Rec
 }
 
 function findVirtualMachine(observed: Observed, name: string): SourceChoice {
-  const { virtualMachine, conflictingVms: rivals, protectedVm } = observed;
+  const { virtualMachine, conflictingVms, protectedVm } = observed;
   if (virtualMachine === undefined) {
     const message = `there is no VirtualMachine ${name} in the namespace; create it, or reference another one in a new ProtectedVM`;
     return { tag: "stalled", reason: "VirtualMachineNotFound", message };
@@ -87,7 +87,7 @@ function findVirtualMachine(observed: Observed, name: string): SourceChoice {
   if (isVmReplaced(observed)) {
     return { tag: "stalled", reason: "VirtualMachineReplaced", message: formatVmReplaced(observed) };
   }
-  const earlier = rivals.find((other) => isEarlier(other.metadata, protectedVm.metadata));
+  const earlier = conflictingVms.find((other) => isEarlier(other.metadata, protectedVm.metadata));
   if (earlier !== undefined) {
     const message = `${name} is already protected by ProtectedVM ${earlier.metadata.name}; delete one of the two`;
     return { tag: "stalled", reason: "VirtualMachineTaken", message };
@@ -97,9 +97,9 @@ function findVirtualMachine(observed: Observed, name: string): SourceChoice {
 
 type Age = { readonly uid?: string | undefined; readonly creationTimestamp?: string | undefined };
 
-function isEarlier(one: Age, other: Age): boolean {
-  const [first, second] = [one.creationTimestamp ?? "", other.creationTimestamp ?? ""];
-  return first === second ? (one.uid ?? "") < (other.uid ?? "") : first < second;
+function isEarlier(left: Age, right: Age): boolean {
+  const [first, second] = [left.creationTimestamp ?? "", right.creationTimestamp ?? ""];
+  return first === second ? (left.uid ?? "") < (right.uid ?? "") : first < second;
 }
 
 const isVolumeOnClaim = (volume: Json): boolean =>
@@ -138,7 +138,7 @@ export function listReplicatedDisks({ spec }: GuestSource): readonly ReplicatedD
   return readObjects(spec, "domain", "devices", "disks").flatMap((disk) => {
     const name = present(readText(disk, "name"), "a disk has a name");
     const volume = volumes.find((each) => readText(each, "name") === name) ?? {};
-    const isWritable = isWrittenDisk(disk);
+    const isWritable = isWritableDisk(disk);
     const hasKind = (kinds: readonly string[]): boolean => kinds.some((kind) => isJson(volume[kind]));
     const isPodLocal = hasKind(CONFIG_VOLUMES) || (isWritable && hasKind(POD_IMAGES));
     return isPodLocal || (isWritable && isVolumeOnClaim(volume)) ? [{ name, isPodLocal }] : [];

@@ -1,6 +1,6 @@
 /** Combined view of a guest: its two sides, their objects, and the state derived from both agents' reports. */
 import { isTrue } from "../../../api/conditions.ts";
-import type { FaultStatus, SeenFault } from "../../../api/fault.ts";
+import type { FaultStatus, ObservedFault } from "../../../api/fault.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { requestAnnotations } from "../../../api/requests.ts";
@@ -129,7 +129,7 @@ export function listFaults(observed: Observed, sides: readonly PairSide[]): read
   });
 }
 
-const listReportedFaults = ({ report, isUnresponsive }: PairSide): readonly SeenFault[] | undefined =>
+const listReportedFaults = ({ report, isUnresponsive }: PairSide): readonly ObservedFault[] | undefined =>
   report === undefined || isUnresponsive ? undefined : (report.faults ?? []);
 
 /** The last report counts even if the agent is unresponsive, because that does not repair hardware. */
@@ -267,12 +267,9 @@ export const isSideInMaintenance = ({ state }: PairSide): boolean => findMainten
 export const isLost = ({ state }: PairSide, nowMs: number): boolean => isUnavailableFor(state, nowMs, LOSS_GRACE_MS);
 
 /** On a Ready node a future time is the end of the agent's termination grace period. Otherwise it comes from a wrong clock. */
-export const isUnavailableFor = (
-  { node, unavailableSinceMs: awaySinceMs }: NodeState,
-  nowMs: number,
-  ms: number,
-): boolean =>
-  awaySinceMs !== undefined && (isNodeReady(node) ? nowMs - awaySinceMs : elapsedSince(awaySinceMs, nowMs)) >= ms;
+export const isUnavailableFor = ({ node, unavailableSinceMs }: NodeState, nowMs: number, ms: number): boolean =>
+  unavailableSinceMs !== undefined &&
+  (isNodeReady(node) ? nowMs - unavailableSinceMs : elapsedSince(unavailableSinceMs, nowMs)) >= ms;
 
 /** Finds what blocks a switchover to a standby that is in sync. */
 export const findSwitchoverBlocker = (view: PairView): string | undefined =>

@@ -15,7 +15,7 @@ import { readMemorySize, readSockets } from "../objects/guest-size.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { type GuestSource, listReplicatedDisks } from "./guest-source.ts";
 import { readOriginalSpec } from "./original-spec.ts";
-import { encodeFirmware, type GuestIdentity, macAddressOf } from "./twin-template.ts";
+import { encodeFirmware, type GuestIdentity, macAddressOf } from "./replica-template.ts";
 
 type GuestDescription = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
 type Machine = GuestDescription["machine"];

@@ -29,8 +29,8 @@ export function isVmReplaced(observed: Observed): boolean {
   return isReplaced && protectedVm.metadata.annotations?.[OVERWRITE_ANNOTATION] !== uid;
 }
 
-export const readAdoptingGuest = (machine: ClusterObject | undefined): string | undefined =>
-  readText(machine?.spec, "template", "metadata", "annotations", vmiAnnotations.guest);
+export const readAdoptingGuest = (virtualMachine: ClusterObject | undefined): string | undefined =>
+  readText(virtualMachine?.spec, "template", "metadata", "annotations", vmiAnnotations.guest);
 
 const createdAtMs = ({ metadata }: ClusterObject): number => Date.parse(metadata.creationTimestamp ?? "");
 
@@ -38,12 +38,13 @@ const createdAtMs = ({ metadata }: ClusterObject): number => Date.parse(metadata
  * Heuristic for pairs from earlier releases, which record no UID. A VirtualMachine is older than its pair, unless such
  * a release adopted a later one, in which case that one's VMI is already a side.
  */
-function seemsReplaced({ findVmi }: Observed, pair: GuestPair, machine: ClusterObject): boolean {
-  const { namespace = "", name } = machine.metadata;
+function seemsReplaced({ findVmi }: Observed, pair: GuestPair, virtualMachine: ClusterObject): boolean {
+  const { namespace = "", name } = virtualMachine.metadata;
   const vmi = findVmi({ namespace, name });
   const isSide =
-    vmi?.metadata.annotations?.[vmiAnnotations.guest] === pair.spec.guest && createdAtMs(vmi) >= createdAtMs(machine);
-  return !isSide && createdAtMs(machine) > createdAtMs(pair);
+    vmi?.metadata.annotations?.[vmiAnnotations.guest] === pair.spec.guest &&
+    createdAtMs(vmi) >= createdAtMs(virtualMachine);
+  return !isSide && createdAtMs(virtualMachine) > createdAtMs(pair);
 }
 
 export function formatVmReplaced({ virtualMachine }: Observed): string {

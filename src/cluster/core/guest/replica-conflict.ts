@@ -8,9 +8,9 @@ export function findGenerationConflict({
   sides,
   term,
 }: PairView): { readonly reason: "GenerationConflict"; readonly message: string } | undefined {
-  const messages = sides.flatMap(({ report, isUnresponsive: isSilent }) => {
-    const counts = report !== undefined && (!isSilent || report.term >= term);
-    const found = counts ? report.conditions.find(({ reason }) => REASONS.includes(reason)) : undefined;
+  const messages = sides.flatMap(({ report, isUnresponsive }) => {
+    const isRelevant = report !== undefined && (!isUnresponsive || report.term >= term);
+    const found = isRelevant ? report.conditions.find(({ reason }) => REASONS.includes(reason)) : undefined;
     return found === undefined ? [] : [found.message];
   });
   return messages.length === 0

@@ -15,11 +15,8 @@ const REPORT_AGE_MAX_MS = 300_000;
 const SETTLING_MS = 30_000;
 
 /** A report that is newer than the node's failure proves that only the kubelet has failed. */
-const hasFailedSince = (
-  { node, unavailableSinceMs: awaySinceMs = 0 }: NodeState,
-  reportedMs: number,
-  leadingSinceMs = 0,
-): boolean => !isNodeReady(node) && awaySinceMs >= Math.max(reportedMs, leadingSinceMs + SETTLING_MS);
+const hasFailedSince = ({ node, unavailableSinceMs = 0 }: NodeState, reportedMs: number, leadingSinceMs = 0): boolean =>
+  !isNodeReady(node) && unavailableSinceMs >= Math.max(reportedMs, leadingSinceMs + SETTLING_MS);
 
 /** Undefined if the report is current, or there is no primary. */
 export function explainStaleReport(

@@ -8,7 +8,7 @@
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import type { ObjectMeta } from "../../../api/object-meta.ts";
 import type { Json } from "../../../lib/json-merge.ts";
-import type { InstanceOutline } from "./instance-outline.ts";
+import type { InstanceSummary } from "./instance-summary.ts";
 
 export type ClusterObject = {
   readonly apiVersion: string;
@@ -111,7 +111,7 @@ export type VmiInterface = {
 
 export type Vmi = ObjectHead & {
   /** Set only for a VMI that is not a side of a guest. */
-  readonly outline?: InstanceOutline | undefined;
+  readonly outline?: InstanceSummary | undefined;
   /** Only networks, volumes on claims and tolerations are cached, and only for protected guests. */
   readonly spec?: Json | undefined;
   readonly status?: {

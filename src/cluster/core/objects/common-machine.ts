@@ -9,7 +9,7 @@ import type { RunningMachine } from "../../../api/running-machine.ts";
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
 import type { ClusterNode } from "./cluster-objects.ts";
-import type { InstanceOutline } from "./instance-outline.ts";
+import type { InstanceSummary } from "./instance-summary.ts";
 import { canProvideTsc, findTscConflict } from "./node-tsc.ts";
 
 /** The machine that both sides get. A field that is absent is left to KubeVirt, because no node has labels for it. */
@@ -194,7 +194,7 @@ function supportsCpu(node: ClusterNode, { hostModel, cpuFeatures = [] }: Machine
 }
 
 /** Reads the machine model of an unprotected VMI on `node`, as far as KubeVirt reports it. */
-export function readRunningModel({ machineType, cpuModel }: InstanceOutline, node: ClusterNode): MachineModel {
+export function readRunningModel({ machineType, cpuModel }: InstanceSummary, node: ClusterNode): MachineModel {
   const type = machineType !== undefined && isVersioned(machineType) ? machineType : undefined;
   if (cpuModel !== undefined && !cpuModel.startsWith("host-")) {
     return { type, cpuModel };

@@ -7,7 +7,7 @@
  * until no pod uses the original, so a running guest would stay unprotected. Nor are they shared, whatever their access
  * modes, because a pod can mount only claims in its own namespace.
  */
-import { isWrittenDisk } from "../../../api/written-disk.ts";
+import { isWritableDisk } from "../../../api/writable-disk.ts";
 import { type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 
 /**
@@ -20,12 +20,12 @@ const PLAIN_SOURCES: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** `spec` is that of an instance. */
-type Machine = { readonly spec: Json; readonly dataVolumeTemplates: readonly Json[] };
+type VmTemplate = { readonly spec: Json; readonly dataVolumeTemplates: readonly Json[] };
 
 /** The `source` of a DataVolume for each disk that is fetched, by the name of the disk. */
-export function listFetchedDisks({ spec, dataVolumeTemplates }: Machine): ReadonlyMap<string, Json> {
-  const unwritten = readObjects(spec, "domain", "devices", "disks")
-    .filter((disk) => !isWrittenDisk(disk))
+export function listFetchedDisks({ spec, dataVolumeTemplates }: VmTemplate): ReadonlyMap<string, Json> {
+  const readOnlyDisks = readObjects(spec, "domain", "devices", "disks")
+    .filter((disk) => !isWritableDisk(disk))
     .map((disk) => readText(disk, "name"));
   return new Map(
     readObjects(spec, "volumes").flatMap((volume) => {
@@ -35,7 +35,7 @@ export function listFetchedDisks({ spec, dataVolumeTemplates }: Machine): Readon
       const source = readObject(template, "spec", "source");
       // CDI unpacks an archive into files. Fetched as an image, the same address would give another disk.
       const isImage = readText(template, "spec", "contentType") !== "archive";
-      return unwritten.includes(name) && isImage && isPlain(source) ? [[name, source] as const] : [];
+      return readOnlyDisks.includes(name) && isImage && isPlain(source) ? [[name, source] as const] : [];
     }),
   );
 }

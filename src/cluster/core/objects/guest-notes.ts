@@ -67,7 +67,7 @@ export type GuestNotes = {
   readonly blank?: readonly string[] | undefined;
   /** Set while the guest migrates out of its original VMI; see live-protection/core/plan/migration-plan.ts. */
   readonly migration?: MigrationNote | undefined;
-  /** Set after live protection; see cluster/core/guest/running-twin.ts. */
+  /** Set after live protection; see cluster/core/guest/machine-pinning.ts. */
   readonly running?: RunningNote | undefined;
 };
 

@@ -6,7 +6,7 @@ const use = (mibPerSecond: number, difference: Partial<PairTraffic> = {}): PairT
   guest: `guest-${mibPerSecond}`,
   nodes: ["node-a", "node-b"],
   mibPerSecond,
-  isLate: false,
+  exceedsLatencyBound: false,
   peaks: new Map([["node-a", 1_000]]),
   ...difference,
 });
@@ -19,21 +19,21 @@ const isFull = (uses: readonly PairTraffic[], declared?: string): boolean => {
 
 test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readonly declared?: string }>([
   { when: "nobody uses it", uses: [] },
-  { when: "nobody has measured it", uses: [use(900, { isLate: true, peaks: new Map() })] },
+  { when: "nobody has measured it", uses: [use(900, { exceedsLatencyBound: true, peaks: new Map() })] },
   { when: "it carries what it carried before, and nobody waits", uses: [use(900)] },
-  { when: "a guest is late for another reason", uses: [use(100, { isLate: true }), use(50)] },
-  { when: "its guests are elsewhere", uses: [use(900, { isLate: true, nodes: ["node-b", "node-c"] })] },
-  { when: "more is declared than was measured", uses: [use(900, { isLate: true })], declared: "5000" },
+  { when: "a guest is late for another reason", uses: [use(100, { exceedsLatencyBound: true }), use(50)] },
+  { when: "its guests are elsewhere", uses: [use(900, { exceedsLatencyBound: true, nodes: ["node-b", "node-c"] })] },
+  { when: "more is declared than was measured", uses: [use(900, { exceedsLatencyBound: true })], declared: "5000" },
 ])("capacity is available: $when", ({ uses, declared }) => {
   expect(isFull(uses, declared)).toBe(false);
 });
 
 test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readonly declared?: string }>([
-  { when: "a high-traffic guest is late", uses: [use(900, { isLate: true })] },
-  { when: "the neighbour of a high-traffic guest is late", uses: [use(900), use(1, { isLate: true })] },
-  { when: "many together", uses: [use(300), use(200), use(250, { isLate: true })] },
+  { when: "a high-traffic guest is late", uses: [use(900, { exceedsLatencyBound: true })] },
+  { when: "the neighbour of a high-traffic guest is late", uses: [use(900), use(1, { exceedsLatencyBound: true })] },
+  { when: "many together", uses: [use(300), use(200), use(250, { exceedsLatencyBound: true })] },
   { when: "what is declared is used up, though nobody waits yet", uses: [use(400), use(350)], declared: "1000" },
-  { when: "what is declared is no number", uses: [use(900, { isLate: true })], declared: "plenty" },
+  { when: "what is declared is no number", uses: [use(900, { exceedsLatencyBound: true })], declared: "plenty" },
 ])("capacity is exhausted: $when", ({ uses, declared }) => {
   expect(isFull(uses, declared)).toBe(true);
 });

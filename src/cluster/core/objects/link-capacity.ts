@@ -19,7 +19,7 @@ export type PairTraffic = {
   readonly nodes: readonly string[];
   readonly mibPerSecond: number;
   /** True if the guest exceeds its latency bound. */
-  readonly isLate: boolean;
+  readonly exceedsLatencyBound: boolean;
   /** Peak send rate of each node. */
   readonly peaks: ReadonlyMap<string, number>;
 };
@@ -40,7 +40,7 @@ function readLinkUsage(pair: PairLike): PairTraffic {
     guest: pair.metadata.name,
     nodes: listNodesOf(pair),
     mibPerSecond: primary?.traffic?.mibPerSecond ?? 0,
-    isLate:
+    exceedsLatencyBound:
       primary?.conditions.some(({ type, status }) => type === "LatencyWithinBound" && status === "False") === true,
     peaks: new Map(peaks),
   };
@@ -48,12 +48,12 @@ function readLinkUsage(pair: PairLike): PairTraffic {
 
 /** Returns the problem and its remedy for each node whose links are saturated. */
 export function listSaturatedLinks(
-  uses: readonly PairTraffic[],
+  usages: readonly PairTraffic[],
   nodes: readonly ClusterNode[],
 ): ReadonlyMap<string, string> {
   const found = nodes.flatMap((node) => {
     const message = describeSaturation(
-      uses.filter((use) => use.nodes.includes(node.metadata.name)),
+      usages.filter((usage) => usage.nodes.includes(node.metadata.name)),
       node,
     );
     return message === undefined ? [] : [[node.metadata.name, message] as const];
@@ -61,16 +61,16 @@ export function listSaturatedLinks(
   return new Map(found);
 }
 
-function describeSaturation(uses: readonly PairTraffic[], node: ClusterNode): string | undefined {
+function describeSaturation(usages: readonly PairTraffic[], node: ClusterNode): string | undefined {
   const declared = readLinkCapacity(node);
-  const capacity = declared ?? Math.max(0, ...uses.flatMap(({ peaks }) => peaks.get(node.metadata.name) ?? []));
-  const late = uses.find(({ isLate }) => isLate);
-  const used = uses.reduce((sum, { mibPerSecond }) => sum + mibPerSecond, 0);
+  const capacity = declared ?? Math.max(0, ...usages.flatMap(({ peaks }) => peaks.get(node.metadata.name) ?? []));
+  const late = usages.find(({ exceedsLatencyBound }) => exceedsLatencyBound);
+  const used = usages.reduce((sum, { mibPerSecond }) => sum + mibPerSecond, 0);
   const isUnproven = declared === undefined && late === undefined;
   if (capacity === 0 || isUnproven || used <= SHARE_FOR_CHECKPOINTS * capacity) {
     return undefined;
   }
-  const [busiest] = uses.toSorted((one, other) => other.mibPerSecond - one.mibPerSecond);
+  const [busiest] = usages.toSorted((left, right) => right.mibPerSecond - left.mibPerSecond);
   const basis = declared === undefined ? "measured peak" : "declared";
   // The message does not contain the used bandwidth, because that changes all the time.
   return (

@@ -26,8 +26,8 @@ export type Neighbour = {
 };
 
 /** Orders guests oldest first. In a conflict, the older guest wins. */
-export function compareAge({ metadata: one }: NeighbourVm, { metadata: other }: NeighbourVm): number {
-  const [first, second] = [one, other].map(({ creationTimestamp = "", uid = "" }) => `${creationTimestamp} ${uid}`);
+export function compareAge({ metadata: left }: NeighbourVm, { metadata: right }: NeighbourVm): number {
+  const [first, second] = [left, right].map(({ creationTimestamp = "", uid = "" }) => `${creationTimestamp} ${uid}`);
   return (first ?? "").localeCompare(second ?? "");
 }
 

@@ -27,8 +27,8 @@ function buildAgent(ready: { status: "True" | "False"; since: string }, deletion
 }
 
 const isLost = (agents: readonly Pod[]): boolean => {
-  const { unavailableSinceMs: awaySinceMs } = readNodeState("node-a", [node], agents);
-  return awaySinceMs !== undefined && nowMs - awaySinceMs >= LOSS_GRACE_MS;
+  const { unavailableSinceMs } = readNodeState("node-a", [node], agents);
+  return unavailableSinceMs !== undefined && nowMs - unavailableSinceMs >= LOSS_GRACE_MS;
 };
 
 test("a node with a ready agent is available", () => {
@@ -42,9 +42,9 @@ test("a node is lost when its agent has not been ready for longer than the grace
 });
 
 test("an agent that is being replaced has been unavailable only briefly, however long it was ready before", () => {
-  const going = buildAgent({ status: "True", since: bootedAt }, at(35_000));
-  expect(isLost([going])).toBe(false);
-  expect(isLost([going, buildAgent({ status: "False", since: at(-1_000) })])).toBe(false);
+  const terminating = buildAgent({ status: "True", since: bootedAt }, at(35_000));
+  expect(isLost([terminating])).toBe(false);
+  expect(isLost([terminating, buildAgent({ status: "False", since: at(-1_000) })])).toBe(false);
 });
 
 test("a successor that has waited for an hour is available, unless it is not running", () => {

@@ -8,7 +8,7 @@ export function findNodeReport(node: string, agents: readonly Pod[]): NodeReport
     .filter(({ spec }) => spec?.nodeName === node)
     .flatMap(({ status }) => status?.initContainerStatuses ?? [])
     .flatMap(({ name, state }) => (name === NODE_PROBE_CONTAINER ? (state?.terminated ?? []) : []))
-    .toSorted((one, other) => (one.finishedAt ?? "").localeCompare(other.finishedAt ?? ""))
+    .toSorted((left, right) => (left.finishedAt ?? "").localeCompare(right.finishedAt ?? ""))
     .at(-1)?.message;
   return message === undefined ? undefined : parseNodeReport(message);
 }

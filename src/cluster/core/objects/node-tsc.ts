@@ -18,14 +18,14 @@ export function canProvideTsc(node: ClusterNode, frequency: number): boolean {
 
 /** Explains why a VM could not keep its TSC frequency on both nodes; undefined if it can. */
 export function findTscConflict(instanceSpec: Json, first: ClusterNode, second: ClusterNode): string | undefined {
-  const [one, other] = [readFrequency(first), readFrequency(second)];
-  if (one === undefined || other === undefined || isWithinTscTolerance(one, other)) {
+  const [firstHz, secondHz] = [readFrequency(first), readFrequency(second)];
+  if (firstHz === undefined || secondHz === undefined || isWithinTscTolerance(firstHz, secondHz)) {
     return undefined;
   }
   // Without a hint the VM has the frequency of the node on which it boots, and that can be either.
-  const mustScale = needsTscHint(instanceSpec) ? [one > other ? first : second] : [first, second];
+  const mustScale = needsTscHint(instanceSpec) ? [firstHz > secondHz ? first : second] : [first, second];
   const unable = mustScale.find((node) => !isScalable(node));
-  const frequencies = `${one} Hz on ${first.metadata.name} and ${other} Hz on ${second.metadata.name}`;
+  const frequencies = `${firstHz} Hz on ${first.metadata.name} and ${secondHz} Hz on ${second.metadata.name}`;
   return unable && `the TSC frequency is ${frequencies}, and ${unable.metadata.name} has no TSC scaling`;
 }
 

@@ -119,5 +119,7 @@ export const countOccurrences = ({ series, deprecatedCount }: KubeEvent): number
 /** Oldest first. */
 export function sortEvents(events: readonly KubeEvent[]): readonly KubeEvent[] {
   const at = (event: KubeEvent): number => Date.parse(findEventTime(event) ?? "") || 0;
-  return events.toSorted((one, other) => at(one) - at(other) || one.metadata.name.localeCompare(other.metadata.name));
+  return events.toSorted(
+    (left, right) => at(left) - at(right) || left.metadata.name.localeCompare(right.metadata.name),
+  );
 }

@@ -81,12 +81,12 @@ export function maskVm(vm: ProtectedVmView, outage: OperatorOutage | undefined):
     status: {
       ...masked.status,
       ...(history && { history: [{ at: since, ready: false, says: message }, ...history] }),
-      ...(disasterRecovery && { disasterRecovery: addUnobservedLapse(disasterRecovery, since) }),
+      ...(disasterRecovery && { disasterRecovery: addUnobservedPeriod(disasterRecovery, since) }),
     },
   };
 }
 
-function addUnobservedLapse(recovery: DisasterRecoveryStatus, from: string): DisasterRecoveryStatus {
+function addUnobservedPeriod(recovery: DisasterRecoveryStatus, from: string): DisasterRecoveryStatus {
   const { lapses = [] } = recovery;
   return lapses.some(({ until }) => until === undefined)
     ? recovery

@@ -46,11 +46,11 @@ export function findSite(node: ClusterNode, sites: Sites): Site | undefined {
 }
 
 /** Checks that two nodes may host the two sides of one guest. */
-export function canPair(rule: PlacementRule, one: ClusterNode, other: ClusterNode): boolean {
+export function canPair(rule: PlacementRule, first: ClusterNode, second: ClusterNode): boolean {
   if (rule.tag !== "sites") {
     return true;
   }
-  const [site, otherSite] = [findSite(one, rule.sites), findSite(other, rule.sites)];
+  const [site, otherSite] = [findSite(first, rule.sites), findSite(second, rule.sites)];
   return site !== undefined && otherSite !== undefined && site !== otherSite;
 }
 

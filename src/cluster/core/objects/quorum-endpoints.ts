@@ -30,7 +30,7 @@ export function listQuorumEndpoints(slices: readonly EndpointSlice[]): readonly 
     .flatMap((slice) => listSliceEndpoints(slice));
   const live = found.filter(({ rank }) => rank < 2);
   const sorted = (live.length > 0 ? live : found).sort(
-    (one, other) => one.rank - other.rank || compare(one.host, other.host) || one.port - other.port,
+    (left, right) => left.rank - right.rank || compare(left.host, right.host) || left.port - right.port,
   );
   const byKey = new Map(sorted.map(({ host, port }) => [`${host} ${port}`, { host, port }]));
   return [...byKey.values()].slice(0, endpointsCountMax);
@@ -46,4 +46,4 @@ function listSliceEndpoints({ endpoints, ports }: EndpointSlice): (QuorumAddress
   });
 }
 
-const compare = (one: string, other: string): number => (one < other ? -1 : one > other ? 1 : 0);
+const compare = (left: string, right: string): number => (left < right ? -1 : left > right ? 1 : 0);

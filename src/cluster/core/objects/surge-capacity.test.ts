@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { listNodesWithoutSurgeCapacity, readPodRequests, type RequestingPod } from "./surge-capacity.ts";
 
-const wanted = { cpu: 0.1, memory: 256 * 2 ** 20, pods: 1 };
+const required = { cpu: 0.1, memory: 256 * 2 ** 20, pods: 1 };
 const node = { metadata: { name: "node-a" }, status: { allocatable: { cpu: "2", memory: "4Gi", pods: "4" } } };
 const requesting = (cpu: string, memory: string) => ({ resources: { requests: { cpu, memory } } });
 const pod = (spec: RequestingPod["spec"], component?: string): RequestingPod => ({
@@ -16,23 +16,23 @@ const agent = pod(
   { containers: [requesting("100m", "256Mi")], initContainers: [requesting("100m", "256Mi")] },
   "agent",
 );
-const crowded = (...pods: readonly RequestingPod[]) =>
-  listNodesWithoutSurgeCapacity([node], pods.map(readPodRequests), wanted);
+const listFullNodes = (...pods: readonly RequestingPod[]) =>
+  listNodesWithoutSurgeCapacity([node], pods.map(readPodRequests), required);
 
 test("capacity is counted to the last millicore and byte", () => {
-  expect(crowded(agent, guest("1800m", "3584Mi"))).toEqual([]);
-  expect(crowded(agent, guest("1801m", "3584Mi"))).toEqual(["node-a (cpu)"]);
-  expect(crowded(agent, guest("1801m", "3585Mi"))).toEqual(["node-a (cpu, memory)"]);
-  expect(crowded(agent, pod({}), pod({}), pod({}))).toEqual(["node-a (pods)"]);
+  expect(listFullNodes(agent, guest("1800m", "3584Mi"))).toEqual([]);
+  expect(listFullNodes(agent, guest("1801m", "3584Mi"))).toEqual(["node-a (cpu)"]);
+  expect(listFullNodes(agent, guest("1801m", "3585Mi"))).toEqual(["node-a (cpu, memory)"]);
+  expect(listFullNodes(agent, pod({}), pod({}), pod({}))).toEqual(["node-a (pods)"]);
 });
 
 test("a full node without an agent gets no second one", () => {
-  expect(crowded(guest("2", "4Gi"))).toEqual([]);
+  expect(listFullNodes(guest("2", "4Gi"))).toEqual([]);
 });
 
 test("the preflight pod and the successor of an earlier upgrade are not counted", () => {
   const preflight = pod({ containers: [requesting("50m", "96Mi")] }, "upgrade");
-  expect(crowded(agent, agent, preflight, guest("1800m", "3584Mi"))).toEqual([]);
+  expect(listFullNodes(agent, agent, preflight, guest("1800m", "3584Mi"))).toEqual([]);
 });
 
 test("sidecars and overhead add to a pod, and other init containers count only if they need more", () => {

@@ -3,7 +3,7 @@ import type { GuestPairSpec, GuestPairStatus } from "../../../api/guest-pair.ts"
 import type { ProtectedVmConditionType } from "../../../api/conditions.ts";
 import type { LiveProtectionStatus } from "../../../api/live-protection.ts";
 import type { ProtectedVmSpec, ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import { machineNameOf } from "../../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import type { ClusterObject } from "./cluster-objects.ts";
 import type { KubeCondition } from "./object-views.ts";
 
@@ -54,7 +54,7 @@ function listActualNodes(vm: ProtectedVmView): readonly (string | undefined)[] {
 }
 
 /** True for a guest whose VirtualMachine exists independently of its protection. */
-export const isAdopted = (vm: ProtectedVmView): boolean => machineNameOf(vm) !== undefined;
+export const isAdopted = (vm: ProtectedVmView): boolean => virtualMachineNameOf(vm) !== undefined;
 
 /** Status of a replication link, as reported by the operator. */
 export type SideLink = {

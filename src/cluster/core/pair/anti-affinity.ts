@@ -11,13 +11,15 @@ import type { Observed } from "../guest/plan-types.ts";
 /** The nodes to avoid, each with the ProtectedVM that is there. */
 export type AvoidedNodes = ReadonlyMap<string, string>;
 
-export const listAvoidedNodes = (observed: Observed): AvoidedNodes => encode(listOthers(observed));
+export const listAvoidedNodes = (observed: Observed): AvoidedNodes => toAvoidedNodes(listConflictingVms(observed));
 
 /** Lists the nodes to avoid because of older guests. */
 export const listNodesAvoidedForOlderVms = (observed: Observed): AvoidedNodes =>
-  encode(listOthers(observed).filter((other) => compareAge(other.protectedVm, observed.protectedVm) < 0));
+  toAvoidedNodes(
+    listConflictingVms(observed).filter((other) => compareAge(other.protectedVm, observed.protectedVm) < 0),
+  );
 
-function listOthers({ protectedVm, neighbours }: Observed): readonly Neighbour[] {
+function listConflictingVms({ protectedVm, neighbours }: Observed): readonly Neighbour[] {
   return neighbours.filter(
     (other) =>
       !isTerminating(other.protectedVm) &&
@@ -30,7 +32,7 @@ function avoids({ spec }: NeighbourVm, { metadata }: NeighbourVm): boolean {
   return labels.length > 0 && labels.every(([name, value]) => metadata.labels?.[name] === value);
 }
 
-const encode = (others: readonly Neighbour[]): AvoidedNodes =>
+const toAvoidedNodes = (others: readonly Neighbour[]): AvoidedNodes =>
   new Map(
     others.flatMap(({ protectedVm, pair }) =>
       listNodesOf(pair).map((node) => [node, protectedVm.metadata.name] as const),

@@ -49,7 +49,7 @@ export function viewGroup(observed: Observed): Group | undefined {
   const others = observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === name);
   const members = [{ protectedVm, pair }, ...others]
     .filter((each) => !isTerminating(each.protectedVm))
-    .sort((one, other) => compareAge(one.protectedVm, other.protectedVm))
+    .sort((left, right) => compareAge(left.protectedVm, right.protectedVm))
     .flatMap(viewMember);
   const running = members.filter(({ primary }) => primary !== undefined);
   const nodes = findMostCommon((running.length === 0 ? members : running).map((each) => [...each.nodes].sort()));

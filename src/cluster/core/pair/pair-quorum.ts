@@ -24,10 +24,14 @@ export type QuorumPlan = {
 };
 
 export function planNewQuorum(splitSitePair: SplitSitePair | undefined): PairQuorum | undefined {
-  const given = splitSitePair?.spec.quorum;
-  return given === undefined
+  const configured = splitSitePair?.spec.quorum;
+  return configured === undefined
     ? undefined
-    : { preferred: listAddresses(given.preferred), ...encodeAlternate(given.alternate), inForce: "preferred" };
+    : {
+        preferred: listAddresses(configured.preferred),
+        ...encodeAlternate(configured.alternate),
+        inForce: "preferred",
+      };
 }
 
 /** True if new guests would use this quorum. */
@@ -54,21 +58,21 @@ export function planQuorum({ splitSitePair, nowMs }: Observed, { pair, sides, no
   if (known === undefined) {
     return { quorum: undefined, quorumAt: undefined };
   }
-  const present = { ...known, ...findAlternate(known, planNewQuorum(splitSitePair)) };
-  const reachability = sides.flatMap(({ report, isUnresponsive: isSilent }) =>
-    report === undefined || isSilent ? [] : [readReachability(report)],
+  const current = { ...known, ...findAlternate(known, planNewQuorum(splitSitePair)) };
+  const reachability = sides.flatMap(({ report, isUnresponsive }) =>
+    report === undefined || isUnresponsive ? [] : [readReachability(report)],
   );
   const settledForMs = notes.quorumAt === undefined ? Infinity : elapsedSince(Date.parse(notes.quorumAt), nowMs);
-  const inForce = chooseActiveQuorum(present.inForce, reachability, settledForMs);
-  return inForce === present.inForce
-    ? { quorum: present, quorumAt: notes.quorumAt }
-    : { quorum: { ...present, inForce }, quorumAt: new Date(nowMs).toISOString() };
+  const inForce = chooseActiveQuorum(current.inForce, reachability, settledForMs);
+  return inForce === current.inForce
+    ? { quorum: current, quorumAt: notes.quorumAt }
+    : { quorum: { ...current, inForce }, quorumAt: new Date(nowMs).toISOString() };
 }
 
 /** An alternate quorum may be added later; any other change applies only to new guests. */
-function findAlternate(known: PairQuorum, given: PairQuorum | undefined): Pick<PairQuorum, "alternate"> {
-  const isSame = JSON.stringify(given?.preferred) === JSON.stringify(known.preferred);
-  return known.alternate === undefined && isSame ? encodeAlternate(given?.alternate) : {};
+function findAlternate(known: PairQuorum, configured: PairQuorum | undefined): Pick<PairQuorum, "alternate"> {
+  const isSame = JSON.stringify(configured?.preferred) === JSON.stringify(known.preferred);
+  return known.alternate === undefined && isSame ? encodeAlternate(configured?.alternate) : {};
 }
 
 function readReachability({ quorums = [] }: PairReport): QuorumReachability {
@@ -76,8 +80,8 @@ function readReachability({ quorums = [] }: PairReport): QuorumReachability {
   return { preferred: find("preferred"), alternate: find("alternate") };
 }
 
-const encodeAlternate = (given: readonly (string | Address)[] | undefined): Pick<PairQuorum, "alternate"> =>
-  given === undefined ? {} : { alternate: listAddresses(given) };
+const encodeAlternate = (configured: readonly (string | Address)[] | undefined): Pick<PairQuorum, "alternate"> =>
+  configured === undefined ? {} : { alternate: listAddresses(configured) };
 
-const listAddresses = (given: readonly (string | Address)[]): Address[] =>
-  given.flatMap((each) => (typeof each === "string" ? (parseHostPort(each) ?? []) : [each]));
+const listAddresses = (configured: readonly (string | Address)[]): Address[] =>
+  configured.flatMap((each) => (typeof each === "string" ? (parseHostPort(each) ?? []) : [each]));

@@ -4,7 +4,7 @@
  */
 import { isTrue } from "../../../api/conditions.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
-import { FAILBACK_POLICY } from "../../../api/failback-order.ts";
+import { FAILBACK_POLICY } from "../../../api/failback-policy.ts";
 import { present } from "../../../lib/assert.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
@@ -12,7 +12,7 @@ import { findFailbackSpec } from "../guest/courier-view.ts";
 import type { GuestSource } from "../guest/guest-source.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
-import type { GuestIdentity } from "../guest/twin-template.ts";
+import type { GuestIdentity } from "../guest/replica-template.ts";
 import { allowsNamespace } from "../../../api/dr-policy.ts";
 import { pickRecoverySettings } from "../../../api/recovery-schemas.ts";
 

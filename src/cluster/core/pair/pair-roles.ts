@@ -114,13 +114,13 @@ function planStart(view: PairView): RolePlan {
 }
 
 function planHandBack(observed: Observed, view: PairView, node: string): RolePlan {
-  const { primary, isRedundant: isWhole } = view;
+  const { primary, isRedundant } = view;
   // The guest is about to be deleted, so it needs no clients on the other node.
   const unmet =
     observed.protectedVm.spec.virtualMachineRef === undefined
       ? findUnmetFailoverCondition(primary?.report)
       : findSwitchoverBlocker(view);
-  const isPossible = primary !== undefined && primary.node !== node && isWhole && unmet === undefined;
+  const isPossible = primary !== undefined && primary.node !== node && isRedundant && unmet === undefined;
   return isPossible ? requestSwitchover(observed, view, node) : retainRoles(view);
 }
 

@@ -28,10 +28,10 @@ import type { Placement } from "./placement.ts";
 import type { WorkPlan } from "./planned-work.ts";
 import type { DesiredPair, Observed } from "../guest/plan-types.ts";
 import { planFetchNotes } from "../guest/fetch-notes.ts";
-import { planMachineNotes } from "../guest/running-twin.ts";
+import { planMachineNotes } from "../guest/machine-pinning.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-order.ts";
-import { encodeGuestMetadata, type GuestIdentity, macAddressOf } from "../guest/twin-template.ts";
+import { encodeGuestMetadata, type GuestIdentity, macAddressOf } from "../guest/replica-template.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { planLauncherPods } from "./launcher-pods.ts";
 import { findAdmissionBlocker } from "./pair-admission.ts";
@@ -149,7 +149,7 @@ export function encodeNewPair(context: GuestContext, { first, second, machine }:
       origin: nodes[0],
       port,
       machine,
-      virtualMachineUid: readMachineUid(context),
+      virtualMachineUid: readVirtualMachineUid(context),
       launcherPods: {},
       isPending: true,
     },
@@ -159,7 +159,7 @@ export function encodeNewPair(context: GuestContext, { first, second, machine }:
   });
 }
 
-const readMachineUid = ({ source }: GuestContext): string | undefined => source.virtualMachine?.metadata.uid;
+const readVirtualMachineUid = ({ source }: GuestContext): string | undefined => source.virtualMachine?.metadata.uid;
 
 type NewSide = Pick<PairSide, "node" | "isOrigin"> & {
   readonly links: readonly NodeLink[];
@@ -221,7 +221,7 @@ export function encodePair(context: GuestContext, view: PairView, change: PairCh
       startAt: planStartAt(context.observed, view),
       drained: listDrained(view),
       group: planGroupNote(viewGroup(context.observed), view.pair.metadata.name),
-      virtualMachineUid: readMachineUid(context),
+      virtualMachineUid: readVirtualMachineUid(context),
       claims,
       ...planLauncherNotes(context, view, rolePlan),
       takeover: planTakeoverNote(view, context.observed.nowMs),

@@ -65,7 +65,7 @@ export function decidePlacement(input: PlacementInput): Placement {
     return { tag: "stalled", reason: "SitesTooFar", message: rule.latencyProblem };
   }
   const candidates = listCandidates(input);
-  const eligible = candidates.filter(({ blocker: obstacle }) => obstacle === undefined);
+  const eligible = candidates.filter(({ blocker }) => blocker === undefined);
   const nodes = eligible.flatMap(({ node }) => (node === undefined ? [] : [node]));
   if (!nodes.some((one) => nodes.some((other) => one !== other && canPair(rule, one, other)))) {
     return { tag: "stalled", ...explainUnplaceable(input, candidates, eligible) };
@@ -79,9 +79,7 @@ function explainUnplaceable(
   eligible: readonly Candidate[],
 ): { readonly reason: StalledReason; readonly message: string } {
   const missing = formatMissingNodes(rule, candidates, eligible);
-  if (
-    candidates.some(({ name, blocker: obstacle }) => obstacle !== undefined && obstacle === saturatedLinks.get(name))
-  ) {
+  if (candidates.some(({ name, blocker }) => blocker !== undefined && blocker === saturatedLinks.get(name))) {
     return { reason: "LinkFull", message: missing };
   }
   if (group === undefined) {
@@ -111,9 +109,9 @@ function decidePair(
   }
   const own = bootable.find(({ metadata }) => metadata.name === (group?.first ?? current));
   const differences: string[] = [];
-  const firsts = own === undefined ? bootable : [own];
-  for (const [index, first] of firsts.entries()) {
-    const tried = firsts.slice(0, index + 1);
+  const primaryCandidates = own === undefined ? bootable : [own];
+  for (const [index, first] of primaryCandidates.entries()) {
+    const tried = primaryCandidates.slice(0, index + 1);
     for (const second of eligible.filter((other) => !tried.includes(other) && canPair(rule, first, other))) {
       const choice = chooseMachine(instanceSpec, first, second);
       if (choice.tag === "chosen") {
@@ -143,7 +141,7 @@ export function decideReplacement(
   const { rule, nodes } = input;
   const peer = nodes.find(({ metadata }) => metadata.name === survivor);
   return listCandidates(input)
-    .filter(({ blocker: obstacle, name }) => obstacle === undefined && ![lost, survivor, ...excluded].includes(name))
+    .filter(({ blocker, name }) => blocker === undefined && ![lost, survivor, ...excluded].includes(name))
     .flatMap(({ node }) => (node === undefined ? [] : [node]))
     .filter((node) => canHostStandby(node, peer, input.instanceSpec, machine))
     .find((node) => (peer === undefined ? rule.tag !== "sites" : canPair(rule, peer, node)));
@@ -188,7 +186,7 @@ function listNames({ rule, nodes, load }: PlacementInput): readonly string[] {
     nodes
       .filter(matches)
       .map(({ metadata }) => metadata.name)
-      .sort((one, other) => (load.get(one) ?? 0) - (load.get(other) ?? 0) || one.localeCompare(other));
+      .sort((left, right) => (load.get(left) ?? 0) - (load.get(right) ?? 0) || left.localeCompare(right));
   switch (rule.tag) {
     case "nodes":
       return rule.names;
@@ -218,9 +216,7 @@ function formatMissingNodes(
   candidates: readonly Candidate[],
   eligible: readonly Candidate[],
 ): string {
-  const blockers = candidates.flatMap(({ name, blocker: obstacle }) =>
-    obstacle === undefined ? [] : [`${name}: ${obstacle}`],
-  );
+  const blockers = candidates.flatMap(({ name, blocker }) => (blocker === undefined ? [] : [`${name}: ${blocker}`]));
   const listed = blockers.length > 4 ? [...blockers.slice(0, 4), `and ${blockers.length - 4} more`] : blockers;
   const details = listed.length === 0 ? "label more nodes" : listed.join("; ");
   switch (rule.tag) {

@@ -64,7 +64,7 @@ function plan(given: Omit<Case, "when">) {
     isRedundant: isInSync && !isTerminating,
     primary: sides.find(({ node }) => node === runsOn),
   } as unknown as PairView;
-  const briefs = others.map((other): PairSummary => ({
+  const summaries = others.map((other): PairSummary => ({
     guest: "other",
     nodes: ["node-a", "node-b"],
     primary: "node-a",
@@ -79,7 +79,7 @@ function plan(given: Omit<Case, "when">) {
   const observed = {
     nodes,
     agents: [],
-    others: briefs,
+    others: summaries,
     nowMs,
     settings: { renewsLaunchers: renews },
   } as unknown as Observed;

@@ -185,23 +185,20 @@ function findEarlier({ others, nowMs }: Observed, { pair }: PairView, turnAt: st
 
 /** True while the work that started in this turn is in progress. */
 function holdsTurn({ nowMs }: Observed, view: PairView, substitute: ClusterNode | undefined): boolean {
-  const { primary, notes, isRedundant: isWhole, hasShutDown: hasEnded } = view;
-  if (!isFresh(notes.turnAt, nowMs) || isWhole || hasEnded) {
+  const { primary, notes, isRedundant, hasShutDown } = view;
+  if (!isFresh(notes.turnAt, nowMs) || isRedundant || hasShutDown) {
     return false;
   }
   return primary === undefined || substitute !== undefined || peerOf(view, primary).state.blocker === undefined;
 }
 
 /** Finds a maintenance that requires no move: the guest is shut down, never ran, or has only its standby on that node. */
-function findSettled(
-  { sides, primary, hasShutDown: hasEnded, isNew }: PairView,
-  hasMoves: boolean,
-): string | undefined {
+function findSettled({ sides, primary, hasShutDown, isNew }: PairView, hasMoves: boolean): string | undefined {
   const [side, ...more] = sides.filter(isSideInMaintenance);
   const maintenance = findMaintenance(side?.state.node);
   if (side === undefined || maintenance === undefined || more.length > 0 || hasMoves) {
     return undefined;
   }
-  const isElsewhere = hasEnded || isNew || (primary !== undefined && primary !== side);
+  const isElsewhere = hasShutDown || isNew || (primary !== undefined && primary !== side);
   return isElsewhere ? maintenanceIdOf(side.node, maintenance) : undefined;
 }

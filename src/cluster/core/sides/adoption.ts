@@ -1,5 +1,5 @@
 /**
- * Adoption of an existing VirtualMachine as the first side: its template is rewritten (twin-template.ts) and its own
+ * Adoption of an existing VirtualMachine as the first side: its template is rewritten (replica-template.ts) and its own
  * VMI runs the guest. An undo patch is stored in an annotation together with the first change, so the VirtualMachine
  * can be restored whatever happens to the operator.
  *
@@ -18,8 +18,8 @@ import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
-import { buildTwinTemplate, encodeTwinSide, type SidePlan, type StalledProblem } from "./side-template.ts";
-import { encodeInstance } from "../guest/twin-template.ts";
+import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledProblem } from "./side-template.ts";
+import { encodeInstance } from "../guest/replica-template.ts";
 
 /** On a VirtualMachine that is not adopted yet: the time since which only the operator starts it. */
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
@@ -140,7 +140,7 @@ export function planAdoptedInstance(context: GuestContext, view: PairView, { sid
   const desired = encodeAdopted(context, view, { side, shape: shape ?? currentShape });
   const patch = planPatch(virtualMachine, desired, shape === undefined ? "Manual" : "Once");
   return {
-    actions: patch === undefined ? [] : [patchMachine(virtualMachine, patch)],
+    actions: patch === undefined ? [] : [patchVirtualMachine(virtualMachine, patch)],
     waitsFor: `KubeVirt to start VirtualMachine ${virtualMachine.metadata.name}${describeFailure(virtualMachine)}`,
   };
 }
@@ -163,7 +163,7 @@ function encodeAdopted(context: GuestContext, view: PairView, adopted: { side: P
     labels,
     annotations,
     spec: instance,
-  } = encodeInstance(buildTwinTemplate(context, view), encodeTwinSide(adopted, new Map()));
+  } = encodeInstance(buildReplicaTemplate(context, view), buildReplicaOptions(adopted, new Map()));
   const template = readObject(spec, "template");
   // These maps replace the template's, so that removed keys stay removed.
   const metadata = { ...readObject(template, "metadata"), labels, annotations };
@@ -203,8 +203,8 @@ function avoidHalt(spec: Json): Json {
   return wasStopped ? { ...others, runStrategy: "Manual" } : spec;
 }
 
-const patchMachine = (machine: VirtualMachine, patch: Json): Action =>
-  patchAnyVersion(machine, withVersion(patch, machine.metadata.resourceVersion));
+const patchVirtualMachine = (virtualMachine: VirtualMachine, patch: Json): Action =>
+  patchAnyVersion(virtualMachine, withVersion(patch, virtualMachine.metadata.resourceVersion));
 
 function patchAnyVersion({ metadata }: VirtualMachine, patch: Json): Action {
   const name = { namespace: metadata.namespace ?? "", name: metadata.name };
@@ -218,8 +218,8 @@ function withVersion(patch: Json, resourceVersion: string | undefined): Json {
 
 /** Prevents KubeVirt from creating another VMI from the adopted template. Returns undefined if no start is pending. */
 export function planNoRestart(virtualMachine: VirtualMachine): Action | undefined {
-  const isToStart = readText(virtualMachine.spec, "runStrategy") === "Once";
-  return isToStart ? patchMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
+  const isStartPending = readText(virtualMachine.spec, "runStrategy") === "Once";
+  return isStartPending ? patchVirtualMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
 /** True once {@link planHalt} has begun. */
@@ -244,7 +244,9 @@ export function planHalt(observed: Observed, reason: string): readonly Action[] 
   const { namespace = "", name } = virtualMachine.metadata;
   const vmi = findVmi({ namespace, name });
   return [
-    ...(isMarkedForHalt(observed) ? [] : [patchMachine(virtualMachine, { metadata: { annotations }, spec: halted })]),
+    ...(isMarkedForHalt(observed)
+      ? []
+      : [patchVirtualMachine(virtualMachine, { metadata: { annotations }, spec: halted })]),
     ...(vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)]),
   ];
 }
@@ -261,7 +263,7 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
     original === undefined
       ? []
       : [
-          patchMachine(virtualMachine, {
+          patchVirtualMachine(virtualMachine, {
             metadata: {
               annotations: { [ORIGINAL_ANNOTATION]: null, [RESERVED_ANNOTATION]: null, [HALTED_ANNOTATION]: null },
             },

@@ -9,15 +9,15 @@ import { deleteVolume } from "./volumes.ts";
 
 /** Returns undefined unless an import was abandoned. The side's VMI is deleted first, because it holds the claim. */
 export function planFailedFetch(observed: Observed, { notes }: PairView, side: PairSide): SidePlan | undefined {
-  const { vmi, vmiName, suffix: mark } = side;
+  const { vmi, vmiName, suffix } = side;
   const failed = (notes.unfetched ?? [])
-    .filter((name) => hasSideSuffix(name, mark))
+    .filter((name) => hasSideSuffix(name, suffix))
     .flatMap((name) => observed.findDataVolume({ namespace: vmiName.namespace, name }) ?? [])
     .find((dataVolume) => hasFetchFailed(dataVolume, observed.nowMs));
   if (failed === undefined || vmi?.status?.phase === "Running") {
     return undefined;
   }
-  const why = `volume ${failed.metadata.name} cannot be fetched from its URL and is recreated empty`;
-  const action = vmi === undefined ? deleteVolume(failed, why) : deleteInstance(vmi, why);
-  return { actions: isTerminating(vmi ?? failed) ? [] : [action], waitsFor: `a new volume: ${why}` };
+  const reason = `volume ${failed.metadata.name} cannot be fetched from its URL and is recreated empty`;
+  const action = vmi === undefined ? deleteVolume(failed, reason) : deleteInstance(vmi, reason);
+  return { actions: isTerminating(vmi ?? failed) ? [] : [action], waitsFor: `a new volume: ${reason}` };
 }

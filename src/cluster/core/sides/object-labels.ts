@@ -8,7 +8,7 @@ import { type Claim, type DataVolume, isTerminating, type Vmi } from "../objects
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairSide } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
-import { encodeGuestMetadata } from "../guest/twin-template.ts";
+import { encodeGuestMetadata } from "../guest/replica-template.ts";
 import { listSideVolumes } from "./volumes.ts";
 
 export function planMetadataRepair(context: GuestContext, side: PairSide): readonly Action[] {

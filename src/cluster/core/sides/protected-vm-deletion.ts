@@ -86,11 +86,11 @@ function guardUncopiedWrites(observed: Observed, view: PairView): DeletionStep |
 
 /** Undefined if the disks that stay have the guest's data, or can receive it. */
 function planLastCopy(observed: Observed, view: PairView, context: GuestContext | undefined): DeletionStep | undefined {
-  const vmDetail = context && guardOnlyCopy(context, view);
+  const guardStep = context && guardOnlyCopy(context, view);
   const reason =
     findMissingOriginal(observed, view, context) ?? (hasOwnDisks(observed) ? findOutdatedRecord(view) : undefined);
-  if (vmDetail !== undefined || reason === undefined) {
-    return vmDetail;
+  if (guardStep !== undefined || reason === undefined) {
+    return guardStep;
   }
   if (mayDiscard(observed)) {
     return planDiscard(observed, view);
@@ -112,12 +112,12 @@ function planDiscard(observed: Observed, view: PairView): DeletionStep {
 /** If the retained disks were lost or replaced, the other side's volumes are the only copy. */
 function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | undefined {
   const { observed } = context;
-  const { hasShutDown: hasEnded, sides } = view;
+  const { hasShutDown, sides } = view;
   const own = sides.find(({ isOrigin }) => isOrigin);
   if (own === undefined || !bootsNext(view, own) || !hasOwnDisks(observed) || mayDiscard(observed)) {
     return undefined;
   }
-  const start = hasEnded ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and then ` : "";
+  const start = hasShutDown ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and then ` : "";
   const message =
     `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
     `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
@@ -148,10 +148,12 @@ function runsAtOtherSite(view: PairView): boolean {
 
 function planSuperseded(observed: Observed, view: PairView): DeletionStep {
   const reason = "the VM runs at another site";
-  const machine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
-  const halting = machine === undefined ? [] : planHalt(observed, reason);
+  const virtualMachine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
+  const halting = virtualMachine === undefined ? [] : planHalt(observed, reason);
   const vmDetail =
-    machine === undefined ? "" : `; VirtualMachine ${machine.metadata.name} is released as Halted, with stale disks`;
+    virtualMachine === undefined
+      ? ""
+      : `; VirtualMachine ${virtualMachine.metadata.name} is released as Halted, with stale disks`;
   const message = `${reason}, so it is stopped here${vmDetail}`;
   const actions = halting.length === 0 ? [deletePair(view)] : halting;
   return { tag: "remove", actions, message, events: [{ type: "Warning", reason: "Superseded", message }] };
@@ -205,15 +207,17 @@ function mayDiscard(observed: Observed): boolean {
 
 function planHandBackToVm(observed: Observed, guest: string, view: PairView): DeletionStep {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
-  const machine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
-  if (own === undefined || machine === undefined || own.report?.role === "released") {
+  const virtualMachine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
+  if (own === undefined || virtualMachine === undefined || own.report?.role === "released") {
     return planPairDeletion(view);
   }
   if (view.hasShutDown) {
     const last = findLastOwner(view);
     return last === own.node ? planPairDeletion(view) : guardNewerDisks(observed, view, own);
   }
-  return view.isNew || isUnstarted(view, own) ? planUnstarted(machine, view, { own, guest }) : planRelease(view, own);
+  return view.isNew || isUnstarted(view, own)
+    ? planUnstarted(virtualMachine, view, { own, guest })
+    : planRelease(view, own);
 }
 
 const planPairDeletion = (view: PairView): DeletionStep => ({
@@ -236,11 +240,11 @@ function planHandBackToClaims(observed: Observed, view: PairView): DeletionStep 
   return claims.length === 0 ? undefined : { tag: "handBack", node: origin ?? last, message };
 }
 
-function formatHandBackHint({ hasShutDown: hasEnded }: PairView, origin: string | undefined): string {
+function formatHandBackHint({ hasShutDown }: PairView, origin: string | undefined): string {
   if (origin === undefined) {
     return "the node that had it was replaced, so copy the disks yourself (kubectl twinrun export)";
   }
-  return hasEnded
+  return hasShutDown
     ? `annotate the ProtectedVM with ${requestAnnotations.start}=true to move the VM back to ${origin}`
     : `the VM moves back to ${origin} once that replica is in sync (a partially copied claim is unusable)`;
 }
@@ -297,12 +301,12 @@ export const isUnstarted = ({ primary }: PairView, own: PairSide): boolean =>
 
 /** A VMI that no engine ever attached to is still paused, so KubeVirt must recreate it. An unmanaged VMI keeps running. */
 function planUnstarted(
-  machine: VirtualMachine,
+  virtualMachine: VirtualMachine,
   view: PairView,
   { own: { vmi }, guest }: { readonly own: PairSide; readonly guest: string },
 ): DeletionStep {
   const message = "deleting the objects created so far";
-  const noRestart = planNoRestart(machine);
+  const noRestart = planNoRestart(virtualMachine);
   if (noRestart !== undefined) {
     return { tag: "remove", actions: [noRestart], message };
   }

@@ -22,15 +22,15 @@ import { findTscMismatch } from "../guest/pair-tsc.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { listReferences } from "../objects/references.ts";
 import {
-  buildTwinTemplate,
-  encodeTwinSide,
+  buildReplicaTemplate,
+  buildReplicaOptions,
   type MissingVmi,
   type SidePlan,
   type StalledProblem,
 } from "./side-template.ts";
 import { findStartBlocker } from "../pair/start-order.ts";
-import { PLANNED } from "../faults/takeover-track.ts";
-import { encodeGuestMetadata, encodeVmi } from "../guest/twin-template.ts";
+import { SWITCHOVER_CAUSE } from "../faults/takeover-tracker.ts";
+import { encodeGuestMetadata, encodeVmi } from "../guest/replica-template.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 import { describeMisplacedVolume } from "./rebound-volume.ts";
 import { planVolumes } from "./volumes.ts";
@@ -85,8 +85,8 @@ const storageUnusable = (message: string | undefined): StalledProblem | undefine
 
 /** Returns the shape of the VMI that the side needs, or undefined if it needs no new one. */
 function decideShape(view: PairView, side: PairSide): VmiShape | undefined {
-  const { pair, isNew, hasShutDown: hasEnded } = view;
-  if (side.report?.wantedShape !== undefined || hasEnded) {
+  const { pair, isNew, hasShutDown } = view;
+  if (side.report?.wantedShape !== undefined || hasShutDown) {
     return side.report?.wantedShape;
   }
   if (isNew) {
@@ -111,8 +111,8 @@ function findReasonToDelete(view: PairView, side: PairSide, { vmi, desired }: Ex
     return `it has ${vmi.status?.phase === "Failed" ? "failed" : "stopped"} and must be replaced`;
   }
   const startedAs = readShape(vmi);
-  const isOther = startedAs !== desired && isReportNewer(side, vmi);
-  return isOther ? `it was started as ${startedAs}, but the VM needs a ${desired}` : undefined;
+  const hasWrongShape = startedAs !== desired && isReportNewer(side, vmi);
+  return hasWrongShape ? `it was started as ${startedAs}, but the VM needs a ${desired}` : undefined;
 }
 
 const readShape = ({ metadata }: Vmi): string => metadata.annotations?.[vmiAnnotations.startedAs] ?? "something else";
@@ -194,11 +194,11 @@ function planMissing(context: GuestContext, view: PairView, missing: MissingVmi)
   if (side.isVirtualMachine) {
     return planAdoptedInstance(context, view, missing);
   }
-  const twin = encodeTwinSide({ side, shape }, sources);
-  const object = encodeVmi(buildTwinTemplate(context, view), twin);
+  const replica = buildReplicaOptions({ side, shape }, sources);
+  const object = encodeVmi(buildReplicaTemplate(context, view), replica);
   return {
     actions: [...actions, ...copyReferences(context, side), { tag: "createObject", object }],
-    waitsFor: `VirtualMachineInstance ${twin.vmi.namespace}/${twin.vmi.name}`,
+    waitsFor: `VirtualMachineInstance ${replica.vmi.namespace}/${replica.vmi.name}`,
   };
 }
 
@@ -251,7 +251,7 @@ function findStandbyBlocker(context: GuestContext, view: PairView, side: PairSid
  */
 function awaitsManualReprotect({ observed }: GuestContext, { notes, primary, term }: PairView): boolean {
   const takeover = primary?.report?.lastTakeover;
-  const wasLost = notes.inSyncTerm === term || (takeover?.term === term && takeover.cause !== PLANNED);
+  const wasLost = notes.inSyncTerm === term || (takeover?.term === term && takeover.cause !== SWITCHOVER_CAUSE);
   const { protectedVm } = observed;
   return protectedVm.spec.failover.reprotect === "Manual" && !isTerminating(protectedVm) && term > 0 && wasLost;
 }

@@ -4,7 +4,7 @@ import type { VmiShape } from "../../../api/vmi-contract.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import type { Action } from "../guest/plan-types.ts";
-import type { TwinTemplate, TwinSide } from "../guest/twin-template.ts";
+import type { ReplicaTemplate, ReplicaOptions } from "../guest/replica-template.ts";
 
 /** A problem that needs user action. */
 export type StalledProblem = { readonly reason: StalledReason; readonly message: string };
@@ -18,12 +18,15 @@ export type SidePlan = {
 
 export type MissingVmi = { readonly side: PairSide; readonly shape: VmiShape };
 
-export function buildTwinTemplate({ observed, source, identity }: GuestContext, { notes }: PairView): TwinTemplate {
+export function buildReplicaTemplate(
+  { observed, source, identity }: GuestContext,
+  { notes }: PairView,
+): ReplicaTemplate {
   const { hookImage, hookMode } = observed.settings;
   return { source, identity, machine: notes.machine, hook: { image: hookImage, mode: hookMode } };
 }
 
-export function encodeTwinSide({ side, shape }: MissingVmi, volumes: TwinSide["volumes"]): TwinSide {
+export function buildReplicaOptions({ side, shape }: MissingVmi, volumes: ReplicaOptions["volumes"]): ReplicaOptions {
   const hostname = side.state.node?.metadata.labels?.["kubernetes.io/hostname"] ?? side.node;
   return { vmi: side.vmiName, isSecond: side.slot === "second", suffix: side.suffix, hostname, shape, volumes };
 }

@@ -20,7 +20,7 @@ import { FETCHED_ANNOTATION } from "../guest/fetch-notes.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import type { PairSide } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
-import { encodeGuestMetadata, type GuestIdentity } from "../guest/twin-template.ts";
+import { encodeGuestMetadata, type GuestIdentity } from "../guest/replica-template.ts";
 import { isCreatedFor } from "../objects/vm-identity.ts";
 
 export type SideVolume = {
@@ -91,9 +91,9 @@ type VolumePart = {
   readonly waitsFor?: string;
   readonly problem?: string;
 };
-type OneVolume = { readonly volume: SideVolume; readonly original: SideVolume | undefined };
+type VolumeWithOriginal = { readonly volume: SideVolume; readonly original: SideVolume | undefined };
 
-function planVolume(observed: Observed, input: VolumeInput, { volume, original }: OneVolume): VolumePart {
+function planVolume(observed: Observed, input: VolumeInput, { volume, original }: VolumeWithOriginal): VolumePart {
   const { claim: name, isManaged } = volume;
   const present = observed.findDataVolume(name) ?? observed.findClaim(name);
   const usesDataVolume = present === undefined ? isManaged && observed.hasDataVolumes : present.kind === "DataVolume";
@@ -147,7 +147,11 @@ function missingOriginal({ source }: VolumeInput, { namespace, name }: ObjectNam
     : { problem: `there is no PersistentVolumeClaim ${namespace}/${name}, which the VM's spec references` };
 }
 
-function planMissing(observed: Observed, input: VolumeInput, { volume, original }: OneVolume): Partial<VolumePart> {
+function planMissing(
+  observed: Observed,
+  input: VolumeInput,
+  { volume, original }: VolumeWithOriginal,
+): Partial<VolumePart> {
   const { side, identity } = input;
   const storage = observed.protectedVm.spec.storage[side.slot];
   if (volume.template !== undefined) {
@@ -269,10 +273,7 @@ function encodeClaim(replica: ReplicaVolume, identity: GuestIdentity): ClusterOb
  */
 export function planVolumeGarbage(observed: Observed, sides: readonly PairSide[]): readonly Action[] {
   const isInUse = ({ metadata: { namespace, name } }: ClusterObject): boolean =>
-    sides.some(
-      ({ vmiName, suffix: fetchedAnnotation }) =>
-        vmiName.namespace === namespace && hasSideSuffix(name, fetchedAnnotation),
-    );
+    sides.some(({ vmiName, suffix }) => vmiName.namespace === namespace && hasSideSuffix(name, suffix));
   return listOwnedVolumes(observed)
     .filter((object) => !isInUse(object) && object.metadata.deletionTimestamp === undefined)
     .map((object) => deleteVolume(object));

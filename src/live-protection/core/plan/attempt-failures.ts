@@ -1,7 +1,7 @@
 /** Failure handling for migration attempts: reasons to cancel, and the next step after a failed attempt. */
 import { MAX_PAUSE_MS_MAX, type SideLiveProtection } from "../../../api/live-protection.ts";
 import { isFinal, isTerminating, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
-import { fingerprintDevices } from "../../../cluster/core/objects/instance-outline.ts";
+import { fingerprintDevices } from "../../../cluster/core/objects/instance-summary.ts";
 import type { LiveProtectionBlocker, AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
 import { hasFetchFailed } from "../../../cluster/core/guest/fetch-notes.ts";
 import type { GuestSource } from "../../../cluster/core/guest/guest-source.ts";
@@ -135,14 +135,18 @@ const findDeletedTarget = (vmi: Vmi | undefined, node: string): AttemptFailure |
 
 /** QEMU may fail to load the state of a newer version. For images pinned by digest, the check is left to QEMU. */
 function findOlderLauncher(source: Vmi | undefined, target: Vmi | undefined, node: string): AttemptFailure | undefined {
-  const [own, other] = [source, target].map(
+  const [sourceVersion, targetVersion] = [source, target].map(
     (vmi) => /:v?([0-9]+[.][0-9]+)[.][0-9]+[^/:@]*$/.exec(vmi?.status?.launcherContainerImageVersion ?? "")?.[1],
   );
-  if (own === undefined || other === undefined || other.localeCompare(own, "en", { numeric: true }) >= 0) {
+  if (
+    sourceVersion === undefined ||
+    targetVersion === undefined ||
+    targetVersion.localeCompare(sourceVersion, "en", { numeric: true }) >= 0
+  ) {
     return undefined;
   }
   const message =
-    `it runs in a launcher of KubeVirt ${own}, and ${node} has started one of ${other}; ` +
+    `it runs in a launcher of KubeVirt ${sourceVersion}, and ${node} has started one of ${targetVersion}; ` +
     `upgrade KubeVirt, then ${RETRY_HINT}`;
   return { reason: "LauncherOlder", message, sequel: "refuse" };
 }

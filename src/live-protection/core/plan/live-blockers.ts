@@ -1,11 +1,11 @@
 /** Preflight checks for migrating a guest out of its unprotected VMI. A restart avoids all of these blockers. */
 import { isTrue } from "../../../api/conditions.ts";
 import { listGuestBlockers } from "../../../api/guest-blockers.ts";
-import { isWrittenDisk } from "../../../api/written-disk.ts";
+import { isWritableDisk } from "../../../api/writable-disk.ts";
 import { readObjects, readText } from "../../../lib/json-merge.ts";
 import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { listFetchedDisks } from "../../../cluster/core/objects/fetched-disks.ts";
-import { type InstanceOutline, readPluggableParts } from "../../../cluster/core/objects/instance-outline.ts";
+import { type InstanceSummary, readPluggableParts } from "../../../cluster/core/objects/instance-summary.ts";
 import type { LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
 import { type GuestSource, listClaimVolumes } from "../../../cluster/core/guest/guest-source.ts";
 import { findFormerGuest } from "../../../cluster/core/sides/released-vmi.ts";
@@ -34,7 +34,7 @@ function findUncopiedDisk(source: GuestSource): string | undefined {
   const onClaims = listClaimVolumes(source).map((volume) => readText(volume, "name"));
   const fetched = listFetchedDisks(source);
   return readObjects(source.spec, "domain", "devices", "disks")
-    .filter((disk) => !isWrittenDisk(disk))
+    .filter((disk) => !isWritableDisk(disk))
     .map((disk) => readText(disk, "name") ?? "")
     .find((name) => onClaims.includes(name) && !fetched.has(name));
 }
@@ -46,7 +46,7 @@ const differs = (message: string): LiveProtectionBlocker => ({ reason: "Instance
 /** The other side is made from the template, so the guest would lose or gain whatever differs. */
 function findDifference(
   { spec, virtualMachine }: GuestSource,
-  outline: InstanceOutline,
+  outline: InstanceSummary,
 ): LiveProtectionBlocker | undefined {
   const desired = readPluggableParts(spec);
   const device =
@@ -74,7 +74,7 @@ function formatMismatch(what: string, running: readonly string[], desired: reado
     : `it runs without ${what} ${missing} of its VirtualMachine; plug it in, or remove it there`;
 }
 
-function findInstanceBlocker({ cpuModel, isMigrating, isPaused }: InstanceOutline): LiveProtectionBlocker | undefined {
+function findInstanceBlocker({ cpuModel, isMigrating, isPaused }: InstanceSummary): LiveProtectionBlocker | undefined {
   if (cpuModel === "host-passthrough") {
     return {
       reason: "NoTargetNode",

@@ -11,7 +11,7 @@ import { present } from "../../../lib/assert.ts";
 import { isTerminating, type VirtualMachine, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type MachineModel, readRunningModel } from "../../../cluster/core/objects/common-machine.ts";
 import { parseNotes } from "../../../cluster/core/objects/guest-notes.ts";
-import { fingerprintDevices } from "../../../cluster/core/objects/instance-outline.ts";
+import { fingerprintDevices } from "../../../cluster/core/objects/instance-summary.ts";
 import type { LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
 import { readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
 import type { DesiredPair, Observed } from "../../../cluster/core/guest/plan-types.ts";
@@ -39,10 +39,10 @@ export type LiveStart =
 export function decideLiveStart(subject: GuestContext, unmanagedVmi: Vmi, input: PlacementInput): LiveStart {
   const { observed, source } = subject;
   const { uid: instanceUid, name } = unmanagedVmi.metadata;
-  const about = { instanceUid, attempt: countAttempts(observed, unmanagedVmi) };
+  const attemptRef = { instanceUid, attempt: countAttempts(observed, unmanagedVmi) };
   const wait = (waitsFor: string, actions: LivePlan["actions"] = []): LiveStart => ({
     tag: "waiting",
-    plan: { actions, findings: reportPreparing(observed, waitsFor, about), events: [] },
+    plan: { actions, findings: reportPreparing(observed, waitsFor, attemptRef), events: [] },
   });
   const awaited = formatAwaitedInstance(unmanagedVmi);
   if (awaited !== undefined) {
@@ -70,7 +70,7 @@ export function decideLiveStart(subject: GuestContext, unmanagedVmi: Vmi, input:
     : {
         tag: "ready",
         pair: addFirstAttempt(subject, unmanagedVmi, pair),
-        findings: reportPreparing(observed, "the GuestPair", about),
+        findings: reportPreparing(observed, "the GuestPair", attemptRef),
       };
 }
 
@@ -123,8 +123,8 @@ function findPreviousRefusal(observed: Observed, { metadata }: Vmi): Refused | u
   if (reason === undefined || !isSame) {
     return undefined;
   }
-  const about = { instanceUid, attempt, generation };
-  return { tag: "refused", findings: reportRefusal(observed, { reason, message, neededPauseMs }, about) };
+  const attemptRef = { instanceUid, attempt, generation };
+  return { tag: "refused", findings: reportRefusal(observed, { reason, message, neededPauseMs }, attemptRef) };
 }
 
 /** Reports first any blocker that a restart would not fix, so that nobody restarts the guest in vain. */

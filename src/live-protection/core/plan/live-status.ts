@@ -37,14 +37,18 @@ type AttemptRef = Pick<LiveProtectionStatus, "instanceUid" | "attempt" | "genera
 /**
  * With `generation` the refusal lasts until a spec change or a retry request; without, each reconcile evaluates it again.
  */
-export function reportRefusal(observed: Observed, blocker: LiveProtectionBlocker, about: AttemptRef): LiveFindings {
+export function reportRefusal(
+  observed: Observed,
+  blocker: LiveProtectionBlocker,
+  attemptRef: AttemptRef,
+): LiveFindings {
   const { reason, message, neededPauseMs } = blocker;
   const name = observed.protectedVm.spec.virtualMachineRef?.name ?? "";
   const stalledMessage =
     `${name} cannot be protected while it runs: ${message}. A restart protects it: shut it down, or annotate the ` +
     `ProtectedVM with ${ALLOW_RESTART_ANNOTATION}=true`;
   return {
-    liveProtection: encodeLiveStatus(observed, { phase: "Refused", reason, message, neededPauseMs, ...about }),
+    liveProtection: encodeLiveStatus(observed, { phase: "Refused", reason, message, neededPauseMs, ...attemptRef }),
     stalled: { reason: "RestartNeeded", message: stalledMessage },
   };
 }
@@ -56,9 +60,9 @@ export const isRetryRequested = (
 ): boolean => status?.since !== undefined && annotations?.[TRY_AGAIN_ANNOTATION] === status.since;
 
 /** For the time in which no pair has an attempt under way. Such a status names no nodes; see cluster/core/guest/lost-pair.ts. */
-export function reportPreparing(observed: Observed, waitsFor: string, about: AttemptRef): LiveFindings {
+export function reportPreparing(observed: Observed, waitsFor: string, attemptRef: AttemptRef): LiveFindings {
   const message = `waiting for ${waitsFor}`;
-  return { waitsFor, liveProtection: encodeLiveStatus(observed, { phase: "Preparing", message, ...about }) };
+  return { waitsFor, liveProtection: encodeLiveStatus(observed, { phase: "Preparing", message, ...attemptRef }) };
 }
 
 export const attemptFieldsOf = ({ note, source, target }: Migration): Omit<LiveProtectionStatus, "phase"> => ({

@@ -5,7 +5,7 @@ import { encodeNotes, type GuestNotes, NOTES_ANNOTATION } from "../../../cluster
 import type { MigrationNote } from "../../../cluster/core/objects/migration-notes.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, DesiredPair, Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { isApplied } from "../../../cluster/core/pair/pair-spec.ts";
 import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
 

@@ -5,7 +5,7 @@
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { AttemptFailure } from "../../../cluster/core/objects/migration-notes.ts";
 import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
-import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
 import { planVmRestore } from "../../../cluster/core/sides/adoption.ts";
 import { deletePair, planObjectCleanup } from "../../../cluster/core/sides/protected-vm-deletion.ts";
@@ -45,11 +45,11 @@ export function planMigrationTeardown(
   end: AttemptFailure,
 ): LivePlan {
   const { view, note } = migration;
-  const about = { instanceUid: note.instanceUid, attempt: note.number };
+  const attemptRef = { instanceUid: note.instanceUid, attempt: note.number };
   const findings =
     end.sequel === "refuse"
-      ? reportRefusal(observed, end, { ...about, generation: note.generation })
-      : reportPreparing(observed, `the end of the migration, because ${end.message}`, about);
+      ? reportRefusal(observed, end, { ...attemptRef, generation: note.generation })
+      : reportPreparing(observed, `the end of the migration, because ${end.message}`, attemptRef);
   if (note.end === undefined) {
     const notes = { ...view.notes, migration: { ...note, end } };
     return { actions: planMigratingPair(identity, view, { notes }), findings, events: [] };

@@ -33,17 +33,17 @@ import { decideNextStep, findCancellation, findOverdue } from "./attempt-failure
 import { planLauncherPods } from "../../../cluster/core/pair/launcher-pods.ts";
 
 /** `source` is undefined if the VirtualMachine is gone, or cannot be protected any more. */
-export function planMigration(given: MigrationContext, source: GuestSource | undefined): LivePlan {
-  const { observed, migration } = given;
-  if (hasMoved(migration) && !isAbandoned(given)) {
-    return addLateResponses(given, planArrival(given, source));
+export function planMigration(context: MigrationContext, source: GuestSource | undefined): LivePlan {
+  const { observed, migration } = context;
+  if (hasMoved(migration) && !isAbandoned(context)) {
+    return addLateResponses(context, planArrival(context, source));
   }
   const responses = planResponses(observed, migration);
   const { end } = migration.note;
-  const isOver = end !== undefined || hasStayed(migration, observed.nowMs) || isAbandoned(given);
+  const isOver = end !== undefined || hasStayed(migration, observed.nowMs) || isAbandoned(context);
   const nextStep = end ?? (isOver ? decideNextStep(observed, migration, source) : undefined);
   const planNextStep = nextStep?.sequel === "retry" ? planRetry : planMigrationTeardown;
-  const plan = nextStep === undefined ? planAttempt(given, source, responses) : planNextStep(given, nextStep);
+  const plan = nextStep === undefined ? planAttempt(context, source, responses) : planNextStep(context, nextStep);
   return { ...plan, actions: [...responses.actions, ...plan.actions], events: [...responses.events, ...plan.events] };
 }
 
@@ -84,15 +84,15 @@ function planArrival({ observed, identity, migration }: MigrationContext, source
 }
 
 function planAttempt(
-  given: MigrationContext,
+  context: MigrationContext,
   source: GuestSource | undefined,
   { override, rolesAt }: RequestResponses,
 ): LivePlan {
-  const { observed, identity, migration } = given;
+  const { observed, identity, migration } = context;
   const { view, note } = migration;
   const described = decideDescription(migration);
   const known = note.callOff ?? findCancellation(observed, migration, source) ?? described.failure;
-  const target = planTarget(given, known === undefined ? source : undefined);
+  const target = planTarget(context, known === undefined ? source : undefined);
   const waitsFor = target.problem?.message ?? target.waitsFor;
   const callOff = known ?? (waitsFor === undefined ? undefined : findOverdue(observed, migration, waitsFor));
   const notes = {
@@ -104,11 +104,11 @@ function planAttempt(
   };
   return {
     actions: [
-      ...enforceManualStrategy(given),
+      ...enforceManualStrategy(context),
       ...planMigratingPair(identity, view, { notes, override }),
       ...target.actions,
     ],
-    findings: reportAttempt(given, callOff === undefined ? target : cancellationPlan(migration, callOff.message)),
+    findings: reportAttempt(context, callOff === undefined ? target : cancellationPlan(migration, callOff.message)),
     events: [],
   };
 }

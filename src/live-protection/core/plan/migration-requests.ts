@@ -37,20 +37,26 @@ function respondToOverride(migration: Migration, request: string): RequestRespon
   const { view, source, target, sourceReport } = migration;
   if (isOwnedElsewhere(migration)) {
     const message = `the quorum's record gives the VM to ${target.node}, and the migration has ended on ${source.node}`;
-    return close({ type: "Warning", reason: "OverrideRefused", message });
+    return completeRequest({ type: "Warning", reason: "OverrideRefused", message });
   }
   const wasRequested = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined;
   const override = parseOverrideRequest(request);
   if (wasRequested && sourceReport?.phase === "Stayed" && override?.node === source.node) {
     const message = `${override.who} made ${source.node} the owner of the VM: ${override.why}`;
-    return close({ type: "Warning", reason: "OwnerForced", message }, { [LAST_OVERRIDE_ANNOTATION]: request });
+    return completeRequest(
+      { type: "Warning", reason: "OwnerForced", message },
+      { [LAST_OVERRIDE_ANNOTATION]: request },
+    );
   }
   const message = `the VM is in its original VMI on ${source.node}, and no other node has a complete copy`;
-  return close({ type: "Warning", reason: "OverrideRefused", message });
+  return completeRequest({ type: "Warning", reason: "OverrideRefused", message });
 }
 
-const close = (event: PlannedEvent, leaves?: Readonly<Record<string, string>>): RequestResponses => ({
-  actions: [{ tag: "clearRequest", annotation: requestAnnotations.forceOwner, resultAnnotations: leaves }],
+const completeRequest = (
+  event: PlannedEvent,
+  resultAnnotations?: Readonly<Record<string, string>>,
+): RequestResponses => ({
+  actions: [{ tag: "clearRequest", annotation: requestAnnotations.forceOwner, resultAnnotations }],
   events: [event],
   rolesAt: undefined,
 });

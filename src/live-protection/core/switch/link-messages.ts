@@ -16,8 +16,8 @@ import {
   aName,
   anObject,
   aNumber,
-  aText,
-  aTextOf,
+  aString,
+  aStringOf,
   aVariant,
   type ParsedBy,
   parseJsonText,
@@ -41,12 +41,12 @@ const aMessage = aVariant({
   offer: {
     attempt: aName,
     /** See platform/qemu/machine-comparison.ts. */
-    facts: aList(aText, FACTS_MAX),
+    facts: aList(aString, FACTS_MAX),
     disks: aList(anOfferedDisk),
   },
   ready: {},
   /** The target's machine differs. */
-  refused: { message: aTextOf(LINK_TEXT_MAX) },
+  refused: { message: aStringOf(LINK_TEXT_MAX) },
   drain: { bytes: aNumber },
   drained: {},
   /** `stoppedMs` is how long the guest has been paused so far. */

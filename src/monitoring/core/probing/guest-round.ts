@@ -13,7 +13,7 @@ export type ProberResponse = { readonly atMs: number } & (
 );
 
 /** The settings that are compared between rounds. */
-export type RoundSetting = {
+export type RoundSettings = {
   readonly spec: unknown;
   readonly primary: string | undefined;
   readonly from: string | undefined;
@@ -119,7 +119,7 @@ function encodeMeasured(
 }
 
 /** Lists changes that the stats do not show. A change of prober caused by a takeover is not listed separately. */
-export function listRoundChanges(before: RoundSetting | undefined, now: RoundSetting): readonly string[] {
+export function listRoundChanges(before: RoundSettings | undefined, now: RoundSettings): readonly string[] {
   if (before === undefined) {
     return [];
   }

@@ -12,7 +12,7 @@ export type ProberAttempts = {
   readonly refusal?: string | undefined;
 };
 
-export type ProberFacts = {
+export type ProberPlanInput = {
   readonly desired: readonly DesiredProber[];
   /** The pods of the namespace that have the labels of a prober. */
   readonly pods: readonly ProberPod[];
@@ -40,12 +40,12 @@ const isRetryDue = (attempts: ProberAttempts | undefined, nowMs: number): boolea
   elapsedSince(attempts.atMs, nowMs) >= Math.min(BACKOFF_MIN_MS * 2 ** (attempts.count - 1), BACKOFF_MAX_MS);
 
 /** A failed pod stays until the next attempt, so that its error can be read. A tenant's pod of another name is left alone. */
-export function planProbers({ desired, pods, attempts, findNode, nowMs }: ProberFacts): ProberPlan {
+export function planProbers({ desired, pods, attempts, findNode, nowMs }: ProberPlanInput): ProberPlan {
   const isDue = ({ name, node }: DesiredProber): boolean =>
-    explainNode(findNode(node)) === undefined && isRetryDue(attempts.get(name), nowMs);
+    findNodeProblem(findNode(node)) === undefined && isRetryDue(attempts.get(name), nowMs);
   const shouldDelete = (pod: ProberPod): boolean => {
-    const own = desired.find(({ name }) => name === pod.metadata.name);
-    return own === undefined || ((pod.hasEnded || pod.specHash !== own.specHash) && isDue(own));
+    const match = desired.find(({ name }) => name === pod.metadata.name);
+    return match === undefined || ((pod.hasEnded || pod.specHash !== match.specHash) && isDue(match));
   };
   return {
     create: desired.filter((each) => isDue(each) && !pods.some(({ metadata }) => metadata.name === each.name)),
@@ -56,7 +56,7 @@ export function planProbers({ desired, pods, attempts, findNode, nowMs }: Prober
 }
 
 /** Creating a pod on a cordoned node would undo its drain. */
-function explainNode(node: ClusterNode | undefined): string | undefined {
+function findNodeProblem(node: ClusterNode | undefined): string | undefined {
   if (!isTrue(node?.status?.conditions, "Ready")) {
     return "is not ready";
   }
@@ -75,12 +75,12 @@ export type ProberState = Pick<DesiredProber, "namespace" | "name" | "node" | "a
     | { readonly tag: "unusable"; readonly problem: string }
   );
 
-export function listProberStates(facts: ProberFacts): readonly ProberState[] {
-  return facts.desired.map((desired) => {
+export function listProberStates(input: ProberPlanInput): readonly ProberState[] {
+  return input.desired.map((desired) => {
     const { namespace, name, node, attachment } = desired;
     const identity = { namespace, name, node, attachment };
-    const pod = facts.pods.find(({ metadata }) => metadata.name === name);
-    const problem = pod === undefined ? explainAbsence(desired, facts) : explainPod(desired, pod, facts);
+    const pod = input.pods.find(({ metadata }) => metadata.name === name);
+    const problem = pod === undefined ? explainAbsence(desired, input) : explainPod(desired, pod, input);
     return problem === undefined && pod?.host !== undefined
       ? { ...identity, tag: "ready", host: pod.host, address: pod.addresses?.[attachment ?? ""] }
       : { ...identity, tag: "unusable", problem: problem ?? formatStarting(desired) };
@@ -99,8 +99,8 @@ function formatStarting(desired: DesiredProber): string {
 }
 
 /** The remedy precedes the external error text, because the message may be truncated. */
-function explainAbsence({ name, node }: DesiredProber, { attempts, findNode }: ProberFacts): string {
-  const nodeProblem = explainNode(findNode(node));
+function explainAbsence({ name, node }: DesiredProber, { attempts, findNode }: ProberPlanInput): string {
+  const nodeProblem = findNodeProblem(findNode(node));
   if (nodeProblem !== undefined) {
     return `there is no prober on ${node}, which ${nodeProblem}`;
   }
@@ -113,10 +113,10 @@ function explainAbsence({ name, node }: DesiredProber, { attempts, findNode }: P
 const formatReplaced = (node: string, nodeProblem: string | undefined): string =>
   `the prober on ${node} is being replaced${nodeProblem === undefined ? "" : `, and its node ${nodeProblem}`}`;
 
-function explainPod(desired: DesiredProber, pod: ProberPod, { findNode }: ProberFacts): string | undefined {
+function explainPod(desired: DesiredProber, pod: ProberPod, { findNode }: ProberPlanInput): string | undefined {
   const { node, attachment } = desired;
   if (isTerminating(pod) || pod.specHash !== desired.specHash) {
-    return formatReplaced(node, explainNode(findNode(node)));
+    return formatReplaced(node, findNodeProblem(findNode(node)));
   }
   if (pod.host === undefined) {
     return pod.error === undefined

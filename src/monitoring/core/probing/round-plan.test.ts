@@ -41,12 +41,14 @@ test("no prober is assigned more targets than its limit", () => {
   const one = viewShop({ monitoring: { probes } });
   const guests = Array.from({ length: 257 }, (_none, index) => ({ ...one, uid: `uid-${index}` }));
   const { assignments, sources } = plan(guests, [buildProber("node-a", "shop/lan"), buildProber("node-b", "shop/lan")]);
-  expect([...assignments.values()].map((order) => parseProbeAssignment(order).targets.length)).toEqual([1_024, 1_024]);
+  expect([...assignments.values()].map((assignment) => parseProbeAssignment(assignment).targets.length)).toEqual([
+    1_024, 1_024,
+  ]);
   expect([...sources.values()].filter((each) => "problem" in each)).toEqual([{ problem: textWith("1024") }]);
 });
 
 test("only the assigned targets of a response are read", () => {
-  const order = {
+  const assignment = {
     targets: [{ id: "own", address: "192.0.2.10", probe: { name: "a", port: 80, reconnect: false } }],
     paths: [],
   };
@@ -56,7 +58,7 @@ test("only the assigned targets of a response are read", () => {
     targets: [{ id: "other", samples: 0 }, 0, { id: "own", samples }],
     paths: [{ address: "192.0.2.1" }],
   };
-  expect(parseProbeResults(filterAssigned(response, order), "it")).toEqual({
+  expect(parseProbeResults(filterAssigned(response, assignment), "it")).toEqual({
     targets: [{ id: "own", samples: samples.slice(1_000) }],
     paths: [],
   });

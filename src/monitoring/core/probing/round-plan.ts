@@ -8,7 +8,7 @@ import { listServices, type ServiceAddress } from "./service-address.ts";
 
 export type ReadyProber = Extract<ProberState, { tag: "ready" }>;
 
-export type NamespaceFacts = {
+export type ProbingPlanInput = {
   readonly guests: readonly ProbedGuest[];
   readonly probers: readonly ProberState[];
   /** True if the prober did not respond in the previous round. */
@@ -41,12 +41,12 @@ type Target = ProbeAssignment["targets"][number];
 type Draft = { readonly targets: Map<string, Target>; readonly paths: Set<string> };
 
 /** Plans for one namespace, so no assignment contains data of another. */
-export function planProbing(facts: NamespaceFacts): ProbingPlan {
-  const ready = facts.probers.filter((prober) => prober.tag === "ready");
+export function planProbing(input: ProbingPlanInput): ProbingPlan {
+  const ready = input.probers.filter((prober) => prober.tag === "ready");
   const drafts = new Map(
     ready.map((prober): [ReadyProber, Draft] => [prober, { targets: new Map(), paths: new Set() }]),
   );
-  const sources = new Map(facts.guests.map((guest) => [guest, assignGuest(guest, facts, drafts)]));
+  const sources = new Map(input.guests.map((guest) => [guest, assignGuest(guest, input, drafts)]));
   const assignments = [...drafts].map(([prober, { targets, paths }]): [ReadyProber, ProbeAssignment] => [
     prober,
     { targets: [...targets.values()], paths: [...paths] },
@@ -55,16 +55,20 @@ export function planProbing(facts: NamespaceFacts): ProbingPlan {
 }
 
 /** Adds the guest's targets to the draft of the best prober that has capacity for them. */
-function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: ReadonlyMap<ReadyProber, Draft>): ProbeSource {
+function assignGuest(
+  guest: ProbedGuest,
+  input: ProbingPlanInput,
+  drafts: ReadonlyMap<ReadyProber, Draft>,
+): ProbeSource {
   if (guest.problem !== undefined) {
     return { problem: guest.problem };
   }
-  const targets = listTargets(guest, facts);
-  const probers = rankProbers(guest, facts);
+  const targets = listTargets(guest, input);
+  const probers = rankProbers(guest, input);
   for (const prober of probers.filter((each) => each.tag === "ready")) {
     const draft = drafts.get(prober);
     if (draft !== undefined && draft.targets.size + targets.length <= TARGETS_MAX) {
-      const path = prober.node === guest.primary?.node ? undefined : findPath(guest, probers, facts);
+      const path = prober.node === guest.primary?.node ? undefined : findPath(guest, probers, input);
       targets.forEach((target) => draft.targets.set(target.id, target));
       if (path !== undefined) {
         draft.paths.add(path);
@@ -77,7 +81,7 @@ function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: Readonly
 }
 
 /** Prefers the standby's prober. The one on the guest's own node bypasses the network and shares the node's problems. */
-function rankProbers(guest: ProbedGuest, { probers, isUnresponsive }: NamespaceFacts): readonly ProberState[] {
+function rankProbers(guest: ProbedGuest, { probers, isUnresponsive }: ProbingPlanInput): readonly ProberState[] {
   const rank = (prober: ProberState): number => {
     const preference = prober.node === guest.primary?.node ? 2 : Number(!guest.nodes.includes(prober.node));
     return prober.tag === "ready" && isUnresponsive(prober) ? preference + 3 : preference;
@@ -87,18 +91,18 @@ function rankProbers(guest: ProbedGuest, { probers, isUnresponsive }: NamespaceF
     .sort((one, other) => rank(one) - rank(other));
 }
 
-function findPath(guest: ProbedGuest, probers: readonly ProberState[], facts: NamespaceFacts): string | undefined {
+function findPath(guest: ProbedGuest, probers: readonly ProberState[], input: ProbingPlanInput): string | undefined {
   const node = guest.primary?.node ?? "";
   if (guest.network?.attachment === undefined) {
-    return findNodeAddress(facts.findNode(node));
+    return findNodeAddress(input.findNode(node));
   }
   const colocated = probers.find((prober) => prober.node === node);
   return colocated?.tag === "ready" ? colocated.address : undefined;
 }
 
-function listTargets(guest: ProbedGuest, { findService }: NamespaceFacts): readonly Target[] {
+function listTargets(guest: ProbedGuest, { findService }: ProbingPlanInput): readonly Target[] {
   const address = guest.target?.address ?? "";
-  const own = (guest.spec.probes ?? []).map((each) => ({
+  const probeTargets = (guest.spec.probes ?? []).map((each) => ({
     id: formatProbeTargetId(guest, each.name),
     address,
     probe: each,
@@ -109,7 +113,7 @@ function listTargets(guest: ProbedGuest, { findService }: NamespaceFacts): reado
       ? []
       : [{ id: formatServiceTargetId(name), address: found.address, probe: encodeConnect(found.port) }];
   });
-  return [...own, ...services];
+  return [...probeTargets, ...services];
 }
 
 const encodeConnect = (port: number): ProbeSpec => ({ name: "service", port, reconnect: true });

@@ -54,11 +54,12 @@ function hasChangedSignificantly(published: MonitoringStatus, next: MonitoringSt
   const listMs = ({ probes, dependencies = [] }: MonitoringStatus): readonly number[] =>
     [...probes, ...dependencies].map(({ latencyMs = 0 }) => latencyMs);
   const before = listMs(published);
-  const isFar = (ms: number, was = 0): boolean => Math.abs(ms - was) >= Math.max(5, 0.3 * was);
+  const isSignificant = (ms: number, previousMs = 0): boolean =>
+    Math.abs(ms - previousMs) >= Math.max(5, 0.3 * previousMs);
   const hasPercentChanged = next.probes.some(
     ({ withinPercent = 100 }, index) => Math.abs(withinPercent - (published.probes[index]?.withinPercent ?? 100)) >= 5,
   );
-  return hasPercentChanged || listMs(next).some((ms, index) => isFar(ms, before[index]));
+  return hasPercentChanged || listMs(next).some((ms, index) => isSignificant(ms, before[index]));
 }
 
 export function encodeMonitorEvent(effect: MonitorEffect): PlannedEvent {

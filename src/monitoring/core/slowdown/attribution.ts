@@ -7,16 +7,16 @@
  */
 import { type Layer, LAYERS } from "../../../api/monitoring-status.ts";
 import { chargeCheckpoints } from "./checkpoint-time.ts";
-import { chargeDisks, insideMsOf, usualDiskMsOf } from "./disk-time.ts";
+import { chargeDisks, inGuestMsOf, usualDiskMsOf } from "./disk-time.ts";
 import type { LayerCosts } from "./layer-costs.ts";
-import { hidesOwnWork, layerOfOwnWork, worksMore } from "./own-work.ts";
+import { isBaselineSaturated, layerOfGuestLoad, hasCpuUsageIncreased } from "./guest-load.ts";
 import {
   chargeEngineWait,
   chargeQemuWait,
   starvedMsOf,
   contentionFactorOf,
   waitedMsOf,
-  waitsClearlyMore,
+  hasCpuWaitIncreased,
 } from "./cpu-wait-time.ts";
 import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 
@@ -36,7 +36,7 @@ const TWO_CAUSES_SHARE = 0.7;
 const LIMIT_PERIOD_MS = 100;
 
 /** Charges a request's compute time, which grows in proportion to the vCPUs' run queue wait. */
-function chargeComputing(comparison: Comparison): readonly TimePart[] {
+function chargeComputeTime(comparison: Comparison): readonly TimePart[] {
   const { now, before, usual } = comparison;
   if (usual.vcpus === undefined) {
     return [];
@@ -44,8 +44,8 @@ function chargeComputing(comparison: Comparison): readonly TimePart[] {
   // A sleeping request does not compute: its CPU time is at most the guest's CPU time per probe. Without a healthy
   // window all sleep is in the one window, so a request gets only its share among the requests of all clients.
   const perMs = usual === now ? usual.requestsPerMs : usual.probesPerMs;
-  const leftMs = growthOf(insideMsOf(usual), usualDiskMsOf(usual));
-  const runMs = Math.min(leftMs / contentionFactorOf(usual.vcpus), usual.vcpus.run / perMs);
+  const remainingMs = growthOf(inGuestMsOf(usual), usualDiskMsOf(usual));
+  const runMs = Math.min(remainingMs / contentionFactorOf(usual.vcpus), usual.vcpus.run / perMs);
   const addedComputeMs = runMs * growthOf(contentionFactorOf(now.vcpus), contentionFactorOf(before.vcpus));
   // A request cannot have waited longer than the vCPUs did between two probes. Without disk stats its compute time is
   // unknown, so it gets only its share of the waits among the requests of all clients.
@@ -54,11 +54,11 @@ function chargeComputing(comparison: Comparison): readonly TimePart[] {
 }
 
 /** Lists measured delays that may or may not be on a request's path. They explain only the remainder. */
-function listPossible(comparison: Comparison): readonly TimePart[] {
+function listPossibleDelays(comparison: Comparison): readonly TimePart[] {
   const { now, before } = comparison;
   const throttled = Math.min(1, growthOf(now.throttled, before.throttled));
   // vCPUs that are never idle run or wait during every wait of the main thread, so that time is counted already.
-  const mainLoopMs = hidesOwnWork(comparison) ? 0 : waitedMsOf(comparison, "mainLoop", now.requestsPerMs);
+  const mainLoopMs = isBaselineSaturated(comparison) ? 0 : waitedMsOf(comparison, "mainLoop", now.requestsPerMs);
   return [
     // However little a request computes, it waits for the next period if the CPU quota is exhausted.
     { layer: "ProcessorLimit", ms: now.roundTripsCount * throttled * LIMIT_PERIOD_MS },
@@ -76,11 +76,11 @@ function claimForDependency(
   onPath: readonly TimePart[],
 ): readonly TimePart[] {
   // A guest that waits for a dependency uses less CPU. A guest whose load has grown is the cause of its dependency's slowdown.
-  if (worksMore(comparison) && layerOfOwnWork(comparison) !== undefined) {
+  if (hasCpuUsageIncreased(comparison) && layerOfGuestLoad(comparison) !== undefined) {
     return [];
   }
   const extraMs = growthOf(comparison.now.latencyMs, comparison.before.latencyMs);
-  const leftMs = growthOf(extraMs, totalMsOf(onPath));
+  const remainingMs = growthOf(extraMs, totalMsOf(onPath));
   return dependency.flatMap((part) => {
     if (part.layer !== "Dependency") {
       // A dependency behind the guest's own link does not lose more to that link than the guest does.
@@ -88,15 +88,15 @@ function claimForDependency(
     }
     // A request that calls a dependency incurs its full delay. If that does not fit beside the measured delays, there
     // was no call.
-    return 4 * totalMsOf(onPath) >= extraMs && part.ms > 2 * leftMs ? [] : part;
+    return 4 * totalMsOf(onPath) >= extraMs && part.ms > 2 * remainingMs ? [] : part;
   });
 }
 
 function sumByLayer(parts: readonly TimePart[]): readonly LayerShare[] {
   const largestFirst = parts.filter(({ ms }) => ms > 0).toSorted((one, other) => other.ms - one.ms);
   return LAYERS.flatMap((layer) => {
-    const own = largestFirst.filter((part) => part.layer === layer);
-    return own.length === 0 ? [] : [{ ...own[0], layer, ms: totalMsOf(own) }];
+    const layerParts = largestFirst.filter((part) => part.layer === layer);
+    return layerParts.length === 0 ? [] : [{ ...layerParts[0], layer, ms: totalMsOf(layerParts) }];
   }).toSorted((one, other) => other.ms - one.ms);
 }
 
@@ -114,9 +114,9 @@ function chooseCauses([first, second]: readonly LayerShare[], extraMs: number, i
 }
 
 /** Returns true if the node's share exceeds both its normal variation and what the guest's own load could explain. */
-function isNodeProved(comparison: Comparison, share: number): boolean {
+function isNodeContentionConfirmed(comparison: Comparison, share: number): boolean {
   // A busier guest also waits more. If that load is not visible, the threshold is the same as with an unmeasured layer.
-  return waitsClearlyMore(comparison) && (!hidesOwnWork(comparison) || share >= TWO_CAUSES_SHARE);
+  return hasCpuWaitIncreased(comparison) && (!isBaselineSaturated(comparison) || share >= TWO_CAUSES_SHARE);
 }
 
 /** `dependency` is the time that a dependency has lost, if one slowed first. */
@@ -136,11 +136,11 @@ export function attributeSlowdown(
   // Delays on the path of every response come first, then estimates. Each takes only from the remainder.
   const claims: readonly (readonly TimePart[])[] = [
     onPath,
-    [...disks.likely, ...chargeComputing(comparison)],
+    [...disks.likely, ...chargeComputeTime(comparison)],
     claimForDependency(comparison, dependency, onPath),
-    [...checkpoints.further, ...disks.further, ...listPossible(comparison)],
+    [...checkpoints.further, ...disks.further, ...listPossibleDelays(comparison)],
     // The queue inside a guest is not measured, but the saturation of its vCPUs is.
-    [{ layer: layerOfOwnWork(comparison), ms: extraMs }],
+    [{ layer: layerOfGuestLoad(comparison), ms: extraMs }],
   ];
   const parts = claims.reduce((taken, claim) => [...taken, ...fitParts(claim, extraMs - totalMsOf(taken))], []);
   const shares = sumByLayer(parts);
@@ -149,7 +149,7 @@ export function attributeSlowdown(
     shares,
     unexplainedMs: growthOf(extraMs, totalMsOf(shares)),
     causes:
-      shares[0]?.layer === "NodeProcessor" && !isNodeProved(comparison, shares[0].ms / extraMs)
+      shares[0]?.layer === "NodeProcessor" && !isNodeContentionConfirmed(comparison, shares[0].ms / extraMs)
         ? []
         : chooseCauses(shares, extraMs, unmeasured.length === 0),
   };

@@ -1,7 +1,7 @@
 /** Latency from checkpoints: longer output buffering and longer guest pauses. */
-import { insideMsOf, splitDiskRequests } from "./disk-time.ts";
+import { inGuestMsOf, splitDiskRequests } from "./disk-time.ts";
 import type { CheckpointCosts } from "./layer-costs.ts";
-import { pagesFactorOf } from "./own-work.ts";
+import { pagesFactorOf } from "./guest-load.ts";
 import { chargeEngineWait, chargeQemuWait, slowdownFactorOf, starvedMsOf } from "./cpu-wait-time.ts";
 import { chargeLink, claimBacklog, isRemainderDueToLink } from "./standby-time.ts";
 import {
@@ -19,7 +19,7 @@ type Checkpoints = { readonly now: CheckpointCosts; readonly before: CheckpointC
 
 /** A pause waits for the vCPUs to stop and for in-flight disk requests; then the engine copies the pages. */
 function splitPause(comparison: Comparison, { now, before }: Checkpoints): readonly TimePart[] {
-  const slowing = Math.max(
+  const slowdownFactor = Math.max(
     slowdownFactorOf(comparison.now.vcpus, comparison.before.vcpus),
     slowdownFactorOf(comparison.now.mainLoop, comparison.before.mainLoop),
   );
@@ -27,8 +27,8 @@ function splitPause(comparison: Comparison, { now, before }: Checkpoints): reado
   const drains = [...splitDiskRequests(comparison).values()].flat().filter(({ layer }) => layer === "Disk");
   const memoryMs = comparison.usual === comparison.now ? now.copyMs : before.pauseMs * (pagesFactorOf(comparison) - 1);
   return allocateTime(growthOf(now.pauseMs, before.pauseMs), [
-    ...fitParts([...chargeQemuWait(comparison, before.stopMs * (slowing - 1)), ...drains], stopMs),
-    ...chargeQemuWait(comparison, Math.min(growthOf(now.saveMs, before.saveMs), before.saveMs * (slowing - 1))),
+    ...fitParts([...chargeQemuWait(comparison, before.stopMs * (slowdownFactor - 1)), ...drains], stopMs),
+    ...chargeQemuWait(comparison, Math.min(growthOf(now.saveMs, before.saveMs), before.saveMs * (slowdownFactor - 1))),
     chargeEngineWait(comparison, "primary", starvedMsOf(comparison, "primary")),
     { layer: "GuestMemory", ms: memoryMs },
   ]);
@@ -47,9 +47,9 @@ function splitAcknowledgement(comparison: Comparison, { now, before }: Checkpoin
 }
 
 /** A request that comes during a pause waits for half of it on average, and every further pause interrupts its work. */
-function pausedMsOf({ pauseMs, perMs }: CheckpointCosts, insideMs: number): number {
+function pausedMsOf({ pauseMs, perMs }: CheckpointCosts, inGuestMs: number): number {
   const pausedShare = Math.min(0.9, pauseMs * perMs);
-  return (pausedShare * pauseMs) / 2 + (insideMs * pausedShare) / (1 - pausedShare);
+  return (pausedShare * pauseMs) / 2 + (inGuestMs * pausedShare) / (1 - pausedShare);
 }
 
 /**
@@ -61,7 +61,7 @@ function chargeThrottling(
   acknowledgement: readonly TimePart[],
 ): readonly TimePart[] {
   const throttledShare = Math.min(0.9, growthOf(now.throttledShare, before.throttledShare));
-  const ms = (insideMsOf(comparison.usual) * throttledShare) / (1 - throttledShare);
+  const ms = (inGuestMsOf(comparison.usual) * throttledShare) / (1 - throttledShare);
   return pagesFactorOf(comparison) > 1 ? [{ layer: "GuestMemory", ms }] : fitParts(acknowledgement, ms);
 }
 
@@ -69,7 +69,7 @@ function chargeThrottling(
 const CHECKPOINTS_WAITED_MAX = 2;
 
 /** A buffering delay below this multiple of its baseline is within the noise of a busy node. */
-const CLEARLY_LONGER = 3;
+const SIGNIFICANT_DELAY_FACTOR = 3;
 
 /**
  * Attributes checkpoint latency. The output buffering delay (`holdMs`) is a mean over checkpoints, but a response is
@@ -83,17 +83,17 @@ export function chargeCheckpoints(comparison: Comparison): Claims {
   const checkpoints = { now: now.checkpoint, before: before.checkpoint };
   const pause = splitPause(comparison, checkpoints);
   const acknowledgement = splitAcknowledgement(comparison, checkpoints);
-  const held = fitParts(
+  const buffering = fitParts(
     scaleParts([...pause, ...acknowledgement], CHECKPOINTS_WAITED_MAX),
     growthOf(now.holdMs, before.holdMs),
   );
-  const insideMs = insideMsOf(usual);
-  const pausedMs = growthOf(pausedMsOf(now.checkpoint, insideMs), pausedMsOf(before.checkpoint, insideMs));
+  const inGuestMs = inGuestMsOf(usual);
+  const pausedMs = growthOf(pausedMsOf(now.checkpoint, inGuestMs), pausedMsOf(before.checkpoint, inGuestMs));
   const likely = [
-    ...scaleParts(held, now.roundTripsCount),
+    ...scaleParts(buffering, now.roundTripsCount),
     ...scaleParts(pause, pausedMs / Math.max(1e-9, totalMsOf(pause))),
     ...chargeThrottling(comparison, checkpoints, acknowledgement),
   ];
-  const isClearlyLonger = totalMsOf(held) >= (CLEARLY_LONGER - 1) * (before.holdMs ?? 0);
-  return { likely, further: isClearlyLonger ? scaleParts(held, now.roundTripsCount) : [] };
+  const isClearlyLonger = totalMsOf(buffering) >= (SIGNIFICANT_DELAY_FACTOR - 1) * (before.holdMs ?? 0);
+  return { likely, further: isClearlyLonger ? scaleParts(buffering, now.roundTripsCount) : [] };
 }

@@ -3,7 +3,7 @@ import type { Layer } from "../../../api/monitoring-status.ts";
 import type { ThreadLoad } from "./layer-costs.ts";
 import type { SideRole } from "./layer-rates.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
-import { layerOfOwnWork, pagesFactorOf, worksMore } from "./own-work.ts";
+import { layerOfGuestLoad, pagesFactorOf, hasCpuUsageIncreased } from "./guest-load.ts";
 import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
 
 /** A thread that runs less than this fraction of the time is scheduled too rarely for its waits to be meaningful. */
@@ -21,7 +21,7 @@ export const slowdownFactorOf = (now: ThreadLoad | undefined, before: ThreadLoad
 const WAIT_NOISE_FACTOR = 2;
 
 /** Returns true if one of QEMU's threads waits longer for the same work than the node's normal variation explains. */
-export const waitsClearlyMore = ({ now, before }: Pick<Comparison, "now" | "before">): boolean =>
+export const hasCpuWaitIncreased = ({ now, before }: Pick<Comparison, "now" | "before">): boolean =>
   (["vcpus", "mainLoop"] as const).some(
     (thread) => contentionFactorOf(now[thread]) - 1 > WAIT_NOISE_FACTOR * (contentionFactorOf(before[thread]) - 1),
   );
@@ -32,7 +32,7 @@ function excessWaitOf(now: ThreadLoad | undefined, before: ThreadLoad | undefine
 }
 
 /** The kernel counts throttling as waiting too. This is the part of QEMU's added waiting that the limit explains. */
-function limitedPartOf({ now, before }: Comparison): number {
+function throttledFractionOf({ now, before }: Comparison): number {
   const throttled = growthOf(now.throttled, before.throttled);
   // Throttling stops all vCPUs, but the kernel may count that time only once.
   return throttled === 0 ? 0 : Math.min(1, (throttled * now.vcpusCount) / excessWaitOf(now.vcpus, before.vcpus));
@@ -43,14 +43,14 @@ const isQemuMeasured = ({ now, before }: Comparison): boolean =>
 
 /** The scheduler prefers a thread that mostly sleeps. A guest that works more loses that, and crowds out its own other threads. */
 const layerOfContention = (comparison: Comparison): Layer | undefined =>
-  worksMore(comparison) ? layerOfOwnWork(comparison) : "NodeProcessor";
+  hasCpuUsageIncreased(comparison) ? layerOfGuestLoad(comparison) : "NodeProcessor";
 
 /** Divides time that QEMU's threads have waited between the guest's own limit and the other work of the node. */
 export function chargeQemuWait(comparison: Comparison, ms: number): readonly TimePart[] {
   if (!isQemuMeasured(comparison)) {
     return [{ layer: undefined, ms }];
   }
-  const limited = limitedPartOf(comparison);
+  const limited = throttledFractionOf(comparison);
   return [
     { layer: "ProcessorLimit", ms: ms * limited },
     { layer: layerOfContention(comparison), ms: ms * (1 - limited) },
@@ -65,7 +65,7 @@ function layerOfEngineWait(comparison: Comparison): Layer | undefined {
   if (!isQemuMeasured(comparison)) {
     return undefined;
   }
-  const byNode = 1 + (slowdownFactorOf(now.vcpus, before.vcpus) - 1) * (1 - limitedPartOf(comparison));
+  const byNode = 1 + (slowdownFactorOf(now.vcpus, before.vcpus) - 1) * (1 - throttledFractionOf(comparison));
   return byNode ** 2 >= slowdownFactorOf(now.primary.engine, before.primary.engine)
     ? layerOfContention(comparison)
     : "Engine";
@@ -73,7 +73,7 @@ function layerOfEngineWait(comparison: Comparison): Layer | undefined {
 
 export function chargeEngineWait(comparison: Comparison, role: SideRole, ms: number): TimePart {
   // An engine that has several times the pages to copy competes with the guest that changes them.
-  if (worksMore(comparison) && pagesFactorOf(comparison) > 1) {
+  if (hasCpuUsageIncreased(comparison) && pagesFactorOf(comparison) > 1) {
     return { layer: "GuestMemory", ms };
   }
   return { layer: role === "primary" ? layerOfEngineWait(comparison) : "Engine", role, ms };

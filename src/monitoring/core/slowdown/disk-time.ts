@@ -14,7 +14,7 @@ import {
 } from "./time-parts.ts";
 
 /** Time that a request spends inside the guest: its latency minus network round trips and output buffering. */
-export const insideMsOf = ({ latencyMs, roundTripsCount, pathMs = 0, holdMs = 0 }: LayerCosts): number =>
+export const inGuestMsOf = ({ latencyMs, roundTripsCount, pathMs = 0, holdMs = 0 }: LayerCosts): number =>
   Math.max(0, latencyMs - roundTripsCount * (pathMs + holdMs));
 
 const diskLoadOf = ({ primary }: LayerCosts): number =>
@@ -27,7 +27,7 @@ const diskLoadOf = ({ primary }: LayerCosts): number =>
  */
 function spansOf(usual: LayerCosts): { readonly likely: number; readonly most: number } {
   // The hold is a mean over all packets, and a bare acknowledgement is held while its request is still in progress.
-  const fitsMs = Math.max(insideMsOf(usual), usual.latencyMs / 4) / Math.max(1e-9, diskLoadOf(usual));
+  const fitsMs = Math.max(inGuestMsOf(usual), usual.latencyMs / 4) / Math.max(1e-9, diskLoadOf(usual));
   return {
     likely: Math.min(1 / usual.requestsPerMs, fitsMs),
     most: Math.min(3 / usual.requestsPerMs, 1 / usual.probesPerMs, fitsMs),
@@ -85,7 +85,7 @@ export function splitDiskRequests(comparison: Comparison): ReadonlyMap<string, r
 }
 
 /** Growth below this multiple of a disk's usual latency is noise. */
-const CLEARLY_SLOWER = 3;
+const SIGNIFICANT_LATENCY_FACTOR = 3;
 
 /**
  * The number of disk requests per request does not depend on their latency, so it is taken from the usual window.
@@ -95,7 +95,7 @@ export function chargeDisks(comparison: Comparison): Claims {
   const { likely, most } = spansOf(comparison.usual);
   const disks = [...splitDiskRequests(comparison)].map(([disk, parts]) => {
     const { ms = 0, perMs = 0 } = comparison.usual.primary.disks?.get(disk) ?? {};
-    return { parts, perMs, isClearlySlower: totalMsOf(parts) >= CLEARLY_SLOWER * ms };
+    return { parts, perMs, isClearlySlower: totalMsOf(parts) >= SIGNIFICANT_LATENCY_FACTOR * ms };
   });
   return {
     likely: disks.flatMap(({ parts, perMs }) => scaleParts(parts, perMs * likely)),

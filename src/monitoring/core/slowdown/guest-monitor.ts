@@ -4,8 +4,8 @@ import type { DependencyStatus, MonitoringStatus, Slowdown } from "../../../api/
 import { encodeTime } from "../../../lib/encode-time.ts";
 import type { MonitoringRound } from "./monitoring-round.ts";
 import { isTrackSlow, type ProbeTrack, REBASELINE_AFTER_MS } from "./probe-track.ts";
-import { watchProbe } from "./probe-watch.ts";
-import { gradeSlowness } from "./request-window.ts";
+import { evaluateProbe } from "./probe-evaluation.ts";
+import { scoreSlowness } from "./request-window.ts";
 import { readRound, type RoundReading } from "./round-reading.ts";
 import { describeDependency, describeProtectedVm, entryOf } from "./slow-dependency.ts";
 import { findSlowdown, type SlowdownContext } from "./slowdown-finding.ts";
@@ -42,14 +42,14 @@ export function resumeMonitor(status: MonitoringStatus | undefined): GuestMonito
   return { reading: undefined, probes: new Map(probes), services: new Map(), slowdown: status?.slowdown };
 }
 
-type Watched = ReturnType<typeof watchProbe> & KnownProbe & { readonly probe: ProbeSpec };
+type EvaluatedProbe = ReturnType<typeof evaluateProbe> & KnownProbe & { readonly probe: ProbeSpec };
 
-function watchProbes(
+function stepProbes(
   monitor: GuestMonitor,
   round: MonitoringRound,
   reading: RoundReading,
   hasNoOtherCause: boolean,
-): readonly Watched[] {
+): readonly EvaluatedProbe[] {
   const probed = "problem" in round.probed ? undefined : round.probed;
   return (round.spec.probes ?? []).map((probe) => {
     // A different request has a different latency, so editing a probe resets it. Editing only the objective does not.
@@ -59,28 +59,28 @@ function watchProbes(
     return {
       probe,
       request,
-      ...watchProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), hasNoOtherCause }),
+      ...evaluateProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), hasNoOtherCause }),
     };
   });
 }
 
-type Examined = { readonly watched: readonly Watched[]; readonly finding: Slowdown | undefined };
+type Examined = { readonly evaluated: readonly EvaluatedProbe[]; readonly finding: Slowdown | undefined };
 
 /**
  * Slowness with no cause, or only noisy neighbours, may have to last longer to be reported, so the probes are evaluated again.
  */
 function examineProbes(monitor: GuestMonitor, reading: RoundReading, context: SlowdownContext): Examined {
   const examine = (hasNoOtherCause: boolean): Examined => {
-    const watched = watchProbes(monitor, context.round, reading, hasNoOtherCause);
-    const slow = watched.filter(({ track, status }) => isTrackSlow(track) && status.state !== "Unknown");
-    return { watched, finding: findSlowdown(slow, context) };
+    const evaluated = stepProbes(monitor, context.round, reading, hasNoOtherCause);
+    const slow = evaluated.filter(({ track, status }) => isTrackSlow(track) && status.state !== "Unknown");
+    return { evaluated, finding: findSlowdown(slow, context) };
   };
   const examined = examine(false);
   const isInconclusive = examined.finding?.causes.every((cause) => cause === "NodeProcessor") === true;
   return context.ongoing === undefined && isInconclusive ? examine(true) : examined;
 }
 
-function watchDependencies(
+function stepDependencies(
   monitor: GuestMonitor,
   round: MonitoringRound,
   reading: RoundReading,
@@ -94,15 +94,15 @@ function watchDependencies(
     const seen = { samples: entryOf(probed?.services, name), problem: entryOf(round.serviceProblems, name) };
     // The prober connects to a Service directly, so the guest's layers and protection do not affect its latency.
     const serviceReading = { ...reading, rates: new Map(), round: { ...reading.round, isInSync: true } };
-    const { track, status } = watchProbe({ name }, monitor.services.get(name), serviceReading, seen);
+    const { track, status } = evaluateProbe({ name }, monitor.services.get(name), serviceReading, seen);
     services.set(name, track);
     return describeDependency("Service", name, status);
   });
   return { services, dependencies };
 }
 
-function listFailureEffects(monitor: GuestMonitor, watched: readonly Watched[]): readonly MonitorEffect[] {
-  return watched.flatMap(({ probe: { name }, track }): MonitorEffect[] => {
+function listFailureEffects(monitor: GuestMonitor, evaluated: readonly EvaluatedProbe[]): readonly MonitorEffect[] {
+  return evaluated.flatMap(({ probe: { name }, track }): MonitorEffect[] => {
     const wasFailing = monitor.probes.get(name)?.track.failed.isViolated ?? false;
     if (wasFailing === track.failed.isViolated) {
       return [];
@@ -116,14 +116,14 @@ function listFailureEffects(monitor: GuestMonitor, watched: readonly Watched[]):
 }
 
 /** Closes a slowdown, with an explanation if the service has not become faster. */
-function endSlowdown(ongoing: Slowdown, watched: readonly Watched[], atMs: number): Slowdown {
-  const { healthy, recent = [] } = watched.find(({ probe }) => probe.name === ongoing.probe)?.track ?? {};
-  const isUsualNow =
+function endSlowdown(ongoing: Slowdown, evaluated: readonly EvaluatedProbe[], atMs: number): Slowdown {
+  const { healthy, recent = [] } = evaluated.find(({ probe }) => probe.name === ongoing.probe)?.track ?? {};
+  const isNewBaseline =
     atMs - Date.parse(ongoing.since) >= REBASELINE_AFTER_MS &&
-    gradeSlowness(healthy?.latencyMs ?? 0, ongoing.healthyMs ?? Infinity) >= 0.5;
+    scoreSlowness(healthy?.latencyMs ?? 0, ongoing.healthyMs ?? Infinity) >= 0.5;
   const unseen = recent.length <= 1 ? " Its end was not seen: the probe was changed, fails or is not measured." : "";
-  const why = isUsualNow ? " It has lasted for a day, and is the new baseline." : unseen;
-  return { ...ongoing, until: encodeTime(atMs), says: ongoing.says.slice(0, 1_024 - why.length) + why };
+  const suffix = isNewBaseline ? " It has lasted for a day, and is the new baseline." : unseen;
+  return { ...ongoing, until: encodeTime(atMs), says: ongoing.says.slice(0, 1_024 - suffix.length) + suffix };
 }
 
 /** Drops the remedy after a change of node or mode, where it no longer applies. */
@@ -141,28 +141,28 @@ export function stepMonitor(
   round: MonitoringRound,
 ): { readonly monitor: GuestMonitor; readonly status: MonitoringStatus; readonly effects: readonly MonitorEffect[] } {
   const reading = readRound(monitor.reading, round);
-  const { services, dependencies } = watchDependencies(monitor, round, reading);
+  const { services, dependencies } = stepDependencies(monitor, round, reading);
   const before = carrySlowdown(monitor.slowdown, reading);
   const ongoing = ongoingOf(before);
-  const { watched, finding } = examineProbes(monitor, reading, {
+  const { evaluated, finding } = examineProbes(monitor, reading, {
     round,
     services,
     dependencies,
     changes: reading.changes,
     ongoing,
   });
-  const effects = [...listFailureEffects(monitor, watched)];
+  const effects = [...listFailureEffects(monitor, evaluated)];
   let slowdown = finding ?? before;
-  if (ongoing !== undefined && !watched.some(({ track }) => isTrackSlow(track))) {
-    slowdown = endSlowdown(ongoing, watched, round.atMs);
+  if (ongoing !== undefined && !evaluated.some(({ track }) => isTrackSlow(track))) {
+    slowdown = endSlowdown(ongoing, evaluated, round.atMs);
     effects.push({ tag: "slowdownEnded", slowdown });
   } else if (ongoing === undefined && slowdown !== undefined && slowdown !== before) {
     effects.push({ tag: "slowdownBegan", slowdown });
   }
-  const probes = new Map(watched.map(({ probe, request, track }) => [probe.name, { request, track }]));
+  const probes = new Map(evaluated.map(({ probe, request, track }) => [probe.name, { request, track }]));
   const status = {
     at: encodeTime(round.atMs),
-    probes: watched.map((one) => one.status),
+    probes: evaluated.map((one) => one.status),
     ...omitUndefined({ slowdown }),
     ...(dependencies.length === 0 ? {} : { dependencies }),
   };

@@ -5,7 +5,7 @@
  */
 import { blendRates } from "./layer-rates.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
-import { gradeSlowness, type ProbeRound, type RequestWindow } from "./request-window.ts";
+import { scoreSlowness, type ProbeRound, type RequestWindow } from "./request-window.ts";
 
 export type HealthyWindow = RequestWindow & {
   readonly roundsCount: number;
@@ -31,7 +31,7 @@ const DRIFT_ROUNDS = 30_000 / ROUND_MS;
 const FASTER_ROUNDS_MAX = 300_000 / ROUND_MS;
 
 /** Creates a window that contains only `from`, with the weight of `roundsCount` rounds. */
-export function startHealthy(from: RequestWindow, isProtected: boolean, roundsCount: number): HealthyWindow {
+export function createHealthyWindow(from: RequestWindow, isProtected: boolean, roundsCount: number): HealthyWindow {
   const { latencyMs, roundTripsCount, probesPerMs, rates } = from;
   return {
     latencyMs,
@@ -48,23 +48,23 @@ export function startHealthy(from: RequestWindow, isProtected: boolean, roundsCo
 }
 
 /** Adds a round that is outside any slowdown. */
-export function learnRound(healthy: HealthyWindow | undefined, round: ProbeRound): HealthyWindow {
+export function addBaselineRound(healthy: HealthyWindow | undefined, round: ProbeRound): HealthyWindow {
   if (healthy === undefined) {
-    return startHealthy(round, round.isProtected, 1);
+    return createHealthyWindow(round, round.isProtected, 1);
   }
   // A window that a new leader restored from the status gets its stats from the first round.
   if (healthy.probesPerMs === 0) {
-    return startHealthy({ ...round, latencyMs: healthy.latencyMs }, round.isProtected, healthy.roundsCount);
+    return createHealthyWindow({ ...round, latencyMs: healthy.latencyMs }, round.isProtected, healthy.roundsCount);
   }
   // An unprotected guest responds faster than it will with a standby.
   if (healthy.isProtected && !round.isProtected) {
     return healthy;
   }
-  const isFaster = round.latencyMs < healthy.latencyMs / 2 && gradeSlowness(healthy.latencyMs, round.latencyMs) >= 1;
+  const isFaster = round.latencyMs < healthy.latencyMs / 2 && scoreSlowness(healthy.latencyMs, round.latencyMs) >= 1;
   const fasterCount = isFaster ? healthy.fasterCount + 1 : 0;
   // A service that stays twice as fast for as long as its earlier history was either still starting then, or has been fixed.
   if (fasterCount >= Math.min(healthy.roundsCount - healthy.fasterCount, FASTER_ROUNDS_MAX) && isFaster) {
-    return startHealthy(round, round.isProtected, Math.min(healthy.roundsCount, HEALTHY_ROUNDS_MIN));
+    return createHealthyWindow(round, round.isProtected, Math.min(healthy.roundsCount, HEALTHY_ROUNDS_MIN));
   }
   return { ...blendRound(healthy, round), fasterCount };
 }

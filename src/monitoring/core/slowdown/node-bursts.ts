@@ -1,8 +1,8 @@
 /** Detection of CPU bursts from noisy neighbours, which can be mistaken for a slowdown or for the cause of a later one. */
 import { type HealthyWindow, VARIANCE_ROUNDS_MIN } from "./healthy-window.ts";
 import { type LayerCosts, measureCosts } from "./layer-costs.ts";
-import { slowdownFactorOf, contentionFactorOf, waitsClearlyMore } from "./cpu-wait-time.ts";
-import { gradeSlowness, joinRounds, poolRequests, type ProbeRound } from "./request-window.ts";
+import { slowdownFactorOf, contentionFactorOf, hasCpuWaitIncreased } from "./cpu-wait-time.ts";
+import { scoreSlowness, joinRounds, poolRequests, type ProbeRound } from "./request-window.ts";
 
 /** Above this factor the vCPUs wait longer than they run, so the neighbours determine most of a request's latency. */
 const CONTENDED_FACTOR = 2;
@@ -17,7 +17,7 @@ export function mayBeBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow
 }
 
 /** A burst is over when no more than this part of its added waiting is left. */
-const OVER_SHARE = 0.1;
+const BURST_END_FRACTION = 0.1;
 
 const waitOf = ({ vcpus, mainLoop }: LayerCosts): number => (vcpus?.wait ?? NaN) + (mainLoop?.wait ?? NaN);
 
@@ -29,10 +29,10 @@ export function dropPastBurst(rounds: readonly ProbeRound[], healthy: HealthyWin
   const before = measureCosts(healthy);
   const costs = rounds.map(measureCosts);
   const addedOf = (now: LayerCosts): number => waitOf(now) - waitOf(before);
-  const peak = Math.max(0, ...costs.filter((now) => waitsClearlyMore({ now, before })).map(addedOf));
+  const peak = Math.max(0, ...costs.filter((now) => hasCpuWaitIncreased({ now, before })).map(addedOf));
   // A round without stats does not show that the burst is over.
-  const later = rounds.slice(costs.findLastIndex((now) => !(addedOf(now) <= OVER_SHARE * peak)) + 1);
+  const later = rounds.slice(costs.findLastIndex((now) => !(addedOf(now) <= BURST_END_FRACTION * peak)) + 1);
   // The first request that ends after a burst may have lost its time during the burst, but the last one of a round has not.
-  const hasOutlasted = gradeSlowness(poolRequests(later).at(-1) ?? 0, healthy.latencyMs) >= 1;
+  const hasOutlasted = scoreSlowness(poolRequests(later).at(-1) ?? 0, healthy.latencyMs) >= 1;
   return peak > 0 && hasOutlasted ? later : rounds;
 }

@@ -1,12 +1,12 @@
 /** State of one probe: its last rounds, its healthy window, and whether it is slow, late or failing. */
 import type { ProbeSpec } from "../../../api/monitoring.ts";
 import type { ProbeSample } from "../../api/prober-protocol.ts";
-import { HEALTHY_ROUNDS_MIN, type HealthyWindow, learnRound, startHealthy } from "./healthy-window.ts";
+import { HEALTHY_ROUNDS_MIN, type HealthyWindow, addBaselineRound, createHealthyWindow } from "./healthy-window.ts";
 import type { LayerRates } from "./layer-rates.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { emptyTally, type RequestTally, tallyRound } from "./request-tally.ts";
-import { gradeSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
-import { findOnset, hasSpedUp, isElevated, listSuspects } from "./slowness.ts";
+import { scoreSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } from "./request-window.ts";
+import { findOnset, hasLatencyRecovered, isElevated, listElevatedRounds } from "./slowness.ts";
 
 export type ProbeTrack = {
   /** The rounds of the last minute in which a request was completed or pending, oldest first. */
@@ -37,7 +37,7 @@ export type TrackInput = {
   readonly hasNoOtherCause: boolean;
 };
 
-export const freshTrack: ProbeTrack = {
+export const emptyTrack: ProbeTrack = {
   recent: [],
   healthy: undefined,
   learntUntilMs: -Infinity,
@@ -51,7 +51,7 @@ export const freshTrack: ProbeTrack = {
 };
 
 const RECENT_ROUNDS = 60_000 / ROUND_MS;
-const FAILED_IN_A_ROW_MAX = 3;
+const CONSECUTIVE_FAILURES_MAX = 3;
 /** Required success rate of a probe without an objective. */
 const DEFAULT_SUCCESS_PERCENT = 90;
 /** A slowdown that lasts a full day becomes the new baseline, unless it misses the objective. */
@@ -86,7 +86,7 @@ function recordFailures(track: ProbeTrack, { atMs, samples, objective }: TrackIn
   const failed = tallyRound(track.failed, counted, objective?.percent ?? DEFAULT_SUCCESS_PERCENT);
   return {
     ...track,
-    failed: failedInARowCount >= FAILED_IN_A_ROW_MAX ? { ...failed, isViolated: true } : failed,
+    failed: failedInARowCount >= CONSECUTIVE_FAILURES_MAX ? { ...failed, isViolated: true } : failed,
     failedInARowCount,
     failingSinceMs: lastSuccessIndex < 0 ? (track.failingSinceMs ?? atMs) : undefined,
     lastFailure: failures.at(-1)?.failure?.message ?? track.lastFailure,
@@ -100,13 +100,13 @@ const isSuccess = ({ failure, isPending }: ProbeSample): boolean => failure === 
 function createRound({ recent }: ProbeTrack, timed: readonly ProbeSample[], input: TrackInput): ProbeRound {
   const succeeded = timed.filter(isSuccess);
   const ended = timed.filter(({ isPending }) => isPending !== true);
-  const hanging = timed.findLast(({ isPending }) => isPending === true);
-  const all = hanging === undefined ? ended : [...ended, hanging];
+  const pending = timed.findLast(({ isPending }) => isPending === true);
+  const all = pending === undefined ? ended : [...ended, pending];
   const startsMs = all.map(({ ageMs, ms }) => input.atMs - ageMs - ms);
   return {
     fromMs: Math.min(...startsMs),
     requestsMs: ended.map(({ ms }) => ms),
-    hangingMs: hanging?.ms,
+    hangingMs: pending?.ms,
     startsMs,
     latencyMs: trimmedMeanOf(all.map(({ ms }) => ms)),
     roundTripsCount:
@@ -123,7 +123,7 @@ function listTimed(track: ProbeTrack, samples: readonly ProbeSample[], atMs: num
   // A hanging request may yet turn out to be a usual one of a service that always takes seconds.
   const isOverdue = ({ failure, isPending, ms }: ProbeSample): boolean =>
     (failure === undefined ? isPending === true : failure.code === "TimedOut") &&
-    gradeSlowness(ms, track.healthy?.latencyMs ?? 0) >= 1;
+    scoreSlowness(ms, track.healthy?.latencyMs ?? 0) >= 1;
   return samples.filter((sample) => isSuccess(sample) || (isKnown && isOverdue(sample)));
 }
 
@@ -134,14 +134,14 @@ function listCounted(samples: readonly ProbeSample[]): readonly ProbeSample[] {
 }
 
 /** Takes the rounds that began before `beforeMs` into the healthy window, but none that missed the objective on average. */
-function learnBefore(track: ProbeTrack, beforeMs: number, { objective }: TrackInput): ProbeTrack {
+function updateBaseline(track: ProbeTrack, beforeMs: number, { objective }: TrackInput): ProbeTrack {
   const due = track.recent.filter(({ fromMs }) => fromMs > track.learntUntilMs && fromMs < beforeMs);
   const good = due.filter(
     ({ latencyMs, probesPerMs }) => probesPerMs > 0 && latencyMs <= (objective?.latencyMs ?? Infinity),
   );
   return {
     ...track,
-    healthy: good.reduce(learnRound, track.healthy),
+    healthy: good.reduce(addBaselineRound, track.healthy),
     learntUntilMs: due.at(-1)?.fromMs ?? track.learntUntilMs,
   };
 }
@@ -155,33 +155,36 @@ function findUncertainSinceMs(recent: readonly ProbeRound[], newest: ProbeRound,
   return isElevated(newest.requestsMs.at(-1) ?? 0, healthy) ? newest.fromMs : Infinity;
 }
 
-function watchForSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
+function detectSlowdown(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
   const { healthy, recent } = track;
   if (healthy === undefined || healthy.roundsCount < HEALTHY_ROUNDS_MIN) {
-    return learnBefore(track, Infinity, input);
+    return updateBaseline(track, Infinity, input);
   }
-  const suspects = listSuspects(recent, healthy).filter(({ fromMs }) => fromMs > track.learntUntilMs);
+  const suspects = listElevatedRounds(recent, healthy).filter(({ fromMs }) => fromMs > track.learntUntilMs);
   const slowSinceMs = suspects.length === 0 ? undefined : findOnset(suspects, healthy, input);
   if (slowSinceMs !== undefined) {
     // The usual rounds from before the onset must not count towards its end.
     return { ...track, slowSinceMs, recent: suspects };
   }
-  return learnBefore(track, findUncertainSinceMs(recent, newest, healthy), input);
+  return updateBaseline(track, findUncertainSinceMs(recent, newest, healthy), input);
 }
 
-function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
+function detectRecovery(track: ProbeTrack, newest: ProbeRound, input: TrackInput): ProbeTrack {
   const { healthy, recent, slowSinceMs = input.atMs } = track;
   const ended = { ...track, slowSinceMs: undefined, learntUntilMs: newest.fromMs };
   if (healthy === undefined) {
     return ended;
   }
-  if (hasSpedUp(recent, healthy)) {
+  if (hasLatencyRecovered(recent, healthy)) {
     // Mild, transient slowness is normal variation. If it were never learned, it would be reported every time.
     const mildMs = Math.min(2 * healthy.latencyMs, input.objective?.latencyMs ?? Infinity);
-    return { ...ended, healthy: recent.filter(({ latencyMs }) => latencyMs <= mildMs).reduce(learnRound, healthy) };
+    return {
+      ...ended,
+      healthy: recent.filter(({ latencyMs }) => latencyMs <= mildMs).reduce(addBaselineRound, healthy),
+    };
   }
   return input.atMs - slowSinceMs >= REBASELINE_AFTER_MS && !track.late.isViolated
-    ? { ...ended, healthy: startHealthy(joinRounds(recent), input.isProtected, recent.length) }
+    ? { ...ended, healthy: createHealthyWindow(joinRounds(recent), input.isProtected, recent.length) }
     : track;
 }
 
@@ -205,10 +208,10 @@ export function stepTrack(before: ProbeTrack, input: TrackInput): ProbeTrack {
     late: objective === undefined ? emptyTally : tallyRound(counted.late, lateness, objective.percent),
   };
   if (track.slowSinceMs !== undefined) {
-    return watchForEnd(track, round, input);
+    return detectRecovery(track, round, input);
   }
   // Protection costs time. A guest that was known only without a standby has not slowed down by getting one.
   return input.isProtected && track.healthy?.isProtected === false
-    ? watchForSlowdown({ ...track, healthy: undefined, recent: [round] }, round, input)
-    : watchForSlowdown(track, round, input);
+    ? detectSlowdown({ ...track, healthy: undefined, recent: [round] }, round, input)
+    : detectSlowdown(track, round, input);
 }

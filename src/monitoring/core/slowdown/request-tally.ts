@@ -2,8 +2,8 @@
 import { ROUND_MS } from "./monitoring-round.ts";
 import { sumOf } from "./request-window.ts";
 
-type Counted = { readonly atMs: number; readonly count: number; readonly badCount: number };
-export type RequestTally = { readonly rounds: readonly Counted[]; readonly isViolated: boolean };
+type RoundCounts = { readonly atMs: number; readonly count: number; readonly badCount: number };
+export type RequestTally = { readonly rounds: readonly RoundCounts[]; readonly isViolated: boolean };
 
 export const emptyTally: RequestTally = { rounds: [], isViolated: false };
 
@@ -18,32 +18,32 @@ const GOOD_IN_A_ROW_MIN = 15;
 /** If this many bad requests were expected and none occurred, the probability of coincidence is under 1 %. */
 const MISSING_BAD_MIN = 5;
 
-export const countRequests = (rounds: readonly Counted[]): number => sumOf(rounds.map(({ count }) => count));
-export const countBad = (rounds: readonly Counted[]): number => sumOf(rounds.map(({ badCount }) => badCount));
-const allowedOf = (rounds: readonly Counted[], percent: number): number =>
+export const countRequests = (rounds: readonly RoundCounts[]): number => sumOf(rounds.map(({ count }) => count));
+export const countBad = (rounds: readonly RoundCounts[]): number => sumOf(rounds.map(({ badCount }) => badCount));
+const errorBudgetOf = (rounds: readonly RoundCounts[], percent: number): number =>
   (Math.max(countRequests(rounds), REQUESTS_MIN) * (100 - percent)) / 100;
 
-function violates(rounds: readonly Counted[], percent: number): boolean {
+function violates(rounds: readonly RoundCounts[], percent: number): boolean {
   const bad = rounds.filter(({ badCount }) => badCount > 0);
   const last = rounds.slice(-OUTAGE_ROUNDS);
   const isOutage = last.length === OUTAGE_ROUNDS && countBad(last) === countRequests(last);
-  return isOutage || (bad.length > 1 && countBad(bad) >= BAD_MIN && countBad(bad) > allowedOf(rounds, percent));
+  return isOutage || (bad.length > 1 && countBad(bad) >= BAD_MIN && countBad(bad) > errorBudgetOf(rounds, percent));
 }
 
-function hasRecovered(rounds: readonly Counted[], percent: number): boolean {
-  const lastBadAt = rounds.findLastIndex(({ badCount }) => badCount > 0);
-  const goodCount = countRequests(rounds.slice(lastBadAt + 1));
-  if (lastBadAt < 0) {
+function hasRecovered(rounds: readonly RoundCounts[], percent: number): boolean {
+  const lastBadIndex = rounds.findLastIndex(({ badCount }) => badCount > 0);
+  const goodCount = countRequests(rounds.slice(lastBadIndex + 1));
+  if (lastBadIndex < 0) {
     return goodCount >= GOOD_IN_A_ROW_MIN;
   }
-  const firstBadAt = rounds.findIndex(({ badCount }) => badCount > 0);
-  const badShare = countBad(rounds) / countRequests(rounds.slice(firstBadAt, lastBadAt + 1));
+  const firstBadIndex = rounds.findIndex(({ badCount }) => badCount > 0);
+  const badShare = countBad(rounds) / countRequests(rounds.slice(firstBadIndex, lastBadIndex + 1));
   const hasStopped = goodCount >= GOOD_IN_A_ROW_MIN && goodCount * badShare >= MISSING_BAD_MIN;
-  return hasStopped || (rounds.length === ROUNDS_MAX && countBad(rounds) <= allowedOf(rounds, percent) / 2);
+  return hasStopped || (rounds.length === ROUNDS_MAX && countBad(rounds) <= errorBudgetOf(rounds, percent) / 2);
 }
 
 /** Counts a round. `percent` of the requests have to be good. */
-export function tallyRound(tally: RequestTally, round: Counted, percent: number): RequestTally {
+export function tallyRound(tally: RequestTally, round: RoundCounts, percent: number): RequestTally {
   if (round.count === 0) {
     return tally;
   }

@@ -27,7 +27,7 @@ const EXTRA_MS_MIN = 15;
 const EXTRA_SHARE_MIN = 0.4;
 
 /** Scores `latencyMs` against the baseline: 1 or more is a slowdown. */
-export const gradeSlowness = (latencyMs: number, healthyMs: number): number =>
+export const scoreSlowness = (latencyMs: number, healthyMs: number): number =>
   (latencyMs - healthyMs) / Math.max(EXTRA_MS_MIN, EXTRA_SHARE_MIN * healthyMs);
 
 export const sumOf = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0);
@@ -35,8 +35,8 @@ const meanOf = (values: readonly number[]): number => sumOf(values) / Math.max(1
 
 /** The mean without the slowest and the fastest 5 %, and from eight values on without at least one of each. */
 export function trimmedMeanOf(values: readonly number[]): number {
-  const cut = values.length < 8 ? 0 : Math.max(1, Math.floor(values.length / 20));
-  return meanOf(cut === 0 ? values : values.toSorted((one, other) => one - other).slice(cut, -cut));
+  const trimCount = values.length < 8 ? 0 : Math.max(1, Math.floor(values.length / 20));
+  return meanOf(trimCount === 0 ? values : values.toSorted((one, other) => one - other).slice(trimCount, -trimCount));
 }
 
 /** The lower median; undefined without values. */

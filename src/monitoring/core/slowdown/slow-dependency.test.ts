@@ -10,7 +10,7 @@ const WAITING = { latencyMs: 280 };
 /** Guests that each depend on one other, and know its findings of the round before. */
 function connect(needs: Readonly<Record<string, string | undefined>>): {
   guest: (name: string) => SyntheticGuest;
-  advance: (seconds: number, circumstances: Readonly<Record<string, Conditions>>) => void;
+  advance: (seconds: number, conditions: Readonly<Record<string, Conditions>>) => void;
 } {
   const guests = Object.entries(needs).map(([name, protectedVm]) => {
     const dependsOn = protectedVm === undefined ? [] : [{ protectedVm }];
@@ -18,10 +18,10 @@ function connect(needs: Readonly<Record<string, string | undefined>>): {
   });
   return {
     guest: (name) => present(new Map(guests).get(name), name),
-    advance: (seconds, circumstances) => {
+    advance: (seconds, conditions) => {
       for (let passed = 0; passed < seconds; passed += 5) {
         const dependencies = Object.fromEntries(guests.map(([name, { status }]) => [name, status]));
-        guests.forEach(([name, guest]) => guest.run(5, circumstances[name], (round) => ({ ...round, dependencies })));
+        guests.forEach(([name, guest]) => guest.run(5, conditions[name], (round) => ({ ...round, dependencies })));
       }
     },
   };
@@ -129,13 +129,13 @@ test("a dependency is not blamed for what may lie below both, unless its cause i
 test.each([{ a: "b", b: "a" }, { a: "b", b: "c", c: "a" }, { a: "a" }])("the cycle %j ends, and stays so", (needs) => {
   const { guest, advance } = connect(needs);
   const all = { a: WAITING, b: WAITING, c: WAITING };
-  const listSentences = (): readonly string[] => Object.keys(needs).map((name) => guest(name).slowdown.says);
+  const listMessages = (): readonly string[] => Object.keys(needs).map((name) => guest(name).slowdown.says);
   advance(60, all);
-  const sentences = listSentences();
+  const messages = listMessages();
   expect(guest("a").slowdown.causes).toEqual([]);
   for (let round = 0; round < 5; round += 1) {
     advance(5, all);
-    expect(listSentences()).toEqual(sentences);
+    expect(listMessages()).toEqual(messages);
   }
 });
 

@@ -8,7 +8,7 @@ import type {
 } from "../../../api/monitoring-status.ts";
 import { type MonitoringRound, ROUND_MS } from "./monitoring-round.ts";
 import type { ProbeTrack } from "./probe-track.ts";
-import { gradeSlowness } from "./request-window.ts";
+import { scoreSlowness } from "./request-window.ts";
 import { isSlower, latestMsOf } from "./track-status.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
@@ -48,7 +48,12 @@ function findingsOf(round: MonitoringRound, name: string): MonitoringStatus | un
 }
 
 /** `nowMs` is the latency of the last seconds. A slowdown that fades keeps its finding, but no longer delays others. */
-function followSlowdown(name: string, slowdown: Slowdown, own: string, nowMs: number): SlowDependency | undefined {
+function followSlowdown(
+  name: string,
+  slowdown: Slowdown,
+  guestName: string,
+  nowMs: number,
+): SlowDependency | undefined {
   // A dependency without a healthy window was always as slow.
   const { causes, shares, latencyMs, healthyMs = latencyMs, remedy } = slowdown;
   const subject = shares.find(({ layer }) => layer === causes[0])?.subject;
@@ -56,25 +61,25 @@ function followSlowdown(name: string, slowdown: Slowdown, own: string, nowMs: nu
   const clientsMs = shares.find(({ layer }) => layer === "ClientLink")?.ms ?? 0;
   const found = {
     chain: [name],
-    extraMs: (gradeSlowness(nowMs, healthyMs) >= 1 ? latencyMs : Math.min(latencyMs, nowMs)) - healthyMs - clientsMs,
+    extraMs: (scoreSlowness(nowMs, healthyMs) >= 1 ? latencyMs : Math.min(latencyMs, nowMs)) - healthyMs - clientsMs,
     cause: subject,
     layer: causes[0],
     shares,
     remedy,
   };
-  return causes[0] === "Dependency" && subject !== undefined ? followChain(found, subject, own) : found;
+  return causes[0] === "Dependency" && subject !== undefined ? followChain(found, subject, guestName) : found;
 }
 
 /** `subject` is the dependency's own chain of dependencies. */
-function followChain(found: SlowDependency, subject: string, own: string): SlowDependency | undefined {
+function followChain(found: SlowDependency, subject: string, guestName: string): SlowDependency | undefined {
   const [names = "", ...cause] = subject.split(": ");
   const chain = [...found.chain, ...names.split(ARROW)];
-  if (!chain.includes(own)) {
+  if (!chain.includes(guestName)) {
     return { ...found, chain, cause: cause.length === 0 ? undefined : cause.join(": ") };
   }
   // Guests that wait for one another must agree on where the cycle ends, or their findings would flap in each round.
-  const cycle = chain.slice(0, chain.indexOf(own));
-  return cycle.every((other) => own < other)
+  const cycle = chain.slice(0, chain.indexOf(guestName));
+  return cycle.every((other) => guestName < other)
     ? undefined
     : { ...found, chain: cycle, cause: undefined, remedy: undefined };
 }

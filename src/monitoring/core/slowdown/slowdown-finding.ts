@@ -10,7 +10,7 @@ import { dropPastBurst } from "./node-bursts.ts";
 import type { ProbeTrack } from "./probe-track.ts";
 import { listChangesNearOnset, type RecordedChange } from "./recent-changes.ts";
 import {
-  gradeSlowness,
+  scoreSlowness,
   joinRounds,
   poolRequests,
   type ProbeRound,
@@ -22,7 +22,7 @@ import { chooseRemedy } from "./slowdown-remedy.ts";
 import { formatShareSubject, formatSlowdownMessage } from "./slowdown-messages.ts";
 import { isElevated, isSlowRound } from "./slowness.ts";
 import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
-import { sharedMsOf, toTenths } from "./track-status.ts";
+import { attributableMsOf, toTenths } from "./track-status.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export type SlowProbe = { readonly probe: ProbeSpec; readonly track: ProbeTrack };
@@ -51,11 +51,15 @@ function joinSlowRounds(rounds: readonly ProbeRound[], sinceMs: number): Request
 }
 
 /** Selecting only slow rounds adds a bias that no layer explains, so milder ones count too. */
-function widen(slow: readonly ProbeRound[], all: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
-  const raised = all.filter(({ latencyMs }) => isElevated(latencyMs, healthy));
+function includeElevatedRounds(
+  slow: readonly ProbeRound[],
+  all: readonly ProbeRound[],
+  healthy: HealthyWindow,
+): readonly ProbeRound[] {
+  const elevated = all.filter(({ latencyMs }) => isElevated(latencyMs, healthy));
   const isSlow = (rounds: readonly ProbeRound[]): boolean =>
-    gradeSlowness(trimmedMeanOf(poolRequests(rounds)), healthy.latencyMs) >= 1;
-  return raised.length > slow.length && isSlow(raised) && isSlow(raised.slice(1)) ? raised : slow;
+    scoreSlowness(trimmedMeanOf(poolRequests(rounds)), healthy.latencyMs) >= 1;
+  return elevated.length > slow.length && isSlow(elevated) && isSlow(elevated.slice(1)) ? elevated : slow;
 }
 
 /** A missed objective began with the first late request that still counts. */
@@ -77,7 +81,7 @@ function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
   if (rounds.length === 0 || (!isNew && (rounds.length < 2 || rounds.at(-1) !== recent.at(-1)))) {
     return undefined;
   }
-  const window = joinSlowRounds(usual === undefined ? rounds : widen(rounds, since, usual), sinceMs);
+  const window = joinSlowRounds(usual === undefined ? rounds : includeElevatedRounds(rounds, since, usual), sinceMs);
   return { ...slow, window, ...chooseBaseline(window, healthy, limitMs), sinceMs };
 }
 
@@ -87,7 +91,7 @@ function chooseBaseline(
   usual: HealthyWindow | undefined,
   limitMs: number,
 ): Pick<Evidence, "healthy" | "isOccasional"> {
-  const isSlower = usual !== undefined && gradeSlowness(latencyMs, usual.latencyMs) >= 0.75;
+  const isSlower = usual !== undefined && scoreSlowness(latencyMs, usual.latencyMs) >= 0.75;
   return {
     healthy: isSlower ? usual : undefined,
     isOccasional: !isSlower && latencyMs <= limitMs && limitMs < Infinity,
@@ -158,7 +162,7 @@ function explain(
     since: encodeTime(sinceMs),
     ...roundTimes(evidence, listShares(attribution, round, dependency), attribution.unexplainedMs),
     causes,
-    ...listFacts(missing, listChangesNearOnset(ongoing?.changes ?? [], recorded, sinceMs)),
+    ...omitEmptyLists(missing, listChangesNearOnset(ongoing?.changes ?? [], recorded, sinceMs)),
     ...omitUndefined({ remedy }),
   };
   const objective = probe.objective && { latencyMs: probe.objective.latencyMs, isOccasional };
@@ -175,7 +179,7 @@ function roundTimes(
     latencyMs: toTenths(window.latencyMs),
     ...(healthy === undefined ? {} : { healthyMs: toTenths(healthy.latencyMs) }),
   };
-  const fit = (ms: number): number => Math.min(toTenths(ms), sharedMsOf(times));
+  const fit = (ms: number): number => Math.min(toTenths(ms), attributableMsOf(times));
   return {
     ...times,
     shares: shares.map((share) => ({ ...share, ms: fit(share.ms) })).filter(({ ms }) => ms > 0),
@@ -183,7 +187,7 @@ function roundTimes(
   };
 }
 
-function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unmeasured" | "changes"> {
+function omitEmptyLists(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unmeasured" | "changes"> {
   return {
     ...(unmeasured.length === 0 ? {} : { unmeasured }),
     ...(changes.length === 0 ? {} : { changes }),
@@ -195,9 +199,9 @@ function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unme
  * latency is unchanged. A finding without a baseline is recomputed in each round, because that of a dependency may have
  * changed.
  */
-function stillHolds(ongoing: Slowdown | undefined, { latencyMs }: RequestWindow): boolean {
+function isStillValid(ongoing: Slowdown | undefined, { latencyMs }: RequestWindow): boolean {
   const [low = 0, high = 0] = [latencyMs, ongoing?.latencyMs ?? 0].toSorted((one, other) => one - other);
-  return ongoing?.healthyMs !== undefined && gradeSlowness(high, low) < 1;
+  return ongoing?.healthyMs !== undefined && scoreSlowness(high, low) < 1;
 }
 
 /** The finding for the probes that are slow; the ongoing one if this round adds nothing to it. */
@@ -215,5 +219,5 @@ export function findSlowdown(slow: readonly SlowProbe[], context: SlowdownContex
   if (worst.healthy?.probesPerMs !== 0) {
     return explain(worst, context);
   }
-  return stillHolds(ongoing, worst.window) ? ongoing : explain({ ...worst, healthy: undefined }, context);
+  return isStillValid(ongoing, worst.window) ? ongoing : explain({ ...worst, healthy: undefined }, context);
 }

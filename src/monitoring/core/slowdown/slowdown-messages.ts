@@ -5,7 +5,7 @@ import type { SideRole } from "./layer-rates.ts";
 import type { MonitoringRound } from "./monitoring-round.ts";
 import { formatUtcMinute } from "./recent-changes.ts";
 import { entryOf } from "./slow-dependency.ts";
-import { sharedMsOf } from "./track-status.ts";
+import { attributableMsOf } from "./track-status.ts";
 
 export const nodeNameOf = (round: MonitoringRound, role: SideRole): string =>
   round[role]?.node.node ?? `the ${role}'s node`;
@@ -59,7 +59,7 @@ type Finding = Omit<Slowdown, "says">;
 
 function formatCauses(finding: Finding): string {
   const { causes, shares, healthyMs, unexplainedMs, unmeasured = [] } = finding;
-  const total = `the ${healthyMs === undefined ? "" : "extra "}${formatLatencyMs(sharedMsOf(finding))} ms`;
+  const total = `the ${healthyMs === undefined ? "" : "extra "}${formatLatencyMs(attributableMsOf(finding))} ms`;
   const named = shares
     .slice(0, Math.max(1, causes.length))
     .map(
@@ -70,7 +70,7 @@ function formatCauses(finding: Finding): string {
   if (causes.length > 0) {
     return `${named.join(", and ")}.${missing}`;
   }
-  if (2 * unexplainedMs < sharedMsOf(finding)) {
+  if (2 * unexplainedMs < attributableMsOf(finding)) {
     return `Cause unknown: the metrics are inconclusive. At most ${named.join("")}.${missing}`;
   }
   const rest = `Cause unknown: ${formatLatencyMs(unexplainedMs)} of ${total} are not explained by anything`;

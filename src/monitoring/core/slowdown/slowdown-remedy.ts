@@ -14,47 +14,49 @@ type RemedyContext = {
 };
 
 /** A switchover is disruptive, so the standby has to be at least twice as good. */
-const BETTER = 0.5;
+const SWITCHOVER_RATIO_MAX = 0.5;
 /** Above this CPU pressure, an additional guest would wait too. */
 const PRESSURE_MAX = 0.4;
 
-function offerSwitchover(round: MonitoringRound, message: string, otherwise: string): Remedy {
+function offerSwitchover(round: MonitoringRound, message: string, fallback: string): Remedy {
   // The command persists in notifications. Naming the node makes it idempotent, so a second run does not move the guest back.
   const to = round.standby === undefined ? "" : ` --to ${round.standby.node.node}`;
   return round.isInSync
     ? { says: message, command: `kubectl twinrun switchover ${round.name}${to} -n ${round.namespace}` }
-    : { says: `${otherwise} A switchover has to wait until the standby is in sync.` };
+    : { says: `${fallback} A switchover has to wait until the standby is in sync.` };
 }
 
 function remedyDisk(share: LayerShare, { round, now }: RemedyContext): Remedy {
   const [onPrimary, onStandby] = [now.primary, now.standby].map(({ disks }) => disks?.get(share.disk ?? ""));
-  const other = nodeNameOf(round, "standby");
+  const standbyNode = nodeNameOf(round, "standby");
   const fix = `Check the storage of ${formatShareSubject(share, round)}.`;
   if (onPrimary === undefined || onStandby === undefined || onStandby.perMs === 0) {
-    return { says: `${fix} Whether a switchover helps is not known: the disk of ${other} is not measured.` };
+    return { says: `${fix} Whether a switchover helps is not known: the disk of ${standbyNode} is not measured.` };
   }
-  if (onStandby.ms > BETTER * onPrimary.ms) {
-    return { says: `${fix} Moving does not help: the disk of ${other} takes ${formatLatencyMs(onStandby.ms)} ms.` };
+  if (onStandby.ms > SWITCHOVER_RATIO_MAX * onPrimary.ms) {
+    return {
+      says: `${fix} Moving does not help: the disk of ${standbyNode} takes ${formatLatencyMs(onStandby.ms)} ms.`,
+    };
   }
   const caveat =
     round.mode === "FaultTolerant"
       ? "The slow disk is then the standby's, and still delays responses if it cannot keep up with the writes."
       : "That helps reads; writes are mirrored, and may still wait for the slow disk.";
-  const moves = `A switchover moves ${round.name} to ${other}, whose disk responds in ${formatLatencyMs(onStandby.ms)} ms.`;
+  const moves = `A switchover moves ${round.name} to ${standbyNode}, whose disk responds in ${formatLatencyMs(onStandby.ms)} ms.`;
   return offerSwitchover(round, `${moves} ${caveat}`, fix);
 }
 
 function remedyCpu({ round, now }: RemedyContext): Remedy {
-  const [own, other] = [nodeNameOf(round, "primary"), nodeNameOf(round, "standby")];
+  const [primaryNode, standbyNode] = [nodeNameOf(round, "primary"), nodeNameOf(round, "standby")];
   const [onPrimary, onStandby] = [now.primary.pressure, now.standby.pressure];
-  const fix = `Move other workloads off ${own}, or reserve CPUs for the VM and for Twinrun's agent.`;
+  const fix = `Move other workloads off ${primaryNode}, or reserve CPUs for the VM and for Twinrun's agent.`;
   if (onPrimary === undefined || onStandby === undefined) {
     return { says: `${fix} Whether a switchover helps is not known: the load of the two nodes is not measured.` };
   }
   const waits = `tasks wait for a CPU ${Math.round(100 * onStandby)} % of the time`;
-  return onStandby > Math.min(PRESSURE_MAX, BETTER * onPrimary)
-    ? { says: `${fix} Moving does not help: on ${other} ${waits}.` }
-    : offerSwitchover(round, `A switchover moves ${round.name} to ${other}, where ${waits}.`, fix);
+  return onStandby > Math.min(PRESSURE_MAX, SWITCHOVER_RATIO_MAX * onPrimary)
+    ? { says: `${fix} Moving does not help: on ${standbyNode} ${waits}.` }
+    : offerSwitchover(round, `A switchover moves ${round.name} to ${standbyNode}, where ${waits}.`, fix);
 }
 
 const REMEDIES: Record<Layer, (share: LayerShare, context: RemedyContext) => Remedy> = {

@@ -1,17 +1,17 @@
 /** Conversion of a probe's state to its status, and back for a new operator leader. */
 import type { ProbeSpec } from "../../../api/monitoring.ts";
 import type { ProbeStatus, Slowdown } from "../../../api/monitoring-status.ts";
-import { HEALTHY_ROUNDS_MIN, startHealthy } from "./healthy-window.ts";
-import { freshTrack, type ProbeTrack } from "./probe-track.ts";
+import { HEALTHY_ROUNDS_MIN, createHealthyWindow } from "./healthy-window.ts";
+import { emptyTrack, type ProbeTrack } from "./probe-track.ts";
 import { countBad, countRequests } from "./request-tally.ts";
-import { gradeSlowness, poolRequests, trimmedMeanOf } from "./request-window.ts";
+import { scoreSlowness, poolRequests, trimmedMeanOf } from "./request-window.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** Measured milliseconds and percentages are only accurate to a tenth. */
 export const toTenths = (value: number): number => Math.round(10 * value) / 10;
 
 /** The time that a slowdown's shares add up to: its extra time, or all of it without a healthy window. */
-export const sharedMsOf = ({ latencyMs, healthyMs = 0 }: Pick<Slowdown, "latencyMs" | "healthyMs">): number =>
+export const attributableMsOf = ({ latencyMs, healthyMs = 0 }: Pick<Slowdown, "latencyMs" | "healthyMs">): number =>
   toTenths(Math.max(0, latencyMs - healthyMs));
 
 /** The mean of the last ten seconds; undefined without responses. */
@@ -77,9 +77,9 @@ export function resumeTrack(probe: ProbeStatus, ongoing: Slowdown | undefined, a
   const { healthyMs, roundTripsCount = 1, state } = probe;
   const usual = { latencyMs: healthyMs ?? 0, roundTripsCount, probesPerMs: 0, rates: new Map<string, number>() };
   return {
-    ...freshTrack,
+    ...emptyTrack,
     ...resumeSlowness(probe, ongoing),
-    healthy: healthyMs === undefined ? undefined : startHealthy(usual, true, HEALTHY_ROUNDS_MIN),
+    healthy: healthyMs === undefined ? undefined : createHealthyWindow(usual, true, HEALTHY_ROUNDS_MIN),
     failed: { rounds: [], isViolated: state === "Failing" },
     lastFailure: state === "Failing" ? probe.trouble : undefined,
     measuredAtMs: state === "Unknown" && ongoing?.probe !== probe.name ? undefined : atMs,
@@ -88,4 +88,4 @@ export function resumeTrack(probe: ProbeStatus, ongoing: Slowdown | undefined, a
 
 /** Returns true if the last requests of a probe took 15 ms and 40 % longer than usual. */
 export const isSlower = ({ latencyMs, healthyMs }: Pick<ProbeStatus, "latencyMs" | "healthyMs">): boolean =>
-  latencyMs !== undefined && healthyMs !== undefined && gradeSlowness(latencyMs, healthyMs) >= 1;
+  latencyMs !== undefined && healthyMs !== undefined && scoreSlowness(latencyMs, healthyMs) >= 1;

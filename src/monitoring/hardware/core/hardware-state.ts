@@ -50,7 +50,7 @@ function stepSource(before: HardwareState, read: readonly PartReading[], context
   const present = new Map(read.map((reading) => [reading.id, reading]));
   const gone = before
     .filter(({ id }) => !present.has(id))
-    .map((known) => (hasDroppedOff(known, read) ? known : settlePart(known, undefined, context.nowMs)));
+    .map((known) => (hasDroppedOff(known, read) ? known : applySymptom(known, undefined, context.nowMs)));
   return [
     ...[...present.values()].flatMap((reading) => stepPart(byId.get(reading.id), reading, context) ?? []),
     ...gone.filter(({ fault }) => fault !== undefined),
@@ -86,7 +86,7 @@ function stepPart(known: KnownPart | undefined, reading: PartReading, context: S
   const wasHealthy = known?.wasSound === true || isHealthyPart(reading);
   const recent = (counter: string): number => sumTally(tallies[counter]);
   const symptom = evaluatePart(reading, { recent, wasHealthy, code: known?.fault?.code });
-  return settlePart({ ...known, id, part, source, bootId, tallies, wasSound: wasHealthy }, symptom, nowMs);
+  return applySymptom({ ...known, id, part, source, bootId, tallies, wasSound: wasHealthy }, symptom, nowMs);
 }
 
 function stepTallies(known: KnownPart | undefined, reading: PartReading, context: StepContext): Record<string, Tally> {
@@ -110,7 +110,7 @@ function stepTallies(known: KnownPart | undefined, reading: PartReading, context
   );
 }
 
-function settlePart(known: KnownPart, symptom: PartSymptom | undefined, nowMs: number): KnownPart {
+function applySymptom(known: KnownPart, symptom: PartSymptom | undefined, nowMs: number): KnownPart {
   const { fault } = known;
   const suspected = symptom?.code;
   if (fault !== undefined && fault.code === suspected) {

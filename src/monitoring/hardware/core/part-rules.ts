@@ -16,7 +16,7 @@ export type PartHistory = {
   readonly code: string | undefined;
 };
 
-type Of<Kind extends MeasuredPart["kind"]> = Extract<MeasuredPart, { readonly kind: Kind }>;
+type PartOfKind<Kind extends MeasuredPart["kind"]> = Extract<MeasuredPart, { readonly kind: Kind }>;
 
 const HOUR_MS = 3_600_000;
 /** Memory: the window of mcelog. Disks: field studies give the risk for the 60 days after a first error. */
@@ -27,9 +27,9 @@ const CORRECTED_TO_WARN = 10;
 /** A row or a chip is failing, and one more wrong bit in the same word cannot be corrected. It is mcelog's limit per socket. */
 const CORRECTED_TO_PREDICT = 100;
 /** Ethernet is specified for one wrong bit in 10^12, which at 100 Gbit/s without a pause damages 360 frames an hour. */
-const DAMAGED_FRAMES = 1_000;
+const CRC_ERRORS_THRESHOLD = 1_000;
 /** Ten losses. A peer that boots at the other end of a direct cable takes the carrier away a few times. */
-const CARRIER_CHANGES = 20;
+const CARRIER_CHANGES_THRESHOLD = 20;
 /** Chip sensors are accurate to a few degrees, and a change of load moves them by as much. */
 const MARGIN_CELSIUS = 5;
 
@@ -93,7 +93,7 @@ function evaluateMemory({ recent, code }: PartHistory): PartSymptom | undefined 
 }
 
 /** A remapped sector loses no data, and many disks run for years with some. An unreadable sector does lose data. */
-function evaluateDisk({ health, isCovered }: Of<"disk">, { recent }: PartHistory): PartSymptom | undefined {
+function evaluateDisk({ health, isCovered }: PartOfKind<"disk">, { recent }: PartHistory): PartSymptom | undefined {
   if (health === undefined) {
     return undefined;
   }
@@ -113,7 +113,7 @@ function evaluateDisk({ health, isCovered }: Of<"disk">, { recent }: PartHistory
 /**
  * An array that was never seen complete, and has no faulty member, may have been created that way. No guest is moved for it.
  */
-function evaluateRaid(reading: Of<"raid">, { wasHealthy }: PartHistory): PartSymptom | undefined {
+function evaluateRaid(reading: PartOfKind<"raid">, { wasHealthy }: PartHistory): PartSymptom | undefined {
   const { level, state, disksCount, missingCount, isRebuilding, members } = reading;
   if (state === "broken") {
     return { code: "RaidExhausted", message: `the ${level} is broken` };
@@ -133,13 +133,16 @@ function evaluateRaid(reading: Of<"raid">, { wasHealthy }: PartHistory): PartSym
 }
 
 /** A link or an uplink that is down is a fault of its own. Only a bond hides the loss of a port from their monitors. */
-function evaluatePort({ hasCarrier, isInWorkingBond }: Of<"port">, history: PartHistory): PartSymptom | undefined {
+function evaluatePort(
+  { hasCarrier, isInWorkingBond }: PartOfKind<"port">,
+  history: PartHistory,
+): PartSymptom | undefined {
   const [damaged, changes] = [history.recent("damaged"), history.recent("carrierChanges")];
   const isRaised = history.code === "PortErrors";
-  if (reaches(damaged, DAMAGED_FRAMES, isRaised)) {
+  if (reaches(damaged, CRC_ERRORS_THRESHOLD, isRaised)) {
     return { code: "PortErrors", message: `${damaged} damaged frames arrived within an hour` };
   }
-  if (reaches(changes, CARRIER_CHANGES, isRaised)) {
+  if (reaches(changes, CARRIER_CHANGES_THRESHOLD, isRaised)) {
     return { code: "PortErrors", message: `its carrier changed ${changes} times within an hour` };
   }
   const isLost = history.wasHealthy && hasCarrier === false && isInWorkingBond;
@@ -149,7 +152,10 @@ function evaluatePort({ hasCarrier, isInWorkingBond }: Of<"port">, history: Part
 /**
  * Uses the chip's own limit, at which it throttles or shuts down. Its alarm is ignored, because some chips never clear it.
  */
-function evaluateTemperature(reading: Of<"temperature">, { wasHealthy, code }: PartHistory): PartSymptom | undefined {
+function evaluateTemperature(
+  reading: PartOfKind<"temperature">,
+  { wasHealthy, code }: PartHistory,
+): PartSymptom | undefined {
   const { celsius, criticalCelsius } = reading;
   if (celsius === undefined || !wasHealthy) {
     return undefined;
@@ -163,7 +169,10 @@ function evaluateTemperature(reading: Of<"temperature">, { wasHealthy, code }: P
 }
 
 /** Server fans are redundant. The temperatures show whether the remaining ones are enough. */
-function evaluateFan({ rpm, hasAlarm, isOff }: Of<"fan">, { wasHealthy }: PartHistory): PartSymptom | undefined {
+function evaluateFan(
+  { rpm, hasAlarm, isOff }: PartOfKind<"fan">,
+  { wasHealthy }: PartHistory,
+): PartSymptom | undefined {
   if (!wasHealthy || isOff) {
     return undefined;
   }

@@ -64,7 +64,7 @@ export function parseAlert({ labels, annotations, startsAt }: Alert): Incident |
 }
 
 /** Creates a test alert, which takes the route of critical alerts and resolves by itself. */
-export const encodeTest = (nowMs: number): Alert => ({
+export const encodeTestAlert = (nowMs: number): Alert => ({
   labels: {
     alertname: "TwinrunTest",
     incident: `test/${encodeTime(nowMs)}`,

@@ -72,13 +72,13 @@ export function findStaleness({ writtenAt }: IncidentReport, nowMs: number): str
     : `the watchdog has not written anything for ${formatAge(ageMs)}: check that it is running`;
 }
 
-export function formatIncidents({ open, over }: IncidentReport, paint: Palette, nowMs: number): readonly string[] {
+export function formatIncidents({ open, over }: IncidentReport, palette: Palette, nowMs: number): readonly string[] {
   const columns: readonly Column<IncidentView>[] = [
-    { head: "INCIDENT", cell: ({ incident }) => incident },
-    { head: "SEVERITY", cell: ({ severity }) => severity, paint: paintOf },
-    { head: "SINCE", cell: ({ startedAt }) => formatAge(nowMs - Date.parse(startedAt)) },
-    { head: "OVER", cell: ({ endedAt }) => (endedAt === undefined ? "" : formatAge(nowMs - Date.parse(endedAt))) },
-    { head: "WHAT", cell: ({ users, failed, endedAt }) => (endedAt === undefined ? `${users} ${failed}` : failed) },
+    { header: "INCIDENT", cell: ({ incident }) => incident },
+    { header: "SEVERITY", cell: ({ severity }) => severity, color: paintOf },
+    { header: "SINCE", cell: ({ startedAt }) => formatAge(nowMs - Date.parse(startedAt)) },
+    { header: "OVER", cell: ({ endedAt }) => (endedAt === undefined ? "" : formatAge(nowMs - Date.parse(endedAt))) },
+    { header: "WHAT", cell: ({ users, failed, endedAt }) => (endedAt === undefined ? `${users} ${failed}` : failed) },
   ];
   const rows = [...open, ...over];
   if (rows.length === 0) {
@@ -90,7 +90,7 @@ export function formatIncidents({ open, over }: IncidentReport, paint: Palette, 
     `  done: ${done}`,
     `  to do: ${remedy}`,
   ]);
-  return [...formatTable(columns, rows, { paint }), ...remedies];
+  return [...formatTable(columns, rows, { palette }), ...remedies];
 }
 
 const paintOf = ({ severity, endedAt }: IncidentView): "bad" | "doubtful" | undefined =>

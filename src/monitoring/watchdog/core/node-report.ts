@@ -15,7 +15,7 @@ export type ReportedGuest = {
   readonly faults: readonly FaultRecord[];
 };
 
-export type NodeFacts = {
+export type NodeReportInput = {
   readonly guests: readonly ReportedGuest[];
   readonly peers: readonly { readonly peer: string; readonly alive: boolean }[];
   readonly isLeaving: boolean; // The agent is shutting down gracefully.
@@ -30,8 +30,8 @@ const FAULTS_MAX = 16;
 const HARDWARE_FAULTS_MAX = 8;
 
 /** Returns JSON of at most {@link WATCHDOG_REPORT_BYTES_MAX} bytes. */
-export function encodeNodeReport(facts: NodeFacts): string {
-  const report = buildNodeReport(facts);
+export function encodeNodeReport(input: NodeReportInput): string {
+  const report = buildNodeReport(input);
   const text = JSON.stringify(report);
   if (countReportBytes(text) <= WATCHDOG_REPORT_BYTES_MAX) {
     return text;
@@ -50,7 +50,7 @@ function buildNodeReport({
   isLeaving,
   hardwareFaults = [],
   certificates = [],
-}: NodeFacts): WatchdogReport {
+}: NodeReportInput): WatchdogReport {
   const named = guests.filter(({ guest }) => NODE_NAME.test(guest));
   const listBy = (matches: (guest: ReportedGuest) => boolean): string[] =>
     named.filter(matches).map(({ guest }) => guest);

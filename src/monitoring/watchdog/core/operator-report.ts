@@ -18,7 +18,7 @@ const PROBLEMS_MAX = 8;
 /** The names and brackets around migrations, services and audiences take less than this. */
 const FRAME_BYTES = 120;
 
-export type OperatorReportFacts = {
+export type OperatorReportInput = {
   readonly nodes: readonly ClusterNode[];
   /** Agent pods. A node without one cannot report. */
   readonly agents: readonly Pod[];
@@ -37,7 +37,7 @@ export function encodeOperatorReport({
   sitePairs,
   protectedVms = [],
   certificates = [],
-}: OperatorReportFacts): string {
+}: OperatorReportInput): string {
   const withAgent = agents.flatMap(({ spec }) => spec?.nodeName ?? []);
   const withSide = pairs.flatMap(({ spec }) => spec?.sides ?? []).map(({ node }) => node);
   const reported = [...new Set([...withAgent, ...withSide])].sort().map((name): ReportedNode => {

@@ -98,7 +98,7 @@ export function evaluateProblems(input: WatchInput): ProblemEvaluation {
   const unclear = new Set([...undecided, ...inSilentSites].map((name) => `node/${name}`));
   return {
     problems,
-    isUnclear: (subject) => unclear.has(subject) || services.isUnclear(subject),
+    isStateUnknown: (subject) => unclear.has(subject) || services.isStateUnknown(subject),
     needsExternalCheck: false,
   };
 }
@@ -134,7 +134,7 @@ function evaluateTotalSilence({ externalSeenAtMs }: WatchInput, nodes: readonly 
   const isOther = (subject: string): boolean => subject !== "everything";
   return {
     problems: isIsolated || isPlanned ? [] : [problem],
-    isUnclear: isIsolated ? () => true : isOther,
+    isStateUnknown: isIsolated ? () => true : isOther,
     needsExternalCheck: isIsolated,
   };
 }
@@ -144,27 +144,27 @@ function evaluateTotalSilence({ externalSeenAtMs }: WatchInput, nodes: readonly 
  */
 function listSilentSites(nodes: readonly WatchedNode[]): readonly string[] {
   return sortUniqueNames(nodes.map(({ site }) => site)).filter((site) => {
-    const own = nodes.filter((node) => node.site === site);
-    const isSilent = own.every((node) => node.isSilent) && own.some(({ isPlanned }) => !isPlanned);
-    return site !== "" && own.length > 1 && own.length < nodes.length && isSilent;
+    const siteNodes = nodes.filter((node) => node.site === site);
+    const isSilent = siteNodes.every((node) => node.isSilent) && siteNodes.some(({ isPlanned }) => !isPlanned);
+    return site !== "" && siteNodes.length > 1 && siteNodes.length < nodes.length && isSilent;
   });
 }
 
 function evaluateSite(site: string, nodes: readonly WatchedNode[], operator: WatchdogReport | undefined): WatchProblem {
-  const own = nodes.filter((node) => node.site === site);
-  const seen = own.filter(({ isSeenByPeers }) => isSeenByPeers);
+  const siteNodes = nodes.filter((node) => node.site === site);
+  const seen = siteNodes.filter(({ isSeenByPeers }) => isSeenByPeers);
   const shared = {
     subject: `site/${site}`,
     labels: { site },
-    ...timeSilence(own),
+    ...timeSilence(siteNodes),
   };
   if (seen.length > 0) {
     return { ...shared, code: "SiteUnseen", severity: "warning", notice: buildUnseenNotification(`Site ${site}`) };
   }
-  const guests = assessGuestImpact(own, nodes);
+  const guests = assessGuestImpact(siteNodes, nodes);
   const notification: NotificationText = {
     users: formatImpact(guests),
-    failed: `Site ${site} is silent: no reports from ${formatNameList(own.map(({ name }) => name))}`,
+    failed: `Site ${site} is silent: no reports from ${formatNameList(siteNodes.map(({ name }) => name))}`,
     done: formatActionsTaken(guests) + formatAffectedServices(operator, guests),
     remedy: "check the site's power and network links; do not start its VMs by hand while the site may come back",
     details: [],
@@ -318,8 +318,8 @@ function evaluateFaults(
     .filter(({ component }) => findPartOf(component) === undefined)
     .filter(({ node, code }) => !SILENCE_FAULT_CODES.includes(code) && !isSuppressed(node));
   return sortUniqueNames(faults.map(subjectOf)).map((subject) => {
-    const own = faults.filter((fault) => subjectOf(fault) === subject);
-    return buildFaultProblem(subject, own, nowMs);
+    const subjectFaults = faults.filter((fault) => subjectOf(fault) === subject);
+    return buildFaultProblem(subject, subjectFaults, nowMs);
   });
 }
 
@@ -369,17 +369,17 @@ function buildFaultProblem(subject: string, faults: readonly ReportedFault[], no
   const { component, code, ...reported } = present(first, "a subject has a fault");
   // An agent of another version may know codes that are not in this catalogue.
   const { done, remedy } = FAULT_TEXTS[code] ?? reported;
-  const where = sortUniqueNames(faults.map(({ node }) => node));
+  const nodeNames = sortUniqueNames(faults.map(({ node }) => node));
   return {
     subject,
     code: "ComponentFailed",
     severity: "warning",
-    labels: { component, fault: code, ...(where.length === 1 ? { node: where[0] ?? "" } : {}) },
+    labels: { component, fault: code, ...(nodeNames.length === 1 ? { node: nodeNames[0] ?? "" } : {}) },
     sinceMs: nowMs,
     waitMs: NOTIFY_AFTER_MS,
     notice: {
       users: "No VM is down because of it.",
-      failed: `${component} of ${formatNameList(where)} ${code === "DiskSlow" ? "responds slowly" : "is out of service"} (${code})`,
+      failed: `${component} of ${formatNameList(nodeNames)} ${code === "DiskSlow" ? "responds slowly" : "is out of service"} (${code})`,
       done,
       remedy,
       details: sortUniqueNames(faults.map(({ message }) => message)),

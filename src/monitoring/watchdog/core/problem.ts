@@ -48,7 +48,7 @@ export type WatchProblem = {
 export type ProblemEvaluation = {
   readonly problems: readonly WatchProblem[];
   /** True if the subject's state is unknown, so that its incident is neither resolved nor reopened. */
-  readonly isUnclear: (subject: string) => boolean;
+  readonly isStateUnknown: (subject: string) => boolean;
   /** No source reports, and it is not yet known whether the watchdog itself is isolated. */
   readonly needsExternalCheck: boolean;
 };

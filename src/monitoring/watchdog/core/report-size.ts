@@ -8,24 +8,24 @@ export const countReportBytes = (text: string): number => text.replaceAll(/[^ -~
 
 /** Allocates the remaining bytes of a report. */
 export class ReportBudget {
-  #leftBytes: number;
+  #remainingBytes: number;
 
   constructor(bytes: number) {
-    this.#leftBytes = bytes;
+    this.#remainingBytes = bytes;
   }
 
   /** Paused guests (`isStill`) come first, because they are incidents. */
   fitMigrations(migrations: readonly ReportedMigration[]): ReportedMigration[] {
     return migrations
-      .toSorted((one, other) => Number(other.isStill) - Number(one.isStill))
+      .toSorted((a, b) => Number(b.isStill) - Number(a.isStill))
       .filter((migration) => this.#reserve(measure(migration)));
   }
 
   /** Lists all services before adding any messages: a short notification is better than none. */
   fitServices({ troubled, unclear }: ReportedServices): ReportedServices {
-    const brief = troubled.map((full) => ({ full, short: { ...full, says: "", remedy: "" } }));
-    const named = brief.filter(({ short }) => this.#reserve(measure(short)));
-    const reported = named.map(({ full, short }) => (this.#reserve(measure(full) - measure(short)) ? full : short));
+    const variants = troubled.map((full) => ({ full, short: { ...full, says: "", remedy: "" } }));
+    const included = variants.filter(({ short }) => this.#reserve(measure(short)));
+    const reported = included.map(({ full, short }) => (this.#reserve(measure(full) - measure(short)) ? full : short));
     const fitting = unclear.filter((name) => this.#reserve(measure(name)));
     const leftOutCount = troubled.length - reported.length + unclear.length - fitting.length;
     return { troubled: reported, unclear: fitting, leftOutCount };
@@ -38,8 +38,8 @@ export class ReportBudget {
   }
 
   #reserve(bytes: number): boolean {
-    const fits = bytes <= this.#leftBytes;
-    this.#leftBytes -= fits ? bytes : 0;
+    const fits = bytes <= this.#remainingBytes;
+    this.#remainingBytes -= fits ? bytes : 0;
     return fits;
   }
 }

@@ -104,7 +104,7 @@ const list = (alerts: readonly Alert[]): readonly string[] =>
     return `${labels["incident"] ?? ""} ${what ?? ""}`;
   });
 
-const [well, slow, failing] = [[buildVm("db", "Met")], [buildVm("db", "Slow")], [buildVm("db", "Failing")]];
+const [healthy, slow, failing] = [[buildVm("db", "Met")], [buildVm("db", "Slow")], [buildVm("db", "Failing")]];
 const [SLOW, FAILING, OVER] = ["TwinrunServiceSlow", "TwinrunServiceFailing", "over"].map(
   (what) => `service/shop/db ${what}`,
 );
@@ -112,7 +112,7 @@ const takenOver = { a: null, b: { runsAlone: db, peersSilent: ["node-a"] } };
 
 test("a slow service is one notification with message and remedy, however its values change, and one more at its end", () => {
   const slower = [buildVm("db", "Slow", { slowdown: { ...waitsFor("Service pay"), says: "Other values." } })];
-  const alerts = simulate({ vms: slow }, { vms: slower }, { vms: well });
+  const alerts = simulate({ vms: slow }, { vms: slower }, { vms: healthy });
   expect(list(alerts)).toEqual([SLOW, OVER]);
   expect(alerts[0]?.annotations).toMatchObject({
     summary: textWith(MESSAGE, "web", "shop/db", "1970-01-01T00:00:00Z"),
@@ -128,13 +128,13 @@ test("a failing service is critical, and its notification has the prober's remed
 });
 
 test.each<[string, readonly Interval[], readonly (string | undefined)[]]>([
-  ["a probe fails for half a minute", [{ vms: failing, seconds: 30 }, { vms: well }], []],
+  ["a probe fails for half a minute", [{ vms: failing, seconds: 30 }, { vms: healthy }], []],
   ["a slowdown meets the objective", [{ vms: [buildVm("db", "Met", { slowdown: slowDisk })] }], []],
   ["a slow service begins to fail", [{ vms: slow }, { vms: failing }], [SLOW, OVER, FAILING]],
   ["the operator falls silent", [{ vms: slow }, { seconds: 900 }, { vms: slow }], [SLOW]],
   ["the prober is gone", [{ vms: slow }, { vms: [buildVm("db", "Unknown")] }, { vms: slow }], [SLOW]],
   ["the guest is deleted", [{ vms: slow }, { vms: [] }], [SLOW, OVER]],
-  ["the guest's node is lost", [{ vms: well }, { vms: failing, ...takenOver }], ["node/node-a TwinrunNodeLost"]],
+  ["the guest's node is lost", [{ vms: healthy }, { vms: failing, ...takenOver }], ["node/node-a TwinrunNodeLost"]],
   [
     "the node of a slow guest is lost",
     [{ vms: slow }, { vms: slow, ...takenOver }],
@@ -142,12 +142,12 @@ test.each<[string, readonly Interval[], readonly (string | undefined)[]]>([
   ],
   [
     "a guest fails that has a new standby since its node was lost",
-    [{ vms: well }, { vms: failing, a: null, b: { runs: db, peersSilent: ["node-a"] } }],
+    [{ vms: healthy }, { vms: failing, a: null, b: { runs: db, peersSilent: ["node-a"] } }],
     ["node/node-a TwinrunNodeLost", FAILING],
   ],
   [
     "nobody runs the guest",
-    [{ vms: well }, { vms: failing, a: { standsBy: db } }],
+    [{ vms: healthy }, { vms: failing, a: { standsBy: db } }],
     ["guest/db-0a1b2c3d TwinrunGuestDown"],
   ],
   ["its node is in maintenance", [{ vms: slow, operator: { nodes: [{ name: "node-b", isPlanned: true }] } }], []],
@@ -157,7 +157,7 @@ test.each<[string, readonly Interval[], readonly (string | undefined)[]]>([
 });
 
 test("the notification of a lost node names its guests with affected services", () => {
-  const [lost] = simulate({ vms: well }, { vms: failing, ...takenOver });
+  const [lost] = simulate({ vms: healthy }, { vms: failing, ...takenOver });
   expect(lost?.annotations["done"]).toEqual(textWith("shop/db"));
 });
 
@@ -173,7 +173,7 @@ describe("dependencies", () => {
   test.each(["Slow", "Met"] as const)(
     "one that slows others down is the only incident, if it is %s itself",
     (state) => {
-      const alerts = simulate({ vms: [web, ledger, buildVm("db", state, { slowdown: slowDisk })] }, { vms: well });
+      const alerts = simulate({ vms: [web, ledger, buildVm("db", state, { slowdown: slowDisk })] }, { vms: healthy });
       expect(list(alerts)).toEqual([SLOW, OVER]);
       expect(alerts[0]?.annotations["summary"]).toEqual(textWith(MESSAGE, "ledger", "web"));
     },
@@ -242,7 +242,7 @@ describe("a tenant's labels", () => {
 
   test("stay as they were until the incident ends, also for a watchdog that adopts it", () => {
     const changed = [buildVm("db", "Slow", { notify: { team: "other" } })];
-    const [opened, ended] = simulate({ vms: labelled("Slow") }, { vms: changed }, { vms: well });
+    const [opened, ended] = simulate({ vms: labelled("Slow") }, { vms: changed }, { vms: healthy });
     expect(ended?.labels).toEqual(opened?.labels);
     const adopted = present(parseAlert(present(opened, "a notification")), "it is an incident");
     expect(encodeAlert(adopted, { details: false }, 0).labels).toEqual(opened?.labels);

@@ -9,7 +9,7 @@ import type { WatchedNode } from "./watched-nodes.ts";
 const SERVICE_WAIT_MS = 60_000;
 const PREFIX = "service/";
 
-type ServiceFacts = {
+type ServiceEvaluationInput = {
   /** Undefined while the operator is silent. */
   readonly operator: WatchdogReport | undefined;
   readonly nodes: readonly WatchedNode[];
@@ -19,8 +19,10 @@ type ServiceFacts = {
 };
 
 /** An incident ends only when the operator reports that the service is healthy, or no longer probes it. */
-export function evaluateServices(facts: ServiceFacts): Pick<ProblemEvaluation, "problems" | "isUnclear"> {
-  const { operator, nodes, stopped, nowMs } = facts;
+export function evaluateServices(
+  input: ServiceEvaluationInput,
+): Pick<ProblemEvaluation, "problems" | "isStateUnknown"> {
+  const { operator, nodes, stopped, nowMs } = input;
   const services = operator?.services ?? { troubled: [], unclear: [], leftOutCount: 0 };
   const suppressed = new Set([...stopped, ...listSuppressed(nodes)]);
   const unclear = new Set([...services.unclear.map((name) => PREFIX + name), ...services.troubled.map(subjectOf)]);
@@ -29,7 +31,7 @@ export function evaluateServices(facts: ServiceFacts): Pick<ProblemEvaluation, "
     problems: services.troubled
       .filter(({ guest }) => !suppressed.has(guest))
       .map((each) => buildServiceProblem(each, services, nowMs)),
-    isUnclear: (subject) => subject.startsWith(PREFIX) && (!isComplete || unclear.has(subject)),
+    isStateUnknown: (subject) => subject.startsWith(PREFIX) && (!isComplete || unclear.has(subject)),
   };
 }
 
@@ -39,10 +41,10 @@ export const findAudience = (operator: WatchdogReport | undefined, guest: string
 
 /** A suffix for the notification of a lost node or site, whose guests have no incidents of their own. */
 export function formatAffectedServices(operator: WatchdogReport | undefined, { unprotected }: GuestImpact): string {
-  const own = operator?.services?.troubled.filter(({ guest }) => unprotected.includes(guest)) ?? [];
-  return own.length === 0
+  const affected = operator?.services?.troubled.filter(({ guest }) => unprotected.includes(guest)) ?? [];
+  return affected.length === 0
     ? ""
-    : `; slow or failing: ${formatNameList(own.map(({ namespace, name }) => `${namespace}/${name}`))}`;
+    : `; slow or failing: ${formatNameList(affected.map(({ namespace, name }) => `${namespace}/${name}`))}`;
 }
 
 /** Guests with a side on a node in maintenance, and guests that a lost node has left down or without protection. */
@@ -62,7 +64,7 @@ function buildServiceProblem(
 ): WatchProblem {
   const { namespace, name, guest, isFailing, labels } = service;
   const notification = isFailing ? buildFailingNotification(service) : buildSlowNotification(service);
-  const more =
+  const omittedSuffix =
     leftOutCount === 0
       ? ""
       : `; ${leftOutCount} more VMs did not fit into the operator's report: kubectl twinrun slow -A`;
@@ -73,7 +75,7 @@ function buildServiceProblem(
     labels: { ...filterNotificationLabels(labels), namespace, name, guest },
     sinceMs: nowMs,
     waitMs: SERVICE_WAIT_MS,
-    notice: { ...notification, done: notification.done + more },
+    notice: { ...notification, done: notification.done + omittedSuffix },
   };
 }
 

@@ -16,7 +16,7 @@ export type MonitoredVm = {
 };
 
 /** A guest that is meant to run. `Slowed`: it has a slowdown, and still meets its SLOs. */
-type ServingGuest = {
+type MonitoredGuest = {
   readonly namespace: string;
   readonly name: string;
   readonly guest: string;
@@ -27,28 +27,31 @@ type ServingGuest = {
   readonly spec: MonitoringSpec;
 };
 
-type Guests = ReadonlyMap<string, ServingGuest>;
+type Guests = ReadonlyMap<string, MonitoredGuest>;
 
-const keyOf = ({ namespace, name }: Pick<ServingGuest, "namespace" | "name">): string => `${namespace}/${name}`;
-const isUnhealthy = ({ state }: ServingGuest): boolean => state === "Slow" || state === "Failing";
+const keyOf = ({ namespace, name }: Pick<MonitoredGuest, "namespace" | "name">): string => `${namespace}/${name}`;
+const isUnhealthy = ({ state }: MonitoredGuest): boolean => state === "Slow" || state === "Failing";
 
 /** Builds the complete report: the slow or failing services (`troubled`), most urgent first, and those of unknown state. */
 export function buildServiceReport(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ReportedServices {
-  const ended = new Set(
+  const shutDownGuests = new Set(
     pairs
       .filter((pair) => listLatestReports(pair).some(({ role }) => role === "ended"))
       .map(({ metadata }) => metadata.name),
   );
-  const all = protectedVms.flatMap((protectedVm) => readServing(protectedVm, ended) ?? []);
-  const guests = new Map(
-    all.sort((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1)).map((each) => [keyOf(each), each]),
-  );
-  const roots = new Map<ServingGuest, ServingGuest>();
+  const all = protectedVms.flatMap((protectedVm) => toMonitoredGuest(protectedVm, shutDownGuests) ?? []);
+  const guests = new Map(all.sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1)).map((each) => [keyOf(each), each]));
+  const roots = new Map<MonitoredGuest, MonitoredGuest>();
   const byRoot = Map.groupBy(all.filter(isUnhealthy), (guest) => findRoot(guest, guests, roots));
-  const unhealthy = [...byRoot].flatMap(([root, own]) => (root.state === "Down" ? [] : [reportService(root, own)]));
+  const unhealthy = [...byRoot].flatMap(([root, members]) =>
+    root.state === "Down" ? [] : [reportService(root, members)],
+  );
   const reported = new Set(unhealthy.map(keyOf));
-  const isOpen = (guest: ServingGuest): boolean => isUnhealthy(guest) || ["Unknown", "Down"].includes(guest.state);
-  const unclear = all.filter((guest) => hasProbes(guest) && isOpen(guest) && !reported.has(keyOf(guest))).map(keyOf);
+  const isUnresolved = (guest: MonitoredGuest): boolean =>
+    isUnhealthy(guest) || ["Unknown", "Down"].includes(guest.state);
+  const unclear = all
+    .filter((guest) => hasProbes(guest) && isUnresolved(guest) && !reported.has(keyOf(guest)))
+    .map(keyOf);
   return { troubled: interleaveNamespaces(unhealthy), unclear, leftOutCount: 0 };
 }
 
@@ -59,35 +62,43 @@ export function listAudiences(protectedVms: readonly MonitoredVm[]): ReportedAud
     return status?.guest === undefined || Object.keys(labels).length === 0 ? [] : [{ labels, guest: status.guest }];
   });
   return [...Map.groupBy(labelled, ({ labels }) => JSON.stringify(labels)).values()]
-    .map((same) => ({ labels: same[0]?.labels ?? {}, guests: same.map(({ guest }) => guest).sort() }))
-    .sort((one, other) => JSON.stringify(one.labels).length - JSON.stringify(other.labels).length);
+    .map((group) => ({ labels: group[0]?.labels ?? {}, guests: group.map(({ guest }) => guest).sort() }))
+    .sort((a, b) => JSON.stringify(a.labels).length - JSON.stringify(b.labels).length);
 }
 
-const hasProbes = ({ spec }: ServingGuest): boolean => (spec.probes ?? []).length > 0;
+const hasProbes = ({ spec }: MonitoredGuest): boolean => (spec.probes ?? []).length > 0;
 
-function readServing(
+function toMonitoredGuest(
   { metadata, spec, status = {} }: MonitoredVm,
-  ended: ReadonlySet<string>,
-): ServingGuest | undefined {
+  shutDownGuests: ReadonlySet<string>,
+): MonitoredGuest | undefined {
   const { guest } = status;
-  if (guest === undefined || !isMeantToRun(status, ended.has(guest))) {
+  if (guest === undefined || !shouldBeRunning(status, shutDownGuests.has(guest))) {
     return undefined;
   }
   const { monitoring = {} } = spec;
   const { namespace = "", name } = metadata;
   const probe = findWorstProbe(monitoring, status);
-  const slowdown = findOngoing(status);
-  return { namespace, name, guest, spec: monitoring, probe, slowdown, state: evaluateServing(status, probe, slowdown) };
+  const slowdown = findOngoingSlowdown(status);
+  return {
+    namespace,
+    name,
+    guest,
+    spec: monitoring,
+    probe,
+    slowdown,
+    state: evaluateServiceState(status, probe, slowdown),
+  };
 }
 
 /** False for a guest that was never started, has shut itself down, or is being deleted. */
-const isMeantToRun = (status: ProtectedVmStatus, hasEnded: boolean): boolean =>
-  status.term !== undefined && findReadyReason(status) !== "Deleting" && !(status.primary === undefined && hasEnded);
+const shouldBeRunning = (status: ProtectedVmStatus, hasShutDown: boolean): boolean =>
+  status.term !== undefined && findReadyReason(status) !== "Deleting" && !(status.primary === undefined && hasShutDown);
 
 const findReadyReason = ({ conditions }: ProtectedVmStatus): string | undefined =>
   conditions?.find(({ type }) => type === "Ready")?.reason;
 
-const findOngoing = ({ monitoring }: ProtectedVmStatus): Slowdown | undefined =>
+const findOngoingSlowdown = ({ monitoring }: ProtectedVmStatus): Slowdown | undefined =>
   monitoring?.slowdown?.until === undefined ? monitoring?.slowdown : undefined;
 
 /** The worst probe decides, as for the condition ObjectiveMet. */
@@ -99,11 +110,11 @@ function findWorstProbe(
   return ["Failing", "Slow", "Unknown", "Met"].flatMap((state) => probes.filter((each) => each.state === state))[0];
 }
 
-function evaluateServing(
+function evaluateServiceState(
   status: ProtectedVmStatus,
   probe: ProbeStatus | undefined,
   slowdown: Slowdown | undefined,
-): ServingGuest["state"] {
+): MonitoredGuest["state"] {
   if (status.primary === undefined || findReadyReason(status) === "NotRunning") {
     return "Down";
   }
@@ -115,12 +126,12 @@ function evaluateServing(
  * Finds the root cause along `dependsOn`. In a cycle it is the first guest by name. `roots` memoizes the results, so
  * that each guest is visited once.
  */
-function findRoot(guest: ServingGuest, guests: Guests, roots: Map<ServingGuest, ServingGuest>): ServingGuest {
-  const visited = new Set<ServingGuest>();
-  let next: ServingGuest | undefined = guest;
+function findRoot(guest: MonitoredGuest, guests: Guests, roots: Map<MonitoredGuest, MonitoredGuest>): MonitoredGuest {
+  const visited = new Set<MonitoredGuest>();
+  let next: MonitoredGuest | undefined = guest;
   while (next !== undefined && !roots.has(next) && !visited.has(next)) {
     visited.add(next);
-    next = findBlamed(next, guests);
+    next = findFaultyDependency(next, guests);
   }
   const path = [...visited];
   const root =
@@ -133,7 +144,10 @@ function findRoot(guest: ServingGuest, guests: Guests, roots: Map<ServingGuest, 
 }
 
 /** A failure is attributed to a dependency that fails or is down, and a slowdown to one only if the diagnosis says so. */
-function findBlamed({ namespace, spec, state, slowdown }: ServingGuest, guests: Guests): ServingGuest | undefined {
+function findFaultyDependency(
+  { namespace, spec, state, slowdown }: MonitoredGuest,
+  guests: Guests,
+): MonitoredGuest | undefined {
   const dependencies = (spec.dependsOn ?? []).flatMap(
     ({ protectedVm: name = "" }) => guests.get(keyOf({ namespace, name })) ?? [],
   );
@@ -150,9 +164,9 @@ function findSlowDependencyName(slowdown: Slowdown | undefined): string | undefi
   return slowdown?.causes[0] === "Dependency" ? share?.subject?.split(/ -> |: /)[0] : undefined;
 }
 
-function reportService(root: ServingGuest, own: readonly ServingGuest[]): ReportedService {
+function reportService(root: MonitoredGuest, members: readonly MonitoredGuest[]): ReportedService {
   const { namespace, name, guest, state, spec } = root;
-  const dependents = own.filter((each) => each !== root).map((each) => each.name);
+  const dependents = members.filter((each) => each !== root).map((each) => each.name);
   const { probe, says: message, remedy } = state === "Failing" ? reportFailure(root.probe) : reportSlowdown(root);
   return {
     namespace,
@@ -176,7 +190,7 @@ const reportFailure = (probe: ProbeStatus | undefined): ServiceTexts => ({
   remedy: probe?.trouble ?? "",
 });
 
-function reportSlowdown({ slowdown, probe }: ServingGuest): ServiceTexts {
+function reportSlowdown({ slowdown, probe }: MonitoredGuest): ServiceTexts {
   if (slowdown === undefined) {
     return { probe: probe?.name ?? "", says: "", remedy: "" };
   }
@@ -186,9 +200,9 @@ function reportSlowdown({ slowdown, probe }: ServingGuest): ServiceTexts {
 
 /** Namespaces take turns, so that the many problems of one tenant do not push those of another out of the message. */
 function interleaveNamespaces(services: readonly ReportedService[]): ReportedService[] {
-  const urgent = services.toSorted((one, other) => Number(other.isFailing) - Number(one.isFailing));
+  const urgent = services.toSorted((a, b) => Number(b.isFailing) - Number(a.isFailing));
   return [...Map.groupBy(urgent, ({ namespace }) => namespace).values()]
-    .flatMap((own) => own.map((service, turn) => ({ service, turn })))
-    .sort((one, other) => one.turn - other.turn)
+    .flatMap((members) => members.map((service, turn) => ({ service, turn })))
+    .sort((a, b) => a.turn - b.turn)
     .map(({ service }) => service);
 }

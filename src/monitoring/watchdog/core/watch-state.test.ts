@@ -406,7 +406,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
     },
     { requiredKeys: [] },
   );
-  const happening = fc.record({
+  const input = fc.record({
     waits: fc.constantFrom(5, 20, 70),
     source: fc.constantFrom(...names.map((name) => `node/${name}`), "operator", "monitoring", "outside"),
     fields: report,
@@ -417,7 +417,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
     hasExternalService: true,
   };
   fc.assert(
-    fc.property(fc.array(happening, { maxLength: 25 }), (happenings) => {
+    fc.property(fc.array(input, { maxLength: 25 }), (inputs) => {
       let state: WatchState = startWatch(0);
       let nowMs = 0;
       const open = new Set<string>();
@@ -437,7 +437,7 @@ test("in any order of reports there is one incident of a subject at most, and ea
           step({ tag: "timePassed" });
         }
       };
-      for (const { waits, source, fields } of happenings) {
+      for (const { waits, source, fields } of inputs) {
         wait(waits);
         step(
           source === "outside"

@@ -14,7 +14,13 @@ import { sortUniqueNames } from "./guest-impact.ts";
 import { endsSilence, isRemainderOf, REPORTS_AFTER_RETURN_MS } from "./outage-recovery.ts";
 import { evaluateProblems } from "./problem-rules.ts";
 import type { ProblemEvaluation, WatchProblem } from "./problem.ts";
-import { BOOTING_MS, listExpected, recordSwitchedOff, type WatchedSites, type WatchSource } from "./watched-nodes.ts";
+import {
+  BOOT_GRACE_MS,
+  listExpectedNodes,
+  recordSwitchedOff,
+  type WatchedSites,
+  type WatchSource,
+} from "./watched-nodes.ts";
 import type { CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 import { evaluateCertificates } from "./certificate-problems.ts";
 
@@ -66,11 +72,11 @@ export type WatchStep = {
   readonly needsExternalCheck: boolean;
 };
 
-const SETTLE_MS = 10_000;
+const RESOLVE_DELAY_MS = 10_000;
 const FLAPPING_MS = 5 * 60_000;
 /** An adopted incident stays open for longer than a new watchdog needs to find out which sources are silent. */
-const ADOPTED_SETTLE_MS = 10 * 60_000;
-const PAST_MAX = 50;
+const ADOPTED_RESOLVE_DELAY_MS = 10 * 60_000;
+const RESOLVED_INCIDENTS_MAX = 50;
 /** The longest time that passes between two steps while the process runs. */
 const STEP_MS_MAX = 5_000;
 
@@ -98,7 +104,7 @@ export function adoptIncidents(state: WatchState, found: readonly Incident[]): W
 }
 
 export function stepWatch(before: WatchState, event: WatchdogEvent, settings: WatchSettings, nowMs: number): WatchStep {
-  const state = applyEvent(recordReturn(skipGap(before, nowMs), event, nowMs), event, nowMs);
+  const state = applyEvent(recordSilenceEnd(skipGap(before, nowMs), event, nowMs), event, nowMs);
   const input = {
     ...settings,
     sources: state.sources,
@@ -106,10 +112,10 @@ export function stepWatch(before: WatchState, event: WatchdogEvent, settings: Wa
     externalSeenAtMs: settings.hasExternalService ? (state.outsideAnsweredAtMs ?? 0) : undefined,
     nowMs,
   };
-  const sources = recordSwitchedOff(expectAll(state.sources, settings, nowMs), nowMs);
+  const sources = recordSwitchedOff(syncExpectedSources(state.sources, settings, nowMs), nowMs);
   const evaluation = evaluateProblems({ ...input, sources });
   const problems = [...evaluation.problems, ...evaluateCertificates(sources, settings.certificates ?? [], nowMs)];
-  return settle({ ...state, sources }, { ...evaluation, problems }, nowMs);
+  return reconcileIncidents({ ...state, sources }, { ...evaluation, problems }, nowMs);
 }
 
 const skipGap = (state: WatchState, nowMs: number): WatchState =>
@@ -150,7 +156,7 @@ function shiftTimes(state: WatchState, byMs: number): WatchState {
   };
 }
 
-function recordReturn(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
+function recordSilenceEnd(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
   const source = event.tag === "reportReceived" ? event.source : undefined;
   return event.tag !== "timePassed" && endsSilence(state.sources, source, nowMs)
     ? { ...state, returnedAtMs: nowMs }
@@ -178,23 +184,23 @@ function applyEvent(state: WatchState, event: WatchdogEvent, nowMs: number): Wat
 }
 
 /** Begins to wait for expected sources that have never reported, and forgets sources that are no longer expected. */
-function expectAll(
+function syncExpectedSources(
   sources: readonly WatchSource[],
   { sites, expects }: WatchSettings,
   nowMs: number,
 ): readonly WatchSource[] {
-  const nodes = listExpected(sources, sites).map(({ name }) => `node/${name}`);
+  const nodes = listExpectedNodes(sources, sites).map(({ name }) => `node/${name}`);
   const desired = new Set([...nodes, ...expects]);
   const known = sources.filter(({ name }) => desired.has(name) || name === "operator");
   const missing = [...desired].filter((name) => !known.some((source) => source.name === name));
   return [...known, ...missing.map((name) => ({ name, news: undefined, heardAtMs: nowMs }))];
 }
 
-function settle(state: WatchState, evaluation: ProblemEvaluation, nowMs: number): WatchStep {
+function reconcileIncidents(state: WatchState, evaluation: ProblemEvaluation, nowMs: number): WatchStep {
   const { problems, needsExternalCheck } = evaluation;
-  const settled = state.incidents.flatMap((incident) => advanceIncident(incident, evaluation, state, nowMs) ?? []);
-  const ended = settled.filter(({ endedAtMs }) => endedAtMs !== undefined);
-  const retained = settled.filter(({ endedAtMs }) => endedAtMs === undefined);
+  const advanced = state.incidents.flatMap((incident) => advanceIncident(incident, evaluation, state, nowMs) ?? []);
+  const ended = advanced.filter(({ endedAtMs }) => endedAtMs !== undefined);
+  const retained = advanced.filter(({ endedAtMs }) => endedAtMs === undefined);
   const added = problems.filter(({ subject }) => !retained.some((incident) => incident.subject === subject));
   const incidents = [...retained, ...added.map((problem) => createIncident(problem, state))].map((incident) =>
     retained.some((outage) => isRemainderOf(outage, incident)) ? incident : openIfDue(incident, problems, nowMs),
@@ -205,14 +211,14 @@ function settle(state: WatchState, evaluation: ProblemEvaluation, nowMs: number)
     ...ended.map((incident) => ({ tag: "ended", incident }) as const),
     ...opened.map((incident) => ({ tag: "opened", incident }) as const),
   ];
-  const past = [...ended, ...state.past].slice(0, PAST_MAX);
+  const past = [...ended, ...state.past].slice(0, RESOLVED_INCIDENTS_MAX);
   return { state: { ...state, incidents, past }, effects, needsExternalCheck };
 }
 
 /** Returns an incident's next state; undefined if it was pending and its problem is gone. */
 function advanceIncident(
   incident: Incident,
-  { problems, isUnclear }: ProblemEvaluation,
+  { problems, isStateUnknown }: ProblemEvaluation,
   state: WatchState,
   nowMs: number,
 ): Incident | undefined {
@@ -226,7 +232,7 @@ function advanceIncident(
   if (problem !== undefined || isResolved(incident, state, nowMs)) {
     return { ...incident, endedAtMs: nowMs };
   }
-  return { ...incident, calmSinceMs: isUnclear(incident.subject) ? undefined : (incident.calmSinceMs ?? nowMs) };
+  return { ...incident, calmSinceMs: isStateUnknown(incident.subject) ? undefined : (incident.calmSinceMs ?? nowMs) };
 }
 
 const createIncident = (
@@ -263,7 +269,7 @@ function isResolved(incident: Incident, { incidents, past }: WatchState, nowMs: 
     // An incident that replaced a milder one opened at the very moment that one ended, which is not flapping.
     return each.subject === subject && openedAtMs > endedAtMs && openedAtMs - endedAtMs < FLAPPING_MS;
   });
-  const isComingBack = incidents.some((part) => isRemainderOf(incident, part));
-  const usualMs = Math.max(isFlapping ? FLAPPING_MS : SETTLE_MS, isComingBack ? BOOTING_MS : 0);
-  return calmSinceMs !== undefined && nowMs - calmSinceMs >= (isAdopted === true ? ADOPTED_SETTLE_MS : usualMs);
+  const isRecovering = incidents.some((part) => isRemainderOf(incident, part));
+  const delayMs = Math.max(isFlapping ? FLAPPING_MS : RESOLVE_DELAY_MS, isRecovering ? BOOT_GRACE_MS : 0);
+  return calmSinceMs !== undefined && nowMs - calmSinceMs >= (isAdopted === true ? ADOPTED_RESOLVE_DELAY_MS : delayMs);
 }

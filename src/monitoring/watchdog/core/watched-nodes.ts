@@ -41,9 +41,9 @@ const SILENT_WITH_PEERS_MS = 1.5 * WATCHDOG_REPORT_INTERVAL_MS;
 /** A node that has never reported may still be joining the cluster, unless a peer has lost it. */
 const FIRST_REPORT_TIMEOUT_MS = 5 * 60_000;
 /** Grace period after a graceful shutdown, long enough to replace an agent or reboot a host. */
-const LEAVING_MS = 10 * 60_000;
+const SHUTDOWN_GRACE_MS = 10 * 60_000;
 /** A node that was switched on after a maintenance, or with its site, has booted within this time, and its guests too. */
-export const BOOTING_MS = 5 * 60_000;
+export const BOOT_GRACE_MS = 5 * 60_000;
 
 export const isSourceReporting = ({ news: report, heardAtMs }: WatchSource, nowMs: number): boolean =>
   report !== undefined && nowMs - heardAtMs < SILENT_MS;
@@ -70,7 +70,7 @@ export function listWatchedNodes(
   const peerViews = collectPeers(
     sources.flatMap((source) => (isSourceReporting(source, nowMs) ? (source.news ?? []) : [])),
   );
-  return listExpected(sources, sites).map(({ name, site }) => {
+  return listExpectedNodes(sources, sites).map(({ name, site }) => {
     const expected: WatchSource = { name: `node/${name}`, news: undefined, heardAtMs: nowMs };
     const {
       news: report,
@@ -78,14 +78,14 @@ export function listWatchedNodes(
       switchedOffAtMs = -Infinity,
     } = sources.find((each) => each.name === expected.name) ?? expected;
     const silentFromMs = heardAtMs + findSilenceTimeoutMs(name, report !== undefined, peerViews);
-    const isLeaving = report?.isLeaving === true && nowMs - heardAtMs < LEAVING_MS;
+    const isInShutdownGrace = report?.isLeaving === true && nowMs - heardAtMs < SHUTDOWN_GRACE_MS;
     return {
       name,
       site,
       news: report,
       heardAtMs,
       isSilent: nowMs >= silentFromMs,
-      isPlanned: isLeaving || planned.has(name) || nowMs - switchedOffAtMs < BOOTING_MS,
+      isPlanned: isInShutdownGrace || planned.has(name) || nowMs - switchedOffAtMs < BOOT_GRACE_MS,
       isSeenByPeers: peerViews.reachable.has(name),
       silentFromMs,
     };
@@ -118,7 +118,7 @@ function findSilenceTimeoutMs(node: string, hasReported: boolean, { reachable, s
 }
 
 /** The nodes to watch: those of the configuration, else those that the operator names, else all that ever reported. */
-export function listExpected(
+export function listExpectedNodes(
   sources: readonly WatchSource[],
   sites: WatchedSites | undefined,
 ): readonly { readonly name: string; readonly site: string }[] {

@@ -19,10 +19,10 @@ const runsOn = (side: StreamSide): StreamEvent => ({ tag: "primaryObserved", sid
 
 /** Each effect in a word or two, in the order in which the events caused them. */
 function follow(kind: StreamKind, ...events: readonly StreamEvent[]): readonly string[] {
-  let course = initConsoleStream(kind, a);
+  let stream = initConsoleStream(kind, a);
   return events.flatMap((event) => {
-    const step = stepConsoleStream(course, event);
-    course = step.stream;
+    const step = stepConsoleStream(stream, event);
+    stream = step.stream;
     return step.effects.map(formatEffect);
   });
 }

@@ -81,7 +81,7 @@ export function stepConsoleStream(stream: ConsoleStreamState, event: StreamEvent
     case "disconnected":
       return { stream: { ...stream, state: "lost" }, effects: [{ tag: "setTimer", afterMs: LOST_TIMEOUT_MS }] };
     case "timerExpired":
-      return wake(stream);
+      return onTimer(stream);
     case "claimed":
       return close(stream, "takenOver", `${event.by} has taken it over`);
     case "permissionLost":
@@ -103,7 +103,7 @@ function retry(stream: ConsoleStreamState): StreamStep {
     : { stream: { ...stream, refusals }, effects: [{ tag: "setTimer", afterMs: RETRY_MS }] };
 }
 
-function wake(stream: ConsoleStreamState): StreamStep {
+function onTimer(stream: ConsoleStreamState): StreamStep {
   if (stream.state === "connecting") {
     return { stream, effects: [{ tag: "open", side: stream.side }] };
   }
@@ -126,8 +126,8 @@ const close = (stream: ConsoleStreamState, why: StreamClose, message: string): S
 });
 
 /** An unknown uid matches any instance. */
-const isSameSide = (one: StreamSide, other: StreamSide): boolean =>
-  one.node === other.node &&
-  one.vmi.namespace === other.vmi.namespace &&
-  one.vmi.name === other.vmi.name &&
-  (one.uid === other.uid || one.uid === undefined || other.uid === undefined);
+const isSameSide = (left: StreamSide, right: StreamSide): boolean =>
+  left.node === right.node &&
+  left.vmi.namespace === right.vmi.namespace &&
+  left.vmi.name === right.vmi.name &&
+  (left.uid === right.uid || left.uid === undefined || right.uid === undefined);

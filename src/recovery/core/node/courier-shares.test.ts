@@ -35,7 +35,7 @@ test("time windows need no default limit, and may cover the full day", () => {
 const courier = (guest: string, isSending: boolean, policy = "far"): CourierDemand => ({
   guest,
   isSending,
-  order: { policy, bandwidth: policy === "free" ? undefined : { mibPerSecond: 12 } },
+  spec: { policy, bandwidth: policy === "free" ? undefined : { mibPerSecond: 12 } },
 });
 
 test("active senders divide their policy's limit, and idle ones know their share in advance", () => {
@@ -51,6 +51,6 @@ test.each([
   ["2026-03-08T15:00Z", 2],
   ["2026-03-09T01:00Z", 10],
 ])("hours follow the policy's time zone across a DST change: at %s the limit is %d MiB/s", (time, limit) => {
-  const order = { policy: "far", bandwidth: office, timeZone: "America/Los_Angeles" };
-  expect(planCourierShares([{ guest: "a", isSending: true, order }], Date.parse(time)).get("a")).toBe(limit * MIB);
+  const spec = { policy: "far", bandwidth: office, timeZone: "America/Los_Angeles" };
+  expect(planCourierShares([{ guest: "a", isSending: true, spec }], Date.parse(time)).get("a")).toBe(limit * MIB);
 });

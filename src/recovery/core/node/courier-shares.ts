@@ -9,7 +9,7 @@ import { isTimeZone, minuteOfDayAt, parseMinuteOfDay } from "../../../lib/time-z
 export type CourierDemand = {
   readonly guest: string;
   /** Couriers of one policy share one limit; if their specs differ, the lowest counts. */
-  readonly order: Pick<RecoverySpec, "policy" | "bandwidth" | "timeZone">;
+  readonly spec: Pick<RecoverySpec, "policy" | "bandwidth" | "timeZone">;
   readonly isSending: boolean;
 };
 
@@ -20,8 +20,8 @@ export function planCourierShares(
   couriers: readonly CourierDemand[],
   nowMs: number,
 ): ReadonlyMap<string, number | undefined> {
-  const shares = [...Map.groupBy(couriers, ({ order }) => order.policy).values()].flatMap((sharing) => {
-    const limits = sharing.flatMap(({ order }) => findLimit(order.bandwidth, findMinute(nowMs, order.timeZone)) ?? []);
+  const shares = [...Map.groupBy(couriers, ({ spec }) => spec.policy).values()].flatMap((sharing) => {
+    const limits = sharing.flatMap(({ spec }) => findLimit(spec.bandwidth, findMinute(nowMs, spec.timeZone)) ?? []);
     const sendingCount = sharing.filter(({ isSending }) => isSending).length;
     return sharing.map(({ guest, isSending }): readonly [string, number | undefined] => [
       guest,

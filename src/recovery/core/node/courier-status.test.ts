@@ -13,7 +13,7 @@ import { decideWrite, planSideStatus, type SideStatus, type SideView } from "../
 
 const at = "2026-01-31T08:30:00.000Z";
 const point: PointSummary = { number: 7, at, kind: "Crash", bytes: 4_096 };
-const calm: CourierReport = {
+const healthy: CourierReport = {
   state: "current",
   points: [point],
   ageSeconds: 12.4,
@@ -39,7 +39,7 @@ test("invalid values from a vault cannot invalidate the guest's report", () => {
   };
   const points = [{ ...point, at: "yesterday" }, odd, ...Array.from({ length: 80 }, () => point)];
   const problem = { reason: "Refused", message: "r".repeat(4_096) } as const;
-  const courier = encodeCourierStatus({ ...calm, points, trouble: problem, ageSeconds: -3 }, context);
+  const courier = encodeCourierStatus({ ...healthy, points, trouble: problem, ageSeconds: -3 }, context);
   const side = { ...planSideStatus(view({}), undefined, at), courier };
   expect(parseGuestPair(buildGuestPair({}, { sides: [side] }), "pair").status?.sides?.[0]?.courier).toEqual(courier);
   expect(courier.points[0]).toEqual({ number: 0, at: "2026-01-31T07:30:00.000Z", kind: "Crash", bytes: 0 });
@@ -47,19 +47,19 @@ test("invalid values from a vault cannot invalidate the guest's report", () => {
 });
 
 test("on a slow link, points do not briefly appear fresh", () => {
-  const late = encodeCourierStatus({ ...calm, ageSeconds: 61, neededMiBPerSecond: 4 }, context);
+  const late = encodeCourierStatus({ ...healthy, ageSeconds: 61, neededMiBPerSecond: 4 }, context);
   expect(late.fresh).toBe(false);
-  const sentNow = { ...calm, ageSeconds: 30, neededMiBPerSecond: 4 };
+  const sentNow = { ...healthy, ageSeconds: 30, neededMiBPerSecond: 4 };
   expect(encodeCourierStatus(sentNow, { ...context, previous: late }).fresh).toBe(false);
-  expect(encodeCourierStatus(calm, { ...context, previous: late }).fresh).toBe(true);
+  expect(encodeCourierStatus(healthy, { ...context, previous: late }).fresh).toBe(true);
 });
 
 test("a full log is the reason only where the courier has no other, and points are late", () => {
   const full = { ...context, isLogFull: true };
-  expect(encodeCourierStatus({ ...calm, ageSeconds: 90 }, full).trouble?.reason).toBe("LogFull");
-  expect(encodeCourierStatus(calm, full).trouble).toBeUndefined();
+  expect(encodeCourierStatus({ ...healthy, ageSeconds: 90 }, full).trouble?.reason).toBe("LogFull");
+  expect(encodeCourierStatus(healthy, full).trouble).toBeUndefined();
   const problem = { reason: "VaultFull", message: "" } as const;
-  expect(encodeCourierStatus({ ...calm, ageSeconds: 90, trouble: problem }, full).trouble?.reason).toBe("VaultFull");
+  expect(encodeCourierStatus({ ...healthy, ageSeconds: 90, trouble: problem }, full).trouble?.reason).toBe("VaultFull");
 });
 
 const view = (recovery: Partial<CourierReport>): SideView => ({
@@ -73,7 +73,7 @@ const view = (recovery: Partial<CourierReport>): SideView => ({
   report: buildReport({ role: "standby" }),
   faults: [],
   takeovers: { count: 0, last: undefined },
-  recovery: { ...calm, ...recovery },
+  recovery: { ...healthy, ...recovery },
   recoveryObjectiveSeconds: 60,
 });
 

@@ -13,10 +13,10 @@ const send = (
 ): readonly string[] => {
   const move = advanceGroupCut(state, { guest, update }, { members, absent, nowMs });
   state = move.state;
-  return move.effects.map(writeEffect);
+  return move.effects.map(formatEffect);
 };
 
-const writeEffect = (effect: GroupCutEffect): string =>
+const formatEffect = (effect: GroupCutEffect): string =>
   effect.to === "courier"
     ? `call ${effect.guest}`
     : `${effect.guest}: ${effect.step.tag === "cut" ? `cut at ${effect.step.atMs}` : `over ${effect.step.why}`.trim()}`;

@@ -42,9 +42,9 @@ export function advanceGroupCut(
 }
 
 function onReady(state: GroupCut, guest: string, { members, absent, nowMs }: GroupContext): GroupCutTransition {
-  const why = findBlocker(members, absent);
-  if (why !== undefined) {
-    return { state: NO_GROUP_CUT, effects: [...state.done, guest].map(toEngine({ tag: "over", why })) };
+  const reason = findBlocker(members, absent);
+  if (reason !== undefined) {
+    return { state: NO_GROUP_CUT, effects: [...state.done, guest].map(toEngine({ tag: "over", why: reason })) };
   }
   const isFirst = state.tag !== "gathering";
   const ready = isFirst ? [guest] : [...new Set([...state.done, guest])];

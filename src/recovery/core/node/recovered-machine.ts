@@ -12,8 +12,8 @@ export type DerivedMachine = { readonly machine: RecoveredMachine; readonly warn
 
 type Bus = RecoveredMachine["disks"][number]["bus"];
 type NicModel = RecoveredMachine["nics"][number]["model"];
-/** `first` is the implied key of a leading value. */
-type Options = { readonly all: (name: string, first: string) => readonly Values[] };
+/** `impliedKey` is the implied key of a leading value. */
+type Options = { readonly all: (name: string, impliedKey: string) => readonly Values[] };
 
 const BUSES: readonly (readonly [RegExp, Bus])[] = [
   [/^virtio-blk/, "virtio"],
@@ -53,9 +53,9 @@ export function deriveMachine(args: readonly string[], diskIds: readonly string[
 
 function readOptions(args: readonly string[]): Options {
   return {
-    all: (name, first) =>
+    all: (name, impliedKey) =>
       args.flatMap((arg, index) =>
-        arg === `-${name}` || arg === `--${name}` ? [parseQemuValues(args[index + 1] ?? "", first)] : [],
+        arg === `-${name}` || arg === `--${name}` ? [parseQemuValues(args[index + 1] ?? "", impliedKey)] : [],
       ),
   };
 }
@@ -127,8 +127,8 @@ function readDisks(options: Options, diskIds: readonly string[], warnings: strin
     const bootIndex = Number(device?.["bootindex"] ?? Infinity);
     return { id, bus: bus ?? "virtio", bootOrder: Number.isNaN(bootIndex) ? Infinity : bootIndex, index };
   });
-  const sorted = disks.toSorted((one, other) =>
-    one.bootOrder === other.bootOrder ? one.index - other.index : one.bootOrder - other.bootOrder,
+  const sorted = disks.toSorted((a, b) =>
+    a.bootOrder === b.bootOrder ? a.index - b.index : a.bootOrder - b.bootOrder,
   );
   return sorted.map(({ id, bus }) => ({ id, bus }));
 }
@@ -141,15 +141,15 @@ function readNics(options: Options, warnings: string[]): RecoveredMachine["nics"
     .all("device", "driver")
     .filter(({ netdev }) => netdev !== undefined)
     .map(({ driver, mac }) => ({ model: driver, mac }));
-  const legacy = options
+  const fromNicOption = options
     .all("nic", "type")
     .filter(({ type }) => type !== "none")
     .map(({ model, mac }) => ({ model, mac }));
-  const oldest = options
+  const fromNetOption = options
     .all("net", "type")
     .filter(({ type }) => type === "nic")
     .map(({ model, macaddr }) => ({ model, mac: macaddr }));
-  return [...devices, ...legacy, ...oldest].map(({ model, mac }, index) => {
+  return [...devices, ...fromNicOption, ...fromNetOption].map(({ model, mac }, index) => {
     const known = MODELS.find(([pattern]) => pattern.test(model ?? "e1000"))?.[1];
     if (known === undefined) {
       warnings.push(`${model ?? ""} is not a NIC that the vault supports: the VM gets a virtio NIC`);

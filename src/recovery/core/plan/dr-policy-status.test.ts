@@ -36,7 +36,7 @@ function plan(difference: Partial<ObservedPolicy>) {
   return planDrPolicyStatus({
     drPolicy: parseDrPolicy(buildDrPolicy(), "policy"),
     previous: undefined,
-    credentials: { tag: "usable", endsAtMs: nowMs + 31 * 86_400_000 },
+    credentials: { tag: "usable", expiresAtMs: nowMs + 31 * 86_400_000 },
     guests: [],
     nodes: ["node-a", "node-b"].map((name) => buildNode(name) as unknown as ClusterNode),
     agents: ["node-a", "node-b"].map((node) => buildPod("agent", node)),
@@ -131,6 +131,6 @@ test("the condition for an untested guest explains that the chart's vault runs n
 });
 
 test("a policy warns 30 days before its certificate expires, and stays ready", () => {
-  const conditions = formatConditions({ credentials: { tag: "usable", endsAtMs: nowMs + 30 * 86_400_000 } });
+  const conditions = formatConditions({ credentials: { tag: "usable", expiresAtMs: nowMs + 30 * 86_400_000 } });
   expect(conditions).toEqual([...formatConditions({}), "CertificateExpiring True ExpiresSoon"]);
 });

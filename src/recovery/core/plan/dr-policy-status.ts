@@ -17,7 +17,7 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** The result of validating a DRPolicy's Secret. */
 export type PolicyCredentials =
-  | { readonly tag: "usable"; readonly endsAtMs: number }
+  | { readonly tag: "usable"; readonly expiresAtMs: number }
   | {
       readonly tag: "unusable";
       readonly reason: "SecretNotFound" | "SecretUnusable" | "CertificateExpired";
@@ -48,7 +48,7 @@ type Verdicts = { readonly [Type in DrPolicyConditionType]: Verdict<DrPolicyReas
 const COMPLIANCE_WINDOW_MS = 30 * 86_400_000;
 /** A message names at most this many guests or nodes, because there may be hundreds. */
 const NAMED_MAX = 5;
-const WHY_UNTESTED =
+const UNTESTED_HINT =
   ", or the result was inconclusive; a vault that the chart installs tests nothing unless vault.tests.everyDays is set";
 
 export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
@@ -73,7 +73,7 @@ export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
       { previous: previous?.conditions, generation, nowMs },
       { ...verdicts, ...evaluateExpiry(observed) },
     ),
-    ...(credentials.tag === "usable" ? { certificateEndsAt: encodeTime(credentials.endsAtMs) } : {}),
+    ...(credentials.tag === "usable" ? { certificateEndsAt: encodeTime(credentials.expiresAtMs) } : {}),
     guests: { count: guests.length, fresh: guests.filter(isFresh).length },
     ...(ages.length === 0 ? {} : { oldestPointSeconds: Math.max(...ages) }),
     ...omitUndefined({ withinObjectivePercent }),
@@ -110,10 +110,10 @@ function evaluateExpiry({
   credentials,
   nowMs,
 }: ObservedPolicy): Readonly<Record<string, Verdicts["CertificateExpiring"]>> {
-  if (credentials.tag !== "usable" || credentials.endsAtMs - nowMs > CERTIFICATE_WARNING_MS) {
+  if (credentials.tag !== "usable" || credentials.expiresAtMs - nowMs > CERTIFICATE_WARNING_MS) {
     return {};
   }
-  const message = `the site's certificate or its CA expires at ${encodeTime(credentials.endsAtMs)}: renew it at the vault, and update the policy's Secret`;
+  const message = `the site's certificate or its CA expires at ${encodeTime(credentials.expiresAtMs)}: renew it at the vault, and update the policy's Secret`;
   return { CertificateExpiring: { status: "True", reason: "ExpiresSoon", message } };
 }
 
@@ -129,8 +129,8 @@ function evaluateTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
   const { endpoint } = drPolicy.spec.target;
   if (unreachable.length > 0) {
     const from = formatNames([...new Set(unreachable.map(({ node }) => node))].sort());
-    const why = unreachable[0]?.courier.trouble?.message ?? "";
-    return { status: "False", reason: "Unreachable", message: `${endpoint} is unreachable from ${from}: ${why}` };
+    const detail = unreachable[0]?.courier.trouble?.message ?? "";
+    return { status: "False", reason: "Unreachable", message: `${endpoint} is unreachable from ${from}: ${detail}` };
   }
   if (couriers.some(({ courier }) => courier.state !== "connecting")) {
     const message = `the nodes that send recovery points reach ${endpoint}`;
@@ -183,7 +183,7 @@ function evaluateStorage(guests: readonly PolicyGuest[]): Verdicts["StorageSuffi
 function evaluateTests(guests: readonly PolicyGuest[]): Verdicts["RecoveryTested"] {
   const tests = guests
     .map(({ name, status }) => ({ name, test: status?.disasterRecovery?.lastTest }))
-    .sort((one, other) => (one.name < other.name ? -1 : 1));
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
   const failed = tests.flatMap(({ name, test }) => (test?.passed === false ? [`${name} (${test.message})`] : []));
   if (failed.length > 0) {
     return { status: "False", reason: "NotPassed", message: `failed to boot in the last test: ${formatNames(failed)}` };
@@ -192,7 +192,7 @@ function evaluateTests(guests: readonly PolicyGuest[]): Verdicts["RecoveryTested
   if (untested.length > 0 || guests.length === 0) {
     const message = `the vault has not tested ${guests.length === 0 ? "any VM" : formatNames(untested)} yet`;
     const hasPoints = guests.some(({ status }) => status?.disasterRecovery?.newestPoint !== undefined);
-    return { status: "Unknown", reason: "NotTested", message: hasPoints ? `${message}${WHY_UNTESTED}` : message };
+    return { status: "Unknown", reason: "NotTested", message: hasPoints ? `${message}${UNTESTED_HINT}` : message };
   }
   return { status: "True", reason: "Passed", message: "every VM booted in its last test at the vault" };
 }

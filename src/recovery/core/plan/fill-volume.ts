@@ -21,7 +21,7 @@ import type {
 import { addFileSystemOverhead } from "../../../cluster/core/objects/volume-overhead.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { VaultSite } from "../../../cluster/core/guest/recovery-types.ts";
-import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { fillerOf, belongsToRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } from "./recovery-names.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
@@ -150,12 +150,12 @@ function planRetry(
   { filler, terminated }: FillObjects & { readonly terminated: Terminated },
 ): VolumeFillPlan {
   const { exitCode, finishedAt, message = "" } = terminated;
-  const isOver = elapsedSince(Date.parse(finishedAt ?? "") || 0, nowMs) >= RETRY_MS;
-  const why = message.trim() === "" ? `its pod exited with status ${exitCode}` : message.trim();
+  const isRetryDue = elapsedSince(Date.parse(finishedAt ?? "") || 0, nowMs) >= RETRY_MS;
+  const cause = message.trim() === "" ? `its pod exited with status ${exitCode}` : message.trim();
   return {
-    actions: isOver ? [removePod(filler)] : [],
+    actions: isRetryDue ? [removePod(filler)] : [],
     filledBytes: disk.filledBytes,
-    problem: `disk ${disk.name} cannot be read from the vault into its volume: ${why}`,
+    problem: `disk ${disk.name} cannot be read from the vault into its volume: ${cause}`,
   };
 }
 

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { pairRecovery } from "../../../../test/fixtures/cluster/resources.ts";
 import { FAILBACK_ANNOTATION, type FailbackStatus } from "../../../api/failback.ts";
-import { FAILBACK_POLICY } from "../../../api/failback-order.ts";
+import { FAILBACK_POLICY } from "../../../api/failback-policy.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
@@ -51,9 +51,9 @@ function plan({ request, phase, ordered, response, isDeleted, view, hasPolicy, i
     recovery: { failbackResult: response },
     nowMs,
   };
-  const made = planFailback(observed as unknown as Observed, view as PairView | undefined);
-  const steps = made?.actions.flatMap((action) => (action.tag === "recover" ? [action.step] : []));
-  return { ...made, status: made?.findings.recovery.return, steps };
+  const planned = planFailback(observed as unknown as Observed, view as PairView | undefined);
+  const steps = planned?.actions.flatMap((action) => (action.tag === "recover" ? [action.step] : []));
+  return { ...planned, status: planned?.findings.recovery.return, steps };
 }
 
 const accepted = (step: FailbackStepResult["step"], phase: FailbackProgress["phase"]): FailbackStepResult => ({
@@ -109,19 +109,19 @@ test("the vault is polled until the failback is complete", () => {
 });
 
 test("only the vault cancels a failback that it has accepted, unless a user abandons it", () => {
-  const under = { phase: "Finishing", ordered: id } as const;
-  expect(plan({ ...under, response: failed("followReturn") }).steps).toEqual([
+  const inProgress = { phase: "Finishing", ordered: id } as const;
+  expect(plan({ ...inProgress, response: failed("followReturn") }).steps).toEqual([
     { tag: "callOffReturn", id, uid: "old" },
   ]);
   const response = failed("callOffReturn");
-  expect(plan({ ...under, response }).status).toMatchObject({
+  expect(plan({ ...inProgress, response }).status).toMatchObject({
     phase: "Finishing",
     obstacle: expect.stringContaining("=abandon"),
   });
-  expect(plan({ ...under, response, request: "abandon" }).status?.phase).toBe("CalledOff");
-  expect(plan({ ...under, response: accepted("callOffReturn", "Returned"), request: "abandon" }).status?.phase).toBe(
-    "Returned",
-  );
+  expect(plan({ ...inProgress, response, request: "abandon" }).status?.phase).toBe("CalledOff");
+  expect(
+    plan({ ...inProgress, response: accepted("callOffReturn", "Returned"), request: "abandon" }).status?.phase,
+  ).toBe("Returned");
   expect(plan({ phase: "Asked", response }).status?.phase).toBe("CalledOff");
 });
 

@@ -13,7 +13,7 @@
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import {
-  hasLeft,
+  isPausedForFailback,
   FAILBACK_ANNOTATION,
   FAILBACK_MESSAGE_LENGTH_MAX,
   type FailbackStatus,
@@ -80,10 +80,10 @@ function readIntent({ protectedVm: { metadata } }: Observed): Intent {
  */
 function findCurrent({ observed, recovery, intent }: FailbackContext): State | undefined {
   const { nowMs, protectedVm, pair } = observed;
-  const [state, order] = [recovery.return, findFailbackSpec(pair)];
+  const [state, spec] = [recovery.return, findFailbackSpec(pair)];
   const since = encodeTime(nowMs);
-  if (order !== undefined) {
-    return state?.id === order.guest.uid ? state : { id: order.guest.uid, phase: "Sending", since, vault: order.vault };
+  if (spec !== undefined) {
+    return state?.id === spec.guest.uid ? state : { id: spec.guest.uid, phase: "Sending", since, vault: spec.vault };
   }
   const isNew = intent === "failBack" && (state === undefined || state.phase === "CalledOff");
   return isNew
@@ -128,11 +128,11 @@ function findStartBlocker(context: FailbackContext, current: State): Transition 
 }
 
 function findResponse(
-  { recovery: facts }: Observed,
+  { recovery: observedRecovery }: Observed,
   { id }: State,
   { tag }: RecoveryStep,
 ): FailbackStepResult | undefined {
-  const response = facts?.failbackResult;
+  const response = observedRecovery?.failbackResult;
   return response?.id === id && response.step === tag ? response : undefined;
 }
 
@@ -166,7 +166,7 @@ function applyResponse(
 ): State {
   const { phase, readBytes: crossedBytes } = progress;
   const state = { ...current, phase, vault, crossedBytes, obstacle: undefined };
-  const needsGuest = !isTerminal(state) && !hasLeft(state);
+  const needsGuest = !isTerminal(state) && !isPausedForFailback(state);
   return { ...state, obstacle: (needsGuest ? findLocalBlocker(context) : undefined) ?? progress.obstacle };
 }
 
@@ -222,17 +222,17 @@ function encodePlan({ observed, recovery }: FailbackContext, { state, step, poll
     ],
     events: listEvents(recovery.return, status),
     findings: { recovery: { ...recovery, return: status }, ...encodeReady(observed, status) },
-    blocksDeletion: phase === "CalledOff" ? isOrderRemovalPending(observed) : !isTerminal(state),
+    blocksDeletion: phase === "CalledOff" ? isSpecRemovalPending(observed) : !isTerminal(state),
     recheckAfterMs: step === undefined ? pollInMs : REQUEUE_MS,
   };
 }
 
 /** The pair of a guest without a source is not reconciled, so its recovery spec would never be removed. */
-const isOrderRemovalPending = (observed: Observed): boolean =>
+const isSpecRemovalPending = (observed: Observed): boolean =>
   findFailbackSpec(observed.pair) !== undefined && findSource(observed).tag === "found";
 
 const encodeReady = ({ protectedVm }: Observed, status: FailbackStatus): Pick<FailbackPlan["findings"], "ready"> =>
-  hasLeft(status) && protectedVm.metadata.deletionTimestamp === undefined
+  isPausedForFailback(status) && protectedVm.metadata.deletionTimestamp === undefined
     ? { ready: { status: "False", reason: "NotRunning", message: status.message } }
     : {};
 

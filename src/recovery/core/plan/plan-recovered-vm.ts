@@ -4,8 +4,8 @@ import { viewAtPoint } from "../wire/point-view.ts";
 import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import type { ObservedRecovery, VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
-import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
-import { buildMachine, type RecoveredVmSpec } from "./recovered-machine.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
+import { buildRecoveredVmSpec, type RecoveredVmSpec } from "./recovered-machine.ts";
 import { belongsToRecovery, RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import { encodeTestInstance, evaluateRecoveryTest, planTestReport } from "./recovery-test.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -20,8 +20,8 @@ import {
 } from "./recovery-context.ts";
 
 export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStatus, origin: string): RecoveryPlan {
-  const { observed, identity, request, facts } = context;
-  const response = findResponseForPoint(facts, recovery);
+  const { observed, identity, request, observedRecovery } = context;
+  const response = findResponseForPoint(observedRecovery, recovery);
   const stored =
     response?.tag === "listed"
       ? response.guests.find(({ guest, points }) => guest.uid === recovery.uid && points.length > 0)
@@ -30,25 +30,29 @@ export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStat
     return planTestResult(context, recovery, recovery.test);
   }
   if (stored === undefined) {
-    return requestMachine(context, recovery);
+    return requestManifest(context, recovery);
   }
   const claims = new Map(recovery.disks.map(({ name, claim }) => [name, claim]));
-  const machine = buildMachine({ stored: viewAtPoint(stored, recovery.point), claims, template: facts.template });
+  const vmSpec = buildRecoveredVmSpec({
+    stored: viewAtPoint(stored, recovery.point),
+    claims,
+    template: observedRecovery.template,
+  });
   if (request.use === "Test") {
     const hadAgent = stored.points.some(({ kind }) => kind === "Application");
-    return planTest(context, recovery, { machine, origin, hadAgent });
+    return planTest(context, recovery, { vmSpec, origin, hadAgent });
   }
   if (observed.virtualMachine !== undefined) {
     return { actions: [], findings: { recovery, stalled: describeNameConflict(observed.virtualMachine) }, events: [] };
   }
-  const object = encodeMachine(identity, machine, origin);
+  const object = encodeVirtualMachine(identity, vmSpec, origin);
   const waitsFor = `VirtualMachine ${identity.name}`;
   // There may have been a test before.
   const cleanup: Action = { tag: "recover", step: { tag: "removeIsolation", name: isolationPolicyOf(identity) } };
   return {
     actions: [cleanup, { tag: "createObject", object }],
     findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
-    events: [{ type: "Normal", reason: "Recovered", message: formatRecovered(recovery, machine, observed.nowMs) }],
+    events: [{ type: "Normal", reason: "Recovered", message: formatRecovered(recovery, vmSpec, observed.nowMs) }],
   };
 }
 
@@ -65,9 +69,9 @@ const findResponseForPoint = (
 ): VaultQueryResult | undefined =>
   response?.tag === "listed" && (response.uid !== uid || response.point !== point) ? undefined : response;
 
-function requestMachine({ observed, facts }: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
+function requestManifest({ observed, observedRecovery }: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
   const { guest, uid, point } = recovery;
-  const response = findResponseForPoint(facts, recovery);
+  const response = findResponseForPoint(observedRecovery, recovery);
   const isFresh = response !== undefined && elapsedSince(response.atMs, observed.nowMs) < VAULT_RESPONSE_TTL_MS;
   const actions: readonly Action[] = isFresh ? [] : [{ tag: "recover", step: { tag: "askVault", guest, uid, point } }];
   if (response === undefined) {
@@ -85,8 +89,12 @@ function requestMachine({ observed, facts }: RecoveryContext, recovery: Recovery
 }
 
 /** Created halted; the operator starts it when it protects it. */
-function encodeMachine({ namespace, name }: GuestIdentity, machine: RecoveredVmSpec, origin: string): ClusterObject {
-  const { labels, spec } = machine;
+function encodeVirtualMachine(
+  { namespace, name }: GuestIdentity,
+  vmSpec: RecoveredVmSpec,
+  origin: string,
+): ClusterObject {
+  const { labels, spec } = vmSpec;
   return {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachine",
@@ -95,18 +103,18 @@ function encodeMachine({ namespace, name }: GuestIdentity, machine: RecoveredVmS
   };
 }
 
-type TestTarget = { readonly machine: RecoveredVmSpec; readonly origin: string; readonly hadAgent: boolean };
+type TestTarget = { readonly vmSpec: RecoveredVmSpec; readonly origin: string; readonly hadAgent: boolean };
 
 function planTest(context: RecoveryContext, recovery: RecoveryStatus, target: TestTarget): RecoveryPlan {
-  const { observed, identity, facts } = context;
-  const { isolation } = facts;
+  const { observed, identity, observedRecovery } = context;
+  const { isolation } = observedRecovery;
   const { namespace, name, guest } = identity;
   const vmi = observed.findVmi({ namespace, name });
   if (vmi !== undefined && !belongsToRecovery(vmi, target.origin)) {
     return { actions: [], findings: { recovery, stalled: describeNameConflict(vmi) }, events: [] };
   }
   if (vmi !== undefined) {
-    const result = evaluateRecoveryTest(vmi, { spec: target.machine.spec, hadAgent: target.hadAgent }, observed.nowMs);
+    const result = evaluateRecoveryTest(vmi, { spec: target.vmSpec.spec, hadAgent: target.hadAgent }, observed.nowMs);
     const waitsFor = `the VM to boot (${vmi.status?.phase ?? "Pending"})`;
     return result === undefined
       ? { actions: [], findings: { recovery, waitsFor }, events: [] }
@@ -126,7 +134,7 @@ function planTest(context: RecoveryContext, recovery: RecoveryStatus, target: Te
   const actions: readonly Action[] =
     isolation === undefined
       ? [{ tag: "recover", step: { tag: "isolate", name: isolationPolicyOf(identity), label: guest } }]
-      : [{ tag: "createObject", object: encodeTestInstance(identity, target.machine, target.origin) }];
+      : [{ tag: "createObject", object: encodeTestInstance(identity, target.vmSpec, target.origin) }];
   return {
     actions,
     findings: { recovery, waitsFor: "the test VM", settlesInMs: RECOVERY_REQUEUE_MS },
@@ -143,11 +151,14 @@ const READY_OF = {
 } as const;
 
 function planTestResult(
-  { observed, facts }: RecoveryContext,
+  { observed, observedRecovery }: RecoveryContext,
   recovery: RecoveryStatus,
   test: TestResult,
 ): RecoveryPlan {
   const message = `point ${recovery.point} of ${recovery.at}: ${test.message}`;
-  const actions = planTestReport(recovery, test, { reportedTest: facts.reportedTest, nowMs: observed.nowMs });
+  const actions = planTestReport(recovery, test, {
+    reportedTest: observedRecovery.reportedTest,
+    nowMs: observed.nowMs,
+  });
   return { actions, findings: { recovery, ready: { ...READY_OF[test.result], message } }, events: [] };
 }

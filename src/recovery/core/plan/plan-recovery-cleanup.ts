@@ -23,19 +23,19 @@ export function planRecoveryCleanup(
     const actions = isTerminating(vmi) ? [] : [deleteInstance(vmi, "its test is over")];
     return { actions, waitsFor: `the deletion of VirtualMachineInstance ${name}` };
   }
-  const own = recovery.disks.flatMap((disk) => {
+  const remaining = recovery.disks.flatMap((disk) => {
     const filler = fillerOf(identity, observed.settings.namespace, disk);
-    const pod = observed.launchers.some(({ metadata }) => metadata.name === filler.name);
+    const hasPod = observed.launchers.some(({ metadata }) => metadata.name === filler.name);
     const source = observed.findClaim(filler);
     const claim = observed.findClaim({ namespace, name: disk.claim });
-    const isLeft = pod || source !== undefined;
-    const rest = isLeft ? planFillerRemoval(filler, pod, source) : removeClaim(claim, origin);
-    return isLeft || belongsToRecovery(claim, origin) ? [{ rest, claim: disk.claim }] : [];
+    const hasFiller = hasPod || source !== undefined;
+    const cleanup = hasFiller ? planFillerRemoval(filler, hasPod, source) : removeClaim(claim, origin);
+    return hasFiller || belongsToRecovery(claim, origin) ? [{ cleanup, claim: disk.claim }] : [];
   });
-  const [first] = own;
+  const [first] = remaining;
   if (first !== undefined) {
     return {
-      actions: own.flatMap(({ rest }) => rest),
+      actions: remaining.flatMap(({ cleanup }) => cleanup),
       waitsFor: `the deletion of PersistentVolumeClaim ${first.claim}`,
     };
   }
@@ -47,12 +47,12 @@ function removeClaim(claim: ClusterObject | undefined, origin: string): readonly
     return [];
   }
   const { namespace = "", name, uid } = claim.metadata;
-  const why = "its recovery was cancelled";
-  return [{ tag: "deleteObject", kind: "PersistentVolumeClaim", name: { namespace, name }, uid, reason: why }];
+  const reason = "its recovery was cancelled";
+  return [{ tag: "deleteObject", kind: "PersistentVolumeClaim", name: { namespace, name }, uid, reason }];
 }
 
 export function planRecoveryDeletion(context: RecoveryContext, recovery: RecoveryStatus | undefined): RecoveryPlan {
-  const rest = recovery === undefined ? undefined : planRecoveryCleanup(context, recovery);
+  const cleanup = recovery === undefined ? undefined : planRecoveryCleanup(context, recovery);
   const { observed, identity } = context;
   const pods = (recovery?.disks ?? []).map((disk) => fillerOf(identity, observed.settings.namespace, disk).name);
   const finish: readonly Action[] = [
@@ -61,6 +61,6 @@ export function planRecoveryDeletion(context: RecoveryContext, recovery: Recover
     { tag: "recover", step: { tag: "removeIsolation", name: isolationPolicyOf(identity) } },
     { tag: "removeFinalizer" },
   ];
-  const deleting = rest === undefined ? "removing the remaining objects" : `waiting for ${rest.waitsFor}`;
-  return { actions: rest?.actions ?? finish, findings: { recovery, deleting }, events: [] };
+  const deleting = cleanup === undefined ? "removing the remaining objects" : `waiting for ${cleanup.waitsFor}`;
+  return { actions: cleanup?.actions ?? finish, findings: { recovery, deleting }, events: [] };
 }

@@ -22,7 +22,7 @@ import { findProbeBlocker } from "../../../cluster/core/objects/node-reports.ts"
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
-import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { ruleOf } from "../../../cluster/core/pair/placement-input.ts";
 import { type VolumeFillPlan, planVolumeFill } from "./fill-volume.ts";
 import { chooseGuest, choosePoint, describeNewerDamage } from "./point-choice.ts";
@@ -50,21 +50,21 @@ const NODES_MAX = 100;
 
 /** Undefined if the guest has no `recoverFrom`, or its recovery is complete. */
 export function planRecovery(observed: Observed, identity: GuestIdentity): RecoveryPlan | undefined {
-  const { protectedVm, recovery: facts, previous } = observed;
+  const { protectedVm, recovery: observedRecovery, previous } = observed;
   const { recoverFrom: request } = protectedVm.spec;
-  if (request === undefined || facts === undefined || isRecovered(observed, identity)) {
+  if (request === undefined || observedRecovery === undefined || isRecovered(observed, identity)) {
     return undefined;
   }
-  const context = { observed, identity, request, facts };
+  const context = { observed, identity, request, observedRecovery };
   const current = previous?.recovery;
   if (protectedVm.metadata.deletionTimestamp !== undefined) {
     return planRecoveryDeletion(context, current);
   }
   if (current !== undefined && !isSameRequest(current, request)) {
-    const rest = planRecoveryCleanup(context, current);
-    return rest === undefined
+    const cleanup = planRecoveryCleanup(context, current);
+    return cleanup === undefined
       ? planChoice(context)
-      : { actions: rest.actions, findings: { recovery: current, waitsFor: rest.waitsFor }, events: [] };
+      : { actions: cleanup.actions, findings: { recovery: current, waitsFor: cleanup.waitsFor }, events: [] };
   }
   return current === undefined ? planChoice(context) : planVolumes(context, current);
 }
@@ -106,8 +106,8 @@ function stall(reason: StalledReason, message: string, actions: readonly Action[
 }
 
 function planChoice(context: RecoveryContext): RecoveryPlan {
-  const { observed, request, facts } = context;
-  const { response, site } = facts;
+  const { observed, request, observedRecovery } = context;
+  const { response, site } = observedRecovery;
   const query = queryVault(request);
   if (site === undefined) {
     const message =
@@ -117,12 +117,14 @@ function planChoice(context: RecoveryContext): RecoveryPlan {
   if (response === undefined || isForEarlierRequest(response, request)) {
     return waitFor("the vault to list its recovery points", query);
   }
-  const isOld = elapsedSince(response.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS;
+  const isStale = elapsedSince(response.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS;
   const choice = evaluateResponse(context, response);
   if (choice.tag === "stalled") {
-    return stall(choice.reason, choice.message, isOld ? [query] : []);
+    return stall(choice.reason, choice.message, isStale ? [query] : []);
   }
-  return isOld ? waitFor("the vault to list its current recovery points", query) : planPoint(context, response, choice);
+  return isStale
+    ? waitFor("the vault to list its current recovery points", query)
+    : planPoint(context, response, choice);
 }
 
 const queryVault = ({ guest, uid }: RecoverFromSpec): Action => ({
@@ -210,9 +212,9 @@ const refuseWithoutConsent = ({ guest }: RecoverFromSpec, { namespace }: GuestId
 
 /** Finds blockers before the guest is stopped at its former site. */
 function findLocalBlocker(observed: Observed, name: ObjectName): RecoveryStall | undefined {
-  const taken = observed.virtualMachine ?? observed.findVmi(name);
-  if (taken !== undefined) {
-    return describeNameConflict(taken);
+  const existing = observed.virtualMachine ?? observed.findVmi(name);
+  if (existing !== undefined) {
+    return describeNameConflict(existing);
   }
   return listHostnames(observed).length === 0 ? { reason: "NodesMissing", message: NO_NODE } : undefined;
 }
@@ -250,8 +252,8 @@ function encodeChoice(
 }
 
 function planVolumes(context: RecoveryContext, current: RecoveryStatus): RecoveryPlan {
-  const { observed, identity, facts, request } = context;
-  const { site } = facts;
+  const { observed, identity, observedRecovery, request } = context;
+  const { site } = observedRecovery;
   const hostnames = listHostnames(observed);
   if (site === undefined || hostnames.length === 0) {
     const [reason, message] =
@@ -276,8 +278,8 @@ function planVolumes(context: RecoveryContext, current: RecoveryStatus): Recover
   if (isPrecopy) {
     return planLastPoint(context, recovery);
   }
-  const machine = planRecoveredVm(context, recovery, origin);
-  return { ...machine, actions: [...machine.actions, ...actions] };
+  const vmPlan = planRecoveredVm(context, recovery, origin);
+  return { ...vmPlan, actions: [...vmPlan.actions, ...actions] };
 }
 
 /**
@@ -285,10 +287,10 @@ function planVolumes(context: RecoveryContext, current: RecoveryStatus): Recover
  * After a move the pre-copied point is pinned, because it is the base of the remaining changes.
  */
 function planPin(
-  { observed, facts: { pinned } }: RecoveryContext,
-  { uid, point: own, copiedPoint }: RecoveryStatus,
+  { observed, observedRecovery: { pinned } }: RecoveryContext,
+  { uid, point: chosenPoint, copiedPoint }: RecoveryStatus,
 ): readonly Action[] {
-  const point = copiedPoint ?? own;
+  const point = copiedPoint ?? chosenPoint;
   const isPinned = pinned?.point === point && elapsedSince(pinned.atMs, observed.nowMs) < PIN_RENEWAL_MS;
   return isPinned ? [] : [{ tag: "recover", step: { tag: "pinPoint", uid, point } }];
 }
@@ -297,8 +299,8 @@ function planPin(
  * Final stage of a planned move: after the pre-copy, pauses the guest at its source site and fetches the remaining changes.
  */
 function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
-  const { observed, request, facts } = context;
-  const { response } = facts;
+  const { observed, request, observedRecovery } = context;
+  const { response } = observedRecovery;
   const { uid } = recovery;
   const stalled = findMoveBlocker(context, recovery);
   if (stalled !== undefined) {
@@ -335,7 +337,7 @@ function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): Reco
 
 /** Undefined also when it is time to try again. */
 function findMoveBlocker(
-  { observed, identity, request, facts: { response } }: RecoveryContext,
+  { observed, identity, request, observedRecovery: { response } }: RecoveryContext,
   { site }: RecoveryStatus,
 ): RecoveryStall | undefined {
   if (response === undefined || elapsedSince(response.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS) {
@@ -392,7 +394,7 @@ function listHostnames(observed: Observed): readonly string[] {
   const eligible = nodes.filter((node) => matchesPlacement(node) && isEligible(node));
   const rank = ({ metadata }: ClusterObject): number => (rule.tag === "nodes" ? rule.names.indexOf(metadata.name) : 0);
   return eligible
-    .toSorted((one, other) => rank(one) - rank(other))
+    .toSorted((a, b) => rank(a) - rank(b))
     .slice(0, NODES_MAX)
     .map(({ metadata }) => metadata.labels?.["kubernetes.io/hostname"] ?? metadata.name);
 }

@@ -22,9 +22,9 @@ export function chooseGuest(
   const named = guests.filter(({ guest }) => guest.name === name && (uid === undefined || guest.uid === uid));
   const [first] = named;
   if (first === undefined) {
-    const whose = uid === undefined ? "" : ` with the uid ${uid}`;
+    const withUid = uid === undefined ? "" : ` with the uid ${uid}`;
     return missing(
-      `the vault has no VM ${name}${whose}: spec.recoverFrom.guest must be NAMESPACE/NAME of its ProtectedVM at the source site`,
+      `the vault has no VM ${name}${withUid}: spec.recoverFrom.guest must be NAMESPACE/NAME of its ProtectedVM at the source site`,
     );
   }
   if (named.length > 1) {
@@ -45,7 +45,7 @@ function describeCandidate({ guest, site, points }: StoredGuest): string {
 
 /** `at` as in spec.recoverFrom. */
 export function choosePoint({ guest, points }: StoredGuest, at: string): VaultChoice<PointSummary> {
-  const [newest, ...others] = points.toSorted((one, other) => other.number - one.number);
+  const [newest, ...others] = points.toSorted((a, b) => b.number - a.number);
   if (newest === undefined) {
     return missing(`the vault has no complete recovery point of ${guest.name} yet: wait for the first one`);
   }

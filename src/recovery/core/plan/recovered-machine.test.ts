@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Json, readObject, readObjects } from "../../../lib/json-merge.ts";
-import { buildMachine, type RecoveredVmSpec, toDiskNames } from "./recovered-machine.ts";
+import { buildRecoveredVmSpec, type RecoveredVmSpec, toDiskNames } from "./recovered-machine.ts";
 import type { StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 
 const machine: StoredGuest["guest"]["machine"] = {
@@ -34,7 +34,7 @@ function build(instance?: Json, more: { readonly metadata?: Json; readonly templ
     ["ua-system", "web-system"],
     ["ua-data", "web-data"],
   ]);
-  return buildMachine({ stored, claims, template });
+  return buildRecoveredVmSpec({ stored, claims, template });
 }
 
 const volumes = [
@@ -155,7 +155,11 @@ describe("an invalid manifest", () => {
         generation: 0,
         points: [],
       };
-      const { spec } = buildMachine({ stored, claims: new Map([["ua-system", "web-system"]]), template: undefined });
+      const { spec } = buildRecoveredVmSpec({
+        stored,
+        claims: new Map([["ua-system", "web-system"]]),
+        template: undefined,
+      });
       expect(readObject(spec, "domain", "memory")).toEqual({ guest: "2048Mi" });
     },
   );

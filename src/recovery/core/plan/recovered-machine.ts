@@ -48,7 +48,7 @@ export function toDiskNames(ids: readonly string[]): readonly string[] {
   });
 }
 
-export function buildMachine({ stored, claims, template }: RecoveredVmInput): RecoveredVmSpec {
+export function buildRecoveredVmSpec({ stored, claims, template }: RecoveredVmInput): RecoveredVmSpec {
   const { machine } = stored.guest;
   const original = parseManifest(stored.guest.manifest);
   const overrides = readObject(template, "spec", "template");

@@ -1,5 +1,5 @@
 /** View of a recovered ProtectedVM for the rest of the planner: it adopts the VirtualMachine that the recovery creates. */
-import { machineNameOf } from "../../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import type { ProtectedVm } from "../../../api/protected-vm.ts";
 
 /** virtualMachineTemplate applies only while the VM is created; see ObservedRecovery. */
@@ -7,7 +7,7 @@ export function viewRecovered(given: ProtectedVm): ProtectedVm {
   if (given.spec.recoverFrom === undefined) {
     return given;
   }
-  const name = machineNameOf(given);
+  const name = virtualMachineNameOf(given);
   const spec = { ...given.spec, virtualMachineTemplate: undefined };
   return { ...given, spec: { ...spec, ...(name === undefined ? {} : { virtualMachineRef: { name } }) } };
 }

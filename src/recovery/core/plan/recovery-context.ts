@@ -4,7 +4,7 @@ import type { ProtectedVmSpec, RecoveryStatus } from "../../../api/protected-vm.
 import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { ObservedRecovery } from "../../../cluster/core/guest/recovery-types.ts";
-import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 
 export type RecoverFromSpec = NonNullable<ProtectedVmSpec["recoverFrom"]>;
@@ -15,7 +15,7 @@ export type RecoveryContext = {
   readonly observed: Observed;
   readonly identity: GuestIdentity;
   readonly request: RecoverFromSpec;
-  readonly facts: ObservedRecovery;
+  readonly observedRecovery: ObservedRecovery;
 };
 
 export type RecoveryPlan = {

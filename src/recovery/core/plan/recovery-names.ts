@@ -2,7 +2,7 @@
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { sha256 } from "../../../lib/sha.ts";
 import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
-import type { GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
+import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { toDiskNames } from "./recovered-machine.ts";
 
 /** On claims and the VirtualMachine of a recovery: which point of which guest is in them, and for which ProtectedVM. */
@@ -27,9 +27,9 @@ export const fillerOf = ({ guest }: GuestIdentity, namespace: string, { claim }:
 });
 
 export const encodeOrigin = (
-  { uid: own }: GuestIdentity,
+  { uid: protectedVmUid }: GuestIdentity,
   { uid, point }: Pick<RecoveryStatus, "uid" | "point">,
-): string => `${uid}/${point} for ${own}`;
+): string => `${uid}/${point} for ${protectedVmUid}`;
 
 export const belongsToRecovery = (object: Pick<ClusterObject, "metadata"> | undefined, origin: string): boolean =>
   object?.metadata.annotations?.[RECOVERED_ANNOTATION] === origin;

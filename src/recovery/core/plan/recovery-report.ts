@@ -126,8 +126,8 @@ function evaluateSuperseded({ courier, view }: ReportContext): RecoveryVerdict |
 
 /** The message of the side whose disks are being restored. The other side only knows that the guest is superseded. */
 function findFailbackMessage(view: PairView | undefined): string | undefined {
-  const couriers = (view?.sides ?? []).flatMap(({ report, isUnresponsive: isSilent }) =>
-    isSilent ? [] : (report?.courier ?? []),
+  const couriers = (view?.sides ?? []).flatMap(({ report, isUnresponsive }) =>
+    isUnresponsive ? [] : (report?.courier ?? []),
   );
   return couriers.find((courier) => isSuperseded(courier) && courier.state === "copying")?.trouble?.message;
 }
@@ -157,21 +157,21 @@ function evaluateFirstUse(drPolicy: DrPolicy, namespace = ""): RecoveryVerdict |
     return undefined;
   }
   const stalled = conditions.find(({ type, status }) => type === "Stalled" && status === "True");
-  const why = stalled === undefined ? "" : `: ${stalled.message}`;
-  return { status: "False", reason: "PolicyNotReady", message: `DRPolicy ${policy} cannot be used yet${why}` };
+  const detail = stalled === undefined ? "" : `: ${stalled.message}`;
+  return { status: "False", reason: "PolicyNotReady", message: `DRPolicy ${policy} cannot be used yet${detail}` };
 }
 
 /** Undefined unless the VM is shut down and its last writes have not reached the vault. */
 function evaluateFinalPoint({ view }: ReportContext): RecoveryVerdict | undefined {
-  const sides = view?.hasShutDown === true ? view.sides.filter(({ isUnresponsive: isSilent }) => !isSilent) : [];
+  const sides = view?.hasShutDown === true ? view.sides.filter(({ isUnresponsive }) => !isUnresponsive) : [];
   const couriers = sides.flatMap(({ report }) => report?.courier ?? []);
   const problem = couriers.find((courier) => courier.trouble !== undefined)?.trouble;
-  const what = "the VM is shut down, and the vault lacks its last writes";
+  const summary = "the VM is shut down, and the vault lacks its last writes";
   if (problem !== undefined) {
-    return { status: "False", reason: problem.reason, message: `${what}: ${problem.message}` };
+    return { status: "False", reason: problem.reason, message: `${summary}: ${problem.message}` };
   }
   return couriers.some(({ state }) => state === "copying" || state === "comparing")
-    ? { status: "Unknown", reason: "NotRunning", message: `${what}; they are being sent` }
+    ? { status: "Unknown", reason: "NotRunning", message: `${summary}; they are being sent` }
     : undefined;
 }
 
@@ -203,16 +203,16 @@ const isStarting = ({ state, trouble }: Courier): boolean => state === "connecti
 
 function explainLateness({ courier, previous, objectiveSeconds = 0 }: ReportContext): RecoveryVerdict {
   const isFirst = previous?.newestPoint === undefined && courier?.state !== "current";
-  const what = isFirst
+  const summary = isFirst
     ? "there is no recovery point yet"
     : `the newest recovery point is older than ${objectiveSeconds} s`;
   if (courier?.trouble !== undefined) {
     const { reason, message } = courier.trouble;
-    return { status: "False", reason, message: `${what}: ${message}` };
+    return { status: "False", reason, message: `${summary}: ${message}` };
   }
   return isFirst
-    ? { status: "False", reason: "FirstCopy", message: `${what}: the initial copy is in progress` }
-    : { status: "False", reason: "Late", message: `${what}; the next one is in progress` };
+    ? { status: "False", reason: "FirstCopy", message: `${summary}: the initial copy is in progress` }
+    : { status: "False", reason: "Late", message: `${summary}; the next one is in progress` };
 }
 
 const formatMissingManifest = (view: PairView | undefined): string =>

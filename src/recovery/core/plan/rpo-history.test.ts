@@ -9,16 +9,26 @@ type Observation = { readonly minute: number; readonly reason: string; readonly 
 
 /** Returns the status after applying all observations in order. */
 function replay(...observations: readonly Observation[]): DisasterRecoveryStatus {
-  const calm: DisasterRecoveryStatus = { policy: "far-away", objectiveSeconds: 60 };
+  const baseline: DisasterRecoveryStatus = { policy: "far-away", objectiveSeconds: 60 };
   return observations.reduce((status, { minute, reason, newest }) => {
     const newestPoint = newest === undefined ? status.newestPoint : timeOf(newest);
     const nowMs = startMs + 60_000 * minute;
-    const moment: RpoObservation = { isFresh: reason === "Fresh", reason, newestPoint, objectiveSeconds: 60, nowMs };
-    return { ...calm, ...(newestPoint === undefined ? {} : { newestPoint }), ...updateRpoHistory(status, moment) };
-  }, calm);
+    const observation: RpoObservation = {
+      isFresh: reason === "Fresh",
+      reason,
+      newestPoint,
+      objectiveSeconds: 60,
+      nowMs,
+    };
+    return {
+      ...baseline,
+      ...(newestPoint === undefined ? {} : { newestPoint }),
+      ...updateRpoHistory(status, observation),
+    };
+  }, baseline);
 }
 
-const lapsesOf = (status: DisasterRecoveryStatus): readonly string[] =>
+const violationsOf = (status: DisasterRecoveryStatus): readonly string[] =>
   (status.lapses ?? []).map(({ from, until = "", reason }) => `${reason} ${from.slice(11, 16)}-${until.slice(11, 16)}`);
 
 test("the record begins with the first point, and knows when the points were late", () => {
@@ -30,7 +40,7 @@ test("the record begins with the first point, and knows when the points were lat
     { minute: 20, reason: "Fresh", newest: 20 },
   );
   expect(status.countedSince).toBe(timeOf(10));
-  expect(lapsesOf(status)).toEqual(["VaultUnreachable 08:12-08:20"]);
+  expect(violationsOf(status)).toEqual(["VaultUnreachable 08:12-08:20"]);
   expect(summarizeRpo(status, { fromMs: 0, nowMs: startMs + 60_000 * 50 })).toEqual({
     sinceMs: startMs + 600_000,
     metMs: 32 * 60_000,
@@ -51,7 +61,7 @@ test("unobserved time counts as neither met nor missed", () => {
     { minute: 75, reason: "Late" },
     { minute: 81, reason: "Fresh", newest: 81 },
   );
-  expect(lapsesOf(status)).toEqual(["Late 09:15-09:21", "NotRunning 09:10-09:15", "NotObserved 08:01-09:01"]);
+  expect(violationsOf(status)).toEqual(["Late 09:15-09:21", "NotRunning 09:10-09:15", "NotObserved 08:01-09:01"]);
   const summary = summarizeRpo(status, { fromMs: 0, nowMs: startMs + 60_000 * 91 });
   expect(summary).toMatchObject({ metMs: 20 * 60_000, missedMs: 6 * 60_000, unknownMs: 65 * 60_000 });
   expect(computeCompliancePercent(summary === undefined ? [] : [summary])).toBe(76.92);
@@ -81,6 +91,6 @@ test("a full history drops the oldest violation and moves its start time", () =>
 test("a record that began under a clock that was ahead begins again", () => {
   const previous = { policy: "far", objectiveSeconds: 60, countedSince: "2027-01-01T00:00:00Z" };
   const nowMs = Date.parse("2026-01-01T00:00:00Z");
-  const moment = { nowMs, isFresh: true, reason: "Fresh", objectiveSeconds: 60, newestPoint: undefined };
-  expect(updateRpoHistory(previous, moment)).toEqual({ countedSince: "2026-01-01T00:00:00Z" });
+  const observation = { nowMs, isFresh: true, reason: "Fresh", objectiveSeconds: 60, newestPoint: undefined };
+  expect(updateRpoHistory(previous, observation)).toEqual({ countedSince: "2026-01-01T00:00:00Z" });
 });

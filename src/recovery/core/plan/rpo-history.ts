@@ -61,15 +61,15 @@ function endViolation(
 }
 
 /** The reason may become known after the violation starts. Counted and uncounted time get separate entries. */
-function continueViolation(lapses: readonly RpoViolation[], reason: string, now: string): readonly RpoViolation[] {
-  const [latest, ...earlier] = lapses;
+function continueViolation(violations: readonly RpoViolation[], reason: string, now: string): readonly RpoViolation[] {
+  const [latest, ...earlier] = violations;
   if (latest === undefined || latest.until !== undefined) {
-    return [{ from: now, reason }, ...lapses];
+    return [{ from: now, reason }, ...violations];
   }
   if (isCounted(latest) !== isCounted({ reason })) {
     return [{ from: now, reason }, { ...latest, until: now }, ...earlier];
   }
-  return latest.reason === "Late" ? [{ ...latest, reason }, ...earlier] : lapses;
+  return latest.reason === "Late" ? [{ ...latest, reason }, ...earlier] : violations;
 }
 
 export type RpoSummary = {
@@ -97,13 +97,13 @@ export function summarizeRpo(
       Date.parse(violation.from),
       violation.until === undefined ? nowMs : Date.parse(violation.until),
     ];
-    const insideMs = Math.min(endMs, nowMs) - Math.max(beginMs, sinceMs);
-    return insideMs <= 0 ? [] : [{ isMissed: isCounted(violation), insideMs, lastedMs: endMs - beginMs }];
+    const overlapMs = Math.min(endMs, nowMs) - Math.max(beginMs, sinceMs);
+    return overlapMs <= 0 ? [] : [{ isMissed: isCounted(violation), overlapMs, durationMs: endMs - beginMs }];
   });
   const missed = spans.filter(({ isMissed }) => isMissed);
-  const sum = (some: typeof spans): number => some.reduce((total, { insideMs }) => total + insideMs, 0);
+  const sum = (some: typeof spans): number => some.reduce((total, { overlapMs }) => total + overlapMs, 0);
   const [missedMs, unknownMs] = [sum(missed), sum(spans.filter(({ isMissed }) => !isMissed))];
-  const longestMs = Math.max(...missed.map(({ lastedMs }) => lastedMs));
+  const longestMs = Math.max(...missed.map(({ durationMs }) => durationMs));
   return {
     sinceMs,
     metMs: Math.max(0, nowMs - sinceMs - missedMs - unknownMs),

@@ -17,8 +17,8 @@ import {
   aName,
   anObject,
   aNumber,
-  aText,
-  aTextOf,
+  aString,
+  aStringOf,
   orNull,
   type ParsedBy,
   parseJsonText,
@@ -38,10 +38,10 @@ const DESCRIPTION_BYTES_MAX = 1024 * 1024;
 
 /** An argument of QEMU without its dash; `value` is "" where it has none. */
 export type SavedArgument = ParsedBy<typeof anArgument>;
-const anArgument = anObject({ name: aName, value: aTextOf(ARGUMENT_LENGTH_MAX) });
+const anArgument = anObject({ name: aName, value: aStringOf(ARGUMENT_LENGTH_MAX) });
 
 const anAccelerator = (value: unknown, path: string): "kvm" | "tcg" => {
-  const text = aText(value, path);
+  const text = aString(value, path);
   return text === "kvm" ? "kvm" : "tcg";
 };
 
@@ -52,7 +52,7 @@ const aMachine = anObject({
   type: aName,
   accelerator: anAccelerator,
   /** The host CPU that was passed through to the guest; null for a named CPU model. */
-  processor: orNull(aTextOf(ARGUMENT_LENGTH_MAX)),
+  processor: orNull(aStringOf(ARGUMENT_LENGTH_MAX)),
   /** QEMU's arguments keep their order, which decides where devices are. */
   arguments: aList(anArgument, ARGUMENTS_MAX),
   /** Names of unrecognized arguments. */

@@ -144,7 +144,7 @@ export type DiskRun = ParsedBy<typeof aDiskRun>;
 const aDiskRun = anObject({ offset: aNumber, bytes: aNumber });
 
 const diskRefFields = { guest: aName, point: aNumber, disk: aNumber };
-const somePoints = aList(aPoint, SHORT_LIST_POINTS_MAX);
+const aPointList = aList(aPoint, SHORT_LIST_POINTS_MAX);
 
 export type ToVault = ParsedBy<typeof aMessageToVault>;
 export const aMessageToVault = aVariant({
@@ -237,7 +237,7 @@ export type FromVault = ParsedBy<typeof aMessageFromVault>;
 export const aMessageFromVault = aVariant({
   welcome: {
     /** Newest first. */
-    points: somePoints,
+    points: aPointList,
     /** The id of the newest point; null where there is none. */
     newestPoint: orNull(aName),
     generation: aNumber,
@@ -260,7 +260,7 @@ export const aMessageFromVault = aVariant({
   refused: { code: aRefusalCode, message: aMessageText },
   pointKept: {
     id: aName,
-    points: somePoints,
+    points: aPointList,
     freeBytes: aNumber,
     outlook: optional(aVaultHealthSummary),
     nowMs: aNumber,

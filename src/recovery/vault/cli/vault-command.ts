@@ -72,15 +72,17 @@ export const VAULT_PROGRAM = {
 } as const satisfies ProgramSpec;
 
 type Values = FlagValues<typeof VAULT_PROGRAM.flags>;
-type Verb = Exclude<keyof typeof VAULT_PROGRAM.commands, "">;
+type Subcommand = Exclude<keyof typeof VAULT_PROGRAM.commands, "">;
 /** The subcommands that query the S3 store rather than a vault. */
-export type CopyVerb = "copies" | "restore";
-export type VaultVerb = Exclude<Verb, CopyVerb>;
+export type CopySubcommand = "copies" | "restore";
+export type VaultSubcommand = Exclude<Subcommand, CopySubcommand>;
 
 export type VaultCommand =
-  { readonly tag: "serve"; readonly configPath: string } | VaultClientCommand<VaultVerb> | VaultClientCommand<CopyVerb>;
+  | { readonly tag: "serve"; readonly configPath: string }
+  | VaultClientCommand<VaultSubcommand>
+  | VaultClientCommand<CopySubcommand>;
 
-export type VaultClientCommand<Tag extends Verb> = {
+export type VaultClientCommand<Tag extends Subcommand> = {
   readonly tag: Tag;
   readonly configPath: string;
   /** The guest's name, or "" if none was given. */
@@ -95,18 +97,19 @@ export type VaultClientCommand<Tag extends Verb> = {
   readonly switches: ReadonlySet<string>;
 };
 
-const isCopyVerb = (verb: string): verb is CopyVerb => verb === "copies" || verb === "restore";
+const isCopySubcommand = (subcommand: string): subcommand is CopySubcommand =>
+  subcommand === "copies" || subcommand === "restore";
 
-export const isCopyCommand = (command: VaultCommand): command is VaultClientCommand<CopyVerb> =>
-  isCopyVerb(command.tag);
+export const isCopyCommand = (command: VaultCommand): command is VaultClientCommand<CopySubcommand> =>
+  isCopySubcommand(command.tag);
 
 const REASON_LENGTH_MAX = 1_000;
 
 /** Throws a {@link FlagFailure}. */
 export function parseVaultCommand(args: readonly string[], nowMs: number): VaultCommand {
-  const { command: verb, args: names, flags: values } = parseSubcommand(VAULT_PROGRAM, args);
+  const { command: subcommand, args: names, flags: values } = parseSubcommand(VAULT_PROGRAM, args);
   const { config, disk = null, reason = "", to = "", since } = values;
-  if (verb === "") {
+  if (subcommand === "") {
     return { tag: "serve", configPath: config };
   }
   if (reason.length > REASON_LENGTH_MAX) {
@@ -119,16 +122,16 @@ export function parseVaultCommand(args: readonly string[], nowMs: number): Vault
     disk,
     reason,
     to,
-    point: parsePoint(verb, values, nowMs),
+    point: parsePoint(subcommand, values, nowMs),
     sinceMs: nowMs - parseSince(since),
-    output: parseOutput(verb, values.output),
+    output: parseOutput(subcommand, values.output),
     switches: new Set(Object.keys(values).filter((flag) => values[flag as keyof Values] === true)),
   };
-  return isCopyVerb(verb) ? { tag: verb, ...fields } : { tag: verb, ...fields };
+  return isCopySubcommand(subcommand) ? { tag: subcommand, ...fields } : { tag: subcommand, ...fields };
 }
 
-function parsePoint(verb: Verb, values: Values, nowMs: number): PointSelector {
-  assertPointFlags(verb, values);
+function parsePoint(subcommand: Subcommand, values: Values, nowMs: number): PointSelector {
+  assertPointFlags(subcommand, values);
   const { at, point } = values;
   if (values.run !== undefined && [at, point, values.group].some((value) => value !== undefined)) {
     throw new FlagFailure("--run selects the disks of one VM: omit --at, --point and --group");
@@ -143,14 +146,14 @@ function parsePoint(verb: Verb, values: Values, nowMs: number): PointSelector {
   return { atMs, number: point, allowsDamage: values["allow-damaged"] };
 }
 
-function assertPointFlags(verb: Verb, { at, point, group }: Values): void {
+function assertPointFlags(subcommand: Subcommand, { at, point, group }: Values): void {
   if (at !== undefined && point !== undefined) {
     throw new FlagFailure("--at and --point both select a point: omit one of them");
   }
   if (group === true && point !== undefined) {
     throw new FlagFailure("--point selects a point of one VM: with --group, use --at");
   }
-  if (group !== true && verb === "points" && at !== undefined) {
+  if (group !== true && subcommand === "points" && at !== undefined) {
     throw new FlagFailure("points lists all points of a VM: it accepts --at only with --group");
   }
 }
@@ -163,9 +166,11 @@ function parseSince(text: string): number {
   return durationMs;
 }
 
-function parseOutput(verb: Verb, output: string): "table" | "json" | "csv" {
-  if (output === "table" || output === "json" || (output === "csv" && verb === "report")) {
+function parseOutput(subcommand: Subcommand, output: string): "table" | "json" | "csv" {
+  if (output === "table" || output === "json" || (output === "csv" && subcommand === "report")) {
     return output;
   }
-  throw new FlagFailure(`-o of ${verb} must be ${verb === "report" ? "csv or json" : "json"}, not ${output}`);
+  throw new FlagFailure(
+    `-o of ${subcommand} must be ${subcommand === "report" ? "csv or json" : "json"}, not ${output}`,
+  );
 }

@@ -44,36 +44,36 @@ function formatTimeLeft(freeBytes: number, growthBytesPerDay: number): string {
 export function formatVaultStatus(
   { guests, freeBytes, growthBytesPerDay, problems }: ControlResults["status"],
   nowMs: number,
-  paint: Palette,
+  palette: Palette,
 ): readonly string[] {
   const columns: readonly Column<VaultGuestStatus>[] = [
-    { head: "SITE", cell: ({ site }) => site },
-    { head: "GUEST", cell: ({ guest, label = guest }) => label },
+    { header: "SITE", cell: ({ site }) => site },
+    { header: "GUEST", cell: ({ guest, label = guest }) => label },
     {
-      head: "NEWEST POINT",
+      header: "NEWEST POINT",
       cell: ({ ageSeconds, pointsCount }) => (pointsCount === 0 ? "none yet" : `${seconds(ageSeconds)} ago`),
-      paint: ({ freshness }) => (freshness === "Late" ? "bad" : freshness === "Fresh" ? "good" : undefined),
+      color: ({ freshness }) => (freshness === "Late" ? "bad" : freshness === "Fresh" ? "good" : undefined),
     },
-    { head: "OBJECTIVE", cell: ({ objectiveSeconds }) => seconds(objectiveSeconds) },
-    { head: "POINTS", cell: ({ pointsCount }) => String(pointsCount) },
-    { head: "SIZE", cell: ({ usedBytes }) => formatSize(usedBytes) },
+    { header: "OBJECTIVE", cell: ({ objectiveSeconds }) => seconds(objectiveSeconds) },
+    { header: "POINTS", cell: ({ pointsCount }) => String(pointsCount) },
+    { header: "SIZE", cell: ({ usedBytes }) => formatSize(usedBytes) },
     {
-      head: "SOURCE",
-      cell: ({ isConnected, heardAt, sourceAheadMs, refusal }) => {
-        const state = isConnected ? "connected" : `silent for ${formatAge(nowMs - Date.parse(heardAt))}`;
+      header: "SOURCE",
+      cell: ({ isConnected, heardAt: lastSeenAt, sourceAheadMs, refusal }) => {
+        const state = isConnected ? "connected" : `silent for ${formatAge(nowMs - Date.parse(lastSeenAt))}`;
         return `${refusal === undefined ? state : "refused"}${formatSkew(sourceAheadMs)}`;
       },
     },
     {
-      head: "LAST TEST",
+      header: "LAST TEST",
       cell: ({ lastTest }) => (lastTest === null ? "never" : formatLastTest(lastTest, nowMs)),
-      paint: ({ lastTest }) => (lastTest === null ? undefined : lastTest.result === "Passed" ? "good" : "bad"),
+      color: ({ lastTest }) => (lastTest === null ? undefined : lastTest.result === "Passed" ? "good" : "bad"),
     },
-    { head: "RUNS", cell: formatRunState },
+    { header: "RUNS", cell: formatRunState },
     ...(guests.some(({ copy }) => copy !== null) ? [copyColumn(nowMs)] : []),
   ];
   return [
-    ...(guests.length === 0 ? ["no source site has sent a VM yet"] : formatTable(columns, guests, { paint })),
+    ...(guests.length === 0 ? ["no source site has sent a VM yet"] : formatTable(columns, guests, { palette })),
     ...["", `${formatSize(freeBytes)} free on the vault's disk${formatTimeLeft(freeBytes, growthBytesPerDay)}`],
     ...problems.map(oneLine),
     ...listCopyProblems(guests),
@@ -81,12 +81,12 @@ export function formatVaultStatus(
 }
 
 const copyColumn = (nowMs: number): Column<VaultGuestStatus> => ({
-  head: "COPIED",
+  header: "COPIED",
   cell: ({ copy }) => {
     const waiting = copy === null || copy.waitingBytes === 0 ? "" : `, ${formatSize(copy.waitingBytes)} pending`;
     return `${copy?.newest ? `${formatAge(nowMs - Date.parse(copy.newest.at))} ago` : "none yet"}${waiting}`;
   },
-  paint: ({ copy }) => (copy === null ? undefined : copy.isLate || copy.problem !== null ? "bad" : "good"),
+  color: ({ copy }) => (copy === null ? undefined : copy.isLate || copy.problem !== null ? "bad" : "good"),
 });
 
 const listCopyProblems = (guests: readonly VaultGuestStatus[]): readonly string[] =>
@@ -101,48 +101,52 @@ type PointRow = {
 };
 
 const copiedColumn: Column<PointRow> = {
-  head: "COPIED",
+  header: "COPIED",
   cell: ({ point: { copiedAt } }) => (copiedAt === null ? "-" : formatLocalTime(copiedAt)),
 };
 
-export function formatVaultPoints(guests: ControlResults["points"], nowMs: number, paint: Palette): readonly string[] {
+export function formatVaultPoints(
+  guests: ControlResults["points"],
+  nowMs: number,
+  palette: Palette,
+): readonly string[] {
   const rows = guests.flatMap(({ guest, label = guest, points }) =>
     points.map((point) => ({ guest: label, point, time: formatLocalTime(point.at, points) })),
   );
   const columns: readonly Column<PointRow>[] = [
-    { head: "GUEST", cell: ({ guest }) => guest },
-    { head: "POINT", cell: ({ point }) => String(point.number) },
-    { head: "AT", cell: ({ time }) => time },
-    { head: "AGE", cell: ({ point }) => formatAge(nowMs - Date.parse(point.at)) },
-    { head: "KIND", cell: ({ point }) => formatPointKind(point.kind, point.hasMemory) },
-    { head: "GROUP", cell: ({ point }) => point.group?.name ?? "-" },
-    { head: "RECEIVED", cell: ({ point }) => formatSize(point.bytes) },
+    { header: "GUEST", cell: ({ guest }) => guest },
+    { header: "POINT", cell: ({ point }) => String(point.number) },
+    { header: "AT", cell: ({ time }) => time },
+    { header: "AGE", cell: ({ point }) => formatAge(nowMs - Date.parse(point.at)) },
+    { header: "KIND", cell: ({ point }) => formatPointKind(point.kind, point.hasMemory) },
+    { header: "GROUP", cell: ({ point }) => point.group?.name ?? "-" },
+    { header: "RECEIVED", cell: ({ point }) => formatSize(point.bytes) },
     {
-      head: "LOCKED UNTIL",
+      header: "LOCKED UNTIL",
       cell: ({ point }) => (point.lockedUntil === undefined ? "-" : formatLocalTime(point.lockedUntil)),
     },
     ...(rows.some(({ point }) => point.copiedAt !== null) ? [copiedColumn] : []),
     {
-      head: "TEST",
+      header: "TEST",
       cell: ({ point: { test, damage } }) => {
         const tested = test === undefined ? "-" : `${test.passed ? "passed" : "not passed"}: ${test.message}`;
         return damage === undefined ? tested : `damaged: ${damage.problem}`;
       },
-      paint: ({ point: { test } }) => (test === undefined ? undefined : test.passed ? "good" : "bad"),
+      color: ({ point: { test } }) => (test === undefined ? undefined : test.passed ? "good" : "bad"),
     },
   ];
-  return rows.length === 0 ? ["there is no recovery point yet"] : formatTable(columns, rows, { paint });
+  return rows.length === 0 ? ["there is no recovery point yet"] : formatTable(columns, rows, { palette });
 }
 
 export function formatRunTable(runs: readonly ListedRun[]): readonly string[] {
   const columns: readonly Column<ListedRun>[] = [
-    { head: "SITE", cell: ({ site }) => site },
-    { head: "GUEST", cell: ({ guest }) => guest },
-    { head: "RUN", cell: ({ name }) => name },
-    { head: "STATE", cell: ({ isCurrent }) => (isCurrent ? "current" : "earlier") },
-    { head: "POINT", cell: ({ point }) => String(point) },
-    { head: "LAST WRITE", cell: ({ writtenAt }) => formatLocalTime(writtenAt) },
-    { head: "SIZE", cell: ({ usedBytes }) => formatSize(usedBytes) },
+    { header: "SITE", cell: ({ site }) => site },
+    { header: "GUEST", cell: ({ guest }) => guest },
+    { header: "RUN", cell: ({ name }) => name },
+    { header: "STATE", cell: ({ isCurrent }) => (isCurrent ? "current" : "earlier") },
+    { header: "POINT", cell: ({ point }) => String(point) },
+    { header: "LAST WRITE", cell: ({ writtenAt }) => formatLocalTime(writtenAt) },
+    { header: "SIZE", cell: ({ usedBytes }) => formatSize(usedBytes) },
   ];
   return runs.length === 0 ? ["there are no runs"] : formatTable(columns, runs);
 }
@@ -168,19 +172,19 @@ export function formatStartPlan({
 type CopyRow = CopyManifest & { readonly pointsCount?: number };
 
 const copyColumns = (nowMs: number, listed: readonly CopyRow[] = []): readonly Column<CopyRow>[] => [
-  { head: "SITE", cell: ({ site }) => site },
-  { head: "GUEST", cell: ({ guest }) => guest.name },
-  { head: "POINT", cell: ({ number }) => String(number) },
-  { head: "AT", cell: ({ at }) => formatLocalTime(at, listed) },
-  { head: "AGE", cell: ({ at }) => formatAge(nowMs - Date.parse(at)) },
-  { head: "LOCKED UNTIL", cell: ({ lockedUntil }) => formatLocalTime(lockedUntil) },
+  { header: "SITE", cell: ({ site }) => site },
+  { header: "GUEST", cell: ({ guest }) => guest.name },
+  { header: "POINT", cell: ({ number }) => String(number) },
+  { header: "AT", cell: ({ at }) => formatLocalTime(at, listed) },
+  { header: "AGE", cell: ({ at }) => formatAge(nowMs - Date.parse(at)) },
+  { header: "LOCKED UNTIL", cell: ({ lockedUntil }) => formatLocalTime(lockedUntil) },
 ];
 
 /** Formats a table with the newest copied point of each guest. */
 export function formatCopiedGuests(rows: readonly CopyRow[], nowMs: number): readonly string[] {
   const columns = [
     ...copyColumns(nowMs),
-    { head: "POINTS", cell: ({ pointsCount = 0 }: CopyRow) => String(pointsCount) },
+    { header: "POINTS", cell: ({ pointsCount = 0 }: CopyRow) => String(pointsCount) },
   ];
   return rows.length === 0 ? ["the store has no copies of recovery points"] : formatTable(columns, rows);
 }
@@ -189,9 +193,9 @@ export const formatCopiedPoints = (points: readonly CopyManifest[], nowMs: numbe
   formatTable(
     [
       ...copyColumns(nowMs, points),
-      { head: "KIND", cell: ({ kind }) => kind },
+      { header: "KIND", cell: ({ kind }) => kind },
       {
-        head: "DISKS",
+        header: "DISKS",
         cell: ({ disks }) => disks.map(({ id, bytes }) => `${id} (${formatSize(bytes)})`).join(", "),
       },
     ],
@@ -200,11 +204,12 @@ export const formatCopiedPoints = (points: readonly CopyManifest[], nowMs: numbe
 
 export function formatVerifiedPoints({ guest, readBytes, badPoints }: VerifiedGuest): string {
   const bad = badPoints.map(({ number, problem, copy }) => {
-    const what = copy?.number === number ? "a copy of it" : `point ${copy?.number ?? 0}, which is the one before it`;
+    const available =
+      copy?.number === number ? "a copy of it" : `point ${copy?.number ?? 0}, which is the one before it`;
     const message =
       copy === null
         ? ""
-        : `; the S3 store has ${what}: twinrun vault restore ${guest} --point ${copy.number} --to DIRECTORY`;
+        : `; the S3 store has ${available}: twinrun vault restore ${guest} --point ${copy.number} --to DIRECTORY`;
     return `\n  point ${number}: ${oneLine(problem + message)}`;
   });
   return `${oneLine(guest)}: ${formatSize(readBytes)} read, ${bad.length === 0 ? "all points are intact" : `damaged:${bad.join("")}`}`;
@@ -221,30 +226,30 @@ export const formatBootTest = ({
   `the console's last lines and a screenshot are in ${oneLine(evidence)}`,
 ];
 
-export function formatVaultReportTable(rows: readonly ReportRow[], paint: Palette): readonly string[] {
+export function formatVaultReportTable(rows: readonly ReportRow[], palette: Palette): readonly string[] {
   const count = (tests: readonly TestEvent[], result: TestEvent["result"]): number =>
     tests.filter((test) => test.result === result).length;
   const columns: readonly Column<ReportRow>[] = [
-    { head: "SITE", cell: ({ site }) => site },
-    { head: "GUEST", cell: ({ guest }) => guest },
-    { head: "SINCE", cell: ({ from }) => from },
-    { head: "OBJECTIVE", cell: ({ objectiveSeconds }) => seconds(objectiveSeconds) },
-    { head: "WORST AGE", cell: ({ worstAgeSeconds }) => seconds(worstAgeSeconds) },
-    { head: "OUTSIDE", cell: ({ outsideSeconds }) => seconds(outsideSeconds) },
+    { header: "SITE", cell: ({ site }) => site },
+    { header: "GUEST", cell: ({ guest }) => guest },
+    { header: "SINCE", cell: ({ from }) => from },
+    { header: "OBJECTIVE", cell: ({ objectiveSeconds }) => seconds(objectiveSeconds) },
+    { header: "WORST AGE", cell: ({ worstAgeSeconds }) => seconds(worstAgeSeconds) },
+    { header: "OUTSIDE", cell: ({ outsideSeconds }) => seconds(outsideSeconds) },
     {
-      head: "WITHIN",
+      header: "WITHIN",
       cell: ({ withinObjectivePercent: percent }) => (percent === null ? "unknown" : `${percent}%`),
     },
-    { head: "NEWEST FROZEN", cell: ({ frozenPointAt: at }) => (at === null ? "-" : formatLocalTime(at)) },
-    { head: "WATCHED", cell: ({ watchedPercent }) => `${watchedPercent}%` },
+    { header: "NEWEST FROZEN", cell: ({ frozenPointAt: at }) => (at === null ? "-" : formatLocalTime(at)) },
+    { header: "WATCHED", cell: ({ watchedPercent }) => `${watchedPercent}%` },
     {
-      head: "TESTS",
+      header: "TESTS",
       cell: ({ tests }) => `${tests.length} (${count(tests, "Passed")} passed, ${count(tests, "Failed")} failed)`,
     },
-    { head: "STARTS", cell: ({ startsCount }) => String(startsCount) },
-    { head: "MOVES", cell: ({ moves }) => String(moves.length) },
+    { header: "STARTS", cell: ({ startsCount }) => String(startsCount) },
+    { header: "MOVES", cell: ({ moves }) => String(moves.length) },
   ];
-  return rows.length === 0 ? ["no source site has sent a VM yet"] : formatTable(columns, rows, { paint });
+  return rows.length === 0 ? ["no source site has sent a VM yet"] : formatTable(columns, rows, { palette });
 }
 
 const emptyCells = (columnsCount: number): readonly string[] => Array.from({ length: columnsCount }, () => "");

@@ -36,10 +36,10 @@ export function withClusterFailback(record: GuestRecord, failback: ClusterFailba
  */
 export function withFailbackCancelled(record: GuestRecord, failback: ClusterFailback): GuestRecord {
   const { start } = record;
-  const isOpen = start !== null && findActiveFailback(record) === failback;
+  const isActive = start !== null && findActiveFailback(record) === failback;
   const wasReturning = hasFailbackStarted(record) ? true : undefined;
-  const without = isOpen ? { ...record, start: { ...start, returning: undefined, wasReturning } } : record;
-  return withClusterFailback(without, { ...failback, left: undefined, end: "CalledOff" });
+  const withoutOffer = isActive ? { ...record, start: { ...start, returning: undefined, wasReturning } } : record;
+  return withClusterFailback(withoutOffer, { ...failback, left: undefined, end: "CalledOff" });
 }
 
 /** The ids of the points that retention must preserve: the offered one, and those that the site may hold now. */

@@ -74,9 +74,9 @@ const failbackRequest = (uid: string): ClusterFailbackRequest => ({
   by: "ann",
   disks: [{ id: "root", sentAs: "system" }],
 });
-const follow = async (uid: string): Promise<string> =>
+const pollPhase = async (uid: string): Promise<string> =>
   (await query(operator, failbackRequest(uid), "returnProgress")).phase;
-const callOff = async (uid: string): Promise<string> =>
+const cancel = async (uid: string): Promise<string> =>
   (await query(operator, { tag: "returnCalledOff", guest: "web", uid }, "returnProgress")).phase;
 const queryLocation = async (peer: Peer, guest: string): Promise<GuestLocation | null> =>
   (await query(peer, { tag: "siteWanted", guest, takesBack: true }, "site")).elsewhere;
@@ -124,16 +124,16 @@ async function failBackTo(point: { readonly number: number; readonly id: string 
 
 /** Advances a failback until the cluster is told to pause the guest. */
 async function advanceToStopping(uid: string): Promise<{ readonly courier: VaultPeer; readonly lastOf: string }> {
-  expect(await follow(uid)).toBe("Sending");
+  expect(await pollPhase(uid)).toBe("Sending");
   const courier = await connectCluster(uid);
   await write(courier, MIB);
   expect((await queryLocation(home, "web"))?.returnPoint).toBeUndefined();
-  expect(await follow(uid)).toBe("Copying");
+  expect(await pollPhase(uid)).toBe("Copying");
   const ahead = await findOffer();
-  expect(await follow(uid)).toBe("Copying");
+  expect(await pollPhase(uid)).toBe("Copying");
   expect(await queryLocation(cluster, uid)).toBeNull();
   expect(await failBackTo(ahead)).not.toBeNull();
-  expect(await follow(uid)).toBe("Stopping");
+  expect(await pollPhase(uid)).toBe("Stopping");
   const { elsewhere } = await courier.expect("site");
   expect(await queryLocation(cluster, uid)).toMatchObject({ isPlanned: true, reason: textWith("hamburg") });
   return { courier, lastOf: elsewhere?.at ?? "" };
@@ -150,23 +150,23 @@ test("only an operator may request a failback, and only for the VM's last start"
   expect((await query(cluster, clusterHello("r0"), "refused")).message).toEqual(textWith());
   const outdated = { ...failbackRequest("r0"), generation: generation - 1 };
   expect((await query(operator, outdated, "refused")).message).toEqual(textWith("ann", "shop/web"));
-  expect(await callOff("late")).toBe("CalledOff");
-  expect(await follow("late")).toBe("CalledOff");
+  expect(await cancel("late")).toBe("CalledOff");
+  expect(await pollPhase("late")).toBe("CalledOff");
 });
 
 test("cancelling a failback after the last point does not release the VM to its site", async () => {
   const { courier, lastOf } = await advanceToStopping("r1");
   expect((await query(cluster, { tag: "guestsWanted", name: null }, "guests")).guests).toEqual([]);
   await write(courier, 2 * MIB, lastOf);
-  expect(await follow("r1")).toBe("Finishing");
+  expect(await pollPhase("r1")).toBe("Finishing");
   const last = await findOffer();
-  expect(await callOff("r1")).toBe("CalledOff");
+  expect(await cancel("r1")).toBe("CalledOff");
   await expect(failBackTo(last)).rejects.toThrow(failureWith("Refused"));
   const returned = { tag: "returned", guest: "web", point: last.number } as const;
   expect((await query(home, returned, "refused")).message).toEqual(textWith(varying(/\d+/)));
   expect(await queryLocation(cluster, "r1")).toBeNull();
   expect(await queryLocation(home, "web")).toMatchObject({ reason: "fire" });
-  expect(await follow("r1")).toBe("CalledOff");
+  expect(await pollPhase("r1")).toBe("CalledOff");
   expect((await query(cluster, clusterHello("r1"), "refused")).message).toEqual(textWith());
   expect(bench.vault?.guests[0]?.record.start?.wasReturning).toBe(true);
 });
@@ -180,13 +180,13 @@ test("an incremental failback survives a vault restart, and the VM stays stopped
   for (const offset of [0, 4096, 8192, 12_288]) {
     await write(courier, offset);
   }
-  expect(await follow("r2")).toBe("Copying");
+  expect(await pollPhase("r2")).toBe("Copying");
   const held = await findOffer();
   expect(bench.vault?.guests[0]?.points.map(({ id }) => id)).toContain(held.id);
-  expect(await follow("r2")).toBe("Stopping");
+  expect(await pollPhase("r2")).toBe("Stopping");
   await write(courier, 3 * MIB, (await courier.expect("site")).elsewhere?.at);
   await restart();
-  expect(await follow("r2")).toBe("Finishing");
+  expect(await pollPhase("r2")).toBe("Finishing");
   expect(await query(cluster, clusterHello("r2"), "superseded")).toMatchObject({ isPlanned: true });
   expect(await failBackTo(await findOffer())).toBeNull();
   expect(readFileSync(sitePath()).equals(disk)).toBe(true);
@@ -195,7 +195,7 @@ test("an incremental failback survives a vault restart, and the VM stays stopped
   expect(phase).toBe("Returned");
   expect(readBytes).toBeGreaterThan(4096);
   expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
-  expect(await callOff("r2")).toBe("Returned");
+  expect(await cancel("r2")).toBe("Returned");
   expect(await queryLocation(cluster, "r2")).toMatchObject({ reason: textWith("hamburg") });
   expect(bench.vault?.guests.map(({ record }) => [record.guest.uid, record.disks])).toEqual([
     ["web", [{ id: "root", bytes: diskBytes }]],
@@ -205,7 +205,7 @@ test("an incremental failback survives a vault restart, and the VM stays stopped
 
 test("a grown disk is reported, and another start ends the failback and stops the VM in the cluster", async () => {
   await recover();
-  await follow("r3");
+  await pollPhase("r3");
   const courier = await bench.connect(cluster.service, cluster.name);
   await courier.ask({ ...clusterHello("r3"), disks: [{ id: "system", bytes: diskBytes + MIB }] }, "welcome");
   await write(courier, 0);
@@ -221,22 +221,22 @@ test("deleting an overtaken failback leaves the VM paused, and cancelling it res
   const deleted = { tag: "returnCalledOff", guest: "web", uid: "r3", unlessOvertaken: true } as const;
   expect((await query(operator, deleted, "returnProgress")).phase).toBe("Overtaken");
   expect(await queryLocation(cluster, "r3")).toMatchObject({ reason: "fire" });
-  expect(await callOff("r3")).toBe("CalledOff");
+  expect(await cancel("r3")).toBe("CalledOff");
   expect(await queryLocation(cluster, "r3")).toBeNull();
-  await follow("r4");
+  await pollPhase("r4");
   for (const uid of ["r4", "never"]) {
     expect((await query(operator, { ...deleted, uid }, "returnProgress")).phase).toBe("CalledOff");
   }
 });
 
 test("a site reads only the offered point, and with the disks that the guest had then", async () => {
-  await follow("r5");
+  await pollPhase("r5");
   const first = await connectCluster("r5");
   // The disk was larger in the last point, so the vault has started a new chain.
   await first.send(encodeBlocks(0, [{ offset: 0, bytes: diskBytes }], disk));
   await write(first, 8192);
   await queryLocation(home, "web");
-  await follow("r5");
+  await pollPhase("r5");
   const offered = await findOffer();
   const courier = await bench.connect(cluster.service, cluster.name);
   const disks = ["added", "system"].map((id) => ({ id, bytes: diskBytes + MIB }));

@@ -53,11 +53,11 @@ export class ClusterFailbacks {
   /** Starts or continues the failback. Throws a {@link VaultRefusal} with the remedy. */
   async advance(guest: VaultGuest, request: Omit<ClusterFailbackRequest, "tag" | "guest">): Promise<FailbackProgress> {
     if (findClusterFailback(guest.record, request.uid) === undefined) {
-      await this.#open(guest, request);
+      await this.#begin(guest, request);
     }
-    const open = findActiveFailback(guest.record);
-    if (open?.uid === request.uid && open.left === undefined && !this.#stops.has(guest)) {
-      await this.#runStep(guest, open);
+    const active = findActiveFailback(guest.record);
+    if (active?.uid === request.uid && active.left === undefined && !this.#stops.has(guest)) {
+      await this.#runStep(guest, active);
     }
     return this.#getProgress(guest, request.uid);
   }
@@ -66,13 +66,13 @@ export class ClusterFailbacks {
    * Resumes the guest in the cluster, unless its site already owns it. A failback that never started cannot start afterwards.
    */
   async cancel(guest: VaultGuest, uid: string, unlessOvertaken = false): Promise<FailbackProgress> {
-    const wasOpen = findActiveFailback(guest.record)?.uid === uid;
+    const wasActive = findActiveFailback(guest.record)?.uid === uid;
     await guest.updateRecord((record) => {
       const failback = findClusterFailback(record, uid) ?? { ...NEVER_STARTED, uid, at: new Date().toISOString() };
       const isUnchanged = failback.end !== undefined || (unlessOvertaken && isOvertaken(record, uid));
       return isUnchanged ? record : withFailbackCancelled(record, failback);
     });
-    if (wasOpen && findClusterFailback(guest.record, uid)?.end === "CalledOff") {
+    if (wasActive && findClusterFailback(guest.record, uid)?.end === "CalledOff") {
       await this.#resumeInCluster(guest);
       guest.log.warn({ uid }, "failback cancelled; the VM continues in its cluster");
     }
@@ -85,16 +85,16 @@ export class ClusterFailbacks {
   async confirmFailbackPoint(guest: VaultGuest, point: number): Promise<void> {
     const offered = guest.record.start?.returning;
     await guest.updateRecord((record) => {
-      const [open, { start }] = [findActiveFailback(record), record];
-      const returning = start?.returning;
-      if (open === undefined || start === null || returning?.number !== point) {
+      const [active, { start }] = [findActiveFailback(record), record];
+      const offer = start?.returning;
+      if (active === undefined || start === null || offer?.number !== point) {
         return refuse(`${guest.name} is no longer failing back to point ${point}`);
       }
-      const failback = { ...open, readBytes: this.#countRead(guest, open) };
-      if (returning.isAhead !== true) {
+      const failback = { ...active, readBytes: this.#countRead(guest, active) };
+      if (offer.isAhead !== true) {
         return withClusterFailback({ ...record, start: null }, { ...failback, heldPoints: [], end: "Returned" });
       }
-      return withClusterFailback(record, { ...failback, heldPoints: [returning.id], arrivedPoint: point });
+      return withClusterFailback(record, { ...failback, heldPoints: [offer.id], arrivedPoint: point });
     });
     if (offered !== undefined && offered.isAhead !== true) {
       const returned = guest.record.clusterReturns?.findLast(({ end }) => end === "Returned");
@@ -107,7 +107,7 @@ export class ClusterFailbacks {
     await Promise.all([...this.#stops.keys()].map((guest) => this.#abortStop(guest)));
   }
 
-  async #open(guest: VaultGuest, request: Omit<ClusterFailbackRequest, "tag" | "guest">): Promise<void> {
+  async #begin(guest: VaultGuest, request: Omit<ClusterFailbackRequest, "tag" | "guest">): Promise<void> {
     const { uid, site, generation, by, disks } = request;
     await guest.updateRecord((record) => {
       if (findClusterFailback(record, uid) !== undefined) {
@@ -141,34 +141,34 @@ export class ClusterFailbacks {
     await stop?.done;
   }
 
-  async #runStep(guest: VaultGuest, open: ClusterFailback): Promise<void> {
+  async #runStep(guest: VaultGuest, active: ClusterFailback): Promise<void> {
     const offered = findIntactOffer(guest);
     // An unreachable site is not offered a point, so that `--give-back` remains possible.
-    if (!isSitePolling(guest) || (offered !== undefined && open.arrivedPoint !== offered.number)) {
+    if (!isSitePolling(guest) || (offered !== undefined && active.arrivedPoint !== offered.number)) {
       return;
     }
     const newer = guest.points.filter(
-      ({ number, damage }) => damage === undefined && number > (offered?.number ?? open.afterPoint),
+      ({ number, damage }) => damage === undefined && number > (offered?.number ?? active.afterPoint),
     );
     const isBacklogLarge = newer.reduce((sum, { bytes }) => sum + bytes, 0) > BACKLOG_BYTES_MAX;
-    if (offered === undefined || (isBacklogLarge && open.roundsCount < ROUNDS_MAX)) {
-      return offerPreCopy(guest, open, newer[0]);
+    if (offered === undefined || (isBacklogLarge && active.roundsCount < ROUNDS_MAX)) {
+      return offerPreCopy(guest, active, newer[0]);
     }
-    this.#beginStop(guest, open);
+    this.#beginStop(guest, active);
   }
 
-  #beginStop(guest: VaultGuest, open: ClusterFailback): void {
-    if (!guest.isConnected || this.#isBackingOff(open)) {
+  #beginStop(guest: VaultGuest, active: ClusterFailback): void {
+    if (!guest.isConnected || this.#isBackingOff(active)) {
       return;
     }
     const controller = new AbortController();
-    const done = this.#stop(guest, open, controller.signal)
+    const done = this.#stop(guest, active, controller.signal)
       .catch((error: unknown) => {
-        this.#failedAtMs.set(open.uid, Date.now());
+        this.#failedAtMs.set(active.uid, Date.now());
         guest.log.warn({ error }, "the VM continues in its cluster for now");
       })
       .finally(() => {
-        guest.endMove(open.uid);
+        guest.endMove(active.uid);
         this.#stops.delete(guest);
       });
     this.#stops.set(guest, { controller, done });
@@ -176,15 +176,15 @@ export class ClusterFailbacks {
 
   async #stop(guest: VaultGuest, { uid, by }: ClusterFailback, signal: AbortSignal): Promise<void> {
     const last = guest.beginMove(by, `it is failing back to ${guest.record.site}`);
-    const left = guest.findLocation(uid) ?? undefined;
+    const location = guest.findLocation(uid) ?? undefined;
     const point = await awaitLastPoint(last, signal);
     if (point === undefined) {
       return refuse("its last point did not arrive");
     }
-    const returning = { number: point.number, id: point.id, by, since: left?.at ?? point.at };
+    const offer = { number: point.number, id: point.id, by, since: location?.at ?? point.at };
     await guest.updateRecord((record) => {
-      const open = findActiveFailback(record);
-      return open?.uid === uid ? withOffer(record, { ...open, left }, returning) : record;
+      const active = findActiveFailback(record);
+      return active?.uid === uid ? withOffer(record, { ...active, left: location }, offer) : record;
     });
   }
 
@@ -214,8 +214,8 @@ export class ClusterFailbacks {
     return { phase, readBytes: this.#countRead(guest, failback), obstacle: this.#findBlocker(guest, failback, phase) };
   }
 
-  #findPhase(guest: VaultGuest, { left, afterPoint }: ClusterFailback): FailbackProgress["phase"] {
-    if (left !== undefined) {
+  #findPhase(guest: VaultGuest, { left: location, afterPoint }: ClusterFailback): FailbackProgress["phase"] {
+    if (location !== undefined) {
       return "Finishing";
     }
     if (this.#stops.has(guest)) {
@@ -273,19 +273,19 @@ function findIntactOffer({ record, damagedPoints }: VaultGuest): FailbackOffer |
 const isSitePolling = ({ failbackPolledAtMs }: VaultGuest): boolean =>
   elapsedSince(failbackPolledAtMs, Date.now()) <= FAILBACK_POLL_VALID_MS;
 
-function withOffer(record: GuestRecord, failback: ClusterFailback, returning: FailbackOffer): GuestRecord {
+function withOffer(record: GuestRecord, failback: ClusterFailback, offer: FailbackOffer): GuestRecord {
   const { start } = record;
-  return withClusterFailback({ ...record, start: start && { ...start, returning } }, failback);
+  return withClusterFailback({ ...record, start: start && { ...start, returning: offer } }, failback);
 }
 
-async function offerPreCopy(guest: VaultGuest, open: ClusterFailback, point: StoredPoint | undefined): Promise<void> {
+async function offerPreCopy(guest: VaultGuest, active: ClusterFailback, point: StoredPoint | undefined): Promise<void> {
   if (point === undefined) {
     return;
   }
-  const returning = { number: point.number, id: point.id, by: open.by, since: new Date().toISOString(), isAhead: true };
+  const offer = { number: point.number, id: point.id, by: active.by, since: new Date().toISOString(), isAhead: true };
   await guest.updateRecord((record) =>
-    findActiveFailback(record) === open
-      ? withOffer(record, { ...open, roundsCount: open.roundsCount + 1 }, returning)
+    findActiveFailback(record) === active
+      ? withOffer(record, { ...active, roundsCount: active.roundsCount + 1 }, offer)
       : record,
   );
 }
@@ -314,9 +314,11 @@ function formatDiskMismatch(
   { heldPoints }: ClusterFailback,
 ): string | undefined {
   const before = points.find(({ id }) => heldPoints.includes(id))?.disks;
-  const other = points[0]?.disks.find(({ id, bytes }) => bytes > (before?.find((disk) => disk.id === id)?.bytes ?? 0));
-  return before === undefined || other === undefined
+  const mismatched = points[0]?.disks.find(
+    ({ id, bytes }) => bytes > (before?.find((disk) => disk.id === id)?.bytes ?? 0),
+  );
+  return before === undefined || mismatched === undefined
     ? undefined
-    : `disk ${other.id} is new or has grown: ${site} can accept the VM once it has such a disk of ${other.bytes} bytes ` +
-        `(${formatSize(other.bytes)}) or more`;
+    : `disk ${mismatched.id} is new or has grown: ${site} can accept the VM once it has such a disk of ${mismatched.bytes} bytes ` +
+        `(${formatSize(mismatched.bytes)}) or more`;
 }

@@ -32,7 +32,7 @@ export function chooseGroupInstant(
   const found = all.filter(({ at }) => Date.parse(at) <= atMs);
   const complete = found.filter((instant) => instant.guests.length === instant.size);
   const sorted = listUpTo(
-    complete.toSorted((one, other) => Date.parse(other.at) - Date.parse(one.at)),
+    complete.toSorted((a, b) => Date.parse(b.at) - Date.parse(a.at)),
     atMs,
   );
   const started = atMs === Infinity ? sorted.find(({ isStarted }) => isStarted) : undefined;

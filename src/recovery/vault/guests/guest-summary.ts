@@ -34,7 +34,7 @@ function choosePoints({ record, points }: Guest, pointsMax: number): readonly St
   const locked = points.filter(({ lockedUntil }) => lockedUntil !== undefined);
   const intact = points.filter(({ damage }) => damage === undefined).slice(0, 1);
   const chosen = [...new Set([...points.slice(0, 1), ...offered, ...intact, ...locked, ...points])].slice(0, pointsMax);
-  return chosen.toSorted((one, other) => other.number - one.number);
+  return chosen.toSorted((a, b) => b.number - a.number);
 }
 
 /**

@@ -144,14 +144,14 @@ test("a moved VM starts from its last point, and a cancelled move resumes it at 
   while (bench.vault?.guests[0]?.isConnected === true) {
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
-  const leaving = new AbortController();
-  const calledOff = sendControl(move, leaving.signal);
-  calledOff.catch(() => undefined);
+  const controller = new AbortController();
+  const cancelled = sendControl(move, controller.signal);
+  cancelled.catch(() => undefined);
   const courier = await connect();
-  const { elsewhere: former } = await Promise.race([courier.expect("site"), calledOff as Promise<never>]);
+  const { elsewhere: former } = await Promise.race([courier.expect("site"), cancelled as Promise<never>]);
   expect(former).toMatchObject({ by: "ann", reason: "repair", isPlanned: true });
-  leaving.abort();
-  await expect(calledOff).rejects.toThrow(failureWith("NotAllowed/Cancelled"));
+  controller.abort();
+  await expect(cancelled).rejects.toThrow(failureWith("NotAllowed/Cancelled"));
   expect(await courier.expect("site")).toMatchObject({ elsewhere: null });
   // A host that missed the cancellation is released, but not one that was stopped by a start that this vault has no record of.
   await bench.vault?.guests[0]?.updateRecord((record) => record);
@@ -252,12 +252,12 @@ test("after a power loss the changes are found by hashes, and a repeated command
   site.set(randomBytes(4096), 7 * MIB); // Never sent.
   writeFileSync(join(runDirectory, "root.raw"), site);
 
-  const leaving = new AbortController();
+  const controller = new AbortController();
   const failback = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
-  const first = sendControl(failback, leaving.signal);
+  const first = sendControl(failback, controller.signal);
   first.catch(() => undefined);
   const point = await awaitFailbackPoint();
-  leaving.abort(new Error("left"));
+  controller.abort(new Error("left"));
   await expect(first).rejects.toThrow("left");
   await bench.stop();
   await bench.start(config);
@@ -288,12 +288,12 @@ test("a VM is not given back to a site with a partial failback, even after anoth
   const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
   await sendControl(start);
   await sendControl(stop);
-  const calledOff = sendControl({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
-  calledOff.catch(() => undefined);
+  const cancelled = sendControl({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
+  cancelled.catch(() => undefined);
   await awaitFailbackPoint();
   await expect(sendControl({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
   await sendControl(start);
-  await expect(calledOff).rejects.toThrow(failureWith("NotAllowed/Restarted", "shop/web"));
+  await expect(cancelled).rejects.toThrow(failureWith("NotAllowed/Restarted", "shop/web"));
   await expect(sendControl({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
 });
 

@@ -80,7 +80,7 @@ export class PlannedMoves {
   readonly #failbacks = new Map<VaultGuest, ActiveFailback>();
   /** For guests that still run here, the ids of the points that their sites have received by now. */
   readonly #arrived = new Set<string>();
-  readonly #onAbort = new AbortController();
+  readonly #shutdown = new AbortController();
   /** For each failback, the guest's `readBytes` when it was requested. */
   readonly #readBefore = new WeakMap<FailbackOffer, number>();
 
@@ -102,7 +102,7 @@ export class PlannedMoves {
       await checkPoint(
         guest,
         (guest.points[0] ?? newest).number,
-        AbortSignal.any([request.signal, this.#onAbort.signal]),
+        AbortSignal.any([request.signal, this.#shutdown.signal]),
       );
       return await this.#executeMove(guest, request);
     } finally {
@@ -182,11 +182,11 @@ export class PlannedMoves {
     const known = guest.record.start?.returning;
     // The run still exists, so a point of it that was damaged since is recreated.
     const isFinal = known !== undefined && known.isAhead !== true && !guest.damagedPoints.includes(known.number);
-    const returning = isFinal ? known : await this.#stopAndCommit(guest, request);
-    this.#readBefore.set(returning, readBefore);
-    await this.#awaitSite(guest, returning, request);
+    const offer = isFinal ? known : await this.#stopAndCommit(guest, request);
+    this.#readBefore.set(offer, readBefore);
+    await this.#awaitSite(guest, offer, request);
     const diskBytes = guest.record.disks.reduce((sum, { bytes }) => sum + bytes, 0);
-    const durationSeconds = secondsSince(Date.parse(returning.since));
+    const durationSeconds = secondsSince(Date.parse(offer.since));
     return { readBytes: guest.readBytes - readBefore, diskBytes, durationSeconds };
   }
 
@@ -207,7 +207,7 @@ export class PlannedMoves {
         );
       }
       await sleep(POLL_INTERVAL_MS);
-      this.#onAbort.signal.throwIfAborted();
+      this.#shutdown.signal.throwIfAborted();
     }
   }
 
@@ -226,21 +226,21 @@ export class PlannedMoves {
     }
     request.onProgress(`sending the changes of ${guest.name} while it keeps running`);
     const { number, id } = await guest.commitRun({ base, files });
-    const returning = { number, id, by: request.by, since: new Date().toISOString(), isAhead: true };
-    await this.#offer(guest, returning, true);
-    await this.#awaitSite(guest, returning, request);
+    const offer = { number, id, by: request.by, since: new Date().toISOString(), isAhead: true };
+    await this.#offer(guest, offer, true);
+    await this.#awaitSite(guest, offer, request);
   }
 
   /** Allows the site to sync its disks to that point. */
-  async #offer(guest: VaultGuest, returning: FailbackOffer, shouldRun: boolean): Promise<void> {
+  async #offer(guest: VaultGuest, offer: FailbackOffer, shouldRun: boolean): Promise<void> {
     await guest.updateRecord((record) => {
       const { start } = record;
       if (start?.run?.isWanted !== shouldRun) {
         throw new VaultRefusal("NotAllowed", `${guest.name} was started or stopped here in the meantime`);
       }
-      return { ...record, start: { ...start, returning } };
+      return { ...record, start: { ...start, returning: offer } };
     });
-    this.#log.info({ guest: guest.name, point: returning.number }, "offered a failback point to the source site");
+    this.#log.info({ guest: guest.name, point: offer.number }, "offered a failback point to the source site");
   }
 
   /** Called when the guest's site reports that its disks hold that point. */
@@ -249,17 +249,17 @@ export class PlannedMoves {
     if (start === null) {
       return; // The site is retrying because our first response was lost.
     }
-    const { returning, run } = start;
-    if (returning?.number !== point) {
+    const { returning: offer, run } = start;
+    if (offer?.number !== point) {
       return refuse("Restarted", `${guest.name} is not failing back to point ${point}: it was started here again`);
     }
-    if (returning.isAhead === true) {
-      this.#arrived.add(returning.id);
+    if (offer.isAhead === true) {
+      this.#arrived.add(offer.id);
       return;
     }
     await guest.updateRecord((record) => ({ ...record, start: null }));
-    const readBytes = guest.readBytes - (this.#readBefore.get(returning) ?? guest.readBytes);
-    await recordFailback(guest, returning, readBytes);
+    const readBytes = guest.readBytes - (this.#readBefore.get(offer) ?? guest.readBytes);
+    await recordFailback(guest, offer, readBytes);
     if (run !== null) {
       await rm(run.directory, { recursive: true, force: true }); // The point has all of it.
     }
@@ -267,7 +267,7 @@ export class PlannedMoves {
 
   /** Interrupts the failbacks in progress. They resume when requested again. */
   close(): void {
-    this.#onAbort.abort(
+    this.#shutdown.abort(
       new VaultRefusal("NotAllowed", "the vault is shutting down; repeat the command when it is running again"),
     );
   }
@@ -338,35 +338,35 @@ export class PlannedMoves {
       await this.#starts.stop(guest, { by, isForced, patienceMs: timeoutMs, givesBack: false });
     }
     const since = new Date().toISOString();
-    const { run, returning: ahead } = guest.record.start ?? {};
+    const { run, returning: preCopyOffer } = guest.record.start ?? {};
     if (run === undefined || run === null) {
       return refuse("AlreadyReturned", `${guest.name} was given back meanwhile`);
     }
     onProgress("creating a recovery point from its changes");
     const { point: base, disks, cuts = [] } = run;
-    const { number, id } = await guest.commitRun({ base, files: [...cuts, disks], committedAs: ahead?.id });
-    const returning = { number, id, by, since };
-    await this.#offer(guest, returning, false);
-    return returning;
+    const { number, id } = await guest.commitRun({ base, files: [...cuts, disks], committedAs: preCopyOffer?.id });
+    const offer = { number, id, by, since };
+    await this.#offer(guest, offer, false);
+    return offer;
   }
 
   /** Resolves when its site has the point. */
-  async #awaitSite(guest: VaultGuest, returning: FailbackOffer, { onProgress }: VaultFailbackRequest): Promise<void> {
+  async #awaitSite(guest: VaultGuest, offer: FailbackOffer, { onProgress }: VaultFailbackRequest): Promise<void> {
     const { name, record } = guest;
     const readBefore = guest.readBytes;
     let reportedAtMs = Date.now();
-    onProgress(`${record.site} is syncing its disks to point ${returning.number}`);
+    onProgress(`${record.site} is syncing its disks to point ${offer.number}`);
     for (;;) {
-      this.#onAbort.signal.throwIfAborted();
+      this.#shutdown.signal.throwIfAborted();
       const { start } = guest.record;
-      if (start === null || this.#arrived.delete(returning.id)) {
+      if (start === null || this.#arrived.delete(offer.id)) {
         return;
       }
-      if (start.returning?.id !== returning.id) {
+      if (start.returning?.id !== offer.id) {
         refuse("Restarted", `${name} was started here again: the failback is cancelled`);
       }
       if (start.returnsDamaged !== true) {
-        assertIntact(guest, returning.number, "repeat failback, which creates a new point of the VM's disks");
+        assertIntact(guest, offer.number, "repeat failback, which creates a new point of the VM's disks");
       }
       if (elapsedSince(reportedAtMs, Date.now()) >= PROGRESS_INTERVAL_MS) {
         reportedAtMs = Date.now();
@@ -378,8 +378,8 @@ export class PlannedMoves {
 }
 
 /** Records a completed failback in the guest's history and log. `readBytes` is its transfer size. */
-export async function recordFailback(guest: VaultGuest, returning: FailbackOffer, readBytes: number): Promise<void> {
-  const { number: point, by, since } = returning;
+export async function recordFailback(guest: VaultGuest, offer: FailbackOffer, readBytes: number): Promise<void> {
+  const { number: point, by, since } = offer;
   await guest.history.add({
     tag: "returned",
     at: new Date().toISOString(),

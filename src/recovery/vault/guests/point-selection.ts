@@ -66,11 +66,11 @@ function listCandidates(
   const [first, ...others] =
     number === undefined ? listUpTo(points, atMs) : points.filter((each) => each.number === number);
   if (first === undefined) {
-    const what =
+    const detail =
       number === undefined
         ? `of that time or before; the oldest is of ${oldest.at}`
         : `${number}; \`twinrun vault points ${name}\` lists all`;
-    throw new VaultRefusal("NotFound", `${name} has no point ${what}`);
+    throw new VaultRefusal("NotFound", `${name} has no point ${detail}`);
   }
   return [first, ...others];
 }

@@ -2,11 +2,11 @@ import { expect, test } from "@jest/globals";
 import { addAgeSample, type RpoDays, sumDays } from "./rpo-days.ts";
 
 const start = Date.parse("2026-05-01T23:59:40Z");
-const note = (days: RpoDays, seconds: number, ageSeconds: number): RpoDays =>
+const addSample = (days: RpoDays, seconds: number, ageSeconds: number): RpoDays =>
   addAgeSample(days, { nowMs: start + seconds * 1_000, sinceSeconds: 10, ageSeconds, objectiveSeconds: 60 });
 
 test("counts only the seconds beyond the RPO, per day", () => {
-  const days = [55, 65, 75].reduce<RpoDays>((before, age, index) => note(before, index * 10, age), {});
+  const days = [55, 65, 75].reduce<RpoDays>((before, age, index) => addSample(before, index * 10, age), {});
   expect(days).toEqual({
     "2026-05-01": { watchedSeconds: 20, outsideSeconds: 5, worstAgeSeconds: 65 },
     "2026-05-02": { watchedSeconds: 10, outsideSeconds: 10, worstAgeSeconds: 75 },
@@ -20,7 +20,7 @@ test("counts only the seconds beyond the RPO, per day", () => {
 test("retention is longer than a year, but bounded", () => {
   let days: RpoDays = {};
   for (let day = 0; day < 500; day += 1) {
-    days = note(days, day * 86_400, 1);
+    days = addSample(days, day * 86_400, 1);
   }
   expect(Object.keys(days)).toHaveLength(400);
   expect(days).toHaveProperty("2027-09-12");

@@ -14,7 +14,7 @@ export type Freshness = "Fresh" | "Late" | "NotWatched";
 
 const POLL_INTERVAL_MS = 5_000;
 /** A longer gap between two checks, as after a suspend, counts as unmonitored. */
-const PAUSE_MS_MAX = 60_000;
+const GAP_MS_MAX = 60_000;
 const REPEAT_MS = 3_600_000;
 const SAVE_INTERVAL_MS = 300_000;
 const SKEW_MS_MAX = 5_000;
@@ -57,7 +57,7 @@ export class VaultRpoMonitor {
     this.#checkedAtMs = uptimeMs;
     for (const guest of this.#listGuests()) {
       const freshness = evaluatePointFreshness(this.#config(), guest, nowMs);
-      if (freshness !== "NotWatched" && sinceMs <= PAUSE_MS_MAX) {
+      if (freshness !== "NotWatched" && sinceMs <= GAP_MS_MAX) {
         guest.history.recordAge({
           nowMs,
           sinceSeconds: sinceMs / 1_000,

@@ -11,15 +11,15 @@ import { present } from "../../../lib/assert.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { encodeBlocks } from "../../core/wire/vault-wire.ts";
 import type { ControlRequest, ControlResults } from "../cli/control-messages.ts";
-import { runCopyVerb } from "../cli/run-copy-verb.ts";
+import { runCopySubcommand } from "../cli/run-copy-subcommand.ts";
 import { parseVaultCommand } from "../cli/vault-command.ts";
 import { VaultControl } from "../vault-control.ts";
 import { formatVaultStatus, formatVerifiedPoints } from "../cli/vault-views.ts";
 
 const MIB = 2 ** 20;
-const runIfThere = s3ServerMissing === undefined ? describe : describe.skip;
+const describeWithS3 = s3ServerMissing === undefined ? describe : describe.skip;
 
-runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3ServerMissing})`}`, () => {
+describeWithS3(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3ServerMissing})`}`, () => {
   let bench: VaultBench;
   let server: S3Server;
 
@@ -100,7 +100,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     const messages: string[] = [];
     const printed: string[] = [];
     const terminal = {
-      paint: plainPalette,
+      palette: plainPalette,
       isInteractive: false,
       prompt: () => Promise.resolve(""),
       print: (text: string) => void printed.push(text),
@@ -109,7 +109,11 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     const config = { copies: server.configOf() };
     const run = async (line: string): Promise<void> => {
       const command = parseVaultCommand(line.split(" "), Date.now());
-      await runCopyVerb({ command: command as Parameters<typeof runCopyVerb>[0]["command"], config, terminal });
+      await runCopySubcommand({
+        command: command as Parameters<typeof runCopySubcommand>[0]["command"],
+        config,
+        terminal,
+      });
     };
     await run("copies");
     expect(printed.join("")).toMatch(/^SITE +GUEST +POINT .*\nhamburg +shop\/web +1 .* 1\n$/);

@@ -67,11 +67,11 @@ test("uncommitted writes from before a failover are in no later point, even if t
   const before = await sendHello(helloOf("taken", diskBytes));
   await commit(before, "one");
   await write(before, MIB); // The takeover rolls this write back.
-  const heir = helloOf("taken", diskBytes, { node: "host-b", term: 2 });
+  const successor = helloOf("taken", diskBytes, { node: "host-b", term: 2 });
   jest.spyOn(GuestStore.prototype, "begin").mockRejectedValueOnce(new VaultStoreFailure("StoreBroken", "it is killed"));
-  await (await bench.connect("site", "hamburg")).ask(heir, "refused");
+  await (await bench.connect("site", "hamburg")).ask(successor, "refused");
 
-  const after = await sendHello(heir);
+  const after = await sendHello(successor);
   await commit(after, "two");
   expect(await isEmptyAt("taken", 2, MIB)).toBe(true);
   after.close();

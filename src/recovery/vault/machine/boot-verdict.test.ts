@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
 import { type BootObservations, evaluateBoot, readConsole, type BootCriteria } from "./boot-verdict.ts";
 
-const calm: BootObservations = {
+const baseline: BootObservations = {
   console: "[    0.000000] Linux version 6.1\n",
   hasAgentResponded: false,
   portState: "none",
@@ -51,7 +51,7 @@ describe("boot evaluation", () => {
       expected: ["Unknown", "300 s", "IPv4"],
     },
   ])("$when", ({ observed, proof, expected }) => {
-    const verdict = evaluateBoot({ ...calm, ...observed }, proof);
+    const verdict = evaluateBoot({ ...baseline, ...observed }, proof);
     expect(verdict === undefined ? undefined : `${verdict.result}: ${verdict.message}`).toEqual(
       expected === undefined ? undefined : textWith(expected),
     );

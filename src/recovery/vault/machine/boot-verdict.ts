@@ -1,7 +1,7 @@
 /** Evaluation of a boot test, from what can be observed outside the guest. */
 import type { ProbedPortState } from "./port-probe.ts";
 
-/** The success criteria (`proof`) in the vault's configuration. */
+/** The success criteria (`criteria`) in the vault's configuration. */
 export type BootCriteria = { readonly port?: number | undefined; readonly text?: string | undefined };
 
 export type BootObservations = {
@@ -34,8 +34,8 @@ const FATAL_MESSAGES = [
 const RESETS_MAX = 5;
 
 /** Returns undefined while the guest has to be watched further. */
-export function evaluateBoot(observed: BootObservations, proof: BootCriteria | undefined): BootVerdict | undefined {
-  const evidence = proof === undefined ? matchDefaultCriteria(observed) : matchCriteria(observed, proof);
+export function evaluateBoot(observed: BootObservations, criteria: BootCriteria | undefined): BootVerdict | undefined {
+  const evidence = criteria === undefined ? matchDefaultCriteria(observed) : matchCriteria(observed, criteria);
   if (evidence !== undefined) {
     return { result: "Passed", message: evidence };
   }
@@ -45,7 +45,7 @@ export function evaluateBoot(observed: BootObservations, proof: BootCriteria | u
   }
   return observed.timedOutAfterSeconds === undefined
     ? undefined
-    : evaluateTimeout(observed, proof, observed.timedOutAfterSeconds);
+    : evaluateTimeout(observed, criteria, observed.timedOutAfterSeconds);
 }
 
 function matchDefaultCriteria({ hasAgentResponded, console }: BootObservations): string | undefined {
@@ -77,14 +77,14 @@ function findFailure({ stopReason, hasPanicked, resetsCount, console }: BootObse
   return resetsCount >= RESETS_MAX ? `the VM keeps rebooting, ${resetsCount} times so far` : undefined;
 }
 
-function evaluateTimeout(observed: BootObservations, proof: BootCriteria | undefined, seconds: number): BootVerdict {
-  if (proof === undefined) {
+function evaluateTimeout(observed: BootObservations, criteria: BootCriteria | undefined, seconds: number): BootVerdict {
+  if (criteria === undefined) {
     const message =
       `the VM ran for ${seconds} s with no sign of a successful boot: no guest agent responds, and no login prompt ` +
       "is on its serial console; see the screenshot, and set a proof for this VM in the vault's configuration";
     return { result: "Unknown", message };
   }
-  const { port, text } = proof;
+  const { port, text } = criteria;
   const hasText = text === undefined || observed.console.includes(text);
   if (observed.portState === "noAddress" && port !== undefined && hasText) {
     const message =

@@ -64,7 +64,7 @@ export class GuestRun {
       await beforeRun();
       await (loaded?.resume() ?? qmp.execute("cont", {}));
     } catch (error) {
-      loaded?.drop();
+      loaded?.release();
       await terminateRecoveryQemu(options.directory, qmp);
       throw error;
     }

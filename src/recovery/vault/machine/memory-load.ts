@@ -39,7 +39,7 @@ export type LoadedGuest = {
   /** Lets the guest run. Its clocks catch up afterwards, by a few minutes in each step. */
   readonly resume: () => Promise<void>;
   /** Releases the guest without running it. The caller has to terminate its QEMU. */
-  readonly drop: () => void;
+  readonly release: () => void;
 };
 
 const READ_BYTES = 4 * 1024 * 1024;
@@ -48,7 +48,7 @@ const CLOCK_STEP_MS = 290_000;
 /** The pause between clock steps, so that the guest notices each one. */
 const CLOCK_STEP_INTERVAL_MS = 1_500;
 /** The time that the guest agent gets to read its command. */
-const AGENT_MS = 10_000;
+const AGENT_TIMEOUT_MS = 10_000;
 /** The most that clock steps make up for. A guest that is further behind has to set its clock by its own means. */
 const CLOCK_MS_MAX = 24 * 3_600_000;
 
@@ -67,10 +67,10 @@ export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
     const standby = await shareSocket(load.sandbox, incoming, () => Standby.prepare(qmp, incoming));
     advanceClocks(shim, load.ageMs());
     await standby.load(load.deviceState);
-    const drop = (): void => {
+    const release = (): void => {
       open.close();
     };
-    return { qmp, resume: () => resume(load, qmp, open), drop };
+    return { qmp, resume: () => resume(load, qmp, open), release };
   } catch (error) {
     shim?.close();
     await terminateRecoveryQemu(launch.directory);
@@ -192,7 +192,7 @@ async function catchUp(qmp: QmpClient, shim: Shim, behindMs: number): Promise<vo
 function setGuestTime(agentPath: string): void {
   const socket = connect(agentPath, () => {
     socket.write(`{"execute":"guest-set-time","arguments":{"time":${Date.now()}000000}}\n`);
-    setTimeout(() => socket.destroy(), AGENT_MS).unref();
+    setTimeout(() => socket.destroy(), AGENT_TIMEOUT_MS).unref();
   });
   socket.on("error", () => undefined);
 }

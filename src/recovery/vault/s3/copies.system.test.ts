@@ -41,9 +41,9 @@ class CountingThrottle extends Throttle {
   }
 }
 
-const runIfThere = s3ServerMissing === undefined ? describe : describe.skip;
+const describeWithS3 = s3ServerMissing === undefined ? describe : describe.skip;
 
-runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3ServerMissing})`}`, () => {
+describeWithS3(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3ServerMissing})`}`, () => {
   let directory: string;
   let server: S3Server;
 

@@ -5,7 +5,7 @@ import type { CopiedPoint } from "./copy-record.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Renewal begins when half of the lock has passed. */
-const RENEWED_BY = 3 / 4;
+const RENEWAL_DEADLINE_FRACTION = 3 / 4;
 
 export function isCopyLate(
   points: readonly Pick<StoredPoint, "number" | "keptAt" | "lockedUntil">[],
@@ -14,13 +14,16 @@ export function isCopyLate(
   nowMs: number,
 ): boolean {
   const hasLocked = points.some(({ lockedUntil }) => lockedUntil !== undefined);
-  const hasLatePoint = points.some(({ number, keptAt, lockedUntil }) => {
+  const hasLatePoint = points.some(({ number, keptAt: committedAt, lockedUntil }) => {
     const waitMs = hasLocked && lockedUntil === undefined ? LOCKED_POINT_WAIT_MS : 0;
-    return number > (newest?.number ?? 0) && elapsedSince(Date.parse(keptAt), nowMs) > 2 * everyMs + waitMs;
+    return number > (newest?.number ?? 0) && elapsedSince(Date.parse(committedAt), nowMs) > 2 * everyMs + waitMs;
   });
   if (hasLatePoint || newest === null) {
     return hasLatePoint;
   }
   const copiedAtMs = Date.parse(newest.copiedAt);
-  return nowMs - copiedAtMs > Math.max(2 * everyMs, RENEWED_BY * (Date.parse(newest.lockedUntil) - copiedAtMs));
+  return (
+    nowMs - copiedAtMs >
+    Math.max(2 * everyMs, RENEWAL_DEADLINE_FRACTION * (Date.parse(newest.lockedUntil) - copiedAtMs))
+  );
 }

@@ -22,5 +22,5 @@ export function sortNewestFirst<Copy extends DatedCopy>(copies: readonly Copy[])
   }
   const committedMs = ({ manifest: { keptAt } }: Copy): number => correctTime(keptAt, firstStoredAtMs.get(keptAt) ?? 0);
   const copiedMs = ({ manifest, storedAtMs }: Copy): number => correctTime(manifest.copiedAt, storedAtMs);
-  return copies.toSorted((one, other) => committedMs(other) - committedMs(one) || copiedMs(other) - copiedMs(one));
+  return copies.toSorted((a, b) => committedMs(b) - committedMs(a) || copiedMs(b) - copiedMs(a));
 }

@@ -33,7 +33,7 @@ class FakeVault {
   points: SourcePoint[] = [];
   chains: CopyChain[] = [];
   copiedPoints: number[] = [];
-  wholesCount = 0;
+  fullCopiesCount = 0;
   nowMs = Date.parse("2026-01-01T00:00:00Z");
 
   constructor(seed: number) {
@@ -76,11 +76,11 @@ class FakeVault {
 
   #execute(step: CopyStep): void {
     if (step.tag === "begin") {
-      this.wholesCount += 1;
+      this.fullCopiesCount += 1;
       const whole = this.chains.findLast(({ copiedPoint }) => copiedPoint > 0);
       this.chains = [
         ...(whole === undefined ? [] : [whole]),
-        createCopyChain(`${this.wholesCount}`, this.nowMs, rules),
+        createCopyChain(`${this.fullCopiesCount}`, this.nowMs, rules),
       ];
       return;
     }
@@ -161,12 +161,12 @@ test("a chain is continued until a full copy is due, and unneeded points are not
   }
   // 18 hours: those that retention keeps, one every 1.2 hours.
   expect(vault.copiedPoints).toEqual(Array.from({ length: 16 }, (_, index) => index * 4 + 1));
-  expect(vault.wholesCount).toBe(1);
+  expect(vault.fullCopiesCount).toBe(1);
   for (let point = 0; point < 60; point++) {
     vault.commit();
     copyAll();
   }
-  expect(vault.wholesCount).toBe(2);
+  expect(vault.fullCopiesCount).toBe(2);
 });
 
 test("an idle VM's last point is copied although it is not locked, and again after each half of the lock", () => {
@@ -193,7 +193,7 @@ test("layers of a newer point are not used for an older one", () => {
   while (vault.copy()) {
     // Each finished point is compared with the disks.
   }
-  expect([vault.copiedPoints, vault.wholesCount]).toEqual([[1], 2]);
+  expect([vault.copiedPoints, vault.fullCopiesCount]).toEqual([[1], 2]);
 });
 
 test.each([

@@ -12,7 +12,7 @@
  */
 import { parseLayerFile } from "../store/layer-file.ts";
 import type { PointManifest } from "../store/point-manifest.ts";
-import { aName, anObject, aNumber, aText, type ParsedBy } from "../../../lib/message-parsers.ts";
+import { aName, anObject, aNumber, aString, type ParsedBy } from "../../../lib/message-parsers.ts";
 
 export type CopyRules = {
   readonly everyMs: number;
@@ -30,7 +30,7 @@ export type CopiedLayer = ParsedBy<typeof aCopiedLayer>;
 export const aCopiedLayer = anObject({
   file: aName,
   /** The object's S3 version. Reading by version ignores anything that was written over the object. */
-  versionId: aText,
+  versionId: aString,
   bytes: aNumber,
   sha256: aName,
 });
@@ -219,9 +219,9 @@ function findBase(disk: DiskChain, points: readonly SourcePoint[]): SourcePoint 
 }
 
 const isSame =
-  (one: PointDisk) =>
-  (other: PointDisk): boolean =>
-    one.id === other.id && one.chain === other.chain;
+  (a: PointDisk) =>
+  (b: PointDisk): boolean =>
+    a.id === b.id && a.chain === b.chain;
 
 const listDisks = ({ disks }: SourcePoint): readonly PointDisk[] =>
   disks.map(({ id, bytes, layer }) => ({ id, bytes, chain: parseLayerFile(layer)?.chain ?? 0 }));

@@ -60,7 +60,7 @@ export async function findGuests(objects: ObjectStore): Promise<readonly GuestCo
   const found: GuestCopies[] = [];
   for (const chains of guests.values()) {
     const all = [...chains.values()];
-    const last = all.flatMap((points) => points.sort((one, other) => (one.key < other.key ? -1 : 1)).at(-1) ?? []);
+    const last = all.flatMap((points) => points.sort((a, b) => (a.key < b.key ? -1 : 1)).at(-1) ?? []);
     const [newest] = await readManifests(objects, last);
     if (newest !== undefined) {
       const listPoints = (): Promise<readonly FoundCopy[]> => readManifests(objects, all.flat());
@@ -68,7 +68,7 @@ export async function findGuests(objects: ObjectStore): Promise<readonly GuestCo
     }
   }
   const nameOf = ({ newest: { manifest } }: GuestCopies): string => `${manifest.site}\n${manifest.guest.name}`;
-  return found.sort((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
+  return found.sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : 1));
 }
 
 /** Writes the disk as a sparse raw image. Layers that were downloaded before an interruption are reused. */

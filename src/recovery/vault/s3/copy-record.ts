@@ -78,7 +78,7 @@ export function finishPoint(record: CopyRecord, chain: CopyChain, point: CopiedP
   const finished = { ...chain, copiedPoint: point.number };
   // The previous chain may have copied a newer point while the new chain was being filled.
   const points = [...record.points.filter(({ number }) => number !== point.number), point].sort(
-    (one, other) => one.number - other.number,
+    (a, b) => a.number - b.number,
   );
   const later = record.chains.slice(record.chains.findIndex(({ id }) => id === chain.id) + 1);
   return { ...record, chains: [finished, ...later], points: points.slice(-POINTS_MAX) };

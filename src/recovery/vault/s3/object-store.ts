@@ -185,7 +185,7 @@ export class ObjectStore {
       await file.close();
     }
     const { CompleteMultipartUploadCommand: Complete } = this.#library;
-    sent.sort((one, other) => one.PartNumber - other.PartNumber);
+    sent.sort((a, b) => a.PartNumber - b.PartNumber);
     const { VersionId: versionId = "" } = await this.#write("store objects", (withSha256) => {
       const Parts = withSha256 ? sent : sent.map(({ PartNumber, ETag }) => ({ PartNumber, ETag }));
       return this.#client.send(

@@ -121,9 +121,9 @@ export class CourierSession {
           ),
         ),
       );
-      const elsewhere = isMemoryStream ? null : guest.findLocation(uid);
-      if (elsewhere !== null) {
-        send(encodeVaultMessage({ tag: "site", elsewhere }));
+      const location = isMemoryStream ? null : guest.findLocation(uid);
+      if (location !== null) {
+        send(encodeVaultMessage({ tag: "site", elsewhere: location }));
       }
       return new CourierSession(host, { guest, uid, sink, handle, send, acceptsZeros });
     } catch (error) {
@@ -312,15 +312,15 @@ async function admitSender(
   { site, hello, isMemoryStream }: CourierHandshake,
 ): Promise<{ readonly guest: VaultGuest; readonly hello: Hello }> {
   assertHello(hello);
-  const returning = host.findFailback(site, hello.guest.uid);
-  if (returning === undefined) {
+  const found = host.findFailback(site, hello.guest.uid);
+  if (found === undefined) {
     // If admitted as a new guest, it would resume in its cluster although its source site may already run it.
     if (isFailbackId(hello.guest.uid)) {
       throw new VaultRefusal("NotAllowed", `this vault knows no failback of ${hello.guest.name} by site ${site}`);
     }
     return { guest: await host.admit(site, hello), hello };
   }
-  const { guest, failback } = returning;
+  const { guest, failback } = found;
   if (failback.end === "CalledOff" || isMemoryStream) {
     const message = isMemoryStream
       ? "a failback does not include memory"
@@ -345,7 +345,7 @@ function createWelcome(
   { record }: VaultGuest,
   { points, basePoint }: { readonly points: readonly PointSummary[]; readonly basePoint: StoredPoint | undefined },
   freeBytes: number,
-  outlook: VaultHealthSummary,
+  health: VaultHealthSummary,
 ): FromVault {
   return {
     tag: "welcome",
@@ -353,7 +353,7 @@ function createWelcome(
     newestPoint: basePoint?.id ?? null,
     generation: record.generation,
     freeBytes,
-    outlook,
+    outlook: health,
     nowMs: Date.now(),
   };
 }

@@ -110,7 +110,7 @@ async function* encodeBatch(
     ...(zeros.length === 0 ? [] : [{ at: zeros[0]?.offset ?? 0, parts: encodeZeros(disk, zeros) }]),
     ...(filled.length === 0 ? [] : [{ at: filled[0]?.run.offset ?? 0, parts: await encodeDataRuns(disk, filled) }]),
   ];
-  yield* frames.sort((one, other) => one.at - other.at).map(({ parts }) => parts);
+  yield* frames.sort((a, b) => a.at - b.at).map(({ parts }) => parts);
 }
 
 async function encodeDataRuns(disk: number, filled: readonly DataRun[]): Promise<VaultFrameParts> {

@@ -11,7 +11,7 @@ test("pauses reading while the queue is full, and delivers every frame in order"
     resume: () => events.push("resume"),
   };
   const finish: (() => void)[] = [];
-  const turns = new FrameQueue(connection as unknown as FrameConnection<VaultFrame>, (frame) => {
+  const queue = new FrameQueue(connection as unknown as FrameConnection<VaultFrame>, (frame) => {
     events.push(frame.tag === "blocks" ? `block ${frame.disk}` : frame.tag);
     return new Promise((resolve) => {
       finish.push(resolve);
@@ -28,7 +28,7 @@ test("pauses reading while the queue is full, and delivers every frame in order"
     expect(events).toContain(`block ${disk}`);
   }
   expect(events).toEqual(["block 1", "pause", "block 2", "resume", "block 3"]);
-  const ended = turns.end();
+  const ended = queue.end();
   connection.onFrame({ tag: "zeros", disk: 0, runs: [] });
   finish.shift()?.();
   await ended;

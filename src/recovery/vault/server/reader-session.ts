@@ -130,14 +130,14 @@ export class ReaderSession {
     throw new VaultRefusal("BadRequest", `unexpected message ${message.tag} from a reader`);
   }
 
-  async #sendLocation({ guest: uid, takesBack, superseded }: LocationRequest): Promise<void> {
-    const returning = this.#host.findFailback(uid);
-    if (returning !== undefined) {
-      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: returning.findLocation(uid) }));
+  async #sendLocation({ guest: uid, takesBack: canFailBack, superseded }: LocationRequest): Promise<void> {
+    const failingBack = this.#host.findFailback(uid);
+    if (failingBack !== undefined) {
+      return this.#send(encodeVaultMessage({ tag: "site", elsewhere: failingBack.findLocation(uid) }));
     }
     const guest = this.#find(uid);
-    const elsewhere = guest.findLocation();
-    if (elsewhere !== null) {
+    const location = guest.findLocation();
+    if (location !== null) {
       guest.recordContact();
     } else if (superseded !== undefined && !hasRecordOf(guest, superseded)) {
       throw new VaultRefusal(
@@ -145,10 +145,10 @@ export class ReaderSession {
         `this vault has no record of generation ${superseded.generation} of ${guest.name}`,
       );
     }
-    if (takesBack) {
+    if (canFailBack) {
       guest.failbackPolledAtMs = Date.now();
     }
-    return this.#send(encodeVaultMessage({ tag: "site", elsewhere }));
+    return this.#send(encodeVaultMessage({ tag: "site", elsewhere: location }));
   }
 
   async #sendAll(guest: VaultGuest, frames: AsyncIterable<VaultFrameParts>): Promise<void> {

@@ -45,7 +45,7 @@ export type VaultServerOptions = {
 
 const FIRST_MESSAGE_TIMEOUT_MS = 30_000;
 const KEEP_ALIVE_MS = 30_000;
-const READ_REFUSAL_MS = 2_000;
+const LINGER_MS = 2_000;
 const MESSAGE_LENGTH_MAX = 4_096;
 
 export class VaultServer {
@@ -159,8 +159,8 @@ class PeerSession implements ActiveCourier {
     }
   }
 
-  sendLocation(elsewhere: GuestLocation | null): void {
-    this.#connection.send(encodeVaultMessage({ tag: "site", elsewhere }));
+  sendLocation(location: GuestLocation | null): void {
+    this.#connection.send(encodeVaultMessage({ tag: "site", elsewhere: location }));
   }
 
   close(): void {
@@ -247,6 +247,6 @@ class PeerSession implements ActiveCourier {
   #sendAndClose(parts: VaultFrameParts): void {
     this.#connection.send(parts);
     void this.end();
-    setTimeout(() => this.#connection.close(), READ_REFUSAL_MS).unref();
+    setTimeout(() => this.#connection.close(), LINGER_MS).unref();
   }
 }

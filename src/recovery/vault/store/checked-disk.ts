@@ -16,7 +16,7 @@ import { HASHED_BYTES, hashStoredGranule, hashParts } from "./open-disk.ts";
 import type { LayerExport, StoreLayers } from "./store-layers.ts";
 import { formatPartProblem, type DiskVersion, type DamageFinding, isUnreadable } from "./verification.ts";
 
-export type CheckedDiskParts = {
+export type CheckedDiskOptions = {
   readonly directory: string;
   readonly layers: StoreLayers;
   /** The disk at each point up to the one that is read, the oldest first. None of them may be merged meanwhile. */
@@ -40,20 +40,20 @@ const WINDOW_GRANULES = 4_096;
 const ZERO_HASH = Buffer.alloc(HASH_BYTES);
 
 export class CheckedDisk {
-  readonly #parts: CheckedDiskParts;
+  readonly #options: CheckedDiskOptions;
   readonly #top: DiskVersion;
   readonly #exports = new Map<DiskVersion, Promise<LayerExport>>();
   readonly #files: readonly HashFile[];
   #window: { readonly number: number; readonly hashes: Promise<ReadonlyMap<number, Expected>> } | undefined;
 
-  constructor(parts: CheckedDiskParts) {
-    this.#parts = parts;
-    this.#files = parts.versions.map((version) => ({
+  constructor(options: CheckedDiskOptions) {
+    this.#options = options;
+    this.#files = options.versions.map((version) => ({
       version,
-      path: checksumFile(parts.directory, version.chain, version.point),
+      path: checksumFile(options.directory, version.chain, version.point),
       hole: { from: 0, to: 0 },
     }));
-    this.#top = present(parts.versions.at(-1), "a point's disk has a version");
+    this.#top = present(options.versions.at(-1), "a point's disk has a version");
   }
 
   async read(offset: number, bytes: number): Promise<Buffer | "zeros"> {
@@ -62,8 +62,8 @@ export class CheckedDisk {
     const data = await this.#readRange(range);
     const mismatches = await this.#listMismatches(range, data);
     for (const [version, list] of Map.groupBy(mismatches, (each) => each.version)) {
-      const depth = this.#parts.layers.countBetween(version.layer, this.#top.layer) ?? 0;
-      const above = await this.#parts.client.listAllocated(range, depth + this.#parts.overlaysCount);
+      const depth = this.#options.layers.countBetween(version.layer, this.#top.layer) ?? 0;
+      const above = await this.#options.client.listAllocated(range, depth + this.#options.overlaysCount);
       for (const mismatch of list.filter(({ part }) => subtractParts([part], above).length > 0)) {
         await this.#recheck(mismatch, mismatch.part);
       }
@@ -73,7 +73,7 @@ export class CheckedDisk {
 
   /** The parts that hold data, or should by their hashes: a damaged table may hide data. */
   async listData(range: DiskPart): Promise<readonly DiskPart[]> {
-    const parts = [...(await this.#parts.client.map.listData(range))];
+    const parts = [...(await this.#options.client.map.listData(range))];
     for (const window of listUnits(range, WINDOW_GRANULES * HASHED_BYTES)) {
       for (const [granule, { hash }] of await this.#loadWindow(window)) {
         if (!hash.equals(ZERO_HASH)) {
@@ -93,7 +93,7 @@ export class CheckedDisk {
   }
 
   async #readRange(range: DiskPart): Promise<Buffer | "zeros"> {
-    const { client, overlaysCount, onDamage } = this.#parts;
+    const { client, overlaysCount, onDamage } = this.#options;
     if (range.bytes > NBD_REQUEST_BYTES_MAX) {
       const chunks = [...splitParts(range, NBD_REQUEST_BYTES_MAX)].map(async (part) => {
         const data = await this.#readRange(part);
@@ -135,10 +135,10 @@ export class CheckedDisk {
   }
 
   async #recheck({ version, hash }: Expected, part: DiskPart): Promise<void> {
-    const opened = this.#exports.get(version) ?? this.#parts.layers.export(version.layer);
+    const opened = this.#exports.get(version) ?? this.#options.layers.export(version.layer);
     this.#exports.set(version, opened);
     if (!hash.equals(await hashParts((await opened).client, part.offset, part.bytes))) {
-      await this.#parts.onDamage({
+      await this.#options.onDamage({
         version,
         parts: [part],
         problem: formatPartProblem(version, part, "do not match their checksum"),

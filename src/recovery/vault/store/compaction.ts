@@ -26,7 +26,7 @@ const YIELD_AFTER_POINTS = 8;
 /** New points wait while retention has not been applied to this many. */
 const BACKLOG_POINTS_MAX = 32;
 
-export type CompactorParts = {
+export type CompactorOptions = {
   readonly directory: string;
   readonly layers: StoreLayers;
   readonly points: PointFiles;
@@ -40,7 +40,7 @@ export type CompactorParts = {
 };
 
 export class Compactor {
-  readonly #parts: CompactorParts;
+  readonly #options: CompactorOptions;
   /** The number of readers of each point. */
   readonly #holds = new Map<number, number>();
   readonly #hashing: EarlyHashing;
@@ -57,11 +57,11 @@ export class Compactor {
   /** The merge errors of this pass, by their base. One damaged layer must not stop all other merges. */
   readonly #failures = new Map<string, unknown>();
 
-  constructor(parts: CompactorParts) {
-    this.#parts = parts;
-    this.#retainedNumber = parts.points.all.at(-1)?.number ?? 0;
+  constructor(options: CompactorOptions) {
+    this.#options = options;
+    this.#retainedNumber = options.points.all.at(-1)?.number ?? 0;
     this.#hashing = new EarlyHashing({
-      ...parts,
+      ...options,
       hold: (point) => {
         this.#count(point, 1);
         return () => this.#count(point, -1);
@@ -73,7 +73,7 @@ export class Compactor {
   /** Starts merging in the background. Failed merges are retried after the next point. */
   start(): void {
     this.run().catch((error: unknown) => {
-      this.#parts.log.warn({ error }, "points were not merged");
+      this.#options.log.warn({ error }, "points were not merged");
     });
   }
 
@@ -103,7 +103,7 @@ export class Compactor {
    * such point.
    */
   async hold(point: number): Promise<() => void> {
-    const { points } = this.#parts;
+    const { points } = this.#options;
     this.#count(point, 1);
     try {
       if (point > this.#untouchedNumber) {
@@ -121,7 +121,7 @@ export class Compactor {
   /** Resolves when merges have caught up enough for another point. One caller at a time. */
   async admitPoint(): Promise<void> {
     while (this.#backlog >= BACKLOG_POINTS_MAX && this.#running !== undefined) {
-      this.#parts.log.warn({ points: this.#backlog }, "a new point waits for merges; the vault's volume is too slow");
+      this.#options.log.warn({ points: this.#backlog }, "a new point waits for merges; the vault's volume is too slow");
       await new Promise<void>((resolve) => {
         this.#wakeWaitingPoint = resolve;
       });
@@ -143,7 +143,7 @@ export class Compactor {
   }
 
   get #backlog(): number {
-    return (this.#parts.points.all.at(-1)?.number ?? 0) - this.#retainedNumber;
+    return (this.#options.points.all.at(-1)?.number ?? 0) - this.#retainedNumber;
   }
 
   get #canContinue(): boolean {
@@ -160,7 +160,7 @@ export class Compactor {
   }
 
   async #compact(fullAtMs: number | undefined): Promise<void> {
-    const { points, retention } = this.#parts;
+    const { points, retention } = this.#options;
     const isFull = fullAtMs !== undefined;
     if (isFull) {
       await this.#hashing.stop(); // It holds a point that may have to expire now.
@@ -179,7 +179,7 @@ export class Compactor {
   }
 
   async #applyRetention(fullAtMs: number | undefined): Promise<void> {
-    const { points, retention, isNeeded, log } = this.#parts;
+    const { points, retention, isNeeded, log } = this.#options;
     const isFull = fullAtMs !== undefined;
     await this.#mergeAll();
     const newestNumber = points.all.at(-1)?.number ?? 0;
@@ -205,7 +205,7 @@ export class Compactor {
    * layer does not block all others. Returns the points for which there is no space.
    */
   async #expire(batch: readonly number[]): Promise<readonly number[]> {
-    const { points, directory, onStep } = this.#parts;
+    const { points, directory, onStep } = this.#options;
     const expiring = points.all.filter(({ number }) => batch.includes(number));
     const isFree = (): boolean => this.#canContinue && Math.min(...batch) > this.#inUseNumber;
     const fits = isFree() && (await this.#fitsWithout(expiring));
@@ -244,7 +244,7 @@ export class Compactor {
   }
 
   async #joinChecksums(expiring: readonly PointManifest[]): Promise<void> {
-    const { directory, points } = this.#parts;
+    const { directory, points } = this.#options;
     const into = points.all[points.all.findLastIndex((point) => expiring.includes(point)) + 1];
     if (into !== undefined) {
       await joinChecksums(directory, expiring, into);
@@ -258,7 +258,7 @@ export class Compactor {
         return;
       }
       if (plan.tag === "drop") {
-        await this.#parts.layers.drop(plan);
+        await this.#options.layers.drop(plan);
       } else {
         await this.#merge(plan);
       }
@@ -284,7 +284,7 @@ export class Compactor {
     // Holding this point keeps the other merges away from all layers of the paused one. Names of layers sort by their age.
     const isAbove = (layer: string): boolean =>
       parseLayerFile(layer)?.chain === parseLayerFile(above)?.chain && layer >= above;
-    const floor = this.#parts.points.all.find(({ disks }) => disks.some(({ layer }) => isAbove(layer)));
+    const floor = this.#options.points.all.find(({ disks }) => disks.some(({ layer }) => isAbove(layer)));
     if (floor !== undefined) {
       this.#isYielding = true;
       this.#count(floor.number, 1);
@@ -296,7 +296,7 @@ export class Compactor {
   }
 
   async #merge(plan: LayerMerge): Promise<void> {
-    const { layers, points, space, onStep } = this.#parts;
+    const { layers, points, space, onStep } = this.#options;
     const before = this.#untouchedNumber;
     if (!this.#isYielding) {
       this.#untouchedNumber =
@@ -315,7 +315,7 @@ export class Compactor {
       if (disks.some(({ layer }) => layer === plan.top)) {
         // With the old manifest the base would seem to hold no point, and the next merge would overwrite it.
         await layers.orAbort(() => points.change(number, (point) => moveLayers(point, moved)));
-        await rebaseOverlays(this.#parts.directory, points.find(number));
+        await rebaseOverlays(this.#options.directory, points.find(number));
       }
     }
     await onStep("pointMoved");
@@ -324,7 +324,7 @@ export class Compactor {
   }
 
   #plan(isExpiring: (point: number) => boolean): readonly (LayerMerge | LayerDrop)[] {
-    const { layers, points } = this.#parts;
+    const { layers, points } = this.#options;
     const layersOf = (matches: (number: number) => boolean): ReadonlySet<string> =>
       new Set(
         points.all.filter(({ number }) => matches(number)).flatMap(({ disks }) => disks.map(({ layer }) => layer)),
@@ -338,23 +338,23 @@ export class Compactor {
 
   /** True if there is space for a merge, which copies what the merged layers hold before they are removed. */
   async #fits(plan: LayerMerge): Promise<boolean> {
-    const { layers, space } = this.#parts;
+    const { layers, space } = this.#options;
     const { mergeBytes } = await space.measure();
     return (await layers.storedBytes(plan.merged)) <= mergeBytes || (await layers.measureMerge(plan)) <= mergeBytes;
   }
 
   /** The newest point that is being read; 0 if none. */
   get #inUseNumber(): number {
-    const withOverlays = this.#parts.points.all.filter(({ overlays }) => overlays.some(this.#parts.isOverlayOpen));
+    const withOverlays = this.#options.points.all.filter(({ overlays }) => overlays.some(this.#options.isOverlayOpen));
     return Math.max(0, ...this.#holds.keys(), ...withOverlays.map(({ number }) => number));
   }
 
   /** Forgets overlays whose files are gone: the code that ran a guest on a point removes them when it is done. */
   async #pruneOverlays(): Promise<void> {
-    for (const { number, overlays } of this.#parts.points.all) {
+    for (const { number, overlays } of this.#options.points.all) {
       const exists = await Promise.all(overlays.map(isFile));
       if (exists.includes(false)) {
-        await this.#parts.points.change(number, (point) => ({
+        await this.#options.points.change(number, (point) => ({
           ...point,
           overlays: point.overlays.filter((path) => exists[overlays.indexOf(path)] !== false),
         }));

@@ -10,7 +10,7 @@ export function* splitParts({ offset, bytes }: DiskPart, bytesMax: number): Gene
 /** Sorts any parts, and joins those that touch or overlap. */
 export function joinParts(parts: readonly DiskPart[]): readonly DiskPart[] {
   const joined: { offset: number; bytes: number }[] = [];
-  for (const { offset, bytes } of [...parts].sort((one, other) => one.offset - other.offset)) {
+  for (const { offset, bytes } of [...parts].sort((a, b) => a.offset - b.offset)) {
     const last = joined.at(-1);
     if (last !== undefined && offset <= last.offset + last.bytes) {
       last.bytes = Math.max(last.bytes, offset + bytes - last.offset);

@@ -11,7 +11,7 @@ import type { PointManifest } from "./point-manifest.ts";
 import type { StoreLayers } from "./store-layers.ts";
 import { recordHashes } from "./verification.ts";
 
-export type EarlyHashingParts = {
+export type EarlyHashingOptions = {
   readonly directory: string;
   readonly layers: StoreLayers;
   readonly log: Log;
@@ -21,13 +21,13 @@ export type EarlyHashingParts = {
 };
 
 export class EarlyHashing {
-  readonly #parts: EarlyHashingParts;
+  readonly #options: EarlyHashingOptions;
   /** Points that could not be hashed. They are left to the next verification, which reports what is wrong with them. */
   readonly #failed = new Set<number>();
   #running: { readonly controller: AbortController; readonly done: Promise<void> } | undefined;
 
-  constructor(parts: EarlyHashingParts) {
-    this.#parts = parts;
+  constructor(options: EarlyHashingOptions) {
+    this.#options = options;
   }
 
   /** Starts on the first of these points that lacks hashes, unless one is in progress. No merge may run until it resolves. */
@@ -36,7 +36,7 @@ export class EarlyHashing {
       return;
     }
     for (const point of points.filter(({ number }) => !this.#failed.has(number))) {
-      if ((await Promise.all(listChecksumFiles(this.#parts.directory, point).map(isFile))).includes(false)) {
+      if ((await Promise.all(listChecksumFiles(this.#options.directory, point).map(isFile))).includes(false)) {
         const controller = new AbortController();
         this.#running = { controller, done: this.#hash(point, controller.signal) };
         return;
@@ -52,7 +52,7 @@ export class EarlyHashing {
   }
 
   async #hash(point: PointManifest, signal: AbortSignal): Promise<void> {
-    const { directory, layers, log, hold, onHashed } = this.#parts;
+    const { directory, layers, log, hold, onHashed } = this.#options;
     const release = hold(point.number);
     await recordHashes(directory, point, { openLayer: (layer) => layers.export(layer), signal }).catch(
       (error: unknown) => {

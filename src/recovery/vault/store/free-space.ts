@@ -17,7 +17,7 @@ export type MeasuredSpace = {
 };
 
 const RESERVE_BYTES_MAX = 2 * 1024 ** 3;
-const RESERVE_SHARE = 20;
+const RESERVE_DIVISOR = 20;
 const REMEASURE_BYTES = 16 * 1024 * 1024;
 /** A merge up to this size may use any free space, because only merges free up a full volume. */
 const SMALL_MERGE_BYTES = 1024 * 1024;
@@ -44,7 +44,7 @@ export class FreeSpace {
     const { bavail, blocks, bsize } = await statfs(this.#directory);
     const availableBytes = bavail * bsize;
     const forMerges =
-      this.#mergeReserveBytes ?? Math.min(RESERVE_BYTES_MAX, Math.floor((blocks * bsize) / RESERVE_SHARE));
+      this.#mergeReserveBytes ?? Math.min(RESERVE_BYTES_MAX, Math.floor((blocks * bsize) / RESERVE_DIVISOR));
     const forStarts = Math.floor(forMerges / 2);
     const freeBytes = availableBytes - forMerges - forStarts;
     FreeSpace.#uncheckedBytes = Math.max(0, REMEASURE_BYTES - freeBytes);

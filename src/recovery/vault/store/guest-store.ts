@@ -28,7 +28,7 @@ import { moveLayers, type PointManifest, type StoreRecord, toStoredPoint } from 
 import { checkRetention, decideTier, type Retention } from "./retention.ts";
 import { readRunTime, type StoreTime, systemTime } from "./run-time.ts";
 import { type StoreStepHook, StorageDaemon } from "./storage-daemon.ts";
-import { StoreLayers, throwFirst, VOLATILE_BYTES_MAX, type WriteHold } from "./store-layers.ts";
+import { StoreLayers, throwFirstWriteFailure, VOLATILE_BYTES_MAX, type WriteHold } from "./store-layers.ts";
 import { ensureStoreRecord, withValidDiskSizes, withStoredDisks, writeStoreRecord } from "./store-record.ts";
 import { type ChainDamage, verifyPoints, type VerifyProgress, type VerifyResult } from "./verification.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -416,7 +416,7 @@ export class GuestStore {
       throw this.#refusal;
     }
     try {
-      throwFirst(this.#layers.disks);
+      throwFirstWriteFailure(this.#layers.disks);
     } catch (error) {
       throw toStoreFailure(error);
     }

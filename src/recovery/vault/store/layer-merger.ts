@@ -20,7 +20,7 @@ export type MergeControl = {
   /** Called between chunks of the copy. It cancels the merge by throwing. */
   readonly onProgress: () => Promise<void>;
 };
-export type MergerParts = {
+export type MergerOptions = {
   readonly daemon: StorageDaemon;
   readonly tables: TableCache;
   /** The map of a layer with all below it. */
@@ -32,19 +32,19 @@ export type MergerParts = {
 const BYTES_PER_PART = 2 * TABLE_SLICE_BYTES;
 
 export class LayerMerger {
-  readonly #parts: MergerParts;
+  readonly #options: MergerOptions;
   /** The resume offset of a cancelled merge. Frequent readers would otherwise keep a large one from ever ending. */
   readonly #resumeAt = new Map<string, { readonly merged: string; readonly offset: number }>();
 
-  constructor(parts: MergerParts) {
-    this.#parts = parts;
+  constructor(options: MergerOptions) {
+    this.#options = options;
   }
 
   /** The space that the merge needs before it frees any. Overwriting data of the base needs none. */
   async measure(plan: LayerMerge): Promise<number> {
-    const source = new ChainMap(this.#parts.tables, () => plan.merged);
+    const source = new ChainMap(this.#options.tables, () => plan.merged);
     let bytes = 0;
-    for (const region of await source.listRegions({ offset: 0, bytes: await this.#parts.readDiskBytes(plan.top) })) {
+    for (const region of await source.listRegions({ offset: 0, bytes: await this.#options.readDiskBytes(plan.top) })) {
       bytes += await this.#measureRegion(plan, source, region);
     }
     return bytes;
@@ -52,7 +52,7 @@ export class LayerMerger {
 
   /** Resolves when the base reads like the top layer. */
   async fillBase(plan: LayerMerge, control: MergeControl): Promise<void> {
-    const { daemon, tables, readDiskBytes } = this.#parts;
+    const { daemon, tables, readDiskBytes } = this.#options;
     const { base, below, merged, top } = plan;
     const bytes = await readDiskBytes(top);
     await daemon.reopenLayer(base, { backing: below, isWritable: true });
@@ -68,7 +68,7 @@ export class LayerMerger {
   }
 
   async #copy(plan: LayerMerge, control: MergeControl): Promise<void> {
-    const { daemon, tables, mapOf } = this.#parts;
+    const { daemon, tables, mapOf } = this.#options;
     const from = await daemon.exportLayer(plan.top, `from-${plan.top}`, false, new ChainMap(tables, () => plan.merged));
     try {
       const client = await daemon.exportLayer(plan.base, `into-${plan.base}`, true, mapOf(plan.base));
@@ -107,10 +107,10 @@ export class LayerMerger {
   }
 
   async #measureRegion({ base }: LayerMerge, source: ChainMap, region: DiskPart): Promise<number> {
-    const own = await new ChainMap(this.#parts.tables, () => [base]).listData(region);
-    const added = subtractParts(await source.listData(region), own);
+    const baseData = await new ChainMap(this.#options.tables, () => [base]).listData(region);
+    const added = subtractParts(await source.listData(region), baseData);
     // Zeros take no space but a table, and that only over data of lower layers.
-    const needsTable = own.length === 0 && (await this.#parts.mapOf(base).listRegions(region)).length > 0;
+    const needsTable = baseData.length === 0 && (await this.#options.mapOf(base).listRegions(region)).length > 0;
     return added.reduce((sum, { bytes }) => sum + bytes + BYTES_PER_PART, needsTable ? CLUSTER_BYTES : 0);
   }
 }

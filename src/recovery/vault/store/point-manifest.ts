@@ -25,7 +25,7 @@ import {
   aName,
   anObject,
   aNumber,
-  aTextOf,
+  aStringOf,
   optional,
   type Parse,
   type ParsedBy,
@@ -45,7 +45,7 @@ const TEXT_LENGTH_MAX = 4096;
 /** Limits the overlays of one point: those of tests that run at the same time, and leftovers of earlier tests. */
 const OVERLAYS_MAX = 4096;
 
-const aLongText = aTextOf(TEXT_LENGTH_MAX);
+const aLongText = aStringOf(TEXT_LENGTH_MAX);
 const aVersion: Parse<1> = () => FORMAT_VERSION; // The version was checked before anything else.
 
 export type CurrentDisk = ParsedBy<typeof aCurrentDisk>;

@@ -131,7 +131,7 @@ export class StoreLayers {
       }
       await this.#options.onStep("layersCreated");
       await hold.reached;
-      throwFirst(disks);
+      throwFirstWriteFailure(disks);
       await Promise.all(disks.map(({ client }) => client.flush()));
       await this.#daemon.snapshot(snapshots);
     } catch (error) {
@@ -480,7 +480,7 @@ async function mapSequentially<From, To>(
   return results;
 }
 
-export function throwFirst(disks: readonly OpenDisk[]): void {
+export function throwFirstWriteFailure(disks: readonly OpenDisk[]): void {
   for (const disk of disks) {
     disk.throwFailure();
   }

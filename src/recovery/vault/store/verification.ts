@@ -64,8 +64,11 @@ export const showsDamage = (
   { number, chains = [] }: StoredPoint,
 ): boolean => chains.includes(chain) && number >= fromPoint && number < healedPoint;
 
-export const formatPartProblem = ({ id }: { readonly id: string }, { offset, bytes }: DiskPart, what: string): string =>
-  `disk ${id}: the ${Math.ceil(bytes / 1024)} KiB at ${offset} ${what}`;
+export const formatPartProblem = (
+  { id }: { readonly id: string },
+  { offset, bytes }: DiskPart,
+  detail: string,
+): string => `disk ${id}: the ${Math.ceil(bytes / 1024)} KiB at ${offset} ${detail}`;
 
 /** True if a read failed because of the layers, and not because the storage daemon ended. */
 export const isUnreadable = (error: unknown): boolean =>
@@ -103,10 +106,10 @@ async function verifyDisk(
   version: DiskVersion,
   count: ReadContext["count"],
 ): Promise<DamageFinding | undefined> {
-  const found: { readonly part: DiskPart; readonly what: string }[] = [];
-  const report: ReadContext["report"] = (part, what) => {
+  const found: { readonly part: DiskPart; readonly detail: string }[] = [];
+  const report: ReadContext["report"] = (part, detail) => {
     if (found.length <= DAMAGED_PARTS_MAX) {
-      found.push({ part: found.length < DAMAGED_PARTS_MAX ? part : { offset: 0, bytes: version.bytes }, what });
+      found.push({ part: found.length < DAMAGED_PARTS_MAX ? part : { offset: 0, bytes: version.bytes }, detail });
     }
   };
   const path = checksumFile(directory, version.chain, version.point);
@@ -118,7 +121,7 @@ async function verifyDisk(
     first && {
       version,
       parts: found.map(({ part }) => part),
-      problem: formatPartProblem(version, first.part, first.what),
+      problem: formatPartProblem(version, first.part, first.detail),
     }
   );
 }
@@ -134,13 +137,13 @@ export async function traceDamage(
 ): Promise<ChainDamage> {
   const { chain, point: fromPoint } = version;
   const fullDisk = { offset: 0, bytes: version.bytes };
-  let [left, below] = [clipParts(parts, fullDisk), version.layer];
+  let [remaining, below] = [clipParts(parts, fullDisk), version.layer];
   for (const { point, layer } of listVersions(points).filter(
     (each) => each.chain === chain && each.point > fromPoint,
   )) {
-    left = subtractParts(left, (await listChangedParts(layers, below, layer)) ?? []);
+    remaining = subtractParts(remaining, (await listChangedParts(layers, below, layer)) ?? []);
     below = layer;
-    if (left.length === 0) {
+    if (remaining.length === 0) {
       return { chain, fromPoint, healedPoint: point, problem };
     }
   }
@@ -158,8 +161,8 @@ export async function recordHashes(
     if (await isFile(path)) {
       continue;
     }
-    const report = (part: DiskPart, what: string): never => {
-      throw new Error(formatPartProblem({ id }, part, what));
+    const report = (part: DiskPart, detail: string): never => {
+      throw new Error(formatPartProblem({ id }, part, detail));
     };
     const { client, end } = await openLayer(layer);
     const abort = (): void => client.close();

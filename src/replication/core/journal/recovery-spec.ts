@@ -12,8 +12,8 @@ import {
   aName,
   anObject,
   aNumber,
-  aText,
-  aTextOf,
+  aString,
+  aStringOf,
   anEnum,
   optional,
   type ParsedBy,
@@ -54,7 +54,7 @@ export const MANIFEST_LENGTH_MAX = 128 * 1024;
 export const FULL_LIST_POINTS_MAX = 2_048;
 const MESSAGE_CHARACTERS_MAX = 4096;
 
-export const aMessageText = aTextOf(MESSAGE_CHARACTERS_MAX);
+export const aMessageText = aStringOf(MESSAGE_CHARACTERS_MAX);
 export const aDiskList = aList(anObject({ id: aName, bytes: aNumber }));
 
 /**
@@ -79,7 +79,7 @@ export const aRecoveredGuest = anObject({
   name: aName,
   machine: aMachine,
   /** The guest's VirtualMachine in the source's cluster, as JSON. Readers must treat it as untrusted input. */
-  manifest: optional(aTextOf(MANIFEST_LENGTH_MAX)),
+  manifest: optional(aStringOf(MANIFEST_LENGTH_MAX)),
 });
 
 export type RecoveryBandwidth = {
@@ -160,7 +160,7 @@ export type RecoveryErrorReason =
 export type Supersession = ParsedFields<typeof supersessionFields>;
 export const supersessionFields = {
   generation: aNumber,
-  by: aText,
+  by: aString,
   reason: aMessageText,
   at: aName,
   /** A planned move: the guest is paused here regardless of the policy, and no data is lost. */

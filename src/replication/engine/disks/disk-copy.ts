@@ -62,9 +62,9 @@ export class DiskCopy {
     if (bytes <= 0) {
       return;
     }
-    const [first, pastLast] = [Math.floor(offset / GRANULE_BYTES), Math.ceil((offset + bytes) / GRANULE_BYTES)];
+    const [first, endGranule] = [Math.floor(offset / GRANULE_BYTES), Math.ceil((offset + bytes) / GRANULE_BYTES)];
     for (const { start, end, touched } of this.#claimed) {
-      for (let granule = Math.max(first, start); granule < Math.min(pastLast, end); granule += 1) {
+      for (let granule = Math.max(first, start); granule < Math.min(endGranule, end); granule += 1) {
         touched.add(granule);
       }
     }
@@ -150,7 +150,7 @@ export class DiskCopy {
   #submit(run: ClaimedRun, data: Buffer | undefined): void {
     this.#claimed.delete(run);
     let from = run.start;
-    for (const granule of [...run.touched].sort((one, other) => one - other)) {
+    for (const granule of [...run.touched].sort((left, right) => left - right)) {
       this.#send(run.start, from, granule, data);
       this.#map.mark(granule * GRANULE_BYTES, 1);
       from = granule + 1;

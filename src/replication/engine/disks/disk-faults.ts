@@ -29,8 +29,8 @@ export type NewDiskFault = Pick<DiskFault, "message" | "isFull" | "isIncomplete"
 
 const RETRY_FIRST_MS = 1_000;
 /** The longest pause between retries, and so the longest delay until an enlarged or replaced volume is used. */
-const RETRY_LAST_MS = 30_000;
-const FORGET_MS = 10 * 60_000;
+const RETRY_MAX_MS = 30_000;
+const COUNT_RESET_MS = 10 * 60_000;
 /**
  * Failures within this time count as one, because concurrent requests fail together. It is shorter than any retry backoff.
  */
@@ -38,19 +38,20 @@ const COALESCE_MS = 500;
 
 /** Returns the backoff for a disk that has failed `count` times. */
 export function diskBackoffMs(count: number): number {
-  return Math.min(RETRY_LAST_MS, RETRY_FIRST_MS * 2 ** Math.min(count - 1, 10));
+  return Math.min(RETRY_MAX_MS, RETRY_FIRST_MS * 2 ** Math.min(count - 1, 10));
 }
 
 /** Returns the fault after a failed request, which counts as a new failure or as part of the last one. */
-export function planFault(before: DiskFault | undefined, now: NewDiskFault, nowMs: number): DiskFault {
+export function planFault(previous: DiskFault | undefined, newFault: NewDiskFault, nowMs: number): DiskFault {
   // An incomplete disk stays incomplete, whatever fails next.
-  const isIncomplete = now.isIncomplete === true || (before?.isHealed === false && before.isIncomplete === true);
-  const fault = { ...now, isIncomplete, lastAtMs: nowMs, isHealed: false };
-  if (before === undefined || elapsedSince(before.lastAtMs, nowMs) >= FORGET_MS) {
+  const isIncomplete =
+    newFault.isIncomplete === true || (previous?.isHealed === false && previous.isIncomplete === true);
+  const fault = { ...newFault, isIncomplete, lastAtMs: nowMs, isHealed: false };
+  if (previous === undefined || elapsedSince(previous.lastAtMs, nowMs) >= COUNT_RESET_MS) {
     return { ...fault, count: 1 };
   }
-  const isCoalesced = !before.isHealed && elapsedSince(before.lastAtMs, nowMs) < COALESCE_MS;
-  return { ...fault, count: isCoalesced ? before.count : before.count + 1 };
+  const isCoalesced = !previous.isHealed && elapsedSince(previous.lastAtMs, nowMs) < COALESCE_MS;
+  return { ...fault, count: isCoalesced ? previous.count : previous.count + 1 };
 }
 
 export class DiskFaults {
@@ -75,8 +76,8 @@ export class DiskFaults {
     return this.list().some(({ isIncomplete }) => isIncomplete === true);
   }
 
-  record(id: string, now: NewDiskFault): void {
-    this.#faults.set(id, planFault(this.#faults.get(id), now, Date.now()));
+  record(id: string, newFault: NewDiskFault): void {
+    this.#faults.set(id, planFault(this.#faults.get(id), newFault, Date.now()));
     this.#isSaved = false;
     this.save();
   }
@@ -130,7 +131,7 @@ function readFaults(path: string): Readonly<Record<string, DiskFault>> {
 const PREFIX = "disk ";
 
 /** Formats a disk fault message in the form that both sides recognize. */
-export const formatDiskFault = (id: string, what: string): string => `${PREFIX}${id}: ${what}`;
+export const formatDiskFault = (id: string, description: string): string => `${PREFIX}${id}: ${description}`;
 
 /** Checks whether a reason from the peer is a fault of one of its disks. */
 export const isDiskFaultReason = (reason: string): boolean => reason.startsWith(PREFIX);

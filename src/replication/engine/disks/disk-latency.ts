@@ -9,7 +9,7 @@
 export type DiskLatency = {
   /** Logarithm of the baseline in milliseconds; undefined before the first observation. */
   readonly baselineLog: number | undefined;
-  readonly seenCount: number;
+  readonly observationCount: number;
   /** Number of consecutive observations that contradict `isSlow`. */
   readonly contraryCount: number;
   readonly isSlow: boolean;
@@ -23,7 +23,7 @@ export type DiskLatencySample = { readonly count: number; readonly totalMs: numb
 const EMPTY_SAMPLE: DiskLatencySample = { count: 0, totalMs: 0 };
 export const initialDiskLatency: DiskLatency = {
   baselineLog: undefined,
-  seenCount: 0,
+  observationCount: 0,
   contraryCount: 0,
   isSlow: false,
   meanMs: 0,
@@ -32,7 +32,7 @@ export const initialDiskLatency: DiskLatency = {
 
 /** Fewer requests are not significant, and the slowest disks complete no more in a few seconds. */
 const REQUESTS_MIN = 4;
-const LEARN_COUNT = 6;
+const WARM_UP_COUNT = 6;
 const WEIGHT = 1 / 16;
 const SLOW_FACTOR = 8;
 const RECOVERY_FACTOR = 4;
@@ -49,7 +49,7 @@ export function observeDiskLatency(latency: DiskLatency, sample: DiskLatencySamp
     return { ...latency, pending: { count, totalMs } };
   }
   const meanMs = totalMs / count;
-  const isSampleSlow = seemsSlow(latency, meanMs);
+  const isSampleSlow = exceedsThreshold(latency, meanMs);
   const contraryCount = isSampleSlow === latency.isSlow ? 0 : latency.contraryCount + 1;
   const isSlow = contraryCount >= CONSECUTIVE_COUNT ? isSampleSlow : latency.isSlow;
   return {
@@ -65,19 +65,23 @@ export function baselineMsOf({ baselineLog }: DiskLatency): number {
   return baselineLog === undefined ? 0 : Math.exp(baselineLog);
 }
 
-function seemsSlow(latency: DiskLatency, meanMs: number): boolean {
+function exceedsThreshold(latency: DiskLatency, meanMs: number): boolean {
   if (meanMs >= SLOW_MS_ALWAYS) {
     return true;
   }
   const factor = latency.isSlow ? RECOVERY_FACTOR : SLOW_FACTOR;
   // Without a baseline the fixed threshold applies, and recovery needs half of it, as usual.
-  const baselineMs = latency.seenCount < LEARN_COUNT ? SLOW_MS_ALWAYS / SLOW_FACTOR : baselineMsOf(latency);
+  const baselineMs = latency.observationCount < WARM_UP_COUNT ? SLOW_MS_ALWAYS / SLOW_FACTOR : baselineMsOf(latency);
   return meanMs > Math.max(SLOW_MS_MIN, factor * baselineMs);
 }
 
 function updateBaseline(latency: DiskLatency, meanMs: number): DiskLatency {
   const log = Math.log(Math.max(0.01, meanMs));
-  const { baselineLog = log, seenCount } = latency;
-  const weight = Math.max(WEIGHT, 1 / (seenCount + 1));
-  return { ...latency, baselineLog: baselineLog + weight * (log - baselineLog), seenCount: seenCount + 1 };
+  const { baselineLog = log, observationCount } = latency;
+  const weight = Math.max(WEIGHT, 1 / (observationCount + 1));
+  return {
+    ...latency,
+    baselineLog: baselineLog + weight * (log - baselineLog),
+    observationCount: observationCount + 1,
+  };
 }

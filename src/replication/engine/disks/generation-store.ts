@@ -58,7 +58,7 @@ export class GenerationStore {
       join(directory, `${guest}@${node}.generation`),
     );
     const copies = (await Promise.all(this.#paths.map(readGeneration))).filter((copy) => copy !== undefined);
-    return copies.sort((one, other) => other.recordVersion - one.recordVersion || other.term - one.term)[0];
+    return copies.sort((left, right) => right.recordVersion - left.recordVersion || right.term - left.term)[0];
   }
 
   /** Resolves when the generation is durable, the write has failed, or the timeout has passed. Never rejects. */

@@ -50,7 +50,7 @@ const REQUEST_BYTES = 28;
 const WRITE_BYTES_MAX = 32 * 1024 * 1024;
 const OPTION_BYTES_MAX = 4096;
 const EINVAL = 22;
-const NO_SPACE = 28;
+const ENOSPC = 28;
 
 export class MirrorTarget {
   /** Held for as long as the server listens, because closing the server removes the path that it was given. */
@@ -114,7 +114,7 @@ type MirrorRequest = {
   readonly cookie: bigint;
   readonly offset: number;
   readonly length: number;
-  readonly limit: number;
+  readonly diskBytes: number;
 };
 type Phase = "flags" | "option" | "request" | "payload" | "closed";
 
@@ -155,9 +155,9 @@ class MirrorConnection {
     let bytes = chunk;
     while (this.#phase !== "closed") {
       if (this.#phase === "payload") {
-        const taken = bytes.copy(this.#payload, this.#payloadBytes);
-        this.#payloadBytes += taken;
-        bytes = bytes.subarray(taken);
+        const copiedBytes = bytes.copy(this.#payload, this.#payloadBytes);
+        this.#payloadBytes += copiedBytes;
+        bytes = bytes.subarray(copiedBytes);
         if (this.#payloadBytes < this.#payload.length) {
           return;
         }
@@ -202,7 +202,7 @@ class MirrorConnection {
     const option = bytes.readUInt32BE(8);
     const length = bytes.readUInt32BE(12);
     if (bytes.readBigUInt64BE(0) !== IHAVEOPT || length > OPTION_BYTES_MAX) {
-      this.#end();
+      this.#close();
       return bytes.length;
     }
     if (bytes.length < 16 + length) {
@@ -226,7 +226,7 @@ class MirrorConnection {
       case OPTION.abort:
         this.#replyOption(option, REPLY.ack);
         {
-          this.#end();
+          this.#close();
           return;
         }
       default: {
@@ -238,7 +238,7 @@ class MirrorConnection {
 
   #replyExportName(name: string): void {
     if (!this.#selectExport(name)) {
-      this.#end();
+      this.#close();
       return;
     }
     const info = Buffer.alloc(this.#noZeroes ? 10 : 134);
@@ -280,12 +280,12 @@ class MirrorConnection {
   }
 
   #replyOption(option: number, reply: number, data = Buffer.alloc(0)): void {
-    const head = Buffer.alloc(20);
-    head.writeBigUInt64BE(OPTION_REPLY_MAGIC, 0);
-    head.writeUInt32BE(option, 8);
-    head.writeUInt32BE(reply, 12);
-    head.writeUInt32BE(data.length, 16);
-    this.#replies.push(head, data);
+    const header = Buffer.alloc(20);
+    header.writeBigUInt64BE(OPTION_REPLY_MAGIC, 0);
+    header.writeUInt32BE(option, 8);
+    header.writeUInt32BE(reply, 12);
+    header.writeUInt32BE(data.length, 16);
+    this.#replies.push(header, data);
   }
 
   #consumeRequest(bytes: Buffer): number {
@@ -296,23 +296,23 @@ class MirrorConnection {
     const cookie = bytes.readBigUInt64BE(8);
     const offset = Number(bytes.readBigUInt64BE(16));
     const length = bytes.readUInt32BE(24);
-    const limit = this.#exports[this.#disk]?.bytes ?? 0;
+    const diskBytes = this.#exports[this.#disk]?.bytes ?? 0;
     if (bytes.readUInt32BE(0) !== REQUEST_MAGIC || (type === REQUEST.write && length > WRITE_BYTES_MAX)) {
-      this.#end();
+      this.#close();
       return bytes.length;
     }
     if (type === REQUEST.write) {
-      return this.#beginWrite({ cookie, offset, length, limit }) ? REQUEST_BYTES : bytes.length;
+      return this.#beginWrite({ cookie, offset, length, diskBytes }) ? REQUEST_BYTES : bytes.length;
     }
-    this.#execute({ type, cookie, offset, length, limit });
+    this.#execute({ type, cookie, offset, length, diskBytes });
     return REQUEST_BYTES;
   }
 
   /** False when the write lies outside of the disk: the payload that follows could not be distinguished from requests. */
   #beginWrite(request: Omit<MirrorRequest, "type">): boolean {
-    const { cookie, offset, length, limit } = request;
-    if (offset + length > limit) {
-      this.#end();
+    const { cookie, offset, length, diskBytes } = request;
+    if (offset + length > diskBytes) {
+      this.#close();
       return false;
     }
     this.#payload = Buffer.allocUnsafe(length);
@@ -323,18 +323,18 @@ class MirrorConnection {
     return true;
   }
 
-  #execute({ type, cookie, offset, length, limit }: MirrorRequest): void {
+  #execute({ type, cookie, offset, length, diskBytes }: MirrorRequest): void {
     switch (type) {
       case REQUEST.trim:
       case REQUEST.writeZeroes:
-        if (offset + length <= limit) {
+        if (offset + length <= diskBytes) {
           if (type === REQUEST.trim) {
             this.#sink.recordDiscard(this.#disk, offset, length);
           }
           this.#sink.zeroDisk(this.#disk, offset, length);
           this.#replyWritten(cookie);
         } else {
-          this.#reply(NO_SPACE, cookie);
+          this.#reply(ENOSPC, cookie);
         }
         return;
       case REQUEST.flush:
@@ -342,7 +342,7 @@ class MirrorConnection {
         return;
       case REQUEST.disconnect:
         this.hasSentDisconnect = true;
-        this.#end();
+        this.#close();
         return;
       default:
         this.#reply(EINVAL, cookie);
@@ -391,7 +391,7 @@ class MirrorConnection {
     );
   }
 
-  #end(): void {
+  #close(): void {
     this.#flushReplies();
     this.#phase = "closed";
     this.#socket.end();

@@ -49,7 +49,7 @@ type PrimaryDisk = {
 };
 
 /** A write that went into the stream and is not acknowledged. */
-type Unacknowledged = {
+type UnacknowledgedWrite = {
   readonly epoch: number;
   readonly disk: number;
   readonly offset: number;
@@ -66,10 +66,10 @@ export class PrimaryDisks implements MirrorSink {
   #target: MirrorTarget | undefined;
   #mirrors: DiskMirror[] = [];
   #stream: DiskStream | undefined;
-  #unacknowledged: Unacknowledged[] = [];
+  #unacknowledged: UnacknowledgedWrite[] = [];
   #epoch = 0;
   /** True once a session has ended with the mirrors running, so that the dirty maps track all later writes. */
-  #known = false;
+  #isTracking = false;
   /** True if some writes were not mirrored since the last full comparison. */
   #hasGap = false;
   /** A full copy has started and is not complete. */
@@ -121,7 +121,7 @@ export class PrimaryDisks implements MirrorSink {
 
   /** True if the maps cover every write since the last session, so that a delta suffices. */
   get isKnown(): boolean {
-    return this.#known && !this.#hasGap;
+    return this.#isTracking && !this.#hasGap;
   }
 
   /**
@@ -149,8 +149,8 @@ export class PrimaryDisks implements MirrorSink {
 
   /** Resolves when QEMU has ended its mirrors; with true if it did so cleanly and no guest write was missed. */
   async waitForDisconnect(): Promise<boolean> {
-    const areAllSeen = this.#mirrors.length > 0 && !this.#hasGap;
-    return (await this.#target?.waitForDisconnect()) === true && areAllSeen;
+    const areAllMirrored = this.#mirrors.length > 0 && !this.#hasGap;
+    return (await this.#target?.waitForDisconnect()) === true && areAllMirrored;
   }
 
   async #mirrorAll(qmp: QmpClient, socketPath: string): Promise<void> {
@@ -295,12 +295,12 @@ export class PrimaryDisks implements MirrorSink {
     const run = { first: firstGranule, count: hashes.byteLength / 16 };
     const throttleRead = (bytes: number): Promise<void> => stream.copies.throttleRead(bytes);
     try {
-      for await (const own of hashGranules(target, { ...run, throttleRead }, hashes)) {
+      for await (const comparison of hashGranules(target, { ...run, throttleRead }, hashes)) {
         if (this.#stream !== stream) {
           return;
         }
-        if (own.differs && own.granule < target.dirty.granuleCount) {
-          target.dirty.mark(own.granule * GRANULE_BYTES, 1);
+        if (comparison.differs && comparison.granule < target.dirty.granuleCount) {
+          target.dirty.mark(comparison.granule * GRANULE_BYTES, 1);
         }
       }
       const comparedBytes = (firstGranule + hashes.byteLength / 16) * GRANULE_BYTES;
@@ -313,7 +313,7 @@ export class PrimaryDisks implements MirrorSink {
   // For verifications.
 
   /** Reads from `offset` into `target`. Returns false for a hole, and then leaves `target` unchanged. */
-  async readPart(disk: number, offset: number, target: Buffer): Promise<boolean> {
+  async readRange(disk: number, offset: number, target: Buffer): Promise<boolean> {
     const source = this.#disks[disk];
     if (source === undefined || findData(source.file.fd, offset, offset + target.length) === undefined) {
       return false;
@@ -332,7 +332,7 @@ export class PrimaryDisks implements MirrorSink {
   }
 
   /** Clears a granule's discard mark, because both sides match there, or will once the stream is applied. */
-  forgetDiscarded(disk: number, offset: number): void {
+  clearDiscarded(disk: number, offset: number): void {
     this.#disks[disk]?.discarded?.clear(offset / GRANULE_BYTES);
   }
 
@@ -359,7 +359,7 @@ export class PrimaryDisks implements MirrorSink {
     }
     this.#unacknowledged = [];
     this.#stream = undefined;
-    this.#known = this.#mirrors.length > 0;
+    this.#isTracking = this.#mirrors.length > 0;
     for (const { copy } of this.#disks) {
       copy?.stop();
     }
@@ -384,9 +384,9 @@ const remainingBytesOf = ({ dirty, uncomparedBytes }: PrimaryDisk): number =>
   uncomparedBytes + dirty.dirtyCount * GRANULE_BYTES;
 
 function readFailure({ id, path }: ResolvedDisk, cause: unknown): DiskReadFailure {
-  const why = messageOf(cause);
+  const reason = messageOf(cause);
   const remedy = "the data cannot be copied to the standby: repair the volume, or move the VM off it";
-  const message = formatDiskFault(id, `reading ${path} failed: ${why}; ${remedy}`);
+  const message = formatDiskFault(id, `reading ${path} failed: ${reason}; ${remedy}`);
   return new DiskReadFailure({ code: "DiskReadFailed", disk: id }, message, { cause });
 }
 
@@ -403,7 +403,7 @@ export function hashGranule(data: Buffer): Buffer {
   return createHash("sha256").update(data).digest().subarray(0, 16);
 }
 
-type Compared = { readonly granule: number; readonly hash: Buffer; readonly differs: boolean };
+type GranuleComparison = { readonly granule: number; readonly hash: Buffer; readonly differs: boolean };
 
 type GranuleRun = {
   readonly first: number;
@@ -419,39 +419,39 @@ type GranuleRun = {
 export async function* hashGranules(
   disk: { readonly file: FileHandle; readonly bytes: number; readonly isDevice: boolean },
   { first, count, throttleRead }: GranuleRun,
-  theirs?: Uint8Array,
-): AsyncGenerator<Compared> {
+  peerHashes?: Uint8Array,
+): AsyncGenerator<GranuleComparison> {
   const { file, bytes: diskSize, isDevice } = disk;
   const chunk = allocateAligned(HASH_CHUNK_GRANULES * GRANULE_BYTES);
   for (let at = first; at < first + count; at += HASH_CHUNK_GRANULES) {
     const granules = Math.min(HASH_CHUNK_GRANULES, first + count - at);
     const offset = at * GRANULE_BYTES;
     const bytes = Math.min(granules * GRANULE_BYTES, diskSize - offset);
-    const holes = bytes <= 0 || findData(file.fd, offset, offset + bytes) === undefined;
-    const theirZeros =
-      theirs !== undefined && isAllZero(theirs.subarray((at - first) * 16, (at - first + granules) * 16));
-    if (!holes && theirZeros && !isDevice) {
+    const isHole = bytes <= 0 || findData(file.fd, offset, offset + bytes) === undefined;
+    const isPeerZero =
+      peerHashes !== undefined && isAllZero(peerHashes.subarray((at - first) * 16, (at - first + granules) * 16));
+    if (!isHole && isPeerZero && !isDevice) {
       // Initial copy to an empty volume: all data differs, so it is read only once, for the copy. Block devices report
       // no holes.
       yield* listDiffering(at, granules);
       continue;
     }
-    if (!holes) {
+    if (!isHole) {
       await throttleRead(bytes);
       await readFully(file, chunk.subarray(0, bytes), offset);
     }
     for (let index = 0; index < granules; index += 1) {
-      const their = theirs?.subarray((at - first + index) * 16, (at - first + index + 1) * 16);
+      const peerHash = peerHashes?.subarray((at - first + index) * 16, (at - first + index + 1) * 16);
       const data = chunk.subarray(index * GRANULE_BYTES, Math.min((index + 1) * GRANULE_BYTES, Math.max(0, bytes)));
-      yield compareGranule(at + index, holes || data.length === 0 ? undefined : data, their);
+      yield compareGranule(at + index, isHole || data.length === 0 ? undefined : data, peerHash);
     }
-    if (!holes) {
+    if (!isHole) {
       await new Promise((resolve) => setImmediate(resolve));
     }
   }
 }
 
-function* listDiffering(first: number, count: number): Generator<Compared> {
+function* listDiffering(first: number, count: number): Generator<GranuleComparison> {
   for (let granule = first; granule < first + count; granule += 1) {
     yield { granule, hash: ZERO_HASH, differs: true };
   }
@@ -461,24 +461,28 @@ function isAllZero(hashes: Uint8Array): boolean {
   return hashes.every((byte) => byte === 0);
 }
 
-function compareGranule(granule: number, data: Buffer | undefined, theirs: Uint8Array | undefined): Compared {
-  if (data !== undefined && theirs !== undefined && ZERO_HASH.equals(theirs)) {
+function compareGranule(
+  granule: number,
+  data: Buffer | undefined,
+  peerHash: Uint8Array | undefined,
+): GranuleComparison {
+  if (data !== undefined && peerHash !== undefined && ZERO_HASH.equals(peerHash)) {
     return { granule, hash: ZERO_HASH, differs: !isZero(data) };
   }
   const hash = data === undefined ? ZERO_HASH : hashGranule(data);
-  return { granule, hash, differs: theirs !== undefined && !hash.equals(theirs) };
+  return { granule, hash, differs: peerHash !== undefined && !hash.equals(peerHash) };
 }
 
 function isZero(data: Buffer): boolean {
   return data.length === GRANULE_BYTES ? data.equals(ZERO_GRANULE) : data.every((byte) => byte === 0);
 }
 
-async function readFully(file: FileHandle, into: Buffer, offset: number): Promise<void> {
+async function readFully(file: FileHandle, target: Buffer, offset: number): Promise<void> {
   let filled = 0;
-  while (filled < into.length) {
-    const { bytesRead } = await file.read(into, filled, into.length - filled, offset + filled);
+  while (filled < target.length) {
+    const { bytesRead } = await file.read(target, filled, target.length - filled, offset + filled);
     if (bytesRead === 0) {
-      into.fill(0, filled);
+      target.fill(0, filled);
       return;
     }
     filled += bytesRead;

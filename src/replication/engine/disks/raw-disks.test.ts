@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { textWith, varying } from "../../../../test/fixtures/messages.ts";
 import type { Machine, MachineDisk } from "../../../platform/qemu/machine.ts";
 import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
-import { convertDisksToRaw, type RawDisks } from "./raw-disks.ts";
+import { convertDisksToRaw, type RawConversionResult } from "./raw-disks.ts";
 
 const BYTES = 1 << 20;
 let root: string;
@@ -34,7 +34,11 @@ const image: MachineDisk = {
 };
 
 /** Uses a fake QEMU (test/contract/qemu-raw-node.test.ts has real ones) that has no jobs, no nodes, and refuses one command. */
-function convert(disk: Partial<MachineDisk>, runState: Machine["runState"], refused = ""): Promise<RawDisks> {
+function convert(
+  disk: Partial<MachineDisk>,
+  runState: Machine["runState"],
+  refused = "",
+): Promise<RawConversionResult> {
   const qmp = {
     onEvent: () => () => undefined,
     closed: new Promise(() => undefined),

@@ -19,9 +19,9 @@ import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../../platform/qemu/raw-node.ts";
 
 /** Progress callback of a disk's conversion. */
-export type RawProgress = (id: string, percent: number) => void;
+export type RawConversionProgress = (id: string, percent: number) => void;
 
-export type RawDisks = {
+export type RawConversionResult = {
   /** True if a disk's file has changed since QEMU was queried. */
   readonly isChanged: boolean;
   /** A user-facing message for each disk that could not be converted. */
@@ -32,7 +32,7 @@ type Context = {
   readonly qmp: QmpClient;
   readonly machine: Machine;
   readonly files: { own(path: string): string };
-  readonly onProgress: RawProgress;
+  readonly onProgress: RawConversionProgress;
 };
 
 type Candidate = { readonly id: string; readonly index: number; readonly device: string; readonly disk: MachineDisk };
@@ -40,20 +40,23 @@ type Candidate = { readonly id: string; readonly index: number; readonly device:
 const SUFFIX = ".twinrun";
 
 /** Converts one disk after the other. A failure is returned, not thrown: the guest still runs, unprotected. */
-export async function convertDisksToRaw(assignments: readonly DiskAssignment[], context: Context): Promise<RawDisks> {
-  const found = assignments.flatMap((assigned, index) => listCandidates(assigned, index, context.machine));
+export async function convertDisksToRaw(
+  assignments: readonly DiskAssignment[],
+  context: Context,
+): Promise<RawConversionResult> {
+  const candidates = assignments.flatMap((assigned, index) => listCandidates(assigned, index, context.machine));
   const failed: string[] = [];
-  for (const each of found) {
+  for (const candidate of candidates) {
     try {
-      await convertToRaw(each, context);
+      await convertToRaw(candidate, context);
     } catch (error) {
       const reason = messageOf(error);
       failed.push(
-        `disk ${each.id} lives in the pod and could not be converted to raw: ${reason}${await describeFreeSpace(each, context)}`,
+        `disk ${candidate.id} lives in the pod and could not be converted to raw: ${reason}${await formatFreeSpace(candidate, context)}`,
       );
     }
   }
-  return { isChanged: found.length > failed.length, failed };
+  return { isChanged: candidates.length > failed.length, failed };
 }
 
 function listCandidates(assigned: DiskAssignment, index: number, machine: Machine): readonly Candidate[] {
@@ -75,7 +78,7 @@ async function convertToRaw({ id, index, device, disk }: Candidate, context: Con
   await removeRawNode(qmp, index);
   // A link in the image's place is replaced, not followed.
   const ownPath = `${files.own(dirname(path))}/${basename(path)}`;
-  await createLike(files.own(pathOf(disk)), ownPath, disk.bytes);
+  await createWithSameOwner(files.own(pathOf(disk)), ownPath, disk.bytes);
   try {
     await addRawNode(qmp, { index, path, isDirect: disk.isDirect });
     if (machine.runState === "inmigrate") {
@@ -104,9 +107,9 @@ async function removeImage(entry: string): Promise<void> {
   });
 }
 
-async function createLike(model: string, path: string, bytes: number): Promise<void> {
+async function createWithSameOwner(referencePath: string, path: string, bytes: number): Promise<void> {
   const { O_CREAT, O_EXCL, O_NOFOLLOW, O_RDWR } = constants;
-  const { uid, gid } = await pinFile(model).useUntilSettled((pinned) => stat(pinned));
+  const { uid, gid } = await pinFile(referencePath).useUntilSettled((pinned) => stat(pinned));
   const file = await pinEntry(path).useUntilSettled(async (entry) => {
     await removeImage(entry);
     return open(entry, O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW, 0o640);
@@ -120,7 +123,7 @@ async function createLike(model: string, path: string, bytes: number): Promise<v
 }
 
 /** Describes the disk's size and the free space for an error message; empty if they cannot be read. */
-async function describeFreeSpace({ disk }: Candidate, { files }: Context): Promise<string> {
+async function formatFreeSpace({ disk }: Candidate, { files }: Context): Promise<string> {
   try {
     const { bavail, bsize } = await pinFile(files.own(dirname(pathOf(disk)))).useUntilSettled((pinned) =>
       statfs(pinned),

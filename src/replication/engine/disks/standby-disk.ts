@@ -36,13 +36,13 @@ type Write = {
   /** If set, the entry is not a write: this runs in queue order, and later writes wait for it. */
   readonly runInOrder?: () => Promise<void>;
   /** Overrides the default timeout. */
-  readonly limitMs?: number;
+  readonly timeoutMs?: number;
 };
 
 /** Deallocates a range of a file, so that it reads as zeros. */
 export type PunchHole = (fd: number, offset: number, bytes: number) => void;
 
-const JOIN_WRITES_MAX = 256;
+const COALESCED_WRITES_MAX = 256;
 /** The unit in which the kernel's page cache keeps or drops data. */
 const PAGE_BYTES = 4096;
 /** Limits one call that zeroes a range, because a device may be slow at it and the call blocks this process. */
@@ -50,7 +50,7 @@ const ZERO_BYTES_MAX = 32 * 1024 * 1024;
 const ZEROS = Buffer.alloc(1024 * 1024);
 
 /** A request that takes longer counts as failed: it would not return before the guest's clients time out. */
-const STALL_MS = 5_000;
+const REQUEST_TIMEOUT_MS = 5_000;
 /**
  * The backlog is limited to what the disk makes durable in this time, because no epoch is acknowledged while the sender
  * waits.
@@ -60,7 +60,7 @@ const BACKLOG_BYTES = { min: 8 * 1024 * 1024, first: 32 * 1024 * 1024, max: 64 *
 /** Smaller syncs give no meaningful throughput. */
 const THROUGHPUT_SAMPLE_BYTES_MIN = 1024 * 1024;
 /** The timeout of a sync, which waits for the whole backlog and for other writers to the same device. */
-const SYNC_STALL_MS = 30_000;
+const SYNC_TIMEOUT_MS = 30_000;
 /** A sync counts as one request per this many bytes, so that a heavily loaded disk is not reported as slow. */
 const SYNC_REQUEST_BYTES = 256 * 1024;
 
@@ -75,7 +75,7 @@ export class StandbyDisk {
   readonly #punchHole: PunchHole;
   readonly isDevice: boolean;
   /** False once the device has refused to write zeros by itself. */
-  #deviceZeros = true;
+  #canZeroRange = true;
   /** Writes that are not yet applied. */
   #queue: Write[] = [];
   /** The writes that are written but not known to be durable. */
@@ -83,14 +83,14 @@ export class StandbyDisk {
   #unsyncedBytes = 0;
   #backlogBytes = 0;
   #backlogBytesMax = BACKLOG_BYTES.first;
-  #running: Promise<void> | undefined;
+  #draining: Promise<void> | undefined;
   #syncing: Promise<void> | undefined;
   /** Called when the queue is empty or the disk has failed. */
   #idleWaiters: (() => void)[] = [];
   #totals: DiskSample = { count: 0, totalMs: 0 };
   #sampled = this.#totals;
   /** The timeout of each request in flight, keyed by its deadline. */
-  readonly #limitsMs = new Map<number, number>();
+  readonly #timeoutsMs = new Map<number, number>();
   failure: StandbyDiskFailure | undefined;
   /** Called on the first failed request. No later write is applied. */
   onFailed: (failure: StandbyDiskFailure) => void = () => undefined;
@@ -132,21 +132,21 @@ export class StandbyDisk {
   }
 
   write(offset: number, data: Buffer): void {
-    this.#add({ offset, data, bytes: data.length });
+    this.#enqueue({ offset, data, bytes: data.length });
   }
 
   zero(offset: number, bytes: number): void {
-    this.#add({ offset, data: undefined, bytes });
+    this.#enqueue({ offset, data: undefined, bytes });
   }
 
   /** Calls `read` after all earlier writes are in the file, and before any later one is. */
-  runInOrder<Result>(read: () => Promise<Result>, limitMs = STALL_MS): Promise<Result> {
+  runInOrder<Result>(read: () => Promise<Result>, timeoutMs = REQUEST_TIMEOUT_MS): Promise<Result> {
     return new Promise((resolve, reject) => {
       if (this.failure !== undefined) {
         reject(this.failure);
       }
       const runInOrder = (): Promise<void> => read().then(resolve, reject);
-      this.#add({ offset: 0, data: undefined, bytes: 0, runInOrder, limitMs });
+      this.#enqueue({ offset: 0, data: undefined, bytes: 0, runInOrder, timeoutMs });
     });
   }
 
@@ -165,13 +165,13 @@ export class StandbyDisk {
         this.#recordWritten([{ offset: 0, data, bytes: bytesRead }]); // A retry repeats a write that failed.
       }
     };
-    await this.runInOrder(rewrite, SYNC_STALL_MS).catch((cause: unknown) => this.#fail("writing", cause));
+    await this.runInOrder(rewrite, SYNC_TIMEOUT_MS).catch((cause: unknown) => this.#fail("writing", cause));
     await this.sync();
   }
 
   /** Resolves when all submitted writes are in the file; throws the first failure, if any. */
   async settle(): Promise<void> {
-    while (this.#running !== undefined && this.failure === undefined) {
+    while (this.#draining !== undefined && this.failure === undefined) {
       await new Promise<void>((resolve) => this.#idleWaiters.push(resolve));
     }
     this.#throwFailure();
@@ -193,12 +193,12 @@ export class StandbyDisk {
    * undo later writes.
    */
   async retry(): Promise<void> {
-    if (this.failure !== undefined && this.#running === undefined && this.#syncing === undefined) {
+    if (this.failure !== undefined && this.#draining === undefined && this.#syncing === undefined) {
       this.failure = undefined;
       this.#queue = [...this.#unsynced, ...this.#queue];
       this.#unsynced = [];
       this.#unsyncedBytes = 0;
-      this.#running = this.#queue.length === 0 ? undefined : this.#drain();
+      this.#draining = this.#queue.length === 0 ? undefined : this.#drain();
     }
     await this.settle();
   }
@@ -209,7 +209,7 @@ export class StandbyDisk {
    * but keeps its content.
    */
   async retryAfterGuestRan(): Promise<void> {
-    if (this.failure !== undefined && this.#running === undefined && this.#syncing === undefined) {
+    if (this.failure !== undefined && this.#draining === undefined && this.#syncing === undefined) {
       const written = this.#unsynced;
       this.#unsynced = await this.#listUntouched(written);
       this.#backlogBytes += sumBytes(this.#unsynced) - sumBytes(written);
@@ -259,7 +259,7 @@ export class StandbyDisk {
   }
 
   /** Marks the disk as failed after a read error, because its content is unknown. */
-  readFailed(cause: unknown): StandbyDiskFailure {
+  recordReadError(cause: unknown): StandbyDiskFailure {
     return this.#fail("reading", cause);
   }
 
@@ -277,9 +277,9 @@ export class StandbyDisk {
 
   /** Fails the disk if a request has timed out. Call periodically. */
   checkStall(nowMs: number): void {
-    const late = [...this.#limitsMs].find(([untilMs]) => nowMs > untilMs);
-    if (late !== undefined && this.failure === undefined) {
-      this.#fail("writing", new Error(`no answer within ${late[1]} ms`));
+    const expired = [...this.#timeoutsMs].find(([deadlineMs]) => nowMs > deadlineMs);
+    if (expired !== undefined && this.failure === undefined) {
+      this.#fail("writing", new Error(`no answer within ${expired[1]} ms`));
     }
   }
 
@@ -300,7 +300,7 @@ export class StandbyDisk {
   async #syncWritten(): Promise<void> {
     const count = this.#unsynced.length;
     const bytes = this.#unsyncedBytes;
-    const size = { limitMs: SYNC_STALL_MS, requests: Math.ceil(bytes / SYNC_REQUEST_BYTES) };
+    const size = { limitMs: SYNC_TIMEOUT_MS, requests: Math.ceil(bytes / SYNC_REQUEST_BYTES) };
     this.#unsyncedBytes = 0;
     const startedAtMs = monotonicMs();
     try {
@@ -321,13 +321,16 @@ export class StandbyDisk {
     }
   }
 
-  async #measure<T>(request: () => Promise<T>, { limitMs = STALL_MS, requests = 1 } = {}): Promise<T> {
+  async #measure<T>(
+    request: () => Promise<T>,
+    { limitMs: timeoutMs = REQUEST_TIMEOUT_MS, requests = 1 } = {},
+  ): Promise<T> {
     const startedAtMs = monotonicMs();
-    this.#limitsMs.set(startedAtMs + limitMs, limitMs);
+    this.#timeoutsMs.set(startedAtMs + timeoutMs, timeoutMs);
     try {
       return await request();
     } finally {
-      this.#limitsMs.delete(startedAtMs + limitMs);
+      this.#timeoutsMs.delete(startedAtMs + timeoutMs);
       const { count, totalMs } = this.#totals;
       this.#totals = { count: count + Math.max(1, requests), totalMs: totalMs + monotonicMs() - startedAtMs };
     }
@@ -354,33 +357,33 @@ export class StandbyDisk {
 
   async close(): Promise<void> {
     this.#queue = [];
-    await this.#running?.catch(() => undefined);
+    await this.#draining?.catch(() => undefined);
     // Closing may report a failed write; a caller that needs to know calls sync.
     await this.file.close().catch(() => undefined);
   }
 
-  #add(write: Write): void {
+  #enqueue(write: Write): void {
     if (this.failure !== undefined) {
       return;
     }
     this.#queue.push(write);
     this.#backlogBytes += write.data?.length ?? 0;
-    this.#running ??= this.#drain();
+    this.#draining ??= this.#drain();
   }
 
   /** Writes the queue. It ends in the same turn in which the queue is empty, so that a later write starts it again. */
   async #drain(): Promise<void> {
     try {
-      for (let batch = this.#listBatch(); batch[0] !== undefined; batch = this.#listBatch()) {
+      for (let batch = this.#nextBatch(); batch[0] !== undefined; batch = this.#nextBatch()) {
         const [first] = batch;
-        await this.#measure(() => this.#apply(first, batch), { limitMs: first.limitMs });
+        await this.#measure(() => this.#apply(first, batch), { limitMs: first.timeoutMs });
         this.#queue.splice(0, batch.length);
         this.#recordWritten(batch);
       }
     } catch (cause) {
       this.#fail("writing", cause);
     } finally {
-      this.#running = undefined;
+      this.#draining = undefined;
       this.#notifyIdle();
     }
   }
@@ -422,13 +425,13 @@ export class StandbyDisk {
   /** Writes the zeros itself if necessary: not every device can zero a range, and none can zero part of a sector. */
   async #zeroDevice({ offset, bytes }: Write): Promise<void> {
     for (let done = 0; done < bytes;) {
-      const length = Math.min(this.#deviceZeros ? ZERO_BYTES_MAX : ZEROS.length, bytes - done);
-      if (this.#deviceZeros && tryZeroRange(this.file.fd, offset + done, length)) {
+      const length = Math.min(this.#canZeroRange ? ZERO_BYTES_MAX : ZEROS.length, bytes - done);
+      if (this.#canZeroRange && tryZeroRange(this.file.fd, offset + done, length)) {
         await setImmediate();
       } else if (length <= ZEROS.length) {
         await writeAll(this.file, ZEROS.subarray(0, length), offset + done);
       } else {
-        this.#deviceZeros = false;
+        this.#canZeroRange = false;
         continue;
       }
       done += length;
@@ -436,7 +439,7 @@ export class StandbyDisk {
   }
 
   /** The next batch: a zero run alone, or data that is contiguous; nothing once the disk has failed. */
-  #listBatch(): Write[] {
+  #nextBatch(): Write[] {
     const [first] = this.#queue;
     if (first === undefined || this.failure !== undefined) {
       return [];
@@ -446,7 +449,7 @@ export class StandbyDisk {
       let end = first.offset + first.bytes;
       for (
         let next = this.#queue[count];
-        next?.data !== undefined && next.offset === end && count < JOIN_WRITES_MAX;
+        next?.data !== undefined && next.offset === end && count < COALESCED_WRITES_MAX;
         next = this.#queue[count]
       ) {
         end += next.bytes;

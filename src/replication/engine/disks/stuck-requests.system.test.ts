@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "@jest/globals";
-import { hasSamePathSuffix, listAwaitedFiles } from "./stuck-requests.ts";
+import { hasSamePathSuffix, listBlockingFiles } from "./stuck-requests.ts";
 
 test("a process that blocks on a read is waiting for that file until the read completes", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-stuck-"));
@@ -16,12 +16,12 @@ test("a process that blocks on a read is waiting for that file until the read co
   });
   try {
     const pid = child.pid ?? 0;
-    while (!listAwaitedFiles(pid).includes(path)) {
+    while (!listBlockingFiles(pid).includes(path)) {
       await sleep(5);
     }
     execFileSync("sh", ["-c", `echo done > ${path}`]);
     await once(child.stdout, "data");
-    expect(listAwaitedFiles(pid)).toEqual([]);
+    expect(listBlockingFiles(pid)).toEqual([]);
   } finally {
     child.kill("SIGKILL");
     await once(child, "close");
@@ -30,7 +30,7 @@ test("a process that blocks on a read is waiting for that file until the read co
 });
 
 test("a process that is gone waits for nothing", () => {
-  expect(listAwaitedFiles(2 ** 22 + 1)).toEqual([]);
+  expect(listBlockingFiles(2 ** 22 + 1)).toEqual([]);
 });
 
 test("a disk's file is the same from within a pod and from outside", () => {

@@ -9,14 +9,16 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 
 /** read, write, pread64, pwrite64, readv, writev, fsync, fdatasync, fallocate, preadv, pwritev, preadv2, pwritev2. */
-const FILE_CALLS: ReadonlySet<number> = new Set([0, 1, 17, 18, 19, 20, 74, 75, 285, 295, 296, 327, 328]);
+const FILE_SYSCALLS: ReadonlySet<number> = new Set([0, 1, 17, 18, 19, 20, 74, 75, 285, 295, 296, 327, 328]);
 
 /** Returns the paths as the process sees them; empty if it is not blocked on a file, or cannot be inspected. */
-export function listAwaitedFiles(pid: number): readonly string[] {
-  const process = `/proc/${pid.toString()}`;
-  const descriptors = list(`${process}/task`).flatMap((thread) => readAwaited(`${process}/task/${thread}`) ?? []);
+export function listBlockingFiles(pid: number): readonly string[] {
+  const procDirectory = `/proc/${pid.toString()}`;
+  const descriptors = listDirectory(`${procDirectory}/task`).flatMap(
+    (thread) => readBlockingDescriptor(`${procDirectory}/task/${thread}`) ?? [],
+  );
   return [...new Set(descriptors)].flatMap((descriptor) => {
-    const path = tryTo(() => readlinkSync(`${process}/fd/${descriptor.toString()}`));
+    const path = tryRead(() => readlinkSync(`${procDirectory}/fd/${descriptor.toString()}`));
     return path?.startsWith("/") === true ? [path] : [];
   });
 }
@@ -25,16 +27,16 @@ export function listAwaitedFiles(pid: number): readonly string[] {
  * Returns the descriptor on which a thread is blocked in a file call. The kernel shows "18 0x1d ..." for such a thread,
  * and "running" for one that runs.
  */
-function readAwaited(thread: string): number | undefined {
-  const text = tryTo(() => readFileSync(`${thread}/syscall`, "utf8")) ?? "";
-  const [call = "", descriptor = ""] = text.split(" ");
-  return call !== "" && FILE_CALLS.has(Number(call)) ? Number(descriptor) : undefined;
+function readBlockingDescriptor(thread: string): number | undefined {
+  const text = tryRead(() => readFileSync(`${thread}/syscall`, "utf8")) ?? "";
+  const [syscall = "", descriptor = ""] = text.split(" ");
+  return syscall !== "" && FILE_SYSCALLS.has(Number(syscall)) ? Number(descriptor) : undefined;
 }
 
-const list = (directory: string): readonly string[] => tryTo(() => readdirSync(directory)) ?? [];
+const listDirectory = (directory: string): readonly string[] => tryRead(() => readdirSync(directory)) ?? [];
 
 /** Returns undefined if `read` throws, because the process may end at any moment. */
-function tryTo<T>(read: () => T): T | undefined {
+function tryRead<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch {
@@ -43,7 +45,7 @@ function tryTo<T>(read: () => T): T | undefined {
 }
 
 /** Compares only the last two parts of the paths, because a pod and its node name the parent directories differently. */
-export function hasSamePathSuffix(one: string, other: string): boolean {
+export function hasSamePathSuffix(left: string, right: string): boolean {
   const suffix = (path: string): string => path.split("/").slice(-2).join("/");
-  return suffix(one) === suffix(other);
+  return suffix(left) === suffix(right);
 }

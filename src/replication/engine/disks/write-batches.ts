@@ -26,7 +26,7 @@ export class WriteBatches {
   }
 
   /** The start time of the oldest unacknowledged batch. */
-  get oldestMs(): number | undefined {
+  get oldestStartedAtMs(): number | undefined {
     return this.#batches[0]?.startedAtMs;
   }
 

@@ -14,7 +14,7 @@ import { type Activation, type ResizedNode, notifyResizedDisks } from "../../../
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { Guest, type ReceivedState } from "./guest.ts";
-import { takeHolding, writeHolding } from "./holding-file.ts";
+import { takeStandbyPosition, writeStandbyPosition } from "./standby-position-file.ts";
 import { hasOpen } from "../disks/open-files.ts";
 import type { ResolvedDisk } from "../disks/resolved-disks.ts";
 import { PrimaryDisks } from "../disks/primary-disks.ts";
@@ -104,7 +104,7 @@ export class AttachedGuest {
     const guest = this.#guest;
     if (guest?.isWaiting === true) {
       await Promise.all(this.#standbyDisks.map((disk) => disk.quiesce()));
-      writeHolding(this.#options.config.runDirectory, guest.found, holding);
+      writeStandbyPosition(this.#options.config.runDirectory, guest.found, holding);
     }
   }
 
@@ -114,7 +114,7 @@ export class AttachedGuest {
    */
   async takeHolding(): Promise<StandbyPosition | null> {
     const { config, log } = this.#options;
-    const holding = this.#guest === undefined ? null : takeHolding(config.runDirectory, this.#guest.found);
+    const holding = this.#guest === undefined ? null : takeStandbyPosition(config.runDirectory, this.#guest.found);
     try {
       // What that engine wrote last may be in the kernel's cache alone, and fail only now.
       await Promise.all((holding === null ? [] : this.#standbyDisks).map(({ file }) => file.datasync()));
@@ -235,7 +235,7 @@ export class AttachedGuest {
   /** QEMU flushes the disks when it loads a state, so it may only be waiting for its storage, with the VM's memory intact. */
   async #isQemuHung(): Promise<boolean> {
     await Promise.all(
-      this.#standbyDisks.map((disk) => disk.file.datasync().catch((error: unknown) => disk.readFailed(error))),
+      this.#standbyDisks.map((disk) => disk.file.datasync().catch((error: unknown) => disk.recordReadError(error))),
     );
     return (await firstWithin(HANG_MS, [this.pingQemu()])) === undefined;
   }

@@ -6,12 +6,12 @@ import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { readRequestTotals, type RequestTotals } from "../../../platform/qemu/request-totals.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { type DiskFault, DiskFaults, type NewDiskFault, formatDiskFault } from "../disks/disk-faults.ts";
-import { DiskStop } from "../disks/disk-stop.ts";
-import { DiskWatch } from "../disks/disk-watch.ts";
+import { IoErrorRetry } from "../disks/io-error-retry.ts";
+import { DiskLatencyMonitor } from "../disks/disk-latency-monitor.ts";
 import type { FaultReporter } from "./fault-reporter.ts";
 import type { Guest } from "./guest.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
-import { hasSamePathSuffix, listAwaitedFiles } from "../disks/stuck-requests.ts";
+import { hasSamePathSuffix, listBlockingFiles } from "../disks/stuck-requests.ts";
 
 export type DiskHealthOptions = {
   readonly runDirectory: string;
@@ -20,7 +20,7 @@ export type DiskHealthOptions = {
   /** True if nothing but its disk keeps this side's guest from running. */
   readonly mayRun: () => boolean;
   /** Applies the writes left over from a takeover while the guest is paused; rejects while the disks fail. */
-  readonly complete: () => Promise<void>;
+  readonly applyPendingWrites: () => Promise<void>;
   /** Called when a disk has failed, or when all faults are repaired. */
   readonly onChanged: () => void;
   /** Called when the guest runs again after a disk error. */
@@ -28,9 +28,9 @@ export type DiskHealthOptions = {
 };
 
 /** The totals of a disk, with its id in the assignment. */
-export type GuestRequests = RequestTotals & { readonly id: string };
+export type GuestDiskTotals = RequestTotals & { readonly id: string };
 
-const INCOMPLETE =
+const INCOMPLETE_DISKS_MESSAGE =
   "the VM cannot run because its disks on this node are missing acknowledged writes: kubectl twinrun failover " +
   "--force-owner lets you choose the node whose disks it continues from";
 
@@ -43,15 +43,15 @@ const diskIdOf = (guest: Guest, disk: QemuDisk): string => guest.findDisk(disk)?
 export class DiskHealth {
   readonly #options: DiskHealthOptions;
   readonly #faults: DiskFaults;
-  readonly #stop: DiskStop;
-  readonly #watch = this.#createWatch();
+  readonly #retry: IoErrorRetry;
+  readonly #monitor = this.#createLatencyMonitor();
   #isDataLossAccepted = false;
 
   constructor(options: DiskHealthOptions) {
-    const { runDirectory, log, mayRun, complete, onResumed } = options;
+    const { runDirectory, log, mayRun, applyPendingWrites, onResumed } = options;
     this.#options = options;
     this.#faults = new DiskFaults(runDirectory, log);
-    this.#stop = new DiskStop({ faults: this.#faults, log, mayRun, complete, onEnded: onResumed });
+    this.#retry = new IoErrorRetry({ faults: this.#faults, log, mayRun, applyPendingWrites, onRecovered: onResumed });
   }
 
   /** Disks that have failed and were not repaired since. */
@@ -61,7 +61,7 @@ export class DiskHealth {
 
   /** Returns a user-facing message for each slow disk. */
   listSlow(): readonly string[] {
-    return this.#watch.listSlow();
+    return this.#monitor.listSlow();
   }
 
   /** The remaining backoff before the disks are retried. */
@@ -71,12 +71,12 @@ export class DiskHealth {
 
   /** True while the guest is paused by a failed disk. */
   get isStopped(): boolean {
-    return this.#stop.isStopped;
+    return this.#retry.isStopped;
   }
 
   /** The reason why no guest may run on these disks, with the fix; otherwise undefined. */
   get blocker(): string | undefined {
-    return this.#faults.isIncomplete ? INCOMPLETE : undefined;
+    return this.#faults.isIncomplete ? INCOMPLETE_DISKS_MESSAGE : undefined;
   }
 
   /** Manual override: the guest may run from these disks even if they are missing writes. */
@@ -106,16 +106,16 @@ export class DiskHealth {
   /** Records a disk failure that QEMU has reported, and returns the user-facing message. */
   recordIoError(event: Extract<GuestEvent, { tag: "diskFailed" }>, guest: Guest | undefined): string {
     const { id, path } = guest?.findDisk(event) ?? { id: event.device, path: event.device };
-    const what = event.noSpace ? "is full: enlarge the volume or free some space" : "must be repaired or replaced";
-    const message = formatDiskFault(id, `${event.operation} failed: ${event.reason}; ${path} ${what}`);
+    const remedy = event.noSpace ? "is full: enlarge the volume or free some space" : "must be repaired or replaced";
+    const message = formatDiskFault(id, `${event.operation} failed: ${event.reason}; ${path} ${remedy}`);
     this.recordFault(id, { message, isFull: event.noSpace });
     return message;
   }
 
   /** Records the disk on which QEMU hangs as failed, and returns the user-facing message; undefined if none is found. */
   recordHungDisk(guest: Guest | undefined): string | undefined {
-    const awaited = guest === undefined ? [] : listAwaitedFiles(guest.found.pid);
-    const disk = guest?.disks.find(({ path }) => awaited.some((file) => hasSamePathSuffix(path, file)));
+    const blockingFiles = guest === undefined ? [] : listBlockingFiles(guest.found.pid);
+    const disk = guest?.disks.find(({ path }) => blockingFiles.some((file) => hasSamePathSuffix(path, file)));
     if (disk === undefined) {
       return undefined;
     }
@@ -139,33 +139,33 @@ export class DiskHealth {
       const totals = await readRequestTotals(guest.qmp);
       return new Map(totals.map((each) => [diskIdOf(guest, each), each.completedCount]));
     };
-    this.#stop.begin({ qmp: guest.qmp, pause: guest.pause, readCompletedCounts }, disk && diskIdOf(guest, disk));
+    this.#retry.start({ qmp: guest.qmp, pause: guest.pause, readCompletedCounts }, disk && diskIdOf(guest, disk));
   }
 
   /** Stops the retries, because the guest is gone or continues elsewhere. */
   stopRetries(): void {
-    this.#stop.end();
+    this.#retry.stop();
   }
 
   /** Resets the latency baselines, because a standby's write pattern differs from a guest's. */
   resetLatency(): void {
-    this.#watch.reset();
+    this.#monitor.reset();
   }
 
   /** Samples how long requests took since the last call. `requests` are those of a guest that runs on this side's disks. */
-  sample(standbyDisks: readonly StandbyDisk[], requests: readonly GuestRequests[]): void {
+  sample(standbyDisks: readonly StandbyDisk[], requests: readonly GuestDiskTotals[]): void {
     this.#faults.save();
     for (const disk of standbyDisks) {
-      this.#watch.record(disk.id, disk.takeSample());
+      this.#monitor.record(disk.id, disk.takeSample());
     }
     for (const { id, count, totalMs } of requests) {
-      this.#watch.recordTotals(id, { count, totalMs });
+      this.#monitor.recordTotals(id, { count, totalMs });
     }
   }
 
-  #createWatch(): DiskWatch {
-    const watch = new DiskWatch();
-    watch.onChanged = (id, isSlow) => {
+  #createLatencyMonitor(): DiskLatencyMonitor {
+    const monitor = new DiskLatencyMonitor();
+    monitor.onChanged = (id, isSlow) => {
       const slow = { component: `disk/${id}`, code: "DiskSlow" } as const;
       if (isSlow) {
         this.#options.faultReporter.report({
@@ -176,6 +176,6 @@ export class DiskHealth {
         this.#options.faultReporter.reportRepaired(slow);
       }
     };
-    return watch;
+    return monitor;
   }
 }

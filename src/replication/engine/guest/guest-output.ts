@@ -41,9 +41,9 @@ export class GuestOutput {
     }
   }
 
-  /** Renews the output lease after the peer has echoed the heartbeat that was sent at `sinceMs`. */
-  renewLease(sinceMs: number): void {
-    this.#peerAliveAtMs = Math.max(this.#peerAliveAtMs, sinceMs);
+  /** Renews the output lease after the peer has echoed the heartbeat that was sent at `sentAtMs`. */
+  renewLease(sentAtMs: number): void {
+    this.#peerAliveAtMs = Math.max(this.#peerAliveAtMs, sentAtMs);
     const gate = this.#gate();
     if (gate?.mode === "leased") {
       gate.permitUntil(this.#leasedUntilMs);

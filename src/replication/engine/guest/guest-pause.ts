@@ -23,7 +23,7 @@ import type { Log } from "../../../platform/telemetry/log.ts";
 export interface PauseMark {
   /** Whether the engine lets the guest run; undefined until an engine has set it. */
   readonly mayRun: boolean | undefined;
-  setMayRun(may: boolean): void;
+  setMayRun(mayRun: boolean): void;
   /** True if the previous engine died during its own `stop`; QEMU then drops the `cont` that was queued behind it. */
   readonly wasStopping?: boolean;
 }

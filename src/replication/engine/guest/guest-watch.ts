@@ -33,13 +33,13 @@ const SHUT_DOWN_MS_MAX = 300_000;
 /**
  * Exit timeouts of the watchdog actions that stop a guest. `shutdown` only presses the power button, which a guest may ignore.
  */
-const WATCHDOG_ENDS_WITHIN_MS: Readonly<Record<string, number>> = { poweroff: Infinity, shutdown: SHUT_DOWN_MS_MAX };
+const WATCHDOG_EXIT_TIMEOUTS_MS: Readonly<Record<string, number>> = { poweroff: Infinity, shutdown: SHUT_DOWN_MS_MAX };
 
 export class GuestWatch {
   readonly #options: GuestWatchOptions;
   readonly #log: Log;
   /** The guest whose QEMU is expected to exit, so that the exit is not reported as a fault. */
-  #ending: Guest | undefined;
+  #exitingGuest: Guest | undefined;
   /** Until this time, an exit of QEMU is attributed to a crash that a panic device or a watchdog reported. */
   #crashedUntilMs = -Infinity;
   /** When the power button was pressed in HighAvailability, where the guest then shuts down and boots at the other side. */
@@ -72,7 +72,7 @@ export class GuestWatch {
 
   /** Records that the guest is about to be killed deliberately. */
   expectExit(): void {
-    this.#ending = this.#guest;
+    this.#exitingGuest = this.#guest;
   }
 
   /** Handles a QEMU that has exited or no longer responds. */
@@ -82,7 +82,7 @@ export class GuestWatch {
       this.#options.post({ tag: "guestShutDown" });
       return;
     }
-    if (this.#guest !== undefined && this.#guest !== this.#ending && !this.#isOver) {
+    if (this.#guest !== undefined && this.#guest !== this.#exitingGuest && !this.#isOver) {
       this.#options.faultReporter.report({ component: "qemu", code: "QemuDied", message: why });
     }
     this.killQemu(why);
@@ -93,11 +93,11 @@ export class GuestWatch {
    * requests.
    */
   onQemuUnresponsive(why: string): void {
-    const stuck = this.#options.disks.recordHungDisk(this.#guest);
-    if (stuck === undefined) {
+    const diskFault = this.#options.disks.recordHungDisk(this.#guest);
+    if (diskFault === undefined) {
       this.onQemuLost(why);
     } else {
-      this.killQemu(`${stuck} (${why})`);
+      this.killQemu(`${diskFault} (${why})`);
     }
   }
 
@@ -107,19 +107,19 @@ export class GuestWatch {
     if (guest === undefined || this.#isOver) {
       return;
     }
-    this.#ending = guest;
+    this.#exitingGuest = guest;
     this.#log.warn({ why }, "the VM's QEMU is gone");
     guest.process.sendSignal("SIGKILL");
     this.#options.post({ tag: "guestDied" });
   }
 
   /** Stops or resumes the guest. Returns false if there is none or QEMU refuses, which is only logged. */
-  async pause(verb: "begin" | "end"): Promise<boolean> {
+  async pause(action: "begin" | "end"): Promise<boolean> {
     try {
-      await this.#guest?.pause[verb]();
+      await this.#guest?.pause[action]();
       return this.#guest !== undefined;
     } catch (error) {
-      this.#log.warn({ error, pause: verb }, "QEMU refused to pause or resume the VM");
+      this.#log.warn({ error, pause: action }, "QEMU refused to pause or resume the VM");
       return false;
     }
   }
@@ -154,7 +154,7 @@ export class GuestWatch {
         this.#onCrashed("its kernel has panicked", event.action === "run" ? 0 : Infinity);
         return;
       case "watchdogFired":
-        this.#onCrashed("its watchdog has fired", WATCHDOG_ENDS_WITHIN_MS[event.action] ?? 0);
+        this.#onCrashed("its watchdog has fired", WATCHDOG_EXIT_TIMEOUTS_MS[event.action] ?? 0);
         return;
       case "reset":
         this.#crashedUntilMs = -Infinity;
@@ -176,7 +176,7 @@ export class GuestWatch {
   }
 
   #onShutDown({ byGuest, reason }: Extract<GuestEvent, { tag: "shutDown" }>): void {
-    this.#ending = this.#guest;
+    this.#exitingGuest = this.#guest;
     const isProtected = stateName(this.#side) === "protected";
     if (isProtected && byGuest && this.isShuttingDown) {
       this.killQemu("it has shut down after a power button press, and boots on the other replica");
@@ -202,9 +202,9 @@ export class GuestWatch {
    * ends, the guest has ended as if it had switched itself off; if it is left stopped, it stays so; a reset is treated
    * like any other.
    */
-  #onCrashed(what: string, endsWithinMs: number): void {
-    this.#crashedUntilMs = monotonicMs() + endsWithinMs;
-    this.#log.warn({ isEnding: endsWithinMs > 0 }, `the guest has crashed: ${what}`);
+  #onCrashed(cause: string, exitTimeoutMs: number): void {
+    this.#crashedUntilMs = monotonicMs() + exitTimeoutMs;
+    this.#log.warn({ isEnding: exitTimeoutMs > 0 }, `the guest has crashed: ${cause}`);
   }
 
   get #hasCrashed(): boolean {

@@ -42,12 +42,12 @@ import type { Log } from "../../../platform/telemetry/log.ts";
 import { GuestPause } from "./guest-pause.ts";
 import { type ResolvedDisk, resolveDisks } from "../disks/resolved-disks.ts";
 import { QemuFiles, type SharedPath } from "../disks/qemu-files.ts";
-import { convertDisksToRaw, type RawProgress } from "../disks/raw-disks.ts";
+import { convertDisksToRaw, type RawConversionProgress } from "../disks/raw-disks.ts";
 
 type QemuListener = {
   readonly onDeath: (why: string) => void;
   readonly onEvent: (event: GuestEvent) => void;
-  readonly onRawProgress: RawProgress;
+  readonly onRawProgress: RawConversionProgress;
 };
 
 /** QEMU's main loop performs every stop, save and packet transfer, so it has priority over the virtual CPUs. */

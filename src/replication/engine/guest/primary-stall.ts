@@ -22,7 +22,7 @@ export type PrimaryStallOptions = {
 
 const POLL_MS = 100;
 const GRACE_MS_MAX = 5_000;
-const STALLED =
+const STALLED_MESSAGE =
   "the VM waits, because QEMU does not finish its disk requests and no standby has confirmed that it can write: " +
   "check the storage of both nodes";
 
@@ -38,7 +38,7 @@ export class PrimaryStall {
 
   /** Returns the problem to show in the status while QEMU is blocked. */
   listProblems(): readonly string[] {
-    return this.#isStalled ? [STALLED] : [];
+    return this.#isStalled ? [STALLED_MESSAGE] : [];
   }
 
   /** Call with each message of the peer. */

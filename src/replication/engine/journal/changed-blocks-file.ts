@@ -21,15 +21,15 @@ import type { ChangedBlocks } from "./changed-blocks.ts";
 
 type MarkedDisk = ChangedBlocksHeader["disks"][number];
 /** The current writer of the disks. */
-export type DiskUse = Pick<ChangedBlocksHeader, "writer" | "standby" | "stamps" | "isShutDown">;
-type FoundMarks = ChangedBlocksHeader & { readonly written: GranuleMap };
+export type DiskOwnership = Pick<ChangedBlocksHeader, "writer" | "standby" | "stamps" | "isShutDown">;
+type SavedMarks = ChangedBlocksHeader & { readonly written: GranuleMap };
 
 export class ChangedBlocksFile {
   readonly #headerPath: string;
   readonly #marksPath: string;
   readonly #log: Log;
   readonly #disks: readonly MarkedDisk[];
-  #use: DiskUse = { writer: null };
+  #ownership: DiskOwnership = { writer: null };
   /** A copy of the marks in the file. */
   #marks: GranuleMap;
   #file: number | undefined;
@@ -49,13 +49,13 @@ export class ChangedBlocksFile {
     log: Log,
   ): {
     readonly file: ChangedBlocksFile;
-    readonly found: FoundMarks | undefined;
+    readonly found: SavedMarks | undefined;
   } {
     const file = new ChangedBlocksFile(runDirectory, disks, log);
     return { file, found: file.#read() };
   }
 
-  #read(): FoundMarks | undefined {
+  #read(): SavedMarks | undefined {
     try {
       const header = JSON.parse(readFileSync(this.#headerPath, "utf8")) as ChangedBlocksHeader;
       const { version, disks } = header;
@@ -72,11 +72,11 @@ export class ChangedBlocksFile {
   }
 
   /** Rewrites both files from `changedBlocks`. */
-  rewrite(changedBlocks: ChangedBlocks, use: DiskUse): void {
-    this.#use = use;
-    this.#attempt(() => {
+  rewrite(changedBlocks: ChangedBlocks, ownership: DiskOwnership): void {
+    this.#ownership = ownership;
+    this.#tryWrite(() => {
       rmSync(this.#headerPath, { force: true });
-      this.#marks = changedBlocks.sum();
+      this.#marks = changedBlocks.allMarks();
       this.#close();
       this.#file = openSync(this.#marksPath, "w", 0o600);
       writeSync(this.#file, this.#marks.encode());
@@ -96,15 +96,15 @@ export class ChangedBlocksFile {
   }
 
   /** Records the new writer of the disks; the marks are unchanged. */
-  setUse(changedBlocks: ChangedBlocks, use: DiskUse): void {
-    this.#use = use;
-    this.#attempt(() => this.#writeHeader(changedBlocks));
+  setOwnership(changedBlocks: ChangedBlocks, ownership: DiskOwnership): void {
+    this.#ownership = ownership;
+    this.#tryWrite(() => this.#writeHeader(changedBlocks));
   }
 
   /** Updates the files after the vault has stored a point. */
   update(changedBlocks: ChangedBlocks): void {
-    this.#attempt(() => this.#writeHeader(changedBlocks));
-    const marks = changedBlocks.sum();
+    this.#tryWrite(() => this.#writeHeader(changedBlocks));
+    const marks = changedBlocks.allMarks();
     this.#write(this.#marks.listChanges(marks));
     this.#marks = marks;
   }
@@ -114,7 +114,7 @@ export class ChangedBlocksFile {
   }
 
   #write(chunks: Iterable<{ readonly at: number; readonly data: Uint8Array }>): void {
-    this.#attempt(() => {
+    this.#tryWrite(() => {
       for (const { at, data } of chunks) {
         if (this.#file !== undefined) {
           writeSync(this.#file, data, 0, data.length, at);
@@ -129,8 +129,8 @@ export class ChangedBlocksFile {
         version: CHANGED_BLOCKS_VERSION,
         disks: this.#disks,
         points,
-        ...this.#use,
-        standby: this.#use.standby ?? null,
+        ...this.#ownership,
+        standby: this.#ownership.standby ?? null,
       };
       replaceFileSync(this.#headerPath, JSON.stringify(header));
     }
@@ -145,7 +145,7 @@ export class ChangedBlocksFile {
   }
 
   /** Logs a failed write and continues: only the next engine needs the files, so a full run directory must not stop this one. */
-  #attempt(write: () => void): void {
+  #tryWrite(write: () => void): void {
     try {
       write();
     } catch (error) {

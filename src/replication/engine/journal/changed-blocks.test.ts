@@ -48,17 +48,17 @@ class Model {
     } else if (tag === "newSession") {
       this.#epochs = [];
       this.#epoch = 0; // The next session may restart the count.
-      changedBlocks.forgetEpochs();
+      changedBlocks.resetEpochs();
     } else if (tag === "unseen") {
       this.#written.push(which % GRANULES);
       this.#cuts = []; // Their courier was disconnected earlier.
-      changedBlocks.forgetPoints();
+      changedBlocks.clearPoints();
     }
   }
 
   /** Granules that have changed since a known point but would not be sent. */
   get forgotten(): readonly number[] {
-    const marks = this.changedBlocks.sum().encode();
+    const marks = this.changedBlocks.allMarks().encode();
     const isMarked = (granule: number): boolean => ((marks[granule >> 3] ?? 0) & (1 << (granule & 7))) !== 0;
     const counts = this.changedBlocks.points.map((id) => present(this.#points.get(id), "a point that the vault has"));
     return this.#written.slice(Math.min(...counts, this.#written.length)).filter((granule) => !isMarked(granule));
@@ -72,13 +72,13 @@ test("[changed-blocks] in every order of events all that was written since a kno
   const known = { points: 0, shrunk: 0 };
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: "max" }), (steps) => {
-      const life = new Model();
+      const model = new Model();
       for (const each of steps) {
-        const before = life.changedBlocks.sum().markedBytes;
-        life.take(each);
-        expect(life.forgotten).toEqual([]);
-        known.points += life.changedBlocks.points.length;
-        known.shrunk += life.changedBlocks.sum().markedBytes < before ? 1 : 0;
+        const before = model.changedBlocks.allMarks().markedBytes;
+        model.take(each);
+        expect(model.forgotten).toEqual([]);
+        known.points += model.changedBlocks.points.length;
+        known.shrunk += model.changedBlocks.allMarks().markedBytes < before ? 1 : 0;
       }
     }),
     { numRuns: 300 },

@@ -32,11 +32,11 @@ export class ChangedBlocks {
   readonly #intervals: WriteInterval[];
   #points: Point[];
 
-  /** `before` is the state saved by a previous engine. */
-  constructor(emptyMap: GranuleMap, before?: { readonly written: GranuleMap; readonly points: readonly string[] }) {
+  /** `saved` is the state saved by a previous engine. */
+  constructor(emptyMap: GranuleMap, saved?: { readonly written: GranuleMap; readonly points: readonly string[] }) {
     this.#emptyMap = emptyMap;
-    this.#intervals = [{ number: 0, written: before?.written ?? emptyMap.createEmpty(), afterEpoch: Infinity }];
-    this.#points = (before?.points ?? []).map((id) => ({ id, since: 0 }));
+    this.#intervals = [{ number: 0, written: saved?.written ?? emptyMap.createEmpty(), afterEpoch: Infinity }];
+    this.#points = (saved?.points ?? []).map((id) => ({ id, since: 0 }));
   }
 
   /** The ids of the points since which all writes are known. */
@@ -140,25 +140,25 @@ export class ChangedBlocks {
   }
 
   /** Clears the intervals' epoch numbers, because a new session may restart the count. */
-  forgetEpochs(): void {
+  resetEpochs(): void {
     for (const interval of this.#intervals) {
       interval.afterEpoch = Infinity;
     }
   }
 
   /** Clears all points after writes were missed, so that the next courier compares whole disks. */
-  forgetPoints(): void {
+  clearPoints(): void {
     this.begin();
     this.#intervals.splice(0, this.#intervals.length - 1);
     this.#points = [];
   }
 
   /** The union of all intervals. */
-  sum(): GranuleMap {
-    const sum = this.#emptyMap.createEmpty();
+  allMarks(): GranuleMap {
+    const allMarks = this.#emptyMap.createEmpty();
     for (const { written } of this.#intervals) {
-      sum.union(written);
+      allMarks.union(written);
     }
-    return sum;
+    return allMarks;
   }
 }

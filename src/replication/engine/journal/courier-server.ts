@@ -5,7 +5,7 @@ import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { SegmentFeed, removeMarks } from "./segment-feed.ts";
 import type { FreezeRequest, FreezeMessage } from "../../core/journal/freeze.ts";
 import type { GroupCutStep } from "../../core/journal/group-cut.ts";
-import { FrozenCuts } from "./frozen-cuts.ts";
+import { FreezeCoordinator } from "./freeze-coordinator.ts";
 import { GroupCuts, type GroupCutsOptions } from "./group-cuts.ts";
 import type { ChangedBlocksFile } from "./changed-blocks-file.ts";
 import type { MemoryFeed } from "./memory-feed.ts";
@@ -52,17 +52,17 @@ type Source = {
   readonly onStored: (epoch: number, point: string) => void;
 };
 
-const BACKLOG_MS = 1_000;
+const BACKLOG_REPORT_MS = 1_000;
 
 export class CourierServer {
   readonly #options: CourierServerOptions;
   readonly #source: Source;
   #listener: SourceListener | undefined;
-  #current: { readonly connection: CourierConnection; readonly courier: SegmentFeed } | undefined;
+  #current: { readonly connection: CourierConnection; readonly feed: SegmentFeed } | undefined;
   /** The feeds of all connections. One that is closing can still report a stored point. */
   readonly #feeds = new Map<CourierConnection, SegmentFeed>();
   readonly #backlogTimer: NodeJS.Timeout;
-  readonly #frozenCuts: FrozenCuts;
+  readonly #freezeCoordinator: FreezeCoordinator;
   readonly #groupCuts: GroupCuts;
   /** Timeout for the group, which starts once the guest is frozen. */
   #groupTimeoutMs: number | undefined;
@@ -70,17 +70,17 @@ export class CourierServer {
   constructor(options: CourierServerOptions, source: Source) {
     this.#options = options;
     this.#source = source;
-    this.#frozenCuts = new FrozenCuts({
+    this.#freezeCoordinator = new FreezeCoordinator({
       requestFreeze: options.requestFreeze,
       onReady: () => this.#cutWhenDue(),
     });
-    this.#groupCuts = new GroupCuts(options.group, () => this.#cutWhenConsistent(this.#current?.courier));
-    this.#backlogTimer = setInterval(() => this.#sendBacklog(), BACKLOG_MS).unref();
+    this.#groupCuts = new GroupCuts(options.group, () => this.#cutWhenConsistent(this.#current?.feed));
+    this.#backlogTimer = setInterval(() => this.#sendBacklog(), BACKLOG_REPORT_MS).unref();
   }
 
   /** The feed of the current courier. */
   get feed(): SegmentFeed | undefined {
-    return this.#current?.courier;
+    return this.#current?.feed;
   }
 
   listen(): void {
@@ -101,33 +101,33 @@ export class CourierServer {
 
   #sendBacklog(): void {
     if (this.#current !== undefined) {
-      const { connection, courier } = this.#current;
+      const { connection, feed } = this.#current;
       connection.send({
         tag: "backlog",
-        ...courier.backlog,
-        isLogFilling: courier.isLogFilling,
+        ...feed.backlog,
+        isLogFilling: feed.isLogFilling,
         memoryBytes: this.#source.memoryFeed()?.bytes,
       });
     }
   }
 
   writeDisk(disk: number, offset: number, data: Uint8Array): void {
-    const wasFilling = this.#current?.courier.isLogFilling;
-    this.#current?.courier.writeDisk(this.#source.epochs()?.current ?? 0, disk, offset, data);
-    if (this.#current?.courier.isLogFilling !== wasFilling) {
+    const wasFilling = this.#current?.feed.isLogFilling;
+    this.#current?.feed.writeDisk(this.#source.epochs()?.current ?? 0, disk, offset, data);
+    if (this.#current?.feed.isLogFilling !== wasFilling) {
       this.#sendBacklog();
     }
   }
 
   zeroDisk(disk: number, offset: number, bytes: number): void {
-    this.#current?.courier.zeroDisk(this.#source.epochs()?.current ?? 0, disk, offset, bytes);
+    this.#current?.feed.zeroDisk(this.#source.epochs()?.current ?? 0, disk, offset, bytes);
   }
 
   /** Makes the cut that has waited for the start of this epoch, if any. */
   beginEpoch(epoch: number): void {
-    if (this.#current?.courier.isCutRequested === true) {
-      this.#cut(this.#current.courier);
-    } else if (this.#frozenCuts.isDue(epoch - 1) && !this.#groupCuts.isWaiting) {
+    if (this.#current?.feed.isCutRequested === true) {
+      this.#cut(this.#current.feed);
+    } else if (this.#freezeCoordinator.isDue(epoch - 1) && !this.#groupCuts.isWaiting) {
       this.#cutWithGroup();
     }
   }
@@ -135,11 +135,11 @@ export class CourierServer {
   /** Called when the role or the replication session has changed, which invalidates all epoch numbers. */
   resetEpochs(): void {
     for (const feed of this.#feeds.values()) {
-      feed.forgetEpochs();
+      feed.resetEpochs();
     }
     this.#abortWaiting("the VM's primary or standby has changed");
-    if (this.#current?.courier.isCutRequested === true) {
-      this.#cut(this.#current.courier);
+    if (this.#current?.feed.isCutRequested === true) {
+      this.#cut(this.#current.feed);
     }
   }
 
@@ -148,27 +148,27 @@ export class CourierServer {
       this.#begin(connection, message.newestPoint);
       return;
     }
-    const courier = this.#feeds.get(connection);
-    if (courier === undefined) {
+    const feed = this.#feeds.get(connection);
+    if (feed === undefined) {
       connection.end("the first message must be begin");
     } else if (message.tag === "kept") {
-      this.#commit(connection, courier, message);
+      this.#commit(connection, feed, message);
     } else if (message.tag === "offered") {
-      this.#offer(courier, message);
+      this.#offer(feed, message);
     } else if (this.#current?.connection === connection) {
-      this.#serve(connection, courier, message); // Any other courier is already being disconnected.
+      this.#serve(connection, feed, message); // Any other courier is already being disconnected.
     }
   }
 
   #serve(
     connection: CourierConnection,
-    courier: SegmentFeed,
+    feed: SegmentFeed,
     message: Exclude<ToSource, { tag: "begin" | "kept" | "offered" }>,
   ): void {
     if (message.tag === "logSent") {
-      courier.removeLog(message.piece);
+      feed.removeLog(message.piece);
     } else if (message.tag === "differing") {
-      this.#findMismatched(connection, courier, message);
+      this.#findMismatched(connection, feed, message);
     } else if (message.tag === "memoryRead") {
       void this.#source
         .memoryFeed()
@@ -179,34 +179,34 @@ export class CourierServer {
     } else if (message.tag === "memoryKept") {
       this.#source.memoryFeed()?.commit(message.point);
     } else {
-      courier.memorySince = message.memorySince;
+      feed.memorySince = message.memorySince;
       this.#groupTimeoutMs = message.togetherWithinMs;
       if (message.frozenWithinMs === undefined) {
         this.#cutWithGroup();
       } else {
-        this.#frozenCuts.requestCut(message.frozenWithinMs);
+        this.#freezeCoordinator.requestCut(message.frozenWithinMs);
       }
     }
   }
 
-  #offer(courier: SegmentFeed, { piece, point }: Extract<ToSource, { tag: "offered" }>): void {
-    this.#source.onOffered(courier.offer(piece, point), point);
+  #offer(feed: SegmentFeed, { piece, point }: Extract<ToSource, { tag: "offered" }>): void {
+    this.#source.onOffered(feed.offer(piece, point), point);
   }
 
   #findMismatched(
     connection: CourierConnection,
-    courier: SegmentFeed,
+    feed: SegmentFeed,
     { disk, granules, repair }: Extract<ToSource, { tag: "differing" }>,
   ): void {
-    const written = this.#source.changedBlocks()?.sum();
+    const written = this.#source.changedBlocks()?.allMarks();
     const mismatched = granules.filter((granule) => written?.has(disk, granule) === false);
     for (const granule of granules) {
       if (!mismatched.includes(granule)) {
-        courier.requestCopy(disk, granule, "later");
+        feed.requestCopy(disk, granule, "later");
       } else if (repair) {
         this.#source.file()?.mark(disk, granule * GRANULE_BYTES, 1);
         this.#source.changedBlocks()?.mark(disk, granule * GRANULE_BYTES, 1);
-        courier.requestCopy(disk, granule, "now");
+        feed.requestCopy(disk, granule, "now");
       }
     }
     // The courier reads these granules again, and must not mistake a pending write for a mismatch.
@@ -229,7 +229,7 @@ export class CourierServer {
 
   /** Receives the response to a request to freeze or thaw the guest. */
   onFreezeUpdate(message: Extract<FreezeMessage, { readonly tag: "frozen" | "thawed" }>): void {
-    this.#frozenCuts.receive(message);
+    this.#freezeCoordinator.receive(message);
   }
 
   #begin(connection: CourierConnection, newestPoint: string | null): void {
@@ -248,9 +248,9 @@ export class CourierServer {
     const { send, end } = connection;
     const shared = { disks, settle, changedBlocks, log, runDirectory };
     this.#source.resetMemoryFeed(); // The previous courier is disconnecting, and may not have sent its pages.
-    const courier = new SegmentFeed({ ...shared, term: term(), send, end }, newestPoint, this.#afterEpoch);
-    this.#current = { connection, courier };
-    this.#feeds.set(connection, courier);
+    const feed = new SegmentFeed({ ...shared, term: term(), send, end }, newestPoint, this.#afterEpoch);
+    this.#current = { connection, feed };
+    this.#feeds.set(connection, feed);
   }
 
   /** The `afterEpoch` for an interval that begins now. */
@@ -260,19 +260,19 @@ export class CourierServer {
   }
 
   /** Cuts at the next instant at which the disks are consistent with one another. */
-  #cutWhenConsistent(courier: SegmentFeed | undefined): void {
+  #cutWhenConsistent(feed: SegmentFeed | undefined): void {
     if (this.#source.epochs() === undefined || !this.#source.hasWritten()) {
-      this.#cut(courier);
-    } else if (courier !== undefined) {
-      courier.isCutRequested = true;
+      this.#cut(feed);
+    } else if (feed !== undefined) {
+      feed.isCutRequested = true;
     }
   }
 
   /** Called when the guest is frozen, or the freeze has failed. */
   #cutWhenDue(): void {
     const epochs = this.#source.epochs();
-    const ended = epochs === undefined ? Infinity : epochs.current - 1;
-    if (!this.#frozenCuts.isWaiting || this.#frozenCuts.isDue(ended)) {
+    const endedEpoch = epochs === undefined ? Infinity : epochs.current - 1;
+    if (!this.#freezeCoordinator.isWaiting || this.#freezeCoordinator.isDue(endedEpoch)) {
       this.#cutWithGroup();
     }
   }
@@ -288,23 +288,23 @@ export class CourierServer {
     if (timeoutMs !== undefined) {
       this.#groupCuts.decline("the VM has no standby in sync");
     }
-    this.#cutWhenConsistent(this.#current?.courier);
+    this.#cutWhenConsistent(this.#current?.feed);
   }
 
-  #cut(courier: SegmentFeed | undefined): void {
+  #cut(feed: SegmentFeed | undefined): void {
     const { first, current } = this.#source.epochs() ?? { first: 1, current: 0 };
     const epoch = current > first ? current - 1 : 0;
-    const freeze = this.#frozenCuts.recordCut();
+    const freeze = this.#freezeCoordinator.recordCut();
     const { atMs, together } = this.#groupCuts.recordCut();
     const lastOf = this.#options.plannedMove?.();
-    const memory = courier && this.#beginMemory(courier, epoch);
-    courier?.cut({ atMs, epoch, afterEpoch: this.#afterEpoch, freeze, together, lastOf, memory });
+    const memory = feed && this.#beginMemory(feed, epoch);
+    feed?.cut({ atMs, epoch, afterEpoch: this.#afterEpoch, freeze, together, lastOf, memory });
   }
 
-  #beginMemory(courier: SegmentFeed, epoch: number): ReturnType<MemoryFeed["begin"]> | undefined {
-    const { memorySince: since, marksDirectory: directory } = courier;
+  #beginMemory(feed: SegmentFeed, epoch: number): ReturnType<MemoryFeed["begin"]> | undefined {
+    const { memorySince: since, marksDirectory: directory } = feed;
     const log = this.#source.writeLog();
-    courier.memorySince = undefined;
+    feed.memorySince = undefined;
     return since === undefined || log === undefined
       ? undefined
       : this.#source.memoryFeed()?.begin({ epoch, since, log, directory });
@@ -312,10 +312,10 @@ export class CourierServer {
 
   #commit(
     connection: CourierConnection,
-    courier: SegmentFeed,
+    feed: SegmentFeed,
     { piece, point }: Extract<ToSource, { tag: "kept" }>,
   ): void {
-    const epoch = courier.commit(piece, point);
+    const epoch = feed.commit(piece, point);
     if (epoch === undefined || this.#source.changedBlocks() === undefined) {
       connection.end(`the vault cannot have a complete point at the end of segment ${piece}`);
       return;
@@ -336,17 +336,17 @@ export class CourierServer {
   }
 
   /** Stops waiting for a freeze and for the group. */
-  #abortWaiting(why: string): void {
+  #abortWaiting(reason: string): void {
     this.#groupTimeoutMs = undefined;
-    this.#frozenCuts.abort(why);
-    this.#groupCuts.abort(why);
+    this.#freezeCoordinator.abort(reason);
+    this.#groupCuts.abort(reason);
   }
 
-  disconnect(why: string, afterMs?: number): void {
+  disconnect(reason: string, afterMs?: number): void {
     const { connection } = this.#current ?? {};
     this.#current = undefined;
-    this.#abortWaiting(why);
-    connection?.end(why, afterMs);
+    this.#abortWaiting(reason);
+    connection?.end(reason, afterMs);
   }
 
   close(): void {

@@ -12,8 +12,8 @@ import type { ChangedBlocksFile } from "./changed-blocks-file.ts";
 import type { ChangedBlocks } from "./changed-blocks.ts";
 
 /** Limits how long a shutdown waits for its final log. The agent kills an engine that is silent for 30 s. */
-const FINAL_LOG_MS = 20_000;
-const FINAL_POINT_MS = FINAL_LOG_MS + 2_000;
+const FINAL_LOG_TIMEOUT_MS = 20_000;
+const FINAL_POINT_TIMEOUT_MS = FINAL_LOG_TIMEOUT_MS + 2_000;
 
 type FinalPointSource = {
   readonly guest: string;
@@ -21,7 +21,7 @@ type FinalPointSource = {
   readonly log: Log;
   /** The term in the quorum's record of the pair. */
   readonly term: () => number;
-  readonly order: RecoverySpec | undefined;
+  readonly spec: RecoverySpec | undefined;
   readonly changedBlocks: ChangedBlocks | undefined;
   readonly disks: readonly LoggedDisk[] | undefined;
   /** This and `maySend` can change while the point is being saved. */
@@ -38,38 +38,38 @@ export async function writeFinalPoint(
   opened: readonly ReadableDisk[],
   isComplete: boolean,
 ): Promise<void> {
-  await firstWithin(FINAL_POINT_MS, [save(source, opened, isComplete)]).catch((error: unknown) => {
+  await firstWithin(FINAL_POINT_TIMEOUT_MS, [save(source, opened, isComplete)]).catch((error: unknown) => {
     source.log.error({ error }, "cannot save the final recovery point");
   });
 }
 
 async function save(source: FinalPointSource, opened: readonly ReadableDisk[], isComplete: boolean): Promise<void> {
-  const { order, changedBlocks, disks } = source;
-  if (order === undefined || changedBlocks === undefined || disks === undefined) {
+  const { spec, changedBlocks, disks } = source;
+  if (spec === undefined || changedBlocks === undefined || disks === undefined) {
     return;
   }
   const { runDirectory, term, log } = source;
-  const [id, atMs, points, marks] = [randomUUID(), Date.now(), changedBlocks.points, changedBlocks.sum()];
+  const [id, atMs, points, marks] = [randomUUID(), Date.now(), changedBlocks.points, changedBlocks.allMarks()];
   const stats = await Promise.all(opened.map(({ file }) => file.stat({ bigint: true })));
   const stamps = Object.fromEntries(stats.map((each, index) => [disks[index]?.id ?? "", encodeFileStamp(each)]));
   if (isComplete) {
     changedBlocks.offer(changedBlocks.current, id);
-    source.file()?.setUse(changedBlocks, { writer: null, stamps, isShutDown: true });
+    source.file()?.setOwnership(changedBlocks, { writer: null, stamps, isShutDown: true });
   }
   if (!source.maySend()) {
     return; // The other side may have taken over.
   }
-  const path = finalLogPath(order, source.guest);
+  const path = finalLogPath(spec, source.guest);
   const saved =
     isComplete && points.length > 0
-      ? await writeFinalLog(path, opened, marks, AbortSignal.timeout(FINAL_LOG_MS)).catch((error: unknown) => {
+      ? await writeFinalLog(path, opened, marks, AbortSignal.timeout(FINAL_LOG_TIMEOUT_MS)).catch((error: unknown) => {
           log.warn({ error }, "cannot save the last writes; the final recovery point has to be read from the disks");
           return null;
         })
       : null;
   const point: FinalPoint = {
     version: 1,
-    uid: order.guest.uid,
+    uid: spec.guest.uid,
     id,
     atMs,
     term: term(),

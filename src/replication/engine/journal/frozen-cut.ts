@@ -47,9 +47,9 @@ export function stepFrozenCut(state: FrozenCut, event: FrozenCutEvent): FrozenCu
         ? { state: { tag: "thawing" }, effects: [{ tag: "send", request: "thaw" }] }
         : { state, effects: [] };
     case "thawed":
-      return end(state, event.why, []);
+      return finish(state, event.why, []);
     case "aborted":
-      return end(state, event.why, [{ tag: "send", request: "thaw" }]);
+      return finish(state, event.why, [{ tag: "send", request: "thaw" }]);
   }
 }
 
@@ -64,13 +64,13 @@ function onFrozen(state: FrozenCut, epoch: number): FrozenCutStep {
   }
 }
 
-function end(state: FrozenCut, why: string, before: readonly FrozenCutEffect[]): FrozenCutStep {
+function finish(state: FrozenCut, why: string, precedingEffects: readonly FrozenCutEffect[]): FrozenCutStep {
   switch (state.tag) {
     case "none":
       return { state, effects: [] };
     case "thawing":
-      return { state: NO_FROZEN_CUT, effects: [...before, { tag: "reportResult", why }] };
+      return { state: NO_FROZEN_CUT, effects: [...precedingEffects, { tag: "reportResult", why }] };
     default:
-      return { state: NO_FROZEN_CUT, effects: [...before, { tag: "cutAnyway", why }] };
+      return { state: NO_FROZEN_CUT, effects: [...precedingEffects, { tag: "cutAnyway", why }] };
   }
 }

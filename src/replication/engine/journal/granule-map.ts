@@ -31,9 +31,9 @@ export class GranuleMap {
     this.granuleCounts = diskBytes.map((bytes) => Math.ceil(bytes / GRANULE_BYTES));
     let start = 0;
     this.#starts = this.granuleCounts.map((count) => {
-      const own = start;
+      const diskStart = start;
       start += 8 * Math.ceil(count / 8);
-      return own;
+      return diskStart;
     });
     this.byteCount = start / 8;
   }
@@ -194,11 +194,11 @@ export class GranuleMap {
 
   #setWord(part: Part, at: number, bits: number): void {
     const before = part.words[at] ?? 0;
-    const fresh = bits & ~before;
-    if (fresh !== 0) {
+    const newBits = bits & ~before;
+    if (newBits !== 0) {
       part.words[at] = before | bits;
-      part.count += countBits(fresh);
-      this.#markedCount += countBits(fresh);
+      part.count += countBits(newBits);
+      this.#markedCount += countBits(newBits);
     }
   }
 }

@@ -11,7 +11,7 @@ export type GroupCutsOptions = {
 };
 
 /** Maximum delay of acknowledgements, and so of the guest's output. A primary drops a standby that is silent for 1 s. */
-const HOLD_MS = 300;
+const ACK_DELAY_MS_MAX = 300;
 
 export class GroupCuts {
   readonly #options: GroupCutsOptions;
@@ -46,11 +46,11 @@ export class GroupCuts {
 
   applyStep(step: GroupCutStep): void {
     if (step.tag === "over") {
-      this.#end(step.why);
+      this.#finish(step.why);
     } else if (this.#state === "ready") {
       this.#state = "cutting";
       this.#cut = step;
-      this.#startTimer(HOLD_MS, "another VM of the group was not captured in time");
+      this.#startTimer(ACK_DELAY_MS_MAX, "another VM of the group was not captured in time");
       this.#options.delayAcknowledgements(true);
       this.#onReady();
     }
@@ -63,7 +63,7 @@ export class GroupCuts {
 
   /** Stops waiting, because the courier is gone or the guest cannot take part. */
   abort(why: string): void {
-    this.#end(why);
+    this.#finish(why);
   }
 
   /** Call this with each cut to get its time. `together` resolves with undefined if no group cut was requested. */
@@ -87,10 +87,10 @@ export class GroupCuts {
 
   #startTimer(ms: number, why: string): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.#end(why), ms).unref();
+    this.#timer = setTimeout(() => this.#finish(why), ms).unref();
   }
 
-  #end(why: string): void {
+  #finish(why: string): void {
     const before = this.#state;
     if (before === "none") {
       return;

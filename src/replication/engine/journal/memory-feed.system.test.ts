@@ -114,7 +114,7 @@ test("whatever fails, a stored image is from one epoch, and only changed pages a
         begun = guest.feed.begin({ ...order, epoch: guest.epoch });
       });
     }
-    const [epoch, wanted] = [guest.epoch, Buffer.from(guest.pages)];
+    const [epoch, expected] = [guest.epoch, Buffer.from(guest.pages)];
     const memory = present(await begun, "memory of that epoch");
     expect(readFileSync(memory.deviceState.path, "latin1")).toBe(`epoch ${epoch}`);
     const epochEvery = 1 + (random.uint32() % 40);
@@ -142,7 +142,7 @@ test("whatever fails, a stored image is from one epoch, and only changed pages a
       continue;
     }
     applyLog(image, saved.path);
-    expect(image.equals(wanted)).toBe(true);
+    expect(image.equals(expected)).toBe(true);
     seen.kept += 1;
     stored = `point ${round}`;
     storedEpoch = epoch;

@@ -21,7 +21,7 @@ export type WaitingQemu = Pick<SourceMemory, "pid" | "startTime" | "qemuVersion"
   readonly memory: Pick<GuestMemory, "blocks" | "pageCount" | "read">;
 };
 
-export type ImageOrder = {
+export type MemoryImageRequest = {
   /** The epoch that has just ended. */
   readonly epoch: number;
   /** The newest point whose memory the vault has. */
@@ -104,21 +104,21 @@ export class MemoryFeed {
     if (unsaved === undefined || unsaved.size() === 0) {
       return;
     }
-    const part = new PageRuns(64);
+    const batch = new PageRuns(64);
     for (let run = 0; run < runs.length; run += 1) {
       const end = runs.start(run) + runs.count(run);
       for (let page = runs.start(run); page < end; page += 1) {
         if (unsaved.has(page)) {
-          part.add(page, 1);
+          batch.add(page, 1);
         }
-        if (part.pageCount === PAGES_PER_STEP) {
-          this.#save(part);
-          part.clear();
+        if (batch.pageCount === PAGES_PER_STEP) {
+          this.#save(batch);
+          batch.clear();
           yield;
         }
       }
     }
-    this.#save(part);
+    this.#save(batch);
   }
 
   /** Sets the device state at the end of an epoch. Its buffer may be overwritten once the next epoch ends. */
@@ -141,19 +141,19 @@ export class MemoryFeed {
     if (image?.unsaved === undefined || runs.length === 0) {
       return;
     }
-    const head = new Uint32Array(1 + 2 * runs.length);
-    head[0] = runs.length;
+    const header = new Uint32Array(1 + 2 * runs.length);
+    header[0] = runs.length;
     for (let run = 0; run < runs.length; run += 1) {
-      head.set([runs.start(run), runs.count(run)], 1 + 2 * run);
+      header.set([runs.start(run), runs.count(run)], 1 + 2 * run);
     }
     const pages = Buffer.allocUnsafeSlow(runs.pageCount * PAGE_BYTES);
     this.#qemu.memory.read(runs, pages);
     image.unsaved.delete(runs);
-    image.log.write([new Uint8Array(head.buffer), pages]);
+    image.log.write([new Uint8Array(header.buffer), pages]);
     if (image.log.bytes > image.bytesMax) {
       image.log.remove();
     }
-    if (image.log.isBroken) {
+    if (image.log.isAborted) {
       image.unsaved = undefined;
     }
   }
@@ -161,29 +161,29 @@ export class MemoryFeed {
   // Calls from the courier.
 
   /** Starts an image; call it between two epochs. Resolves with undefined if that epoch's memory is not available. */
-  begin(order: ImageOrder): Promise<SourceMemory | undefined> {
+  begin(request: MemoryImageRequest): Promise<SourceMemory | undefined> {
     if (this.#image?.isRead === false) {
       this.rollBack(); // It is unknown how much of the image has reached the vault.
     }
     this.#endImage();
     const deviceState = this.#deviceState;
-    if (this.#dirty === undefined || deviceState?.epoch !== order.epoch) {
+    if (this.#dirty === undefined || deviceState?.epoch !== request.epoch) {
       return Promise.resolve(undefined);
     }
-    const own = { ...deviceState, state: deviceState.state.slice() };
+    const stateCopy = { ...deviceState, state: deviceState.state.slice() };
     const { promise, resolve } = Promise.withResolvers<SourceMemory | undefined>();
     const begin = (): void => {
       // Without space for its files, the point has only the disks.
-      this.#open(order, own).then(resolve, () => {
+      this.#open(request, stateCopy).then(resolve, () => {
         this.rollBack();
         resolve(undefined);
       });
     };
-    if (this.#epoch === order.epoch) {
+    if (this.#epoch === request.epoch) {
       begin();
     } else {
       const cancel = (): void => resolve(undefined);
-      this.#pendingImage = { epoch: order.epoch, begin, cancel };
+      this.#pendingImage = { epoch: request.epoch, begin, cancel };
     }
     return promise;
   }
@@ -231,28 +231,28 @@ export class MemoryFeed {
     this.#image = undefined;
   }
 
-  async #open(order: ImageOrder, { state, takenAtMs }: EpochDeviceState): Promise<SourceMemory | undefined> {
+  async #open(request: MemoryImageRequest, { state, takenAtMs }: EpochDeviceState): Promise<SourceMemory | undefined> {
     const { memory, ...qemu } = this.#qemu;
     const marked = this.#dirty;
     if (marked === undefined) {
       return undefined;
     }
-    const isKnown = order.since === this.#since;
+    const isKnown = request.since === this.#since;
     if (!isKnown) {
       marked.addRun(0, memory.pageCount);
-      this.#since = order.since;
+      this.#since = request.since;
     }
     this.#dirty = new PageSet(memory.pageCount);
     this.#inFlight.union(marked);
     this.#imagesCount += 1;
     const marks = marked.encode();
     const [marksPath, statePath] = ["marks", "state"].map((name) =>
-      join(order.directory, `memory-${name}-${this.#imagesCount}`),
+      join(request.directory, `memory-${name}-${this.#imagesCount}`),
     ) as [string, string];
     this.#image = {
       unsaved: marked,
-      log: order.log.begin(),
-      bytesMax: order.log.bytesMax * LOG_SHARE,
+      log: request.log.begin(),
+      bytesMax: request.log.bytesMax * LOG_SHARE,
       isRead: false,
       files: [marksPath, statePath],
     };

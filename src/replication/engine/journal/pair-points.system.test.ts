@@ -28,7 +28,7 @@ class PairPoints {
   readonly #pair: FakePair;
   readonly #random: Random;
   /** One on each side, and one vault for both. */
-  readonly #takers: ReadonlyMap<FakeSide, MinimalCourier>;
+  readonly #couriers: ReadonlyMap<FakeSide, MinimalCourier>;
   /** The couriers with a point in flight. */
   readonly #busy = new Set<FakeSide>();
   readonly counts = { points: 0, byStandby: 0, compared: 0 };
@@ -37,7 +37,7 @@ class PairPoints {
     this.#pair = pair;
     this.#random = random;
     const vault = new MinimalVault();
-    this.#takers = new Map(pair.sides.map((side) => [side, new MinimalCourier(vault)]));
+    this.#couriers = new Map(pair.sides.map((side) => [side, new MinimalCourier(vault)]));
   }
 
   async run(stepsCount: number): Promise<void> {
@@ -45,7 +45,7 @@ class PairPoints {
     const steps: readonly (() => Promise<unknown>)[] = [
       ...this.#events,
       ...Array.from({ length: 12 }, () => () => this.#takePoint()),
-      ...Array.from({ length: 3 }, () => () => this.#takePoint({ meanwhile: () => this.#goOn() })),
+      ...Array.from({ length: 3 }, () => () => this.#takePoint({ meanwhile: () => this.#runConcurrentEvents() })),
       () => this.#takePoint({ diesWhen: "sent" }),
       () => this.#takePoint({ diesWhen: "kept" }),
     ];
@@ -77,7 +77,7 @@ class PairPoints {
     ];
   }
 
-  async #goOn(): Promise<void> {
+  async #runConcurrentEvents(): Promise<void> {
     for (let count = this.#random.below(MEANWHILE_MAX); count > 0; count -= 1) {
       await this.#pick([...this.#events, () => this.#takePoint(), () => this.#takePoint()])();
     }
@@ -93,7 +93,7 @@ class PairPoints {
       return undefined;
     }
     const side = this.#pick(senders);
-    const courier = present(this.#takers.get(side), "a courier");
+    const courier = present(this.#couriers.get(side), "a courier");
     if (!courier.isConnected || !courier.vault.accepts(courier) || this.#random.chance(0.1)) {
       await courier.connect(side.socketPath);
     }
@@ -126,7 +126,7 @@ class PairPoints {
   }
 
   async close(): Promise<void> {
-    this.#takers.forEach((courier) => {
+    this.#couriers.forEach((courier) => {
       courier.close();
     });
     await this.#pair.close();

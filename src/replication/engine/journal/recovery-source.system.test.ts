@@ -25,7 +25,7 @@ let contents: Buffer[];
 /** The guest's writes, in order. */
 let written: { readonly disk: number; readonly offset: number; readonly data: Buffer }[];
 let source: RecoverySource;
-let taker: MinimalCourier;
+let courier: MinimalCourier;
 /** The freeze requests sent to the primary. */
 let requests: string[];
 /** The number of points announced to the other side. */
@@ -42,11 +42,11 @@ beforeEach(() => {
   requests = [];
   announcedCount = 0;
   source = start();
-  taker = new MinimalCourier();
+  courier = new MinimalCourier();
 });
 
 afterEach(async () => {
-  taker.close();
+  courier.close();
   await source.close();
   rmSync(directory, { recursive: true });
 });
@@ -114,14 +114,14 @@ async function write(count: number): Promise<void> {
 
 /** Creates and checks a point while the guest writes. */
 async function expectPoint(): Promise<{ readonly wasKnown: boolean; readonly copiedCount: number }> {
-  const point = await taker.takePoint();
-  expect(taker.images.map((image, disk) => image.equals(contents[disk] ?? image))).toEqual([true, true]);
+  const point = await courier.takePoint();
+  expect(courier.images.map((image, disk) => image.equals(contents[disk] ?? image))).toEqual([true, true]);
   return point ?? { wasKnown: false, copiedCount: -1 };
 }
 
 test("after a first copy a point is the log alone, and its files are removed when it is stored", async () => {
   await write(50);
-  expect(await taker.connect(socketPath())).toBe(true);
+  expect(await courier.connect(socketPath())).toBe(true);
   expect(await expectPoint()).toMatchObject({ wasKnown: false, copiedCount: 50 });
   for (let round = 0; round < 5; round += 1) {
     await write(30);
@@ -129,18 +129,18 @@ test("after a first copy a point is the log alone, and its files are removed whe
   }
   expect(source.report).toMatchObject({ hasDuty: true, isLogFull: false });
   await write(1);
-  await taker.takePoint();
+  await courier.takePoint();
   const countFiles = (): number => readdirSync(join(directory, "logs"), { recursive: true }).length;
   await until("the logs of kept points are removed", () => countFiles() < 5 || undefined);
 });
 
 test("data that a dead courier had not delivered is marked for the next one", async () => {
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
   await write(20);
-  await taker.cut(); // The courier dies with that segment.
+  await courier.cut(); // The courier dies with that segment.
   await write(3);
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   const point = await expectPoint();
   expect(point.wasKnown).toBe(true);
   expect(point.copiedCount).toBeGreaterThan(0);
@@ -149,13 +149,13 @@ test("data that a dead courier had not delivered is marked for the next one", as
 
 test("a point that is made while the guest writes is what its disks held at one instant", async () => {
   await write(50);
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   for (let round = 0; round < 5; round += 1) {
     const held = contents.map((content) => Buffer.from(content));
-    const isPoint = (): boolean => taker.images.every((image, disk) => image.equals(held[disk] ?? image));
+    const isPoint = (): boolean => courier.images.every((image, disk) => image.equals(held[disk] ?? image));
     const first = written.length;
     const taking = { isOver: false };
-    void taker.takePoint().then(() => {
+    void courier.takePoint().then(() => {
       taking.isOver = true;
     });
     while (!taking.isOver) {
@@ -175,7 +175,7 @@ test("a point that is made while the guest writes is what its disks held at one 
 test("[journal-limit] a log at its limit becomes marks, and the next segment has one again", async () => {
   await source.close();
   source = start({ limits: { bytesMax: 1024 * 1024 } });
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
   await write(100);
   expect(source.report).toMatchObject({ isLogFull: true });
@@ -186,48 +186,48 @@ test("[journal-limit] a log at its limit becomes marks, and the next segment has
 
 test("[journal-unwritable] a directory that cannot be written to costs the log, and nothing else", async () => {
   writeFileSync(join(directory, "logs"), "in the way");
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
   await write(10);
   expect((await expectPoint()).copiedCount).toBeGreaterThan(0);
 });
 
 test("[journal-restart] the next engine has the changed blocks, unless the disks may have been written in between", async () => {
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
-  await taker.cut(); // Returns only after the engine has processed the point's confirmation.
+  await courier.cut(); // Returns only after the engine has processed the point's confirmation.
   await write(5);
   await source.close();
   source = start({ writerBefore: "1/1" });
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   expect((await expectPoint()).wasKnown).toBe(true);
   await write(5);
   await source.close();
   source = start({ writerBefore: null });
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   expect((await expectPoint()).wasKnown).toBe(false);
 });
 
 test("unmirrored writes are marked; if they are unknown, everything is", async () => {
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
   let see = (): void => undefined;
-  const looked = source.markUnseenWrites(async (note) => {
+  const marked = source.markUnmirroredWrites(async (mark) => {
     await new Promise<void>((resolve) => (see = resolve));
-    note({ disk: 1, offset: 0, bytes: 1 });
+    mark({ disk: 1, offset: 0, bytes: 1 });
     return true;
   });
-  expect(await taker.connect(socketPath())).toBe(false);
+  expect(await courier.connect(socketPath())).toBe(false);
   const file = await open(pathOf(1), "r+");
   await file.write(Buffer.alloc(512, 9), 0, 512, 0);
   await file.close();
   contents[1]?.fill(9, 0, 512);
   see();
-  await looked;
-  await taker.connect(socketPath());
+  await marked;
+  await courier.connect(socketPath());
   expect(await expectPoint()).toMatchObject({ wasKnown: true, copiedCount: 1 });
-  await source.markUnseenWrites(() => Promise.resolve(false));
-  await taker.connect(socketPath());
+  await source.markUnmirroredWrites(() => Promise.resolve(false));
+  await courier.connect(socketPath());
   expect(await expectPoint()).toMatchObject({ wasKnown: false, copiedCount: 50 });
 });
 
@@ -239,16 +239,16 @@ test("a standby is not notified of a point from an earlier session, whose epoch 
     source.beginEpoch(2);
   };
   await beginSession("1");
-  await taker.connect(socketPath());
-  expect(await taker.takePoint({ meanwhile: () => beginSession("2") })).toMatchObject({ epoch: 1 });
+  await courier.connect(socketPath());
+  expect(await courier.takePoint({ meanwhile: () => beginSession("2") })).toMatchObject({ epoch: 1 });
   await expectPoint();
-  await taker.cut(); // Returns only after the engine has processed both confirmations.
+  await courier.cut(); // Returns only after the engine has processed both confirmations.
   expect(announcedCount).toBe(1);
 });
 
 test("a side that may not be the one that continues sends nothing", async () => {
   source.setSide({ as: "primary", session: undefined, maySend: false });
-  expect([source.report?.hasDuty, await taker.connect(socketPath())]).toEqual([false, false]);
+  expect([source.report?.hasDuty, await courier.connect(socketPath())]).toEqual([false, false]);
 });
 
 test("a standby that begins a takeover gives its courier nothing more, and leaves it idle until the guest runs", async () => {
@@ -256,9 +256,9 @@ test("a standby that begins a takeover gives its courier nothing more, and leave
   source.beginEpoch(4);
   source.beginEpoch(5);
   source.onPeerPoint({ epoch: 4, id: "of the primary" });
-  expect(await taker.connect(socketPath())).toBe(true);
+  expect(await courier.connect(socketPath())).toBe(true);
   await write(1);
-  const segment = taker.cut();
+  const segment = courier.cut();
   const beganAtMs = performance.now();
   source.setSide({ as: "standby", session: undefined, maySend: false });
   expect(source.report?.hasDuty).toBe(false);
@@ -267,12 +267,12 @@ test("a standby that begins a takeover gives its courier nothing more, and leave
 });
 
 test("an invalid message is refused, and removing the order removes the socket and the marks", async () => {
-  await taker.connect(socketPath());
-  await taker.takePoint();
-  await taker.cut(); // Returns after the previous message has been processed.
+  await courier.connect(socketPath());
+  await courier.takePoint();
+  await courier.cut(); // Returns after the previous message has been processed.
   source.configure(undefined);
   expect(source.report).toBeUndefined();
-  expect(await taker.connect(socketPath())).toBe(false);
+  expect(await courier.connect(socketPath())).toBe(false);
   expect(readdirSync(directory).filter((name) => name.startsWith("recovery"))).toEqual([]);
   expect(existsSync(socketPath())).toBe(false);
 });
@@ -281,9 +281,9 @@ test("an invalid message is refused, and removing the order removes the socket a
 async function requestFrozenCut(
   frozenWithinMs = 60_000,
 ): Promise<{ readonly segment: Promise<SourceSegment | undefined> }> {
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
-  const segment = taker.cut({ frozenWithinMs });
+  const segment = courier.cut({ frozenWithinMs });
   await until("the guest is to be frozen", () => requests.includes("freeze") || undefined);
   return { segment };
 }
@@ -345,13 +345,13 @@ async function becomeStandby(): Promise<void> {
   source.beginEpoch(5);
   source.onPeerPoint({ epoch: 4, id: "point-0" });
   expect(source.report?.hasDuty).toBe(true);
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
 }
 
 test("guests of a group are cut at one instant, and acknowledge nothing until all are", async () => {
   await becomeStandby();
-  const segment = taker.cut({ togetherWithinMs: 60_000 });
+  const segment = courier.cut({ togetherWithinMs: 60_000 });
   await until("the guest is ready", () => requests.includes("ready") || undefined);
   const atMs = Date.now() - 5;
   source.applyGroupStep({ tag: "cut", atMs, groupSize: 2 });
@@ -366,7 +366,7 @@ test.each([
   ["others are not ready", false, []],
 ])("%s: the guest continues, and gets an independent point", async (_what, isCut, why) => {
   await becomeStandby();
-  const segment = taker.cut({ togetherWithinMs: isCut ? 60_000 : 200 });
+  const segment = courier.cut({ togetherWithinMs: isCut ? 60_000 : 200 });
   await until("the guest is ready", () => requests.includes("ready") || undefined);
   if (isCut) {
     source.applyGroupStep({ tag: "cut", atMs: Date.now(), groupSize: 2 });
@@ -376,8 +376,8 @@ test.each([
 });
 
 test("a guest without a standby is cut by itself", async () => {
-  await taker.connect(socketPath());
+  await courier.connect(socketPath());
   await expectPoint();
-  const segment = await taker.cut({ togetherWithinMs: 60_000 });
+  const segment = await courier.cut({ togetherWithinMs: 60_000 });
   expect(segment).toMatchObject({ together: { groupSize: null, why: textWith() } });
 });

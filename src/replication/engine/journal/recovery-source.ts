@@ -23,7 +23,7 @@ import { ChangedBlocksFile, removeChangedBlocksFiles } from "./changed-blocks-fi
 import { MemoryFeed, type WaitingQemu } from "./memory-feed.ts";
 import { ChangedBlocks } from "./changed-blocks.ts";
 import { WriteLog, type WriteLogLimits } from "./write-log.ts";
-import { type SourceDisks, type UnseenWriteScan, areMarksComplete, encodeDiskLayout } from "./source-disks.ts";
+import { type SourceDisks, type UnmirroredWriteScan, areMarksComplete, encodeDiskLayout } from "./source-disks.ts";
 import { finalLogPath, writeFinalPoint } from "./final-point-writer.ts";
 import { type SessionEpochs, type CourierServerOptions, CourierServer } from "./courier-server.ts";
 
@@ -57,7 +57,7 @@ const OFFER_TIMEOUT_MS = 5_000;
  * Otherwise the courier would wake the vault and the agent and have its files removed, all while the guest needs the
  * CPU.
  */
-const TAKEOVER_MS = 500;
+const TAKEOVER_NOTIFY_DELAY_MS = 500;
 /**
  * Precedes the id of a point that a standby announces before the vault has confirmed it. A primary of an earlier release takes it for
  * the id of another point of that epoch, which costs a comparison at worst.
@@ -66,15 +66,15 @@ const OFFERED_PREFIX = "?";
 
 export class RecoverySource implements DiskWriteWatcher {
   readonly #options: RecoverySourceOptions;
-  #order: RecoverySpec | undefined;
+  #spec: RecoverySpec | undefined;
   #writeLog: WriteLog | undefined;
   #disks: SourceDisks | undefined;
   #changedBlocks: ChangedBlocks | undefined;
   /** The memory of the standby's QEMU. */
   #memory: { readonly qemu: object; readonly feed: MemoryFeed } | undefined;
   #file: ChangedBlocksFile | undefined;
-  /** Set while the guest may have made writes that are not marked yet; see `markUnseenWrites`. */
-  #unseen: object | undefined;
+  /** Set while the guest may have made writes that are not marked yet; see `markUnmirroredWrites`. */
+  #token: object | undefined;
   #side: SourceSide = { as: "primary", session: undefined, maySend: false };
   #senderRole: SenderRole = initialSenderRole("primary");
   #offerTimer: NodeJS.Timeout | undefined;
@@ -84,11 +84,11 @@ export class RecoverySource implements DiskWriteWatcher {
   #peerPoint: PeerPoint | undefined;
   /** The newest point that this side has announced. It is repeated after a change of link. */
   #announced: PeerPoint | undefined;
-  readonly #couriers: CourierServer;
+  readonly #courierServer: CourierServer;
 
   constructor(options: RecoverySourceOptions) {
     this.#options = options;
-    this.#couriers = new CourierServer(options, {
+    this.#courierServer = new CourierServer(options, {
       isSender: () => this.#isSender,
       isStandby: () => this.#side.as === "standby",
       disks: () => this.#disks,
@@ -109,19 +109,19 @@ export class RecoverySource implements DiskWriteWatcher {
   // Configuration.
 
   /** Applies a new spec; undefined turns recovery points off. */
-  configure(order: RecoverySpec | undefined): void {
-    const before = this.#order;
-    this.#order = order;
+  configure(spec: RecoverySpec | undefined): void {
+    const before = this.#spec;
+    this.#spec = spec;
     this.#configureMemory();
-    if (before?.directory !== order?.directory) {
-      this.#couriers.disconnect("the log directory has changed");
+    if (before?.directory !== spec?.directory) {
+      this.#courierServer.disconnect("the log directory has changed");
       void this.#writeLog?.close();
       const { guest, log, limits } = this.#options;
-      this.#writeLog = order && new WriteLog(join(order.directory, guest), log, limits);
+      this.#writeLog = spec && new WriteLog(join(spec.directory, guest), log, limits);
     }
-    if (order === undefined) {
-      this.#couriers.disconnect("recovery points are disabled for this VM");
-      this.#couriers.stopListening();
+    if (spec === undefined) {
+      this.#courierServer.disconnect("recovery points are disabled for this VM");
+      this.#courierServer.stopListening();
       this.#file?.close();
       removeChangedBlocksFiles(this.#options.runDirectory);
       removeFinalPoint(this.#options.runDirectory);
@@ -129,7 +129,7 @@ export class RecoverySource implements DiskWriteWatcher {
       this.#file = undefined;
       this.#changedBlocks = undefined;
     } else if (before === undefined) {
-      this.#couriers.listen();
+      this.#courierServer.listen();
       this.#openChangedBlocks();
     }
     this.#options.onSenderRoleChanged();
@@ -137,48 +137,48 @@ export class RecoverySource implements DiskWriteWatcher {
 
   /** Undefined while recovery points are disabled. */
   get report(): RecoverySourceReport | undefined {
-    const courier = this.#couriers.feed;
-    return this.#order === undefined
+    const feed = this.#courierServer.feed;
+    return this.#spec === undefined
       ? undefined
       : {
           hasDuty: this.#isSender,
-          backlogBytes: courier?.leftBytes ?? this.#file?.markedBytes ?? 0,
-          isLogFull: courier?.isLogBroken ?? false,
+          backlogBytes: feed?.leftBytes ?? this.#file?.markedBytes ?? 0,
+          isLogFull: feed?.isLogBroken ?? false,
         };
   }
 
   // The disks.
 
   /** True while the guest may have made writes that are not marked yet. */
-  get hasUnseenWrites(): boolean {
-    return this.#unseen !== undefined;
+  get hasUnmirroredWrites(): boolean {
+    return this.#token !== undefined;
   }
 
   /**
-   * Sets this side's disks. If they have the same ids and sizes as before, their marks are kept. Pass `markUnseenWrites` if the
+   * Sets this side's disks. If they have the same ids and sizes as before, their marks are kept. Pass `markUnmirroredWrites` if the
    * guest has already run on them.
    */
-  openDisks(disks: SourceDisks, markUnseenWrites?: UnseenWriteScan): void {
+  openDisks(disks: SourceDisks, markUnmirroredWrites?: UnmirroredWriteScan): void {
     const before = this.#disks;
     this.#disks = disks;
-    this.#couriers.disconnect("the disks were reopened");
+    this.#courierServer.disconnect("the disks were reopened");
     removeFinalPoint(this.#options.runDirectory); // The next point includes it.
-    if (this.#order !== undefined) {
+    if (this.#spec !== undefined) {
       // The log outlasts a reboot of the host, unlike the run directory that refers to it.
-      rm(finalLogPath(this.#order, this.#options.guest), { force: true }).catch(() => undefined);
+      rm(finalLogPath(this.#spec, this.#options.guest), { force: true }).catch(() => undefined);
     }
     if (
       this.#changedBlocks !== undefined &&
       before !== undefined &&
       encodeDiskLayout(before) === encodeDiskLayout(disks)
     ) {
-      this.#file?.setUse(this.#changedBlocks, { writer: disks.writer, standby: disks.standby });
+      this.#file?.setOwnership(this.#changedBlocks, { writer: disks.writer, standby: disks.standby });
     } else {
       this.#openChangedBlocks();
     }
-    this.#unseen = undefined;
-    if (markUnseenWrites !== undefined) {
-      void this.markUnseenWrites(markUnseenWrites);
+    this.#token = undefined;
+    if (markUnmirroredWrites !== undefined) {
+      void this.markUnmirroredWrites(markUnmirroredWrites);
     }
     this.#options.onSenderRoleChanged();
   }
@@ -187,10 +187,10 @@ export class RecoverySource implements DiskWriteWatcher {
    * Records that the standby's QEMU `writer` is about to run the guest on the open disks. They are reopened once it does.
    */
   expectGuest(writer: string): void {
-    this.#unseen = {};
-    this.#couriers.disconnect("this replica is taking over the VM");
+    this.#token = {};
+    this.#courierServer.disconnect("this replica is taking over the VM");
     if (this.#changedBlocks !== undefined) {
-      this.#file?.setUse(this.#changedBlocks, { writer });
+      this.#file?.setOwnership(this.#changedBlocks, { writer });
     }
   }
 
@@ -207,9 +207,9 @@ export class RecoverySource implements DiskWriteWatcher {
   }
 
   #configureMemory(): void {
-    const isEnabled = this.#order?.memory !== undefined;
+    const isEnabled = this.#spec?.memory !== undefined;
     if (this.#memory !== undefined && this.#memory.feed.isEnabled !== isEnabled) {
-      this.#couriers.disconnect("memory in recovery points was enabled or disabled");
+      this.#courierServer.disconnect("memory in recovery points was enabled or disabled");
       this.#memory.feed.isEnabled = isEnabled;
     }
   }
@@ -224,7 +224,7 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#file?.close();
     this.#file = undefined;
     this.#changedBlocks = undefined;
-    if (this.#order === undefined || this.#disks === undefined) {
+    if (this.#spec === undefined || this.#disks === undefined) {
       return;
     }
     const { runDirectory, log } = this.#options;
@@ -245,22 +245,22 @@ export class RecoverySource implements DiskWriteWatcher {
 
   /** Records whether the guest is paused with all its writes mirrored. Until it resumes, only engines write to its disks. */
   setPaused(isPaused: boolean): void {
-    if (this.#changedBlocks !== undefined && !this.hasUnseenWrites) {
-      this.#file?.setUse(this.#changedBlocks, { writer: isPaused ? null : (this.#disks?.writer ?? null) });
+    if (this.#changedBlocks !== undefined && !this.hasUnmirroredWrites) {
+      this.#file?.setOwnership(this.#changedBlocks, { writer: isPaused ? null : (this.#disks?.writer ?? null) });
     }
   }
 
   /**
    * Leaves the final point for a courier after the VM has shut down. `opened` are its disks, whose paths may be gone by now.
-   * `areAllSeen` is false if the engine may have missed its last writes.
+   * `areAllMirrored` is false if the engine may have missed its last writes.
    */
-  async saveFinalPoint(opened: readonly ReadableDisk[], areAllSeen: boolean): Promise<void> {
-    const isComplete = areAllSeen && !this.hasUnseenWrites;
-    this.#unseen = {};
-    this.#couriers.disconnect("the VM has shut down");
+  async saveFinalPoint(opened: readonly ReadableDisk[], areAllMirrored: boolean): Promise<void> {
+    const isComplete = areAllMirrored && !this.hasUnmirroredWrites;
+    this.#token = {};
+    this.#courierServer.disconnect("the VM has shut down");
     const source = {
       ...this.#options,
-      order: this.#order,
+      spec: this.#spec,
       changedBlocks: this.#changedBlocks,
       disks: this.#disks?.disks,
       file: () => this.#file,
@@ -270,22 +270,22 @@ export class RecoverySource implements DiskWriteWatcher {
   }
 
   /** Marks the writes that the engine has missed. No points are made until that is done. */
-  async markUnseenWrites(scan: UnseenWriteScan): Promise<void> {
-    const unseen = {};
-    this.#unseen = unseen;
-    this.#couriers.disconnect("the VM's writes were briefly not mirrored");
+  async markUnmirroredWrites(scan: UnmirroredWriteScan): Promise<void> {
+    const token = {};
+    this.#token = token;
+    this.#courierServer.disconnect("the VM's writes were briefly not mirrored");
     const isKnown = await scan(({ disk, offset, bytes }) => this.#mark(disk, offset, bytes)).catch((error: unknown) => {
       this.#options.log.warn({ error }, "some of the VM's writes are unknown: its disks are compared with the vault");
       return false;
     });
-    if (this.#unseen !== unseen) {
+    if (this.#token !== token) {
       return;
     }
     if (!isKnown && this.#changedBlocks !== undefined) {
-      this.#changedBlocks.forgetPoints();
+      this.#changedBlocks.clearPoints();
       this.#file?.update(this.#changedBlocks);
     }
-    this.#unseen = undefined;
+    this.#token = undefined;
     this.#options.onSenderRoleChanged();
   }
 
@@ -302,12 +302,12 @@ export class RecoverySource implements DiskWriteWatcher {
 
   writeDisk(disk: number, offset: number, data: Uint8Array): void {
     this.#mark(disk, offset, data.byteLength);
-    this.#couriers.writeDisk(disk, offset, data);
+    this.#courierServer.writeDisk(disk, offset, data);
   }
 
   zeroDisk(disk: number, offset: number, bytes: number): void {
     this.#mark(disk, offset, bytes);
-    this.#couriers.zeroDisk(disk, offset, bytes);
+    this.#courierServer.zeroDisk(disk, offset, bytes);
   }
 
   #mark(disk: number, offset: number, bytes: number): void {
@@ -319,10 +319,10 @@ export class RecoverySource implements DiskWriteWatcher {
   beginEpoch(epoch: number): void {
     this.#epochs = { first: this.#epochs?.first ?? epoch, current: epoch };
     this.#hasWritten = false;
-    if (this.#couriers.feed === undefined && this.#changedBlocks?.hasEpochs(2) === false) {
+    if (this.#courierServer.feed === undefined && this.#changedBlocks?.hasEpochs(2) === false) {
       this.#changedBlocks.begin(epoch - 1);
     }
-    this.#couriers.beginEpoch(epoch);
+    this.#courierServer.beginEpoch(epoch);
     this.#applyPeerPoint();
   }
 
@@ -337,8 +337,8 @@ export class RecoverySource implements DiskWriteWatcher {
       this.#epochs = undefined;
       this.#peerPoint = undefined;
       this.#announced = undefined;
-      this.#changedBlocks?.forgetEpochs();
-      this.#couriers.resetEpochs();
+      this.#changedBlocks?.resetEpochs();
+      this.#courierServer.resetEpochs();
     }
     if (before.as !== side.as || before.session !== side.session || before.maySend !== side.maySend) {
       this.#checkSenderRole();
@@ -377,7 +377,7 @@ export class RecoverySource implements DiskWriteWatcher {
     }
     this.#peerPoint = undefined;
     if (as === "primary") {
-      this.#couriers.disconnect("the standby sends the recovery points from now on");
+      this.#courierServer.disconnect("the standby sends the recovery points from now on");
     }
     if (this.#changedBlocks.commitEpoch(point.epoch, point.id)) {
       this.#file?.update(this.#changedBlocks);
@@ -403,15 +403,15 @@ export class RecoverySource implements DiskWriteWatcher {
   }
 
   get #isSender(): boolean {
-    const isReady = this.#order !== undefined && this.#changedBlocks !== undefined && this.#unseen === undefined;
+    const isReady = this.#spec !== undefined && this.#changedBlocks !== undefined && this.#token === undefined;
     return isReady && this.#senderRole.tag === "sending" && this.#side.maySend;
   }
 
   #checkSenderRole(): void {
     if (!this.#isSender) {
-      this.#couriers.disconnect(
+      this.#courierServer.disconnect(
         "the other replica sends the recovery points",
-        this.#side.as === "standby" ? TAKEOVER_MS : undefined,
+        this.#side.as === "standby" ? TAKEOVER_NOTIFY_DELAY_MS : undefined,
       );
     }
     this.#options.onSenderRoleChanged();
@@ -434,12 +434,12 @@ export class RecoverySource implements DiskWriteWatcher {
   };
 
   applyGroupStep(step: GroupCutStep): void {
-    this.#couriers.applyGroupStep(step);
+    this.#courierServer.applyGroupStep(step);
   }
 
   /** Receives the response to a request to freeze or thaw the guest. */
   onFreezeUpdate(message: Extract<FreezeMessage, { readonly tag: "frozen" | "thawed" }>): void {
-    this.#couriers.onFreezeUpdate(message);
+    this.#courierServer.onFreezeUpdate(message);
   }
 
   /** The epoch that new writes belong to; 0 if no epochs are running. */
@@ -450,7 +450,7 @@ export class RecoverySource implements DiskWriteWatcher {
   /** Resolves when nothing is written any more. */
   async close(): Promise<void> {
     clearTimeout(this.#offerTimer);
-    this.#couriers.close();
+    this.#courierServer.close();
     this.#file?.close();
     await this.#writeLog?.close();
   }

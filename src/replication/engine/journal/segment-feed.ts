@@ -73,7 +73,7 @@ export function removeMarks(runDirectory: string): void {
 type Segment = Cut & {
   readonly number: number;
   readonly written: GranuleMap;
-  readonly copied: GranuleMap;
+  readonly toCopy: GranuleMap;
   readonly writes: SegmentLog;
   /** The interval that began at the cut. */
   readonly next: WriteInterval;
@@ -88,7 +88,7 @@ export class SegmentFeed {
   readonly #segments: Segment[] = [];
   #number = 1;
   /** Granules that the courier has to copy from the disks for the current segment. */
-  #copied: GranuleMap;
+  #toCopy: GranuleMap;
   /** Granules that could not be compared with the vault, because the VM was writing to them. */
   #deferred: GranuleMap;
   /** The last segment with marks, until a later one is committed. The courier may be reading the disks meanwhile. */
@@ -109,10 +109,10 @@ export class SegmentFeed {
     this.#options = options;
     this.marksDirectory = mkdtempSync(join(options.runDirectory, MARKS_PREFIX));
     const isKnown = newestPoint !== null && changedBlocks.points.includes(newestPoint);
-    this.#copied = changedBlocks.sum();
-    this.#deferred = this.#copied.createEmpty();
+    this.#toCopy = changedBlocks.allMarks();
+    this.#deferred = this.#toCopy.createEmpty();
     if (!isKnown) {
-      this.#copied.markAll();
+      this.#toCopy.markAll();
     }
     this.#interval = changedBlocks.begin(afterEpoch);
     this.#writes = log.begin();
@@ -121,13 +121,13 @@ export class SegmentFeed {
 
   /** Must be called before the write is acknowledged to the guest. */
   writeDisk(epoch: number, disk: number, offset: number, data: Uint8Array): void {
-    if (!this.#writes.isBroken) {
+    if (!this.#writes.isAborted) {
       this.#writes.write(encodeDiskWrite(epoch, disk, offset, data));
     }
   }
 
   zeroDisk(epoch: number, disk: number, offset: number, bytes: number): void {
-    if (!this.#writes.isBroken) {
+    if (!this.#writes.isAborted) {
       this.#writes.write(encodeDiskZero(epoch, disk, offset, bytes));
     }
   }
@@ -137,15 +137,15 @@ export class SegmentFeed {
     const { changedBlocks, log } = this.#options;
     this.isCutRequested = false;
     const { written } = this.#interval;
-    const [number, copied, writes] = [this.#number, this.#copied, this.#writes];
+    const [number, toCopy, writes] = [this.#number, this.#toCopy, this.#writes];
     this.#number += 1;
-    this.#copied = copied.createEmpty();
+    this.#toCopy = toCopy.createEmpty();
     if (number % DEFERRED_EVERY_SEGMENTS === 0) {
-      [this.#copied, this.#deferred] = [this.#deferred, this.#copied];
+      [this.#toCopy, this.#deferred] = [this.#deferred, this.#toCopy];
     }
     this.#interval = changedBlocks.begin(cut.afterEpoch);
     this.#writes = log.begin();
-    const segment = { ...cut, number, written, copied, writes, next: this.#interval, isComplete: false };
+    const segment = { ...cut, number, written, toCopy, writes, next: this.#interval, isComplete: false };
     this.#segments.push(segment);
     this.#discard(this.#segments.splice(0, Math.max(0, this.#segments.length - SEGMENTS_MAX)));
     this.#sendQueue = this.#sendQueue
@@ -156,19 +156,19 @@ export class SegmentFeed {
   }
 
   async #sendCut(segment: Segment): Promise<void> {
-    const { number, atMs, epoch, copied, written, writes, lastOf } = segment;
+    const { number, atMs, epoch, toCopy, written, writes, lastOf } = segment;
     const memory = await segment.memory;
     const log = await writes.end();
     if (log === undefined) {
-      copied.union(written);
+      toCopy.union(written);
     }
-    segment.isComplete = copied.isEmpty;
-    this.#copySegment = copied.isEmpty ? this.#copySegment : number;
+    segment.isComplete = toCopy.isEmpty;
+    this.#copySegment = toCopy.isEmpty ? this.#copySegment : number;
     if (number >= this.#copySegment) {
       // A standby logs a write before it applies it. A copy that is sent after this log must not read older data.
       await this.#options.settle();
     }
-    const marks = copied.isEmpty ? null : await this.#writeMarks(number, copied);
+    const marks = toCopy.isEmpty ? null : await this.#writeMarks(number, toCopy);
     const [freeze, together] = await Promise.all([segment.freeze, segment.together]);
     if (!this.#isClosed) {
       const description = { number, atMs, epoch, log: log ?? null, marks, freeze, together, lastOf, memory };
@@ -220,7 +220,7 @@ export class SegmentFeed {
 
   /** Marks a granule for the courier to copy, with the current segment or with a later one. */
   requestCopy(disk: number, granule: number, when: "now" | "later"): void {
-    (when === "now" ? this.#copied : this.#deferred).mark(disk, granule * GRANULE_BYTES, 1);
+    (when === "now" ? this.#toCopy : this.#deferred).mark(disk, granule * GRANULE_BYTES, 1);
   }
 
   get isLogFilling(): boolean {
@@ -231,27 +231,27 @@ export class SegmentFeed {
    * Call on a new session, which may restart the epoch count. The other side would mistake an earlier segment's epoch
    * for one of this session, and drop marks for writes that the vault does not have.
    */
-  forgetEpochs(): void {
+  resetEpochs(): void {
     this.#firstOfSession = this.#number;
   }
 
   /** The size of the current segment. */
   get backlog(): { readonly logBytes: number; readonly markedBytes: number } {
-    const broken = this.#writes.isBroken ? this.#interval.written.markedBytes : 0;
-    return { logBytes: this.#writes.bytes, markedBytes: this.#copied.markedBytes + broken };
+    const unloggedBytes = this.#writes.isAborted ? this.#interval.written.markedBytes : 0;
+    return { logBytes: this.#writes.bytes, markedBytes: this.#toCopy.markedBytes + unloggedBytes };
   }
 
   /** Bytes that the courier has not yet delivered to the vault. */
   get leftBytes(): number {
     const { logBytes, markedBytes } = this.backlog;
     return this.#segments.reduce(
-      (sum, { writes, copied }) => sum + writes.bytes + copied.markedBytes,
+      (sum, { writes, toCopy }) => sum + writes.bytes + toCopy.markedBytes,
       logBytes + markedBytes,
     );
   }
 
   get isLogBroken(): boolean {
-    return this.#writes.isBroken;
+    return this.#writes.isAborted;
   }
 
   close(): void {

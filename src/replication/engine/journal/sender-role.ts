@@ -17,7 +17,7 @@ export type SenderRole = {
   readonly as: "primary" | "standby";
   readonly tag: "sending" | "offering" | "idle";
   /** True if an offer of this session has timed out. The primary then keeps sending during later offers. */
-  readonly isUnanswered: boolean;
+  readonly hasOfferTimedOut: boolean;
 };
 
 export type SenderRoleEvent =
@@ -31,18 +31,18 @@ export type SenderRoleEvent =
 export const initialSenderRole = (as: SenderRole["as"]): SenderRole => ({
   as,
   tag: as === "primary" ? "sending" : "idle",
-  isUnanswered: false,
+  hasOfferTimedOut: false,
 });
 
 export function stepSenderRole(role: SenderRole, event: SenderRoleEvent): SenderRole {
   switch (event.tag) {
     case "stored": {
-      const isOffer = role.as === "primary" && role.tag === "sending" && event.isAnnounced && !role.isUnanswered;
+      const isOffer = role.as === "primary" && role.tag === "sending" && event.isAnnounced && !role.hasOfferTimedOut;
       return isOffer ? { ...role, tag: "offering" } : role;
     }
     case "peerPointApplied":
-      return { ...role, tag: role.as === "primary" ? "idle" : "sending", isUnanswered: false };
+      return { ...role, tag: role.as === "primary" ? "idle" : "sending", hasOfferTimedOut: false };
     case "timedOut":
-      return role.tag === "offering" ? { ...role, tag: "sending", isUnanswered: true } : role;
+      return role.tag === "offering" ? { ...role, tag: "sending", hasOfferTimedOut: true } : role;
   }
 }

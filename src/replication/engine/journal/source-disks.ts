@@ -2,7 +2,7 @@
 import type { FoundGuest } from "../../core/assignment.ts";
 import type { LoggedDisk } from "../../core/journal/source-port.ts";
 import { areUnmodified } from "../../../platform/linux/file-stamp.ts";
-import type { DiskUse } from "./changed-blocks-file.ts";
+import type { DiskOwnership } from "./changed-blocks-file.ts";
 
 export type SourceDisks = {
   readonly disks: readonly LoggedDisk[];
@@ -19,7 +19,7 @@ export type SourceDisks = {
 export type WrittenRun = { readonly disk: number; readonly offset: number; readonly bytes: number };
 
 /** Calls `mark` for each write that the engine missed. Resolves once it sees writes again; with false if some stay unknown. */
-export type UnseenWriteScan = (mark: (run: WrittenRun) => void) => Promise<boolean>;
+export type UnmirroredWriteScan = (mark: (run: WrittenRun) => void) => Promise<boolean>;
 
 /** Returns a name for a QEMU process that no later QEMU will have. */
 export const qemuIdOf = ({ pid, startTime }: FoundGuest): string => `${pid}/${startTime}`;
@@ -27,7 +27,7 @@ export const qemuIdOf = ({ pid, startTime }: FoundGuest): string => `${pid}/${st
 /**
  * Checks that an earlier engine's marks cover all changes. While no QEMU has the disks, a restore or fsck may modify them.
  */
-export function areMarksComplete(found: DiskUse, { disks, writer, writerBefore, standby }: SourceDisks): boolean {
+export function areMarksComplete(found: DiskOwnership, { disks, writer, writerBefore, standby }: SourceDisks): boolean {
   if (found.writer !== null || writerBefore !== null) {
     return found.writer === writerBefore;
   }

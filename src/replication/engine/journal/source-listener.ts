@@ -128,7 +128,9 @@ export function parseSourceLine(text: string): ToSource | undefined {
   if (tag === "begin" && version === SOURCE_PORT_VERSION && isPointOrNull(newestPoint)) {
     return { tag, version, newestPoint };
   }
-  return parseSegmentResult(message) ?? parseCut(message) ?? parseMemoryMessage(message) ?? parseDiffering(message);
+  return (
+    parseSegmentResult(message) ?? parsePointRequest(message) ?? parseMemoryMessage(message) ?? parseDiffering(message)
+  );
 }
 
 function parseSegmentResult({ tag, piece, point }: Readonly<Record<string, unknown>>): ToSource | undefined {
@@ -144,10 +146,10 @@ function parseDiffering({ tag, disk, granules, repair }: Readonly<Record<string,
     : undefined;
 }
 
-function parseCut(message: Readonly<Record<string, unknown>>): ToSource | undefined {
+function parsePointRequest(message: Readonly<Record<string, unknown>>): ToSource | undefined {
   const { tag, frozenWithinMs, togetherWithinMs, memorySince } = message;
-  const isMemory = memorySince === undefined || isPointOrNull(memorySince);
-  return tag === "cut" && isTimeout(frozenWithinMs) && isTimeout(togetherWithinMs) && isMemory
+  const isMemoryValid = memorySince === undefined || isPointOrNull(memorySince);
+  return tag === "cut" && isTimeout(frozenWithinMs) && isTimeout(togetherWithinMs) && isMemoryValid
     ? { tag, frozenWithinMs, togetherWithinMs, memorySince }
     : undefined;
 }

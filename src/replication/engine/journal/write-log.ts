@@ -108,11 +108,11 @@ export class SegmentLog {
   readonly #path: string;
   readonly #parent: WriteLog;
   #file: FileHandle | undefined;
-  #waiting: Uint8Array[] = [];
-  #waitingBytes = 0;
+  #buffered: Uint8Array[] = [];
+  #bufferedBytes = 0;
   #bytes = 0;
   #writing: Promise<void> | undefined;
-  #isBroken = false;
+  #isAborted = false;
 
   constructor(path: string, parent: WriteLog) {
     this.#path = path;
@@ -120,8 +120,8 @@ export class SegmentLog {
   }
 
   /** True if the log was aborted, so that the segment has to be copied from the disks. */
-  get isBroken(): boolean {
-    return this.#isBroken;
+  get isAborted(): boolean {
+    return this.#isAborted;
   }
 
   get bytes(): number {
@@ -130,16 +130,16 @@ export class SegmentLog {
 
   /** The parts must not change any more. */
   write(parts: FrameParts): void {
-    if (this.#isBroken) {
+    if (this.#isAborted) {
       return;
     }
     const bytes = parts.reduce((sum, part) => sum + part.byteLength, 0);
-    this.#waiting.push(...parts);
-    this.#waitingBytes += bytes;
+    this.#buffered.push(...parts);
+    this.#bufferedBytes += bytes;
     this.#bytes += bytes;
     if (!this.#parent.reserve(bytes)) {
       this.#abort("it is at its limit");
-    } else if (this.#waitingBytes > this.#parent.limits.waitingBytesMax) {
+    } else if (this.#bufferedBytes > this.#parent.limits.waitingBytesMax) {
       this.#abort("its disk is too slow");
     } else {
       this.#writing ??= this.#writeAll();
@@ -158,12 +158,12 @@ export class SegmentLog {
       }
       timeout.abort();
     }
-    return this.#isBroken ? undefined : this.#bytes === 0 ? null : { path: this.#path, bytes: this.#bytes };
+    return this.#isAborted ? undefined : this.#bytes === 0 ? null : { path: this.#path, bytes: this.#bytes };
   }
 
   remove(): void {
-    this.#isBroken = true;
-    this.#waiting = [];
+    this.#isAborted = true;
+    this.#buffered = [];
     this.#parent.reserve(-this.#bytes);
     this.#bytes = 0;
     void this.#parent.request(async () => {
@@ -174,7 +174,7 @@ export class SegmentLog {
   }
 
   #abort(why: string): void {
-    if (!this.#isBroken) {
+    if (!this.#isAborted) {
       this.#parent.reportAborted(why);
       this.remove();
     }
@@ -184,7 +184,7 @@ export class SegmentLog {
     for (let batch = this.#takeBatch(); batch.length > 0; batch = this.#takeBatch()) {
       const bytes = batch.reduce((sum, part) => sum + part.byteLength, 0);
       const isWritten = await this.#parent.request(() => this.#append(batch, bytes));
-      this.#waitingBytes -= bytes;
+      this.#bufferedBytes -= bytes;
       if (isWritten !== true) {
         this.#abort("its disk failed");
       }
@@ -196,17 +196,17 @@ export class SegmentLog {
     let bytes = 0;
     let count = 0;
     for (; count < PARTS_MAX && bytes < BATCH_BYTES_MAX; count += 1) {
-      const part = this.#waiting[count];
+      const part = this.#buffered[count];
       if (part === undefined) {
         break;
       }
       bytes += part.byteLength;
     }
-    return this.#waiting.splice(0, count);
+    return this.#buffered.splice(0, count);
   }
 
   async #append(parts: readonly Uint8Array[], bytes: number): Promise<boolean> {
-    if (this.#isBroken) {
+    if (this.#isAborted) {
       return true;
     }
     this.#file ??= await open(this.#path, "w", 0o600);

@@ -101,7 +101,7 @@ export class CheckpointLoop {
   #ahead: CopyAhead | undefined;
   #isCopyingAhead = false;
   #aheadDone: Promise<void> = Promise.resolve();
-  #throttled = false;
+  #isThrottled = false;
   readonly #timer = new PreciseTimer(() => this.schedule());
   #startedAtMs = 0;
   #resumedAtMs = 0;
@@ -129,7 +129,7 @@ export class CheckpointLoop {
   }
 
   get isThrottled(): boolean {
-    return this.#throttled;
+    return this.#isThrottled;
   }
 
   /** When the oldest unacknowledged checkpoint was captured. */
@@ -173,11 +173,11 @@ export class CheckpointLoop {
     const { outputSinceMs } = this.#guest.shim.gate;
     const isBusy = outputSinceMs !== undefined && this.#guest.isBusy();
     const since = { startedAtMs: this.#startedAtMs, resumedAtMs: this.#resumedAtMs, outputSinceMs };
-    const moment = { ...since, isBusy, linkFreeAtMs: this.#sender.freeAtMs };
+    const pacingInput = { ...since, isBusy, linkFreeAtMs: this.#sender.freeAtMs };
     const dueMs =
       this.#isFinalRequested || this.#isExpedited
         ? 0
-        : planCapture(this.#pacing, moment, this.#options.contract()) - nowMs;
+        : planCapture(this.#pacing, pacingInput, this.#options.contract()) - nowMs;
     if (dueMs < DUE_NOW_MS) {
       this.#timer.disarm();
       this.#capture();
@@ -193,7 +193,7 @@ export class CheckpointLoop {
       return false;
     }
     // While an epoch is sent in chunks, another one would only repeat its pages.
-    const isLimitedToOne = this.#throttled || (this.#sender.share !== undefined && this.#options.shipper.isSending);
+    const isLimitedToOne = this.#isThrottled || (this.#sender.share !== undefined && this.#options.shipper.isSending);
     return this.#isFinalRequested || this.#inFlight.length < (isLimitedToOne ? 1 : EPOCHS_IN_FLIGHT);
   }
 
@@ -243,7 +243,7 @@ export class CheckpointLoop {
         return;
       }
       this.#recordPhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
-      if (this.#mayHaveOtherDevices(slot.state, stateBytes) && !(await this.#options.events.verifyDevices())) {
+      if (this.#mayDevicesHaveChanged(slot.state, stateBytes) && !(await this.#options.events.verifyDevices())) {
         throw new Error("the VM's devices have changed");
       }
       this.#isCapturing = false;
@@ -257,7 +257,7 @@ export class CheckpointLoop {
   }
 
   /** Checks whether a checkpoint suggests that the devices have changed; always true for the first of a session. */
-  #mayHaveOtherDevices(state: Buffer, stateBytes: number): boolean {
+  #mayDevicesHaveChanged(state: Buffer, stateBytes: number): boolean {
     const lastSection = readLastSection(state, stateBytes);
     const { mappingsCount } = this.#guest.shim;
     const isSame = lastSection === this.#lastSection && mappingsCount === this.#mappingsCount;
@@ -391,7 +391,7 @@ export class CheckpointLoop {
   #decideThrottle(): void {
     const { recentAddedLatency } = this.#stats;
     if (recentAddedLatency.count % 32 === 0) {
-      this.#throttled = recentAddedLatency.quantile(0.9) > this.#options.contract().maxAddedLatencyMs;
+      this.#isThrottled = recentAddedLatency.quantile(0.9) > this.#options.contract().maxAddedLatencyMs;
     }
   }
 
@@ -464,12 +464,12 @@ export class CheckpointLoop {
   #recordPhases(
     phases: { readonly stopMs: number; readonly saveMs: number; readonly pauseMs: number },
     epoch: Epoch,
-    seen: { readonly intervalMs: number; readonly packetCount: number },
+    observed: { readonly intervalMs: number; readonly packetCount: number },
   ): void {
     this.#stats.addPhase("pause", phases.pauseMs);
     this.#stats.addPhase("stop", phases.stopMs);
     this.#stats.addPhase("deviceState", phases.saveMs);
-    const sample = { pauseMs: phases.pauseMs, pageCount: epoch.runs.pageCount, ...seen };
+    const sample = { pauseMs: phases.pauseMs, pageCount: epoch.runs.pageCount, ...observed };
     this.#pacing = observeEpoch(this.#pacing, sample, this.#options.contract());
   }
 }

@@ -26,7 +26,7 @@ export class CheckpointMeter {
   readonly #addedLatency = new SampleWindow(WINDOW);
   /** Added latency of about the last second, for comparison with the latency limit. */
   readonly recentAddedLatency = new SampleWindow(128);
-  readonly #recent: number[] = [];
+  readonly #recentTimesMs: number[] = [];
   readonly #record: RecordSample | undefined;
   #count = 0;
   #dirtyPagesCount = 0;
@@ -48,7 +48,7 @@ export class CheckpointMeter {
     this.#dirtyPagesCount += pageCount;
     this.#dirtyPages.add(pageCount);
     this.#record?.("dirtyPages", pageCount);
-    this.#recent.push(nowMs);
+    this.#recentTimesMs.push(nowMs);
     this.#pruneRecent(nowMs);
   }
 
@@ -59,7 +59,7 @@ export class CheckpointMeter {
   }
 
   addedLatency(): DurationStats {
-    return durations(this.#addedLatency);
+    return toDurationStats(this.#addedLatency);
   }
 
   checkpoint(nowMs: number): CheckpointStats {
@@ -67,11 +67,11 @@ export class CheckpointMeter {
     const dirty = this.#dirtyPages.stats();
     return {
       count: this.#count,
-      perSecond: (this.#recent.length * 1000) / RATE_WINDOW_MS,
+      perSecond: (this.#recentTimesMs.length * 1000) / RATE_WINDOW_MS,
       phases: Object.fromEntries(
         PHASES.flatMap((phase) => {
           const window = this.#phases.get(phase);
-          return window === undefined || window.count === 0 ? [] : [[phase, durations(window)] as const];
+          return window === undefined || window.count === 0 ? [] : [[phase, toDurationStats(window)] as const];
         }),
       ),
       dirtyPagesP50: dirty.p50,
@@ -97,19 +97,22 @@ export class CheckpointMeter {
   }
 
   #pruneRecent(nowMs: number): void {
-    let old = 0;
-    while (old < this.#recent.length && (this.#recent[old] ?? nowMs) < nowMs - RATE_WINDOW_MS) {
-      old += 1;
+    let expiredCount = 0;
+    while (
+      expiredCount < this.#recentTimesMs.length &&
+      (this.#recentTimesMs[expiredCount] ?? nowMs) < nowMs - RATE_WINDOW_MS
+    ) {
+      expiredCount += 1;
     }
-    if (old > 0) {
-      this.#recent.splice(0, old);
+    if (expiredCount > 0) {
+      this.#recentTimesMs.splice(0, expiredCount);
     }
   }
 }
 
 const totalOf = ({ count, sum }: SampleWindow): TimeTotal => ({ count, ms: sum });
 
-function durations(window: SampleWindow): DurationStats {
+function toDurationStats(window: SampleWindow): DurationStats {
   const { p50, p99, max, sum, count } = window.stats();
   return { p50Ms: p50, p99Ms: p99, maxMs: max, sumMs: sum, count };
 }

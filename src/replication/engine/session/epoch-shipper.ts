@@ -41,10 +41,10 @@ export type CapturedEpoch = {
   readonly ahead: { readonly pageCount: number } | undefined;
 };
 
-type ShipOrder = { readonly epoch: CapturedEpoch; readonly stateBytes: number };
+type ShipRequest = { readonly epoch: CapturedEpoch; readonly stateBytes: number };
 
 /** The number of an epoch's frames that are already sent, and the start time. */
-type Sent = { readonly startedMs: number; readonly sentCount: number };
+type SendProgress = { readonly startedMs: number; readonly sentCount: number };
 
 export class EpochShipper {
   readonly #sender: FrameSender;
@@ -53,7 +53,7 @@ export class EpochShipper {
   readonly #sentPages = new SentPages();
   readonly #sentState = new SentState();
   #compression = startCompression();
-  #newest = 0;
+  #newestEpoch = 0;
   /** Set while an epoch is being compressed or sent in chunks. Later epochs queue behind it to stay in order. */
   #shipping: Promise<void> | undefined;
 
@@ -77,17 +77,17 @@ export class EpochShipper {
   /** `stateBytes`: how much of the slot's state is device state. */
   ship(epoch: CapturedEpoch, stateBytes: number): void {
     const { slot } = epoch;
-    const order = { epoch, stateBytes };
-    this.#newest = epoch.epoch;
-    this.#sortPages(epoch);
+    const request = { epoch, stateBytes };
+    this.#newestEpoch = epoch.epoch;
+    this.#classifyPages(epoch);
     const { compress, state } = planPages(this.#compression, slot.full.pageCount * PAGE_BYTES);
     this.#compression = state;
     if (compress || this.#shipping !== undefined || this.#mustSendInChunks(slot)) {
-      const rest = this.#encodeDeltasAndState(order);
-      this.#shipping = (this.#shipping ?? Promise.resolve()).then(() => this.#shipQueued(order, rest, compress));
+      const rest = this.#encodeDeltasAndState(request);
+      this.#shipping = (this.#shipping ?? Promise.resolve()).then(() => this.#shipQueued(request, rest, compress));
     } else {
       const pages = encodeFullPages(epoch.epoch, slot, PAGES_PER_FRAME_MAX);
-      this.#sendEpoch(order, [...pages, ...this.#encodeDeltasAndState(order)]);
+      this.#sendEpoch(request, [...pages, ...this.#encodeDeltasAndState(request)]);
     }
   }
 
@@ -104,7 +104,7 @@ export class EpochShipper {
   }
 
   /** Sorts an epoch's pages into deltas, where the standby has an older version, and full pages. */
-  #sortPages({ runs, slot }: CapturedEpoch): void {
+  #classifyPages({ runs, slot }: CapturedEpoch): void {
     if (runs.pageCount <= PAGES_PER_FRAME_MAX) {
       this.#sentPages.sort(runs, slot.pages, slot.deltas, slot.full);
       return;
@@ -118,7 +118,7 @@ export class EpochShipper {
   /**
    * Encodes the page deltas and the device state. Deltas must be made in the order of epochs, whenever they are sent.
    */
-  #encodeDeltasAndState({ epoch: { epoch, slot }, stateBytes }: ShipOrder): FrameParts[] {
+  #encodeDeltasAndState({ epoch: { epoch, slot }, stateBytes }: ShipRequest): FrameParts[] {
     const frames: FrameParts[] = [];
     const { deltas, state } = slot;
     frames.push(...encodeChangedPages(epoch, deltas, this.#pagesPerChunk));
@@ -132,10 +132,10 @@ export class EpochShipper {
     return frames;
   }
 
-  async #shipQueued(order: ShipOrder, rest: readonly FrameParts[], compress: boolean): Promise<void> {
-    const { epoch } = order;
+  async #shipQueued(request: ShipRequest, rest: readonly FrameParts[], compress: boolean): Promise<void> {
+    const { epoch } = request;
     const pages = compress
-      ? await this.#compressPages(order)
+      ? await this.#compressPages(request)
       : encodeFullPages(epoch.epoch, epoch.slot, this.#pagesPerChunk);
     const frames = [...pages, ...rest];
     const startedMs = monotonicMs();
@@ -143,14 +143,14 @@ export class EpochShipper {
     if (isChunked) {
       await this.#sender.sendChunks(epoch.epoch, frames, startedMs);
     }
-    this.#sendEpoch(order, frames, { startedMs, sentCount: isChunked ? frames.length : 0 });
-    if (epoch.epoch === this.#newest) {
+    this.#sendEpoch(request, frames, { startedMs, sentCount: isChunked ? frames.length : 0 });
+    if (epoch.epoch === this.#newestEpoch) {
       this.#shipping = undefined; // No later epoch is queued.
       this.#onIdle();
     }
   }
 
-  async #compressPages({ epoch: { epoch, slot } }: ShipOrder): Promise<readonly FrameParts[]> {
+  async #compressPages({ epoch: { epoch, slot } }: ShipRequest): Promise<readonly FrameParts[]> {
     const startedMs = monotonicMs();
     const frames: FrameParts[] = [];
     let rawBytes = 0;
@@ -169,10 +169,10 @@ export class EpochShipper {
   }
 
   #sendEpoch(
-    { epoch, stateBytes }: ShipOrder,
+    { epoch, stateBytes }: ShipRequest,
     frames: readonly FrameParts[],
     // The time starts only here, because the link's rate must not include comparing and compressing.
-    { startedMs, sentCount }: Sent = { startedMs: monotonicMs(), sentCount: 0 },
+    { startedMs, sentCount }: SendProgress = { startedMs: monotonicMs(), sentCount: 0 },
   ): void {
     const frameBytes = frames.reduce((sum, parts) => sum + payloadBytesOf(parts), 0);
     const totals = {

@@ -47,7 +47,7 @@ export class EpochSlots {
     const isTooLarge = slot.pages.length > Math.max(PAGES_BYTES_RETAINED, 2 * HEADROOM * neededBytes);
     if (slot.pages.length < Math.max(PAGES_BYTES_MIN, HEADROOM_MIN * neededBytes) || isTooLarge) {
       slot.pages = Buffer.allocUnsafeSlow(Math.max(PAGES_BYTES_MIN, Math.ceil(HEADROOM * neededBytes)));
-      touch(slot.pages.subarray(0, HEADROOM_MIN * neededBytes));
+      prefault(slot.pages.subarray(0, HEADROOM_MIN * neededBytes));
     }
     return slot;
   }
@@ -64,7 +64,7 @@ export function reservePages(slot: Slot, pageCount: number): void {
   }
 }
 
-function touch(memory: Buffer): void {
+function prefault(memory: Buffer): void {
   for (let at = 0; at < memory.length; at += PAGE_BYTES) {
     memory[at] = 0;
   }

@@ -223,21 +223,21 @@ export class FirstCopy implements PageStream, DiskCopies {
   async #beginFullCopy(): Promise<void> {
     const { guest, missingPages, onCounted } = this.#options;
     const { memory } = guest;
-    const isOver = (): boolean => this.#ended;
+    const hasEnded = (): boolean => this.#ended;
     missingPages.addRun(0, memory.pageCount); // All pages count as missing until the populated ones are listed.
     await memory.startTrackingAsync();
-    if (isOver()) {
+    if (hasEnded()) {
       return;
     }
     const populated = new PageRuns();
-    await runCooperatively(memory.listPopulated(populated), isOver);
-    if (isOver()) {
+    await runCooperatively(memory.listPopulated(populated), hasEnded);
+    if (hasEnded()) {
       return; // `missingPages` belongs to the next session by now.
     }
     missingPages.clear();
     missingPages.add(populated);
     onCounted();
-    await runCooperatively(this.#sendUntouched(populated), isOver);
+    await runCooperatively(this.#sendUntouched(populated), hasEnded);
   }
 
   *#sendUntouched(populated: PageRuns): Steps {

@@ -140,8 +140,8 @@ export class FrameSender {
    * Counts a disk write. Writes may use the whole share, but only half of it while memory or a copy is sent too, so
    * that neither starves the other.
    */
-  recordWrite(bytes: number, isBesideBulk: boolean): void {
-    const share = this.#share === undefined || !isBesideBulk ? this.#share : this.#share / 2;
+  recordWrite(bytes: number, isBulkActive: boolean): void {
+    const share = this.#share === undefined || !isBulkActive ? this.#share : this.#share / 2;
     this.#writePace = chargeLinkPace(this.#writePace, bytes, share, monotonicMs());
   }
 

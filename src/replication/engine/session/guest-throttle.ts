@@ -47,7 +47,7 @@ export class GuestThrottle {
   readonly #options: ThrottleOptions;
   /** Receives the device state that each stop captures, which is never read. */
   #state: Buffer | undefined;
-  #last: Promise<unknown> = Promise.resolve();
+  #lastStop: Promise<unknown> = Promise.resolve();
   #pausedMs = 0;
   #stoppedAtMs: number | undefined;
   #slowdown = 0;
@@ -120,8 +120,8 @@ export class GuestThrottle {
 
   /** Stops the guest after all earlier stops have ended, and returns how long it was paused. */
   #stop(holdMs: number): Promise<number> {
-    const stopped = this.#last.then(() => this.#stopNow(holdMs));
-    this.#last = stopped.catch(() => undefined);
+    const stopped = this.#lastStop.then(() => this.#stopNow(holdMs));
+    this.#lastStop = stopped.catch(() => undefined);
     return stopped;
   }
 

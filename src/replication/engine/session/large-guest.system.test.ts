@@ -32,14 +32,14 @@ class Work {
     next();
   }
 
-  note(): void {
+  record(): void {
     this.#inTurn += 1;
     this.mostInTurn = Math.max(this.mostInTurn, this.#inTurn);
   }
 
   *count(steps: Steps): Steps {
     do {
-      this.note();
+      this.record();
       this.steps += 1;
       yield;
     } while (steps.next().done !== true);
@@ -87,11 +87,11 @@ class SparseMemory {
       listPopulated: (runs) => work.count(memory.listPopulated(runs)),
       applyZeros: (runs) => work.count(memory.applyZeros(runs)),
       readBulk: (runs, target) => {
-        work.note();
+        work.record();
         return memory.readBulk(runs, target);
       },
       writeBulk: (runs, source) => {
-        work.note();
+        work.record();
         memory.writeBulk(runs, source);
       },
       read: (runs, target) => memory.read(runs, target),

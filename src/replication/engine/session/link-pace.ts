@@ -88,12 +88,12 @@ export function recordLinkUsage(
   if (bytesPerSecond === undefined) {
     return initialLinkUsage;
   }
-  const now = { ...usage, bytes: usage.bytes + bytes, hasWaited: usage.hasWaited || hasWaited };
-  const lastedMs = nowMs - usage.sinceMs;
-  if (lastedMs < USE_WINDOW_MS) {
-    return now;
+  const updated = { ...usage, bytes: usage.bytes + bytes, hasWaited: usage.hasWaited || hasWaited };
+  const elapsedMs = nowMs - usage.sinceMs;
+  if (elapsedMs < USE_WINDOW_MS) {
+    return updated;
   }
-  const isLimited = now.hasWaited && now.bytes >= (SATURATION_RATIO * bytesPerSecond * lastedMs) / 1000;
+  const isLimited = updated.hasWaited && updated.bytes >= (SATURATION_RATIO * bytesPerSecond * elapsedMs) / 1000;
   return { sinceMs: nowMs, bytes: 0, hasWaited: false, limitedAtMs: isLimited ? nowMs : usage.limitedAtMs };
 }
 

@@ -9,7 +9,7 @@ import { encodeMessage, type Frame } from "../../core/frames.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
 import type { Message } from "../../core/messages.ts";
 import { downgradeMessage } from "../../core/revision.ts";
-import type { LostBy } from "../../core/side-state.ts";
+import type { LinkLossCause } from "../../core/side-state.ts";
 import type { ClosedReason, FrameConnection } from "../../../platform/net/frame-connection.ts";
 import type { NetFailure } from "../../../platform/net/net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
@@ -24,7 +24,7 @@ export type LinksOptions = {
   readonly peerNode: string;
   readonly credentials: TlsCredentials;
   readonly onUp: (link: string) => void;
-  readonly onDown: (link: string, by: LostBy) => void;
+  readonly onDown: (link: string, by: LinkLossCause) => void;
   /** The peer is known to have been alive after `sinceMs`. */
   readonly onEchoed: (sinceMs: number) => void;
   readonly onMessage: (link: string, message: Message) => void;
@@ -41,7 +41,7 @@ export class Links {
   peerRevision: number | undefined;
   readonly #options: LinksOptions;
   readonly #connections = new Map<string, FrameConnection<Frame>>();
-  #as: "dial" | "listen" | undefined;
+  #mode: "dial" | "listen" | undefined;
   #dialer: PeerDialer<Frame> | undefined;
   #listener: Promise<PeerListener> | undefined;
   readonly #heartbeats: Heartbeats;
@@ -68,14 +68,14 @@ export class Links {
     this.#heartbeats.setLimits(limits);
   }
 
-  open(as: "dial" | "listen"): void {
-    if (this.#as === as) {
+  open(mode: "dial" | "listen"): void {
+    if (this.#mode === mode) {
       return;
     }
     this.#closeAll();
-    this.#as = as;
+    this.#mode = mode;
     const options = this.#peerOptions();
-    if (as === "dial") {
+    if (mode === "dial") {
       this.#dialer = new PeerDialer(options);
       return;
     }
@@ -84,9 +84,9 @@ export class Links {
       // The address may not exist yet, or the previous engine may still hold the port.
       this.#options.onProblem(undefined, error as NetFailure);
       setTimeout(() => {
-        if (this.#as === as) {
-          this.#as = undefined;
-          this.open(as);
+        if (this.#mode === mode) {
+          this.#mode = undefined;
+          this.open(mode);
         }
       }, 250).unref();
     });
@@ -145,7 +145,7 @@ export class Links {
   }
 
   #closeAll(): void {
-    this.#as = undefined;
+    this.#mode = undefined;
     this.#dialer?.close();
     this.#dialer = undefined;
     void this.#listener?.then((listener) => listener.close()).catch(() => undefined);
@@ -208,7 +208,7 @@ export class Links {
     }
   }
 
-  #detach(link: string, connection: FrameConnection<Frame>, by: LostBy): void {
+  #detach(link: string, connection: FrameConnection<Frame>, by: LinkLossCause): void {
     if (this.#connections.get(link) !== connection) {
       return;
     }
@@ -219,7 +219,7 @@ export class Links {
 }
 
 /** A reset or a close comes from a live host: its process is gone or it closed the link. Anything else is silence. */
-function lostBy(reason: ClosedReason): LostBy {
+function lostBy(reason: ClosedReason): LinkLossCause {
   if (reason.tag !== "failed") {
     return "closed";
   }

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { observeEpoch, type PacingInput, type PacingState, planCapture, startPacing } from "./pacing.ts";
 
 const limits = { minIntervalMs: 5, maxIntervalMs: 1000, maxAddedLatencyMs: 50 };
-const calm: PacingState = { pauseMs: 2, packetsPerEpoch: 1, silentIntervalMs: 800 };
+const baseline: PacingState = { pauseMs: 2, packetsPerEpoch: 1, silentIntervalMs: 800 };
 /** Started at 100, resumed at 102, and has just sent something. */
 const moment: PacingInput = {
   startedAtMs: 100,
@@ -63,12 +63,12 @@ test.each<{
   { when: "a guest's share of the links is used up for very long", moment: { linkFreeAtMs: 60_000 }, dueMs: 10_100 },
 ])("$when: due at $dueMs", ({ state, moment: change, bound = 50, dueMs }) => {
   const bounded = { ...limits, maxAddedLatencyMs: bound };
-  expect(planCapture({ ...calm, ...state }, { ...moment, ...change }, bounded)).toBeCloseTo(dueMs);
+  expect(planCapture({ ...baseline, ...state }, { ...moment, ...change }, bounded)).toBeCloseTo(dueMs);
 });
 
 test("a guest that dirties much is checkpointed more often, one that falls silent ever more rarely", () => {
   const loud = { pauseMs: 5, packetCount: 0, pageCount: 40_000, intervalMs: 100 };
-  let state = observeEpoch({ ...calm, silentIntervalMs: 100 }, loud, limits);
+  let state = observeEpoch({ ...baseline, silentIntervalMs: 100 }, loud, limits);
   expect(state.silentIntervalMs).toBeLessThan(11);
   for (let epoch = 0; epoch < 20; epoch += 1) {
     state = observeEpoch(

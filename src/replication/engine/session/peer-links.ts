@@ -40,14 +40,14 @@ export type DialTiming = {
 };
 
 export const DIAL_TIMING: DialTiming = { firstPauseMs: 50, lastPauseMs: 1_000, attemptTimeoutMs: 1_000 };
-const SETTLED_AFTER_MS = 1_000;
+const STABLE_AFTER_MS = 1_000;
 const LISTEN_LIMITS: Partial<ListenLimits> = { handshakesMax: 16, connectionsMax: 16, connectionsPerPeerMax: 8 };
 
 /**
- * Returns the backoff before a link is redialled. `livedMs` is the lifetime of its connection, or 0 if it never connected.
+ * Returns the backoff before a link is redialled. `lifetimeMs` is the lifetime of its connection, or 0 if it never connected.
  */
-export function planPauseMs(beforeMs: number, livedMs: number, { firstPauseMs, lastPauseMs }: DialTiming): number {
-  return livedMs >= SETTLED_AFTER_MS ? firstPauseMs : Math.min(beforeMs * 2, lastPauseMs);
+export function planPauseMs(previousMs: number, lifetimeMs: number, { firstPauseMs, lastPauseMs }: DialTiming): number {
+  return lifetimeMs >= STABLE_AFTER_MS ? firstPauseMs : Math.min(previousMs * 2, lastPauseMs);
 }
 
 /** Dials every link until closed. */

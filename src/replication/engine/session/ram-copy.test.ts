@@ -45,7 +45,7 @@ class FakePair implements CopiedMemory, PageStream, CopiedGuest {
     },
   };
 
-  live(workload: Workload): void {
+  setWorkload(workload: Workload): void {
     this.#workload = workload;
   }
 
@@ -127,7 +127,7 @@ class FakePair implements CopiedMemory, PageStream, CopiedGuest {
 
   /** The first epoch: the guest is paused and its disks are drained. Returns how many pages it had to copy. */
   captureFirst(): number {
-    this.live({ writesPerMs: 0, busyPages: 1 });
+    this.setWorkload({ writesPerMs: 0, busyPages: 1 });
     this.onScan = () => undefined;
     this.#fill(Infinity);
     const runs = new PageRuns();
@@ -177,7 +177,7 @@ test.each(["protect", "move", "epoch"] as const)(
   "a copy continues at once when its first round was too small to tell how fast the standby is: %s",
   async (purpose) => {
     const pair = new FakePair();
-    pair.live({ writesPerMs: 5, busyPages: PAGES });
+    pair.setWorkload({ writesPerMs: 5, busyPages: PAGES });
     pair.slowdownMax = 0.5;
     const copy = pair.copy(purpose);
     pair.missingPages.deleteRun(300, PAGES - 300);
@@ -190,7 +190,7 @@ test.each(["protect", "move", "epoch"] as const)(
 
 test("a guest that writes faster than the standby receives is throttled until little is left", async () => {
   const pair = new FakePair();
-  pair.live({ writesPerMs: 100, busyPages: PAGES });
+  pair.setWorkload({ writesPerMs: 100, busyPages: PAGES });
   pair.slowdownMax = 0.9;
   await pair.copy().run(() => true);
   expect(pair.slowdown).toBeGreaterThan(0.5);
@@ -201,21 +201,21 @@ test("a guest that writes faster than the standby receives is throttled until li
 
 test("a guest that writes far too much is reported within a minute and not throttled; it is copied once it writes less", async () => {
   const pair = new FakePair();
-  pair.live({ writesPerMs: 100, busyPages: PAGES });
+  pair.setWorkload({ writesPerMs: 100, busyPages: PAGES });
   pair.slowdownMax = 0.2;
   const copy = pair.copy();
-  let strain: CopyLoad | undefined;
+  let load: CopyLoad | undefined;
   pair.onTime = () => {
-    if (strain === undefined && pair.nowMs > 60_000) {
-      strain = copy.load;
-      pair.live({ writesPerMs: 1, busyPages: PAGES });
+    if (load === undefined && pair.nowMs > 60_000) {
+      load = copy.load;
+      pair.setWorkload({ writesPerMs: 1, busyPages: PAGES });
     }
   };
   await copy.run(() => true);
-  expect(strain).toMatchObject({ isDiverging: true, slowdown: 0 });
-  expect(strain?.writesPerMs).toBeCloseTo(100, -1);
-  expect(strain?.sendsPerMs).toBeGreaterThan(LINK_PAGES_PER_MS / 2);
-  expect(strain?.sendsPerMs).toBeLessThanOrEqual(LINK_PAGES_PER_MS);
+  expect(load).toMatchObject({ isDiverging: true, slowdown: 0 });
+  expect(load?.writesPerMs).toBeCloseTo(100, -1);
+  expect(load?.sendsPerMs).toBeGreaterThan(LINK_PAGES_PER_MS / 2);
+  expect(load?.sendsPerMs).toBeLessThanOrEqual(LINK_PAGES_PER_MS);
   expect(copy.load?.isDiverging).toBe(false);
   expect(pair.nowMs).toBeLessThan(75_000);
   expect(pair.pausedMs / pair.nowMs).toBeLessThan(0.02);
@@ -225,7 +225,7 @@ test("a guest that writes far too much is reported within a minute and not throt
 
 test("a long copy that cannot converge is detected before its end, even while disks are copied", async () => {
   const pair = new FakePair();
-  pair.live({ writesPerMs: 100, busyPages: PAGES });
+  pair.setWorkload({ writesPerMs: 100, busyPages: PAGES });
   const copy = pair.copy();
   let reportedAtMs = Infinity;
   pair.onTime = () => {
@@ -240,7 +240,7 @@ test("a long copy that cannot converge is detected before its end, even while di
 
 test("the remainder of a switchover is small enough to be sent quickly", async () => {
   const pair = new FakePair();
-  pair.live({ writesPerMs: 20, busyPages: PAGES });
+  pair.setWorkload({ writesPerMs: 20, busyPages: PAGES });
   pair.slowdownMax = 0.9;
   await pair.copy("move").run(() => true);
   expect(pair.captureFirst()).toBeLessThanOrEqual(100 * LINK_PAGES_PER_MS);
@@ -249,7 +249,7 @@ test("the remainder of a switchover is small enough to be sent quickly", async (
 
 test("the remainder includes concurrent writes, so a stalled copy does not appear nearly done", async () => {
   const pair = new FakePair();
-  pair.live({ writesPerMs: 100, busyPages: PAGES / 2 });
+  pair.setWorkload({ writesPerMs: 100, busyPages: PAGES / 2 });
   const copy = pair.copy();
   const left: number[] = [];
   pair.onTime = () => {

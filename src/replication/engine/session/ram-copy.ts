@@ -84,7 +84,7 @@ const STEP_MS = 20;
 const LINK_DRAIN_TIMEOUT_MS = 1_000;
 const LINK_POLL_MS = 2;
 /** Fewer pages than this are too few to measure how fast they were sent. */
-const RATED_PAGES_MIN = 2_048;
+const RATE_SAMPLE_PAGES_MIN = 2_048;
 /** The share of the link that memory gets while disks are copied too. */
 const MEMORY_SHARE = 0.5;
 
@@ -104,7 +104,7 @@ export class RamCopy {
   #sampledAtMs = 0;
   #scannedAtMs = 0;
   /** The most pages written between two scans. It caps the estimate, because the guest probably rewrites the same pages. */
-  #busyPages = 0;
+  #workingSetPages = 0;
   #seemedDiverging = false;
   #isDiverging = false;
   /** Number of times that the copy had to wait for the guest. */
@@ -159,7 +159,7 @@ export class RamCopy {
   /** The pages that the standby lacks, plus an estimate of those written since the last scan. */
   get leftPages(): number {
     const ranMs = (this.#clock.now() - this.#scannedAtMs) * (1 - this.#guest.slowdown);
-    return this.#missingPages.size() + Math.round(Math.min(this.#busyPages, this.#rates.writesPerMs * ranMs));
+    return this.#missingPages.size() + Math.round(Math.min(this.#workingSetPages, this.#rates.writesPerMs * ranMs));
   }
 
   /**
@@ -232,8 +232,8 @@ export class RamCopy {
     for (let waitedMs = 0; !this.#stopped && waitedMs < TRY_AGAIN_MS; waitedMs = this.#clock.now() - fromMs) {
       await this.#pause(RESAMPLE_MS);
       await this.#sampleWriteRate();
-      const isWorthATry = waitedMs >= trialMs && fitsTrialRound(this.#missingPages.size(), this.#rates);
-      if (isWorthATry || !cannotConverge(this.#rates, this.#slowdownMax())) {
+      const shouldRetry = waitedMs >= trialMs && fitsTrialRound(this.#missingPages.size(), this.#rates);
+      if (shouldRetry || !cannotConverge(this.#rates, this.#slowdownMax())) {
         return;
       }
     }
@@ -288,7 +288,7 @@ export class RamCopy {
     }
     this.#missingPages.add(this.#scanned);
     this.#scannedAtMs = this.#clock.now();
-    this.#busyPages = Math.max(this.#busyPages, this.#scanned.pageCount);
+    this.#workingSetPages = Math.max(this.#workingSetPages, this.#scanned.pageCount);
     return this.#scanned.pageCount;
   }
 
@@ -336,7 +336,7 @@ export class RamCopy {
   }
 
   #recordSent(pageCount: number, ms: number): void {
-    if (pageCount >= RATED_PAGES_MIN) {
+    if (pageCount >= RATE_SAMPLE_PAGES_MIN) {
       this.#rates = { ...this.#rates, sendsPerMs: pageCount / Math.max(1, ms) };
     }
   }

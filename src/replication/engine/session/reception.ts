@@ -199,7 +199,7 @@ export class Reception {
         return;
       case "diskHashesWanted":
         void this.#hashes.send(frame.disk).catch((error: unknown) => {
-          this.#fail(this.#disks[frame.disk]?.readFailed(error) ?? error);
+          this.#fail(this.#disks[frame.disk]?.recordReadError(error) ?? error);
         });
         return;
       default:

@@ -264,7 +264,7 @@ export class Replication implements DiskStream {
 
   /** When the oldest unacknowledged epoch was captured, or its batch of writes started; undefined if there is none. */
   get oldestUnacknowledgedMs(): number | undefined {
-    return this.#checkpoints.oldestCapturedAtMs ?? this.#writes.oldestMs;
+    return this.#checkpoints.oldestCapturedAtMs ?? this.#writes.oldestStartedAtMs;
   }
 
   /** The time since which the oldest acknowledgement has been outstanding, excluding the time to send its epoch. */

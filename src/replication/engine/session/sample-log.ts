@@ -20,15 +20,15 @@ export function openSampleLog(guest: string, node: string): RecordSample | undef
   }
   mkdirSync(directory, { recursive: true });
   const path = join(directory, `${guest}-${node}.samples`);
-  let waiting = "";
+  let buffered = "";
   setInterval(() => {
-    const lines = waiting;
-    waiting = "";
+    const lines = buffered;
+    buffered = "";
     if (lines !== "") {
       appendFile(path, lines, () => undefined); // A benchmark that finds no samples says so.
     }
   }, WRITE_EVERY_MS).unref();
   return (name, value) => {
-    waiting += `${Date.now()} ${name} ${value.toFixed(4)}\n`;
+    buffered += `${Date.now()} ${name} ${value.toFixed(4)}\n`;
   };
 }

@@ -33,12 +33,12 @@ export class SentFrames {
 
   /** Sends the frames from epoch `from` on once more, and returns them. */
   resend(connection: EpochTransport, from: number): readonly SentFrame[] {
-    const again = this.#frames.filter(({ epoch }) => epoch >= from);
-    for (const retained of again) {
+    const resent = this.#frames.filter(({ epoch }) => epoch >= from);
+    for (const retained of resent) {
       retained.sentAtMs = undefined;
       transmit(connection, retained);
     }
-    return again;
+    return resent;
   }
 
   acknowledge(throughEpoch: number): void {

@@ -198,16 +198,16 @@ function collectChanges(
 }
 
 /** Unrolled and by 64 bits, which V8 compares without allocating: half the time of a loop over 32-bit words. */
-function isSameBlock(one: BigInt64Array, at: number, other: BigInt64Array, otherAt: number): boolean {
+function isSameBlock(left: BigInt64Array, at: number, right: BigInt64Array, rightAt: number): boolean {
   return (
-    one[at] === other[otherAt] &&
-    one[at + 1] === other[otherAt + 1] &&
-    one[at + 2] === other[otherAt + 2] &&
-    one[at + 3] === other[otherAt + 3] &&
-    one[at + 4] === other[otherAt + 4] &&
-    one[at + 5] === other[otherAt + 5] &&
-    one[at + 6] === other[otherAt + 6] &&
-    one[at + 7] === other[otherAt + 7]
+    left[at] === right[rightAt] &&
+    left[at + 1] === right[rightAt + 1] &&
+    left[at + 2] === right[rightAt + 2] &&
+    left[at + 3] === right[rightAt + 3] &&
+    left[at + 4] === right[rightAt + 4] &&
+    left[at + 5] === right[rightAt + 5] &&
+    left[at + 6] === right[rightAt + 6] &&
+    left[at + 7] === right[rightAt + 7]
   );
 }
 

@@ -140,8 +140,8 @@ export class HostSessionEndpoints implements SessionEndpoints<Replication, Recep
     recovery.openDisks({
       // The local disk may be larger than the guest's.
       disks: attached.standbyDisks.map(({ id, bytes, path }) => {
-        const theirs = this.#peerDisks.find((disk) => disk.id === id)?.bytes;
-        return { id, bytes: theirs ?? bytes, path };
+        const peerBytes = this.#peerDisks.find((disk) => disk.id === id)?.bytes;
+        return { id, bytes: peerBytes ?? bytes, path };
       }),
       writer: null,
       writerBefore: null,
@@ -184,8 +184,8 @@ function describeWaiting({ found, memory, machine, disks }: Guest): WaitingQemu 
   const drives = machine.disks
     .filter(({ isFirmware }) => !isFirmware)
     .map(({ device, node, bytes }) => {
-      const own = disks.find((disk) => disk.device === device || disk.device === node);
-      return { name: device, disk: own?.id ?? null, bytes };
+      const localDisk = disks.find((disk) => disk.device === device || disk.device === node);
+      return { name: device, disk: localDisk?.id ?? null, bytes };
     });
   const { pid, startTime } = found;
   return { pid, startTime, memory, qemuVersion: machine.qemuVersion, machineType: machine.type, drives };

@@ -94,8 +94,8 @@ export function planPart(state: VerificationState, bytesMax: number): VerifiedPa
     return { area, offset: state.offset, bytes: Math.min(bytesMax, bytes - state.offset) };
   }
   const offsets = [...state.suspects.keys()];
-  const offset = offsets.reduce((least, each) => Math.min(least, each));
-  const end = Math.min(bytes, offsets.reduce((most, each) => Math.max(most, each)) + verifiedUnitBytes(area));
+  const offset = offsets.reduce((min, each) => Math.min(min, each));
+  const end = Math.min(bytes, offsets.reduce((max, each) => Math.max(max, each)) + verifiedUnitBytes(area));
   return { area, offset, bytes: Math.min(bytesMax, end - offset) };
 }
 

@@ -32,7 +32,7 @@ type HashResponse = {
   readonly request: HashRequest;
   unreadOffset: number;
   /** True once the unread part has changed since the requested epoch, which ends the response. */
-  isOver: boolean;
+  isStale: boolean;
 };
 
 export class VerificationResponder {
@@ -56,7 +56,7 @@ export class VerificationResponder {
   /** To be called before the frames with an epoch's pages are written to memory. */
   beforePages(framesCount: number): void {
     if (this.#response?.request.area === MEMORY_AREA && framesCount > 0) {
-      this.#response.isOver = true;
+      this.#response.isStale = true;
     }
   }
 
@@ -64,7 +64,7 @@ export class VerificationResponder {
   beforeWrites(writes: readonly DiskFrame[]): void {
     const response = this.#response;
     if (response !== undefined && writes.some((write) => touchesUnread(response, write))) {
-      response.isOver = true;
+      response.isStale = true;
     }
   }
 
@@ -86,14 +86,14 @@ export class VerificationResponder {
   end(): void {
     this.#request = undefined;
     if (this.#response !== undefined) {
-      this.#response.isOver = true;
+      this.#response.isStale = true;
       this.#response = undefined;
     }
   }
 
   #begin(request: HashRequest): void {
     this.end();
-    const response = { request, unreadOffset: request.offset, isOver: false };
+    const response = { request, unreadOffset: request.offset, isStale: false };
     this.#response = response;
     this.#hash(response).then(
       (hashes) => {
@@ -104,7 +104,7 @@ export class VerificationResponder {
       },
       (error: unknown) => {
         if (this.#response === response) {
-          this.#options.onFailed(this.#options.disks[request.area - 1]?.readFailed(error) ?? error);
+          this.#options.onFailed(this.#options.disks[request.area - 1]?.recordReadError(error) ?? error);
         }
       },
     );
@@ -114,7 +114,7 @@ export class VerificationResponder {
     const { area, offset, bytes } = response.request;
     const end = offset + bytes;
     const hashes: Buffer[] = [];
-    for (let at = offset; at < end && (at === offset || !response.isOver); at += CHUNK_BYTES) {
+    for (let at = offset; at < end && (at === offset || !response.isStale); at += CHUNK_BYTES) {
       const length = Math.min(CHUNK_BYTES, end - at);
       response.unreadOffset = at + length;
       hashes.push(await (area === MEMORY_AREA ? this.#hashPages(at, length) : this.#hashDisk(area - 1, at, length)));

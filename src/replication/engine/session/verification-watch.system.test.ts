@@ -63,7 +63,7 @@ function fakeSession(): { readonly replication: Replication; readonly ends: ((ho
 }
 
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
-const momentOf = (replication: Replication, change: Partial<VerificationContext> = {}): VerificationContext => ({
+const contextOf = (replication: Replication, change: Partial<VerificationContext> = {}): VerificationContext => ({
   state: "protected",
   replication,
   revision: 1,
@@ -75,15 +75,15 @@ test("a request is served once, and reported with its token", async () => {
   const { replication, ends } = fakeSession();
   const watch = startWatch("of before");
   watch.request("of before", false);
-  watch.tick(momentOf(replication));
+  watch.tick(contextOf(replication));
   expect(ends.length).toBe(0);
   watch.request("now", false);
-  watch.tick(momentOf(replication));
+  watch.tick(contextOf(replication));
   expect(watch.report).toMatchObject({ percent: 40 });
   ends[0]?.(found());
   await settle();
   watch.request("now", false);
-  watch.tick(momentOf(replication));
+  watch.tick(contextOf(replication));
   expect(ends.length).toBe(1);
   expect(watch.report).toMatchObject({ percent: null, last: { asked: "now", comparedBytes: 8192, differingBytes: 0 } });
   expect(startWatch("now").report).toEqual(watch.report);
@@ -93,7 +93,7 @@ test("a difference is a fault of the other node, which ends when it is repaired"
   const { replication, ends } = fakeSession();
   const watch = startWatch();
   watch.request("first", false);
-  watch.tick(momentOf(replication));
+  watch.tick(contextOf(replication));
   ends[0]?.(found({ differingBytes: 8192 }));
   await settle();
   const fault = { component: "memory", code: "StandbyDiffers", node: "node-b" };
@@ -102,7 +102,7 @@ test("a difference is a fault of the other node, which ends when it is repaired"
     { tag: "repaired", ...fault },
   ]);
   watch.request("second", false);
-  watch.tick(momentOf(replication));
+  watch.tick(contextOf(replication));
   ends[1]?.(found({ differingBytes: 8192, leftBytes: 4096 }));
   await settle();
   expect(watch.report?.last).toMatchObject({ differingBytes: 8192, leftBytes: 4096 });
@@ -112,9 +112,9 @@ test("a difference is a fault of the other node, which ends when it is repaired"
 test("a scheduled verification also serves a request that arrives meanwhile", async () => {
   const { replication, ends } = fakeSession();
   const watch = startWatch();
-  const moment = momentOf(replication, { every: "1ms" });
+  const context = contextOf(replication, { every: "1ms" });
   await new Promise((resolve) => setTimeout(resolve, 5));
-  watch.tick(moment);
+  watch.tick(context);
   watch.request("now", false);
   ends[0]?.(found());
   await settle();
@@ -126,18 +126,18 @@ describe("an unfinished verification", () => {
     const { replication, ends } = fakeSession();
     const watch = startWatch();
     watch.request("first", false);
-    watch.tick(momentOf(replication));
+    watch.tick(contextOf(replication));
     ends[0]?.(found());
     await settle();
     watch.request("second", false);
-    watch.tick(momentOf(replication));
+    watch.tick(contextOf(replication));
     ends[1]?.(new VerificationEnded({ code: "VerificationEnded" }, "the standby was lost"));
     await settle();
     expect(watch.report).toMatchObject({
       last: { asked: "first" },
       refusal: { asked: "second", message: textWith("40 %") },
     });
-    watch.tick(momentOf(replication, { every: "1ms" }));
+    watch.tick(contextOf(replication, { every: "1ms" }));
     expect(ends.length).toBe(2);
   });
 
@@ -145,7 +145,7 @@ describe("an unfinished verification", () => {
     const { replication } = fakeSession();
     const watch = startWatch();
     watch.request("now", false);
-    watch.tick(momentOf(replication));
+    watch.tick(contextOf(replication));
     expect(startWatch("now").report).toMatchObject({ percent: null, refusal: { asked: "now" } });
   });
 
@@ -153,7 +153,7 @@ describe("an unfinished verification", () => {
     const { replication, ends } = fakeSession();
     const watch = startWatch();
     watch.request("now", true);
-    watch.tick(momentOf(replication));
+    watch.tick(contextOf(replication));
     expect([ends.length, watch.report]).toEqual([0, undefined]);
   });
 
@@ -175,7 +175,7 @@ test("a clock that was a year ahead does not delay the next scheduled verificati
   const watch = startWatch();
   for (const days of [0, 1]) {
     clock.mockReturnValue(nowMs + days * dayMs);
-    watch.tick(momentOf(replication, { every: "24h" }));
+    watch.tick(contextOf(replication, { every: "24h" }));
     expect(ends).toHaveLength(days);
   }
 });

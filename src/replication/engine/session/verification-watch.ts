@@ -139,7 +139,7 @@ export class VerificationWatch {
     try {
       const verified = await running.run();
       this.#reportFaults(verified, true);
-      this.#conclude(verified);
+      this.#saveOutcome(verified);
       const seconds = Math.round(performance.now() - startedAtMs) / 1000;
       log.info({ ...this.#stored.last, seconds }, "the standby was compared with the primary");
     } catch (error) {
@@ -151,7 +151,7 @@ export class VerificationWatch {
     }
   }
 
-  #conclude({ epoch, comparedBytes, areas }: Verified): void {
+  #saveOutcome({ epoch, comparedBytes, areas }: Verified): void {
     const sum = (field: "differingBytes" | "leftBytes" | "unknownBytes"): number =>
       areas.reduce((total, area) => total + area[field], 0);
     const last: VerificationOutcome = {

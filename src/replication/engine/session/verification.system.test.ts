@@ -91,7 +91,7 @@ class FakePair {
   async verify(): Promise<Verified> {
     const disks = {
       sizes: [{ id: "system", bytes: DISK_BYTES }],
-      readPart: async (_disk: number, offset: number, target: Buffer): Promise<boolean> => {
+      readRange: async (_disk: number, offset: number, target: Buffer): Promise<boolean> => {
         const half = Math.floor(target.length / 2);
         this.guestDisk.copy(target, 0, offset, offset + half);
         await nextTurn(); // The guest writes between the two.
@@ -102,7 +102,7 @@ class FakePair {
         this.#stream(offset, data);
       },
       wasDiscarded: () => false,
-      forgetDiscarded: () => undefined,
+      clearDiscarded: () => undefined,
     };
     const verification = new Verification({
       memory: this.#hasCheckpoints ? this.guest : undefined,
@@ -131,13 +131,13 @@ class FakePair {
     };
     verified.then(end, end);
     while (!run.isOver) {
-      await this.play();
+      await this.runEpoch();
     }
     return verified;
   }
 
   /** Some work of the guest, and an epoch. */
-  async play(): Promise<void> {
+  async runEpoch(): Promise<void> {
     this.#work();
     await sleep(1);
     this.#work();
@@ -285,7 +285,7 @@ afterEach(async () => {
 async function createFakePair(hasCheckpoints: boolean): Promise<FakePair> {
   const pair = new FakePair(standbyDisk, hasCheckpoints);
   for (let epoch = 0; epoch < 20; epoch += 1) {
-    await pair.play();
+    await pair.runEpoch();
   }
   return pair;
 }

@@ -59,7 +59,7 @@ export interface VerifiedSession {
 export type VerificationOptions = {
   /** Undefined if the standby has only the disks. */
   readonly memory: Pick<GuestMemory, "pageCount" | "readBulk" | "isHole"> | undefined;
-  readonly disks: Pick<PrimaryDisks, "sizes" | "readPart" | "writeDisk" | "wasDiscarded" | "forgetDiscarded">;
+  readonly disks: Pick<PrimaryDisks, "sizes" | "readRange" | "writeDisk" | "wasDiscarded" | "clearDiscarded">;
   readonly session: VerifiedSession;
   /** The highest rate at which copies may read; undefined if unlimited. */
   readonly mibPerSecond: () => number | undefined;
@@ -106,7 +106,7 @@ export class Verification {
   /** These two resume the wait for the epoch at which the image is sealed, and the wait for the standby's response. */
   #onSealed: ((epoch: number | undefined) => void) | undefined;
   #onHashes: ((hashes: Uint8Array | undefined) => void) | undefined;
-  #endedBy: string | undefined;
+  #endReason: string | undefined;
   #epoch = 0;
   #workMs = 0;
   #pace = initialResyncPace;
@@ -173,7 +173,7 @@ export class Verification {
 
   /** Makes `run` reject with `reason`. Has no effect on a verification that has ended. */
   end(reason: string): void {
-    this.#endedBy ??= reason;
+    this.#endReason ??= reason;
     this.#onSealed?.(undefined);
     this.#onHashes?.(undefined);
   }
@@ -243,7 +243,7 @@ export class Verification {
         image.read((offset, target) =>
           part.area === MEMORY_AREA && memory !== undefined
             ? readMemory(memory, offset, target)
-            : disks.readPart(part.area - 1, offset, target),
+            : disks.readRange(part.area - 1, offset, target),
         ),
       );
       await this.#limitRate(image.dataBytes - dataBytes);
@@ -254,10 +254,10 @@ export class Verification {
     return image;
   }
 
-  /** Runs `act`, then sleeps in proportion to the time that it took. */
-  async #work(act: () => Promise<void> | void): Promise<void> {
+  /** Runs `action`, then sleeps in proportion to the time that it took. */
+  async #work(action: () => Promise<void> | void): Promise<void> {
     const startedAtMs = monotonicMs();
-    await act();
+    await action();
     this.#workMs += monotonicMs() - startedAtMs;
     if (this.#workMs < WORK_MS_MIN) {
       await new Promise((resolve) => setImmediate(resolve));
@@ -343,15 +343,15 @@ export class Verification {
   /** Returns the offsets of the units that differ in one chunk; `hashes` are the standby's for the whole image. */
   #listDiffering(image: VerificationImage, chunk: VerifiedPart, hashes: Uint8Array): readonly number[] {
     const unitBytes = verifiedUnitBytes(chunk.area);
-    const own = hashUnits(image.chunkAt(chunk.offset)?.subarray(0, chunk.bytes), chunk.bytes, unitBytes);
+    const localHashes = hashUnits(image.chunkAt(chunk.offset)?.subarray(0, chunk.bytes), chunk.bytes, unitBytes);
     const first = ((chunk.offset - image.part.offset) / unitBytes) * DISK_HASH_BYTES;
-    const theirs = hashes.subarray(first, first + own.length);
+    const peerHashes = hashes.subarray(first, first + localHashes.length);
     const offsets: number[] = [];
-    for (let at = 0, offset = chunk.offset; at < own.length; at += DISK_HASH_BYTES, offset += unitBytes) {
-      if (own.compare(theirs, at, at + DISK_HASH_BYTES, at, at + DISK_HASH_BYTES) !== 0) {
+    for (let at = 0, offset = chunk.offset; at < localHashes.length; at += DISK_HASH_BYTES, offset += unitBytes) {
+      if (localHashes.compare(peerHashes, at, at + DISK_HASH_BYTES, at, at + DISK_HASH_BYTES) !== 0) {
         offsets.push(offset);
       } else if (chunk.area !== MEMORY_AREA && !image.hasChanged(offset)) {
-        this.#options.disks.forgetDiscarded(chunk.area - 1, offset);
+        this.#options.disks.clearDiscarded(chunk.area - 1, offset);
       }
     }
     return offsets;
@@ -360,7 +360,7 @@ export class Verification {
   async #copyAgain(area: number, offsets: readonly number[]): Promise<void> {
     if (area === MEMORY_AREA) {
       const runs = new PageRuns(Math.max(1, offsets.length));
-      offsets.toSorted((one, other) => one - other).forEach((offset) => runs.add(offset / WIRE_PAGE_BYTES, 1));
+      offsets.toSorted((left, right) => left - right).forEach((offset) => runs.add(offset / WIRE_PAGE_BYTES, 1));
       this.#options.session.copyPages(runs);
       return;
     }
@@ -379,16 +379,16 @@ export class Verification {
     const bytes = Math.min(verifiedUnitBytes(area), (disks.sizes[disk]?.bytes ?? 0) - offset);
     const image = new VerificationImage({ area, offset, bytes }, this.#store);
     this.#image = image;
-    disks.forgetDiscarded(disk, offset);
-    await image.read((at, target) => disks.readPart(disk, at, target));
+    disks.clearDiscarded(disk, offset);
+    await image.read((at, target) => disks.readRange(disk, at, target));
     this.#throwIfEnded();
     disks.writeDisk(disk, offset, Buffer.from(image.chunkAt(offset) ?? Buffer.alloc(bytes)));
     image.release();
   }
 
   #throwIfEnded(): void {
-    if (this.#endedBy !== undefined) {
-      throw new VerificationEnded({ code: "VerificationEnded" }, this.#endedBy);
+    if (this.#endReason !== undefined) {
+      throw new VerificationEnded({ code: "VerificationEnded" }, this.#endReason);
     }
   }
 }

@@ -74,7 +74,7 @@ export class QuorumConnection {
     }
     const before = this.#links;
     this.#links = endpoints.map(
-      (endpoint) => before.find((link) => isSame(link.endpoint, endpoint)) ?? this.#openLink(endpoint),
+      (endpoint) => before.find((link) => isSameEndpoint(link.endpoint, endpoint)) ?? this.#openLink(endpoint),
     );
     for (const link of before.filter((each) => !this.#links.includes(each))) {
       link.close();
@@ -99,25 +99,25 @@ export class QuorumConnection {
   }
 
   async submit(request: QuorumRequest): Promise<RequestOutcome> {
-    const { response: answer, mayBeApplied, failure } = await this.#call({ tag: "change", request });
-    if (answer?.tag === "granted") {
-      return answer;
+    const { response, mayBeApplied, failure } = await this.#call({ tag: "change", request });
+    if (response?.tag === "granted") {
+      return response;
     }
-    if (answer?.tag === "refused") {
-      return { tag: "refused", reason: answer.reason, record: answer.record };
+    if (response?.tag === "refused") {
+      return { tag: "refused", reason: response.reason, record: response.record };
     }
     return mayBeApplied ? { tag: "unknown", why: failure.message } : { tag: "unreachable", failure };
   }
 
   async read(guest: string): Promise<QuorumReading> {
-    const { response: answer, failure } = await this.#call({ tag: "read", guest });
-    return answer?.tag === "record" ? { tag: "read", record: answer.record } : { tag: "unreachable", failure };
+    const { response, failure } = await this.#call({ tag: "read", guest });
+    return response?.tag === "record" ? { tag: "read", record: response.record } : { tag: "unreachable", failure };
   }
 
   /** Removes the record of a deleted guest; idempotent. Throws a {@link QuorumFailure} if the removal is not certain. */
   async remove(guest: string): Promise<void> {
-    const { response: answer, failure } = await this.#call({ tag: "remove", guest });
-    if (answer?.tag !== "removed") {
+    const { response, failure } = await this.#call({ tag: "remove", guest });
+    if (response?.tag !== "removed") {
       throw failure;
     }
   }
@@ -181,7 +181,7 @@ export class QuorumConnection {
 
   #rankLinks(): QuorumLink[] {
     const rank = ({ isHealthy, isLate }: QuorumLink): number => (isHealthy ? (isLate ? 1 : 0) : 2);
-    return this.#links.filter((link) => link.isUp).sort((one, other) => rank(one) - rank(other));
+    return this.#links.filter((link) => link.isUp).sort((left, right) => rank(left) - rank(right));
   }
 
   /** Resolves when a link changes, or after the timeout. */
@@ -223,6 +223,6 @@ export class QuorumConnection {
   }
 }
 
-function isSame(one: Endpoint, other: Endpoint): boolean {
-  return one.host === other.host && one.port === other.port;
+function isSameEndpoint(left: Endpoint, right: Endpoint): boolean {
+  return left.host === right.host && left.port === right.port;
 }

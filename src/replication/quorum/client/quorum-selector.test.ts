@@ -24,7 +24,7 @@ class Store {
   isUp = true;
   onChanged: (record: QuorumRecord, request: QuorumRequest) => void = () => undefined;
 
-  carryOut(request: QuorumRequest): RequestOutcome {
+  apply(request: QuorumRequest): RequestOutcome {
     const decision = decideQuorumRequest(this.record, request);
     if (decision.tag === "granted" && decision.changed) {
       this.record = decision.record;
@@ -71,12 +71,12 @@ class FakeConnection implements SelectorConnection {
     }
     if (this.#is(0.1)) {
       // The request arrives after the caller has timed out.
-      void this.#pass(20).then(() => this.#store.isUp && this.#store.carryOut(request));
+      void this.#pass(20).then(() => this.#store.isUp && this.#store.apply(request));
       return { tag: "unknown", why: "lost" };
     }
-    const outcome = this.#store.carryOut(request);
+    const outcome = this.#store.apply(request);
     if (this.#is(0.1)) {
-      void this.#pass(20).then(() => this.#store.isUp && this.#store.carryOut(request));
+      void this.#pass(20).then(() => this.#store.isUp && this.#store.apply(request));
     }
     await this.#pass();
     return this.#is(0.1) ? { tag: "unknown", why: "the answer is lost" } : outcome;
@@ -204,7 +204,7 @@ describe("two quorums", () => {
 
   test("the next reader finishes an incomplete move", async () => {
     const { fixture, a, b } = await setUp();
-    fixture.stores.preferred.carryOut(fixture.request("a", 2, { tag: "moveAway", to: "alternate" }));
+    fixture.stores.preferred.apply(fixture.request("a", 2, { tag: "moveAway", to: "alternate" }));
     expect(await b.selector.submit(fixture.request("b", 2, { tag: "takeOver" }))).toMatchObject({
       tag: "refused",
       record: { version: 4, owner: "a" },
@@ -253,8 +253,8 @@ describe("two quorums", () => {
   test("a request that may have been granted before the record was frozen is not reported as unapplied", async () => {
     const { fixture, b } = await setUp();
     const request = fixture.request("b", 2, { tag: "takeOver" });
-    fixture.stores.preferred.carryOut(request);
-    fixture.stores.preferred.carryOut(fixture.request("a", 3, { tag: "moveAway", to: "alternate" }));
+    fixture.stores.preferred.apply(request);
+    fixture.stores.preferred.apply(fixture.request("a", 3, { tag: "moveAway", to: "alternate" }));
     fixture.stores.alternate.isUp = false;
     expect(await b.selector.submit(request)).toMatchObject({ tag: "unknown" });
   });
@@ -299,7 +299,7 @@ describe("the inactive quorum", () => {
     const { fixture } = await setUp();
     await nextTurn();
     for (const change of listChangesBy("c", aRecord({ guest: GUEST }))) {
-      expect(fixture.stores.alternate.carryOut(fixture.request("c", 0, change)).tag).toBe("refused");
+      expect(fixture.stores.alternate.apply(fixture.request("c", 0, change)).tag).toBe("refused");
     }
   });
 
@@ -321,7 +321,7 @@ describe("the inactive quorum", () => {
 
   test("refuses replaced nodes and accepts their successors", async () => {
     const fixture = await replaceBoth(true);
-    expect(fixture.stores.preferred.carryOut(fixture.request("a", 3, force)).tag).toBe("refused");
+    expect(fixture.stores.preferred.apply(fixture.request("a", 3, force)).tag).toBe("refused");
     expect(await fixture.open("d").selector.move(GUEST, "preferred")).toBeUndefined();
     expect(fixture.stores.preferred.record).toMatchObject({ owner: "c", peer: "d", movedTo: undefined });
   });
@@ -336,7 +336,7 @@ describe("the inactive quorum", () => {
 
   test("does not block an override after an older engine began such a move", async () => {
     const fixture = await replaceBoth(false);
-    fixture.stores.alternate.carryOut(fixture.request("c", 8, { tag: "moveAway", to: "preferred" }));
+    fixture.stores.alternate.apply(fixture.request("c", 8, { tag: "moveAway", to: "preferred" }));
     expect(fixture.stores.alternate.record?.movedTo).toBe("preferred");
     expect(await fixture.open("d").selector.force(GUEST, force)).toMatchObject({ tag: "granted" });
     expect(await fixture.open("c").selector.read(GUEST)).toMatchObject({ record: { owner: "d" } });
@@ -365,7 +365,7 @@ async function runRandomFaults(seed: number): Promise<{ readonly granted: number
   const fixture = new Fixture();
   const count = { granted: 0, moved: 0 };
   watchInvariants(fixture, seed, count);
-  fixture.stores.preferred.carryOut(fixture.request("a", 0, { tag: "create", peer: "b" }));
+  fixture.stores.preferred.apply(fixture.request("a", 0, { tag: "create", peer: "b" }));
   await Promise.all(
     (["a", "b"] as const).map(async (node) => {
       let { selector, connections } = fixture.open(node, faults);

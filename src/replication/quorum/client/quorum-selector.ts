@@ -144,10 +144,10 @@ export class QuorumSelector {
     if (reading.tag === "unreachable") {
       return reading.failure.message;
     }
-    return this.#reserveOver(reading.record, record, quorum);
+    return this.#writeReservation(reading.record, record, quorum);
   }
 
-  async #reserveOver(
+  async #writeReservation(
     other: QuorumRecord | undefined,
     live: QuorumRecord,
     quorum: QuorumName,

@@ -31,7 +31,10 @@ export function parseDraft(invocation: Invocation, namespace: string): Protectio
       mode: texts.get("mode") ?? "FaultTolerant",
       placement: parsePlacement(texts.get("nodes"), texts.get("selector")),
       mayRestart: switches.has("allow-restart"),
-      more: { ...parseSettings(invocation), ...(maxPauseMs === undefined ? {} : { liveProtection: { maxPauseMs } }) },
+      extraSpec: {
+        ...parseSettings(invocation),
+        ...(maxPauseMs === undefined ? {} : { liveProtection: { maxPauseMs } }),
+      },
     }),
   };
   const { apiVersion, kind, metadata, spec } = parseProtectedVm(object, "the ProtectedVM of this command line");

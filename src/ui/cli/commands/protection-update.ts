@@ -40,11 +40,11 @@ export async function amendProtection(session: Session, vm: ProtectedVmView): Pr
 /** Rejects early what the operator would report only in a condition of a second ProtectedVM. */
 function assertAmendable(invocation: Invocation, vm: ProtectedVmView): void {
   const { name, namespace = "default", deletionTimestamp } = vm.metadata;
-  const machine = `VirtualMachine ${invocation.names[0] ?? ""}`;
+  const vmLabel = `VirtualMachine ${invocation.names[0] ?? ""}`;
   const describeCommand = `kubectl twinrun describe ${name} -n ${namespace}`;
-  const isOpen = deletionTimestamp === undefined && (awaitsRestart(vm) || findMigration(vm) !== undefined);
-  if (!isOpen) {
-    throw new CliFailure("Refused", `${machine} is already protected by ProtectedVM ${name}: ${describeCommand}`);
+  const isAmendable = deletionTimestamp === undefined && (awaitsRestart(vm) || findMigration(vm) !== undefined);
+  if (!isAmendable) {
+    throw new CliFailure("Refused", `${vmLabel} is already protected by ProtectedVM ${name}: ${describeCommand}`);
   }
   const others = Object.entries(parseSettings(invocation)).flatMap(([field, value]) =>
     hasJson(vm.spec, { [field]: value }) ? [] : [`spec.${field}`],
@@ -53,7 +53,7 @@ function assertAmendable(invocation: Invocation, vm: ProtectedVmView): void {
   if (differing.length > 0) {
     throw new CliFailure(
       "Refused",
-      `${machine} already has ProtectedVM ${name}, with a different ${differing.join(" and ")}; only --allow-restart and ` +
+      `${vmLabel} already has ProtectedVM ${name}, with a different ${differing.join(" and ")}; only --allow-restart and ` +
         `--max-pause change it. Omit the other flags, or start over after: kubectl twinrun unprotect ${name} -n ${namespace}`,
     );
   }

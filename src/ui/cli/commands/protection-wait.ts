@@ -22,7 +22,7 @@ export function waitForReady(session: Session, vm: Pick<VmWaitOptions, "namespac
   return waitForVm(session, {
     ...vm,
     timeoutHint,
-    decide: (now) => addCommands(decideReady(now), now, session.invocation),
+    decide: (current) => addCommands(decideReady(current), current, session.invocation),
   });
 }
 
@@ -55,9 +55,9 @@ function formatCreation(vm: ProtectedVmView): string {
   const message = findVmCondition(vm, "Ready")?.message ?? "waiting for the operator";
   // The disks have a percentage even while there is no standby.
   const percent = vm.status?.resync?.percent;
-  const now = percent === undefined ? message : `${message} (disks ${Math.floor(percent)}%)`;
-  const arrival = formatMigrationResult(vm);
-  return arrival === undefined ? now : `${arrival}; ${now}`;
+  const current = percent === undefined ? message : `${message} (disks ${Math.floor(percent)}%)`;
+  const migrationResult = formatMigrationResult(vm);
+  return migrationResult === undefined ? current : `${migrationResult}; ${current}`;
 }
 
 /** Appends suggested commands to the final step of a live protection. */
@@ -68,18 +68,18 @@ export function addCommands(step: WaitStep, vm: ProtectedVmView | undefined, inv
   const remedies = awaitsRestart(vm) ? listRemedies(invocation, findLongerPauseMs(vm)) : [];
   return {
     ...step,
-    message: [step.message, ...(step.tag === "done" ? listArrivalLines(vm, invocation) : remedies)].join("\n"),
+    message: [step.message, ...(step.tag === "done" ? formatMigrationLines(vm, invocation) : remedies)].join("\n"),
   };
 }
 
-function listArrivalLines(vm: ProtectedVmView, invocation: Invocation): readonly string[] {
+function formatMigrationLines(vm: ProtectedVmView, invocation: Invocation): readonly string[] {
   const { name, namespace = "default" } = vm.metadata;
-  const [arrival, sourceNode] = [formatMigrationResult(vm), findVacatedNode(vm)];
-  if (arrival === undefined || sourceNode === undefined) {
-    return arrival === undefined ? [] : [arrival];
+  const [migrationResult, sourceNode] = [formatMigrationResult(vm), findVacatedNode(vm)];
+  if (migrationResult === undefined || sourceNode === undefined) {
+    return migrationResult === undefined ? [] : [migrationResult];
   }
   return [
-    arrival,
+    migrationResult,
     `${formatVirtctlWarning(vm, sourceNode)}; to run the VM there again, after another short pause:`,
     `  ${formatRelatedCommand(invocation, ["switchover", name, "-n", namespace, "--to", sourceNode])}`,
   ];

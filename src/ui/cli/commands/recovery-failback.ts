@@ -8,7 +8,7 @@ import {
 import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitForVm } from "../shell/follow.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
-import { CLI_FIELD_MANAGER, readOwnName } from "./run-changes.ts";
+import { CLI_FIELD_MANAGER, readUsername } from "./run-changes.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
 /** Flags of other `recovery` subcommands. Ignoring --dry-run would start a real failback. */
@@ -31,7 +31,7 @@ export async function runFailback(session: Session): Promise<number> {
   const isCancel = invocation.switches.has("call-off");
   const { refused, confirmation, patch, evaluate } = isCancel
     ? offerFailbackCancellation(vm)
-    : offerFailback(vm, await readOwnName(session));
+    : offerFailback(vm, await readUsername(session));
   if (refused !== undefined) {
     throw new CliFailure("Refused", refused);
   }
@@ -51,8 +51,8 @@ export async function runFailback(session: Session): Promise<number> {
     namespace,
     name,
     timeoutHint: "it continues in the background; repeat the command to follow it",
-    decide: (now) =>
-      now === undefined ? { tag: "refused", message: "the ProtectedVM was deleted meanwhile" } : evaluate(now),
+    decide: (current) =>
+      current === undefined ? { tag: "refused", message: "the ProtectedVM was deleted meanwhile" } : evaluate(current),
   });
   terminal.print([message]);
   return 0;

@@ -10,8 +10,8 @@ import { runRecovery } from "./run-recovery.ts";
 
 const draft = (line: string): unknown => {
   const invocation = parseCommandLine(["recovery", ...line.split(" ")]);
-  const verb = invocation.names[0] as "test" | "start" | "move";
-  return draftRecovery(invocation, { guest: invocation.names[1] ?? "", namespace: "shop", verb });
+  const operation = invocation.names[0] as "test" | "start" | "move";
+  return draftRecovery(invocation, { guest: invocation.names[1] ?? "", namespace: "shop", operation });
 };
 
 describe("the ProtectedVM", () => {

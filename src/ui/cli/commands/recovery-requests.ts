@@ -21,7 +21,7 @@ import {
 } from "../../core/new-recovery.ts";
 import { kinds, readNamespace, type Session } from "../shell/session.ts";
 import { parsePlacement } from "./protection-draft.ts";
-import { CLI_FIELD_MANAGER, readOwnName } from "./run-changes.ts";
+import { CLI_FIELD_MANAGER, readUsername } from "./run-changes.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 
 type Draft = KubeObject & { readonly spec: Readonly<Record<string, unknown>> };
@@ -29,7 +29,11 @@ type Draft = KubeObject & { readonly spec: Readonly<Record<string, unknown>> };
 /** `guest`: NAME or NAMESPACE/NAME. Throws UsageWrong, or an InputFailure that names the field. */
 export function draftRecovery(
   { texts }: Pick<Invocation, "texts">,
-  { guest, namespace, verb }: { readonly guest: string; readonly namespace: string; readonly verb: RecoveryOperation },
+  {
+    guest,
+    namespace,
+    operation,
+  }: { readonly guest: string; readonly namespace: string; readonly operation: RecoveryOperation },
 ): Draft {
   const [nodes, selector] = [texts.get("nodes"), texts.get("selector")];
   const isPlaced = nodes !== undefined || selector !== undefined;
@@ -37,7 +41,7 @@ export function draftRecovery(
     apiVersion: API_VERSION,
     kind: "ProtectedVM",
     ...encodeRecovery({
-      verb,
+      verb: operation,
       guest,
       namespace,
       name: texts.get("name"),
@@ -94,18 +98,18 @@ export async function moveRecovery(session: Session): Promise<number> {
   return takeOver(session, "move");
 }
 
-async function takeOver(session: Session, verb: "start" | "move"): Promise<number> {
+async function takeOver(session: Session, operation: "start" | "move"): Promise<number> {
   const { invocation, terminal } = session;
   if (invocation.texts.get("reason") === undefined) {
-    throw usageError(`recovery ${verb} needs --reason TEXT: the vault records who started the VM here, and why`);
+    throw usageError(`recovery ${operation} needs --reason TEXT: the vault records who started the VM here, and why`);
   }
-  const draft = await readDraft(session, verb);
+  const draft = await readDraft(session, operation);
   const { name, namespace = "" } = draft.metadata;
   const isDryRun = invocation.switches.has("dry-run");
   if (!isDryRun) {
     await confirm(session, buildRecoveryConfirmation(draft));
   }
-  const annotations = { [RECOVERY_REQUESTER_ANNOTATION]: await readOwnName(session) };
+  const annotations = { [RECOVERY_REQUESTER_ANNOTATION]: await readUsername(session) };
   await create(session, { ...draft, metadata: { ...draft.metadata, annotations } });
   if (shouldWait(session) && !isDryRun) {
     const timeoutHint = `it continues in the background; check with: kubectl twinrun describe ${name} -n ${namespace}`;
@@ -114,12 +118,12 @@ async function takeOver(session: Session, verb: "start" | "move"): Promise<numbe
   return 0;
 }
 
-async function readDraft(session: Session, verb: RecoveryOperation): Promise<Draft> {
+async function readDraft(session: Session, operation: RecoveryOperation): Promise<Draft> {
   const [guest, ...more] = session.invocation.names;
   if (guest === undefined || more.length > 0) {
-    throw usageError(`recovery ${verb} needs one GUEST: NAME, or NAMESPACE/NAME at its source site`);
+    throw usageError(`recovery ${operation} needs one GUEST: NAME, or NAMESPACE/NAME at its source site`);
   }
-  return draftRecovery(session.invocation, { guest, namespace: await readNamespace(session), verb });
+  return draftRecovery(session.invocation, { guest, namespace: await readNamespace(session), operation });
 }
 
 /** Returns the uid of the new ProtectedVM. */

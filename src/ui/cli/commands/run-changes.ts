@@ -43,7 +43,7 @@ export async function runUnprotect(session: Session): Promise<number> {
     namespace,
     name,
     timeoutHint: "it continues in the background; check with: kubectl twinrun status",
-    decide: (now) => decideUnprotectStep(now, vm),
+    decide: (current) => decideUnprotectStep(current, vm),
   });
   session.terminal.print([message]);
   return 0;
@@ -101,7 +101,7 @@ async function overrideQuorum(session: Session, vm: ProtectedVmView, node: strin
   }
   await confirm(session, buildForceOwnerConfirmation(vm, node));
   const isCertain = invocation.switches.has("i-know-the-other-side-is-down");
-  const who = await readOwnName(session);
+  const who = await readUsername(session);
   const override = { who, node, why: why.slice(0, 1_024), at: new Date().toISOString(), isCertain };
   return sendRequest(session, vm, { tag: "override", override });
 }
@@ -109,7 +109,7 @@ async function overrideQuorum(session: Session, vm: ProtectedVmView, node: strin
 type SelfReview = KubeObject & { readonly status?: { readonly userInfo?: { readonly username?: string } } };
 
 /** The name of the user, as the API server knows it. */
-export async function readOwnName({ cluster, call }: Session): Promise<string> {
+export async function readUsername({ cluster, call }: Session): Promise<string> {
   const review: SelfReview = {
     apiVersion: "authentication.k8s.io/v1",
     kind: "SelfSubjectReview",
@@ -143,12 +143,12 @@ export async function submitRequest(
   const before = countEvents(await readEvents(session, vm));
   await session.cluster.patch(ref, encodeRequest(vm, request), { ...session.call, fieldManager: CLI_FIELD_MANAGER });
   let goneAtMs: number | undefined;
-  return async (now) => {
-    const isPending = now?.metadata.annotations?.[annotationOf(request)] !== undefined;
+  return async (current) => {
+    const isPending = current?.metadata.annotations?.[annotationOf(request)] !== undefined;
     goneAtMs = isPending ? undefined : (goneAtMs ?? performance.now());
     const newEvents = isPending ? [] : listNewEvents(await readEvents(session, vm), before);
     return evaluateRequest({
-      vm: now,
+      vm: current,
       request,
       newEvents,
       goneForMs: goneAtMs === undefined ? 0 : performance.now() - goneAtMs,

@@ -10,7 +10,7 @@ import {
 import { kinds } from "../shell/session.ts";
 import { listContexts, openCluster } from "../shell/connection.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { CLEAR_WORD } from "./run-faults.ts";
+import { CLEAR_SUBCOMMAND } from "./run-faults.ts";
 
 /** Short, because the user is waiting at the prompt. */
 const TIMEOUT_MS = 2_000;
@@ -49,11 +49,11 @@ async function lookUpNames(lookup: Lookup, environment: NodeJS.ProcessEnv): Prom
 
 async function listNames(
   cluster: Cluster,
-  what: Exclude<Lookup["source"], "context" | "fault">,
+  source: Exclude<Lookup["source"], "context" | "fault">,
   given: string | undefined,
 ): Promise<readonly string[]> {
   const namespaced = { protectedVm: kinds.protectedVm, virtualMachine: kinds.virtualMachine } as const;
-  const kind = { ...namespaced, namespace: kinds.namespace, node: kinds.node }[what];
+  const kind = { ...namespaced, namespace: kinds.namespace, node: kinds.node }[source];
   const namespace = kind.namespaced ? (given ?? (await cluster.readOwnNamespace()) ?? "default") : undefined;
   const { items } = await cluster.list(kind, { namespace }, { timeoutMs: TIMEOUT_MS });
   return items.map(({ metadata }) => metadata.name);
@@ -61,10 +61,10 @@ async function listNames(
 
 /** The first word is a protected VM or `clear`; after `clear` comes a VM, and then one of its faults. */
 async function listFaultArguments(cluster: Cluster, { flags, given = [] }: Lookup): Promise<readonly string[]> {
-  const [word, name] = given;
-  if (word !== CLEAR_WORD || name === undefined) {
+  const [first, name] = given;
+  if (first !== CLEAR_SUBCOMMAND || name === undefined) {
     const vms = await listNames(cluster, "protectedVm", flags.namespace);
-    return word === undefined ? [CLEAR_WORD, ...vms] : vms;
+    return first === undefined ? [CLEAR_SUBCOMMAND, ...vms] : vms;
   }
   return given.length > 2 ? [] : listFaultsOf(cluster, name, flags.namespace);
 }

@@ -26,19 +26,19 @@ type ExportedDisk = { readonly disk: string; readonly rawPath: string };
 export async function runExport(session: Session): Promise<number> {
   const { invocation, terminal, signal } = session;
   const { texts, names } = invocation;
-  const given = texts.get("file");
-  if (given === undefined || given === "-") {
+  const outputPath = texts.get("file");
+  if (outputPath === undefined || outputPath === "-") {
     throw usageError("export needs --file FILE, as in -f web.qcow2");
   }
-  const format = parseExportFormat(given, texts.get("format"));
-  await assertWritable(given, format, signal);
+  const format = parseExportFormat(outputPath, texts.get("format"));
+  await assertWritable(outputPath, format, signal);
   const vmName = { namespace: await readNamespace(session), name: names[0] ?? "" };
   const found = await findExport(session, vmName, format === "ova");
   const { vm, side, machine, disks } = found;
   if (side.isRunning) {
     await confirm(session, buildPauseConfirmation(vm.metadata.name, side));
   }
-  const path = resolve(given);
+  const path = resolve(outputPath);
   const rawPathOf = (disk: string): string => `${path}.${disk}.part`;
   const image = await readTransferImage(session);
   await copyDisks(session, { ...found, image, sink: storeInFiles(rawPathOf) }).catch((error: unknown) => {
@@ -50,25 +50,25 @@ export async function runExport(session: Session): Promise<number> {
   for (const { rawPath } of copies) {
     await rm(rawPath, { force: true });
   }
-  terminal.print([`${given} written (${format}, ${copies.map(({ disk }) => disk).join(", ")})`]);
+  terminal.print([`${outputPath} written (${format}, ${copies.map(({ disk }) => disk).join(", ")})`]);
   return 0;
 }
 
 /** Checks the output path first, because copying may take hours. */
-async function assertWritable(given: string, format: ExportFormat, signal: AbortSignal): Promise<void> {
-  const directory = dirname(resolve(given));
+async function assertWritable(outputPath: string, format: ExportFormat, signal: AbortSignal): Promise<void> {
+  const directory = dirname(resolve(outputPath));
   await access(directory, constants.W_OK | constants.X_OK).catch((cause: unknown) => {
     const { code = "" } = cause as NodeJS.ErrnoException;
     throw new CliFailure(
       "Failed",
-      `${given} cannot be written: ${directory} does not exist or is not writable (${code})`,
+      `${outputPath} cannot be written: ${directory} does not exist or is not writable (${code})`,
       {
         cause,
       },
     );
   });
-  if ((await stat(given).catch(() => undefined))?.isDirectory() === true) {
-    throw new CliFailure("Failed", `${given} cannot be written: it is a directory; name a file in it`);
+  if ((await stat(outputPath).catch(() => undefined))?.isDirectory() === true) {
+    throw new CliFailure("Failed", `${outputPath} cannot be written: it is a directory; name a file in it`);
   }
   if (format !== "raw") {
     await assertQemuImg(signal);

@@ -15,11 +15,11 @@ import { formatTable } from "../../../lib/table.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
 /** As the first argument, this is a subcommand rather than a VM name. */
-export const CLEAR_WORD = "clear";
+export const CLEAR_SUBCOMMAND = "clear";
 
 export async function runFaults(session: Session): Promise<number> {
-  const [word, ...names] = session.invocation.names;
-  return word === CLEAR_WORD ? clearFaults(session, names) : showFaults(session);
+  const [subcommand, ...names] = session.invocation.names;
+  return subcommand === CLEAR_SUBCOMMAND ? clearFaults(session, names) : showFaults(session);
 }
 
 async function showFaults(session: Session): Promise<number> {
@@ -46,7 +46,7 @@ function printFaults(
 ): void {
   const noHeaders = invocation.switches.has("no-headers");
   const columns = listFaultColumns({ ...table, withName: true, nowMs: Date.now() });
-  terminal.print(formatTable(columns, faults, { paint: terminal.paint, noHeaders }));
+  terminal.print(formatTable(columns, faults, { palette: terminal.paint, noHeaders }));
   if (!table.isWide && !noHeaders) {
     terminal.print(formatRemedies(faults));
   }

@@ -8,7 +8,7 @@ import { failureWith, textWith, varying } from "../../../../test/fixtures/messag
 import { parseWatchdogConfig, type WatchdogConfig } from "../../../monitoring/api/watchdog-config.ts";
 import { startWatch, type WatchState } from "../../../monitoring/watchdog/core/watch-state.ts";
 import { plainPalette } from "../../../lib/colors.ts";
-import { runWatchdogVerb } from "../../../monitoring/watchdog/run-watchdog-verb.ts";
+import { runWatchdogSubcommand } from "../../../monitoring/watchdog/run-watchdog-subcommand.ts";
 import { parseWatchdogCommand } from "../../../monitoring/watchdog/watchdog-command.ts";
 import { writeWatchFile } from "../../../monitoring/watchdog/watch-file.ts";
 import { parseCommandLine } from "../shell/command-line.ts";
@@ -47,12 +47,12 @@ function runInPod(command: readonly string[]): unknown {
       take = taker;
     },
     get ended(): Promise<number> {
-      return runWatchdogVerb(parseVerb(args), config, { paint: plainPalette, print, warn: print });
+      return runWatchdogSubcommand(parseVerb(args), config, { paint: plainPalette, print, warn: print });
     },
   };
 }
 
-function parseVerb(args: readonly string[]): Parameters<typeof runWatchdogVerb>[0] {
+function parseVerb(args: readonly string[]): Parameters<typeof runWatchdogSubcommand>[0] {
   const verb = parseWatchdogCommand(args);
   if (verb.tag === "serve") {
     throw new Error("nobody starts a second watchdog");

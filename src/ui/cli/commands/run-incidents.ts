@@ -8,11 +8,11 @@ import { usageError } from "../../../lib/cli-failure.ts";
 const DEFAULT_ACK_MS = 2 * 3_600_000;
 
 export async function runIncidents(session: Session): Promise<number> {
-  const [word, incident, ...more] = session.invocation.names;
-  if (word === undefined) {
+  const [subcommand, incident, ...more] = session.invocation.names;
+  if (subcommand === undefined) {
     return showIncidents(session);
   }
-  if (word !== "ack" || incident === undefined || more.length > 0) {
+  if (subcommand !== "ack" || incident === undefined || more.length > 0) {
     throw usageError("incidents takes no arguments, or ack and one INCIDENT such as node/node-a");
   }
   const seconds = Math.round((session.invocation.numbers.get("for") ?? DEFAULT_ACK_MS) / 1_000);
@@ -26,8 +26,8 @@ export async function runNotify(session: Session): Promise<number> {
   return printResponse(session, ["notify", "test"]);
 }
 
-async function printResponse(session: Session, words: readonly string[]): Promise<number> {
-  session.terminal.print((await execWatchdogCommand(session, words)).trimEnd().split("\n"));
+async function printResponse(session: Session, args: readonly string[]): Promise<number> {
+  session.terminal.print((await execWatchdogCommand(session, args)).trimEnd().split("\n"));
   return 0;
 }
 

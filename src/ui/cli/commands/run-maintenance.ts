@@ -3,7 +3,7 @@ import type { Json } from "../../../lib/json-merge.ts";
 import { findMaintenance } from "../../../cluster/core/objects/maintenance.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import type { KubeObject } from "../../../platform/kube/kube-object.ts";
-import { MAINTENANCE_STEPS } from "../shell/command-table.ts";
+import { MAINTENANCE_SUBCOMMANDS } from "../shell/command-table.ts";
 import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitUntil } from "../shell/follow.ts";
 import type { WaitStep } from "../../core/requests.ts";
@@ -17,7 +17,7 @@ import {
   guestColumns,
   evaluatePowerOff,
   listGuestsOn,
-  type MaintenanceFacts,
+  type MaintenanceSnapshot,
   formatMaintenance,
 } from "../../core/node-maintenance.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
@@ -28,8 +28,8 @@ import { formatTable } from "../../../lib/table.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 
 export function runMaintenance(session: Session): Promise<number> {
-  const [name = "", step = ""] = session.invocation.names;
-  switch (step) {
+  const [name = "", subcommand = ""] = session.invocation.names;
+  switch (subcommand) {
     case "begin":
       return begin(session, name);
     case "end":
@@ -37,11 +37,11 @@ export function runMaintenance(session: Session): Promise<number> {
     case "status":
       return showStatus(session, name);
     default:
-      throw usageError(`maintenance needs ${MAINTENANCE_STEPS.join(", ")} after the node, not ${step}`);
+      throw usageError(`maintenance needs ${MAINTENANCE_SUBCOMMANDS.join(", ")} after the node, not ${subcommand}`);
   }
 }
 
-async function readFacts(session: Session, name: string): Promise<MaintenanceFacts> {
+async function readSnapshot(session: Session, name: string): Promise<MaintenanceSnapshot> {
   const { systemNamespace } = session;
   const [nodes, pairs] = await Promise.all([
     listObjects<Node>(session, kinds.node),
@@ -56,14 +56,14 @@ async function readFacts(session: Session, name: string): Promise<MaintenanceFac
 }
 
 async function begin(session: Session, name: string): Promise<number> {
-  const facts = await readFacts(session, name);
-  const decision = decideMaintenanceStart(facts);
+  const snapshot = await readSnapshot(session, name);
+  const decision = decideMaintenanceStart(snapshot);
   if (decision.tag === "refused") {
     throw new CliFailure("Refused", decision.message);
   }
   if (decision.tag === "possible") {
     await confirm(session, { explains: decision.explains, asks: `Begin the maintenance of ${name}?` });
-    await annotateNode(session, facts);
+    await annotateNode(session, snapshot);
   }
   if (!shouldWait(session)) {
     session.terminal.print([`the maintenance of ${name} has begun; see: kubectl twinrun maintenance ${name} status`]);
@@ -73,12 +73,12 @@ async function begin(session: Session, name: string): Promise<number> {
 }
 
 /** If maintenance begins on two nodes at once, neither may proceed: each checks again and removes its annotation. */
-async function annotateNode(session: Session, { node }: MaintenanceFacts): Promise<void> {
+async function annotateNode(session: Session, { node }: MaintenanceSnapshot): Promise<void> {
   const reason = session.invocation.texts.get("reason") ?? "";
   const since = new Date().toISOString();
   const { name } = node.metadata;
-  await patchNode(session, name, encodeMaintenanceStart(node, { by: await readOwnName(session), since, reason }));
-  const after = await readFacts(session, name);
+  await patchNode(session, name, encodeMaintenanceStart(node, { by: await readUsername(session), since, reason }));
+  const after = await readSnapshot(session, name);
   const decision = decideMaintenanceStart(after);
   if (decision.tag === "refused") {
     await patchNode(session, name, encodeMaintenanceEnd(after.node));
@@ -93,7 +93,7 @@ async function patchNode({ cluster, call }: Session, name: string, patch: Json):
 type SelfReview = KubeObject & { readonly status?: { readonly userInfo?: { readonly username?: string } } };
 
 /** The name of the user, as the API server knows it. */
-async function readOwnName({ cluster, call }: Session): Promise<string> {
+async function readUsername({ cluster, call }: Session): Promise<string> {
   const review = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview", metadata: { name: "self" } };
   try {
     return (await cluster.create<SelfReview>(review, call)).status?.userInfo?.username ?? "";
@@ -106,7 +106,7 @@ async function readOwnName({ cluster, call }: Session): Promise<string> {
 }
 
 async function end(session: Session, name: string): Promise<number> {
-  const { node } = await readFacts(session, name);
+  const { node } = await readSnapshot(session, name);
   if (findMaintenance(node) === undefined) {
     session.terminal.print([`${name} is not in maintenance`]);
     return 0;
@@ -119,22 +119,26 @@ async function end(session: Session, name: string): Promise<number> {
   return wait(session, name, decideReprotectionStep);
 }
 
-async function wait(session: Session, name: string, decide: (facts: MaintenanceFacts) => WaitStep): Promise<number> {
+async function wait(
+  session: Session,
+  name: string,
+  decide: (snapshot: MaintenanceSnapshot) => WaitStep,
+): Promise<number> {
   const message = await waitUntil(session, {
     timeoutHint: `it continues in the background; check with: kubectl twinrun maintenance ${name} status`,
-    poll: async () => decide(await readFacts(session, name)),
+    poll: async () => decide(await readSnapshot(session, name)),
   });
   session.terminal.print([message]);
   return 0;
 }
 
 async function showStatus(session: Session, name: string): Promise<number> {
-  const facts = await readFacts(session, name);
+  const snapshot = await readSnapshot(session, name);
   const { terminal, invocation } = session;
   const output = invocation.texts.get("output");
-  const maintenance = findMaintenance(facts.node);
-  const guests = listGuestsOn(facts);
-  const verdict = evaluatePowerOff(facts);
+  const maintenance = findMaintenance(snapshot.node);
+  const guests = listGuestsOn(snapshot);
+  const verdict = evaluatePowerOff(snapshot);
   if (output === "json" || output === "yaml") {
     const { mayBeSwitchedOff, message } = verdict;
     terminal.print([
@@ -143,10 +147,10 @@ async function showStatus(session: Session, name: string): Promise<number> {
     return 0;
   }
   if (maintenance !== undefined) {
-    terminal.print([formatMaintenance(facts.node, maintenance, Date.now())]);
+    terminal.print([formatMaintenance(snapshot.node, maintenance, Date.now())]);
   }
   if (guests.length > 0) {
-    terminal.print(formatTable(guestColumns, guests, { paint: terminal.paint }));
+    terminal.print(formatTable(guestColumns, guests, { palette: terminal.paint }));
   }
   terminal.print([verdict.message]);
   return 0;

@@ -1,5 +1,5 @@
 /** `protect`: runs the checks, then creates the ProtectedVM. */
-import { machineNameOf } from "../../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import { runDraftChecks } from "../../doctor/run-checks.ts";
 import type { ClusterFacts } from "../../doctor/core/facts.ts";
 import { type FindingGroup, formatFinding } from "../../doctor/core/findings.ts";
@@ -99,5 +99,5 @@ async function assertVirtualMachine(session: Session, namespace: string): Promis
 async function findProtection(session: Session, namespace: string): Promise<ProtectedVmView | undefined> {
   const [vm = ""] = session.invocation.names;
   const others = await listObjects<ProtectedVmView>(session, kinds.protectedVm, { namespace });
-  return others.find((each) => machineNameOf(each) === vm);
+  return others.find((each) => virtualMachineNameOf(each) === vm);
 }

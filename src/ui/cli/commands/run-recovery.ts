@@ -1,5 +1,5 @@
 /** `recovery`: subcommand dispatch, and the `points` and `report` subcommands. */
-import { RECOVERY_VERBS, type RecoveryVerb } from "../shell/command-table.ts";
+import { RECOVERY_SUBCOMMANDS, type RecoverySubcommand } from "../shell/command-table.ts";
 import { type CsvRow, formatCsv } from "../../../lib/csv.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
@@ -21,7 +21,7 @@ import { LISTED_POINTS_MAX } from "../../../api/recovery-schemas.ts";
 import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
 
 /** Each gets `invocation.names` without the subcommand. */
-const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>> = {
+const SUBCOMMANDS: Readonly<Record<RecoverySubcommand, (session: Session) => Promise<number>>> = {
   points: showPoints,
   report: showReport,
   test: testRecovery,
@@ -32,16 +32,16 @@ const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>>
 };
 
 export async function runRecovery(session: Session): Promise<number> {
-  const [word, ...names] = session.invocation.names;
-  const verb = RECOVERY_VERBS.find((each) => each === (word === "return" ? "failback" : word));
-  if (verb === undefined) {
-    const verbs = new Intl.ListFormat("en", { type: "disjunction" }).format(RECOVERY_VERBS);
-    throw usageError(`recovery takes ${verbs}, not ${word ?? ""}`);
+  const [argument, ...names] = session.invocation.names;
+  const subcommand = RECOVERY_SUBCOMMANDS.find((each) => each === (argument === "return" ? "failback" : argument));
+  if (subcommand === undefined) {
+    const choices = new Intl.ListFormat("en", { type: "disjunction" }).format(RECOVERY_SUBCOMMANDS);
+    throw usageError(`recovery takes ${choices}, not ${argument ?? ""}`);
   }
-  if (verb !== "failback" && session.invocation.switches.has("call-off")) {
-    throw usageError(`recovery ${verb} takes no --call-off: only a failback can be cancelled`);
+  if (subcommand !== "failback" && session.invocation.switches.has("call-off")) {
+    throw usageError(`recovery ${subcommand} takes no --call-off: only a failback can be cancelled`);
   }
-  return RUN[verb]({ ...session, invocation: { ...session.invocation, names } });
+  return SUBCOMMANDS[subcommand]({ ...session, invocation: { ...session.invocation, names } });
 }
 
 async function showPoints(session: Session): Promise<number> {
@@ -59,7 +59,7 @@ async function showPoints(session: Session): Promise<number> {
     return 0;
   }
   const noHeaders = invocation.switches.has("no-headers");
-  terminal.print(formatTable(listPointColumns(Date.now()), points, { paint: terminal.paint, noHeaders }));
+  terminal.print(formatTable(listPointColumns(Date.now()), points, { palette: terminal.paint, noHeaders }));
   if (points.length >= LISTED_POINTS_MAX) {
     terminal.log("Some older points may be omitted. To list all, run `twinrun vault points` at the vault.");
   }
@@ -101,7 +101,7 @@ async function showReport(session: Session): Promise<number> {
   }
   const noHeaders = invocation.switches.has("no-headers");
   const columns = listReportColumns({ withNamespace: namespace === undefined, nowMs });
-  terminal.print(formatTable(columns, rows, { paint: terminal.paint, noHeaders }));
+  terminal.print(formatTable(columns, rows, { palette: terminal.paint, noHeaders }));
   return 0;
 }
 
@@ -111,8 +111,8 @@ function printStructured({ invocation, terminal }: Session, value: unknown, rows
   if (output === "json" || output === "yaml") {
     terminal.print([encodeOutput(value, output)]);
   } else if (output === "csv") {
-    const [heads, ...lines] = formatCsv(rows);
-    terminal.print(heads === undefined ? [] : invocation.switches.has("no-headers") ? lines : [heads, ...lines]);
+    const [header, ...lines] = formatCsv(rows);
+    terminal.print(header === undefined ? [] : invocation.switches.has("no-headers") ? lines : [header, ...lines]);
   }
   return output !== "table";
 }

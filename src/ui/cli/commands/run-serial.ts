@@ -24,8 +24,8 @@ export async function runSerial(session: Session): Promise<number> {
     takesOver,
   });
   terminal.log(`Connected to the serial console of ${target.name}. Press Ctrl+] to leave, Enter if you see nothing.`);
-  const leaving = new AbortController();
-  const signal = AbortSignal.any([session.signal, leaving.signal]);
+  const detach = new AbortController();
+  const signal = AbortSignal.any([session.signal, detach.signal]);
   let socket = first;
   const release = terminal.captureKeys((keys) => {
     const end = keys.indexOf(ESCAPE_KEY);
@@ -34,7 +34,7 @@ export async function runSerial(session: Session): Promise<number> {
       socket.send(typed, { binary: true });
     }
     if (end !== -1) {
-      leaving.abort();
+      detach.abort();
     }
   });
   try {
@@ -49,7 +49,7 @@ export async function runSerial(session: Session): Promise<number> {
       terminal.log("Connected again.");
     }
   } catch (error) {
-    if (leaving.signal.aborted) {
+    if (detach.signal.aborted) {
       return 0;
     }
     throw error;
@@ -62,10 +62,10 @@ export async function runSerial(session: Session): Promise<number> {
 /** Shows what the guest writes until the connection ends. */
 function pipeOutput(socket: WebSocket, terminal: Terminal, signal: AbortSignal): Promise<ConnectionEnd> {
   return new Promise((resolve) => {
-    const leave = (): void => {
+    const disconnect = (): void => {
       socket.terminate();
     };
-    signal.addEventListener("abort", leave);
+    signal.addEventListener("abort", disconnect);
     socket.on("message", (data, isBinary) => {
       const content = data as Buffer;
       if (isBinary) {
@@ -75,7 +75,7 @@ function pipeOutput(socket: WebSocket, terminal: Terminal, signal: AbortSignal):
       }
     });
     socket.on("close", (code, reason) => {
-      signal.removeEventListener("abort", leave);
+      signal.removeEventListener("abort", disconnect);
       resolve({ code, message: reason.length === 0 ? "the connection was lost" : reason.toString() });
     });
     socket.resume();

@@ -69,7 +69,7 @@ function showServices(session: Session, { namespace, vms, style }: Selection): v
     return;
   }
   const noHeaders = invocation.switches.has("no-headers");
-  terminal.print(formatTable(listServiceColumns(style.withNamespace), services, { paint: style.paint, noHeaders }));
+  terminal.print(formatTable(listServiceColumns(style.withNamespace), services, { palette: style.paint, noHeaders }));
   if (!noHeaders) {
     terminal.print(formatServiceNotes(services, buildServiceMap(vms, { nowMs: style.nowMs, isComplete: true }), style));
   }

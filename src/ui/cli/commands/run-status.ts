@@ -69,7 +69,7 @@ function printStatus(session: Session, vms: readonly ProtectedVmView[], namespac
       }),
       vms,
       {
-        paint: terminal.paint,
+        palette: terminal.paint,
         noHeaders: invocation.switches.has("no-headers"),
       },
     ),
@@ -108,7 +108,7 @@ async function watchStatus(session: Session, namespace: string | undefined): Pro
     }
     const columns = listColumns(session, namespace, { nowMs: Date.now(), withRecovery, withProbes });
     widths = measureTable(columns, vms, widths);
-    terminal.print(formatTable(columns, vms, { paint: terminal.paint, noHeaders, widths }));
+    terminal.print(formatTable(columns, vms, { palette: terminal.paint, noHeaders, widths }));
     noHeaders = true;
   };
   const hasChanged = (vm: ProtectedVmView): boolean => {
@@ -166,23 +166,23 @@ export async function runEvents(session: Session): Promise<number> {
   } else if (events.length === 0) {
     session.terminal.log("No events of protected VMs. (By default, Kubernetes deletes events after an hour.)");
   } else {
-    printEvents(session, events, { namespace, headless: session.invocation.switches.has("no-headers") });
+    printEvents(session, events, { namespace, noHeaders: session.invocation.switches.has("no-headers") });
   }
   return 0;
 }
 
 type EventStyle = {
   readonly namespace: string | undefined;
-  readonly headless: boolean;
+  readonly noHeaders: boolean;
   readonly widths?: readonly number[];
 };
 
 /** Returns the column widths, so that later rows align. */
 function printEvents({ terminal }: Session, events: readonly KubeEvent[], style: EventStyle): readonly number[] {
-  const { namespace, headless: noHeaders, widths = [] } = style;
+  const { namespace, noHeaders, widths = [] } = style;
   const columns = listEventColumns({ withNamespace: namespace === undefined, withObject: true, nowMs: Date.now() });
   const wider = measureTable(columns, events, widths);
-  terminal.print(formatTable(columns, events, { paint: terminal.paint, noHeaders, widths: wider }));
+  terminal.print(formatTable(columns, events, { palette: terminal.paint, noHeaders, widths: wider }));
   return wider;
 }
 
@@ -209,8 +209,8 @@ async function watchEvents(
       session.terminal.print(matching.map((event) => encodeOutput(encodeObjects([event], true), format)));
       return;
     }
-    const headless = widths !== undefined || invocation.switches.has("no-headers");
-    widths = printEvents(session, matching, { namespace, headless, ...omitUndefined({ widths }) });
+    const noHeaders = widths !== undefined || invocation.switches.has("no-headers");
+    widths = printEvents(session, matching, { namespace, noHeaders, ...omitUndefined({ widths }) });
   };
   const followVms = followObjects<ProtectedVmView>(session, {
     kind: kinds.protectedVm,

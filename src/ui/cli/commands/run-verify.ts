@@ -42,9 +42,9 @@ export async function runVerify(session: Session): Promise<number> {
     namespace,
     name,
     timeoutHint: `it continues in the background; check with: kubectl twinrun describe ${name}`,
-    decide: (now) => {
-      seen.last = now?.status?.verification?.last;
-      return decideVerification(now, { requestId, node: vm.status?.primary?.node });
+    decide: (current) => {
+      seen.last = current?.status?.verification?.last;
+      return decideVerification(current, { requestId, node: vm.status?.primary?.node });
     },
   });
   terminal.print([message]);

@@ -21,7 +21,7 @@ export type SmokeTestStep = { readonly check: string; readonly run: () => Promis
 type Outcome = Omit<Finding, "check">;
 
 const passed = (message: string): Outcome => ({ level: "ok", message });
-const ON_TIMEOUT = "--timeout allows more time";
+const TIMEOUT_HINT = "--timeout allows more time";
 
 export function listSmokeTestSteps(session: Session, vm: VmName): readonly SmokeTestStep[] {
   const { write, read } = planTokenSteps(session, { ...vm, kind: "serial", id: randomUUID() });
@@ -70,11 +70,11 @@ function planTokenSteps(session: Session, target: GuestConsoleTarget): Record<"w
 }
 
 async function waitUntilProtected(session: Session, vm: VmName): Promise<Outcome> {
-  const decide: VmWaitOptions["decide"] = (now) => {
-    const step = decideReady(now);
-    return step.tag === "done" && now !== undefined ? { ...step, message: describeReplicas(now) } : step;
+  const decide: VmWaitOptions["decide"] = (current) => {
+    const step = decideReady(current);
+    return step.tag === "done" && current !== undefined ? { ...step, message: describeReplicas(current) } : step;
   };
-  return passed(await waitForVm(session, { ...vm, timeoutHint: ON_TIMEOUT, decide }));
+  return passed(await waitForVm(session, { ...vm, timeoutHint: TIMEOUT_HINT, decide }));
 }
 
 const describeReplicas = ({ status }: ProtectedVmView): string =>
@@ -85,11 +85,11 @@ async function verify(session: Session, vm: VmName): Promise<Outcome> {
   const requestId = new Date().toISOString();
   const options = { ...session.call, fieldManager: CLI_FIELD_MANAGER };
   await session.cluster.patch({ kind: kinds.protectedVm, ...vm }, encodeVerify(before, requestId), options);
-  const decide: VmWaitOptions["decide"] = (now) => {
-    const step = decideVerification(now, { requestId, node: before.status?.primary?.node });
-    return step.tag === "done" && hasDiffered(now?.status?.verification?.last) ? { ...step, tag: "refused" } : step;
+  const decide: VmWaitOptions["decide"] = (current) => {
+    const step = decideVerification(current, { requestId, node: before.status?.primary?.node });
+    return step.tag === "done" && hasDiffered(current?.status?.verification?.last) ? { ...step, tag: "refused" } : step;
   };
-  return passed(await waitForVm(session, { ...vm, timeoutHint: ON_TIMEOUT, decide }));
+  return passed(await waitForVm(session, { ...vm, timeoutHint: TIMEOUT_HINT, decide }));
 }
 
 async function failOver(session: Session, { namespace, name }: VmName): Promise<Outcome> {
@@ -99,11 +99,11 @@ async function failOver(session: Session, { namespace, name }: VmName): Promise<
     throw new CliFailure("Refused", offer.message);
   }
   const decideRequest = await submitRequest(session, vm, offer.request);
-  const decide: VmWaitOptions["decide"] = async (now) => {
-    const step = await decideRequest(now);
+  const decide: VmWaitOptions["decide"] = async (current) => {
+    const step = await decideRequest(current);
     // The event can arrive before the status, whose old Ready the next steps would then believe.
-    const isStale = step.tag === "done" && now?.status?.primary?.node !== vm.status?.standby?.node;
+    const isStale = step.tag === "done" && current?.status?.primary?.node !== vm.status?.standby?.node;
     return isStale ? { tag: "waiting", message: "waiting for the standby to become the primary" } : step;
   };
-  return passed(await waitForVm(session, { namespace, name, timeoutHint: ON_TIMEOUT, decide }));
+  return passed(await waitForVm(session, { namespace, name, timeoutHint: TIMEOUT_HINT, decide }));
 }

@@ -30,14 +30,14 @@ export type DescribeInput = {
   readonly nowMs: number;
 };
 
-export function formatVmDescription(input: DescribeInput, paint: Palette): readonly string[] {
+export function formatVmDescription(input: DescribeInput, palette: Palette): readonly string[] {
   const { vm } = input;
   return [
     ...formatFieldLines("", listOverviewFields(vm, input.nowMs)),
     ...formatSection("Placement", formatFieldLines("  ", listPlacementFields(vm))),
     ...formatSection("Live protection", formatFieldLines("  ", listLiveFields(vm, input.nowMs))),
     ...formatSection("Metrics", formatFieldLines("  ", listMetricFields(vm))),
-    ...formatSection("Services", formatServices(vm, input.nowMs, paint)),
+    ...formatSection("Services", formatServices(vm, input.nowMs, palette)),
     ...formatSection("Links", formatLinks(vm)),
     ...formatSection("Disks", formatDisks(vm)),
     ...formatSection(
@@ -48,10 +48,10 @@ export function formatVmDescription(input: DescribeInput, paint: Palette): reado
     ...formatSection("Failback", formatFieldLines("  ", listFailbackFields(vm))),
     ...formatSection("Last failover", formatFieldLines("  ", listFailoverFields(vm, input.nowMs))),
     ...formatSection("History", formatHistory(vm, input.nowMs)),
-    ...formatSection("Faults", formatFaults(vm, input.nowMs, paint)),
-    ...formatSection("Conditions", formatConditions(vm.status?.conditions ?? [], input.nowMs, paint)),
-    ...formatSides(input, paint),
-    ...formatEvents(input, paint),
+    ...formatSection("Faults", formatFaults(vm, input.nowMs, palette)),
+    ...formatSection("Conditions", formatConditions(vm.status?.conditions ?? [], input.nowMs, palette)),
+    ...formatSides(input, palette),
+    ...formatEvents(input, palette),
   ];
 }
 
@@ -59,14 +59,14 @@ export function formatVmDescription(input: DescribeInput, paint: Palette): reado
 const formatSection = (title: string, lines: readonly string[]): readonly string[] =>
   lines.length === 0 ? [] : [`${title}:`, ...lines];
 
-function formatServices(vm: ProtectedVmView, nowMs: number, paint: Palette): readonly string[] {
+function formatServices(vm: ProtectedVmView, nowMs: number, palette: Palette): readonly string[] {
   if (!isProbed(vm)) {
     return [];
   }
   const { word, sentence } = summarizeService(vm, nowMs);
   return indentLines([
     `${word}: ${oneLine(sentence)}`,
-    ...formatTable(probeColumns, listProbeViews(vm, nowMs), { paint }),
+    ...formatTable(probeColumns, listProbeViews(vm, nowMs), { palette }),
   ]);
 }
 
@@ -74,10 +74,10 @@ type LinkView = NonNullable<NonNullable<ProtectedVmView["status"]>["links"]>[num
 
 function formatLinks({ status }: ProtectedVmView): readonly string[] {
   const columns: readonly Column<LinkView>[] = [
-    { head: "NAME", cell: ({ name }) => name },
-    { head: "STATE", cell: ({ alive }) => (alive ? "up" : "down") },
-    { head: "ROUND TRIP", cell: ({ rttMs }) => (rttMs === undefined ? "" : `${round(rttMs)} ms`) },
-    { head: "CARRIES", cell: ({ carriesData }) => (carriesData === true ? "checkpoints" : "heartbeats") },
+    { header: "NAME", cell: ({ name }) => name },
+    { header: "STATE", cell: ({ alive }) => (alive ? "up" : "down") },
+    { header: "ROUND TRIP", cell: ({ rttMs }) => (rttMs === undefined ? "" : `${round(rttMs)} ms`) },
+    { header: "CARRIES", cell: ({ carriesData }) => (carriesData === true ? "checkpoints" : "heartbeats") },
   ];
   return status?.links === undefined || status.links.length === 0
     ? []
@@ -88,12 +88,12 @@ type HistoryEntry = NonNullable<NonNullable<ProtectedVmView["status"]>["history"
 
 function formatHistory({ status }: ProtectedVmView, nowMs: number): readonly string[] {
   const columns: readonly Column<HistoryEntry>[] = [
-    { head: "SINCE", cell: ({ at }) => formatAgeOf(at, nowMs) },
-    { head: "PRIMARY", cell: ({ primary }) => primary ?? "<none>" },
-    { head: "STANDBY", cell: ({ standby }) => standby ?? "<none>" },
-    { head: "READY", cell: ({ ready }) => (ready ? "True" : "False") },
+    { header: "SINCE", cell: ({ at }) => formatAgeOf(at, nowMs) },
+    { header: "PRIMARY", cell: ({ primary }) => primary ?? "<none>" },
+    { header: "STANDBY", cell: ({ standby }) => standby ?? "<none>" },
+    { header: "READY", cell: ({ ready }) => (ready ? "True" : "False") },
     {
-      head: "WHAT HAPPENED",
+      header: "WHAT HAPPENED",
       cell: ({ says: message, by }) => (by === undefined ? message : `${message} (requested by ${by})`),
     },
   ];
@@ -104,8 +104,8 @@ function formatHistory({ status }: ProtectedVmView, nowMs: number): readonly str
 
 function formatDisks({ status }: ProtectedVmView): readonly string[] {
   const columns: readonly Column<{ readonly name: string; readonly syncPercent: number }>[] = [
-    { head: "NAME", cell: ({ name }) => name },
-    { head: "STANDBY HAS", cell: ({ syncPercent }) => `${round(syncPercent)}%` },
+    { header: "NAME", cell: ({ name }) => name },
+    { header: "STANDBY HAS", cell: ({ syncPercent }) => `${round(syncPercent)}%` },
   ];
   const disks = status?.disks === undefined || status.disks.length === 0 ? [] : formatTable(columns, status.disks);
   return indentLines([...disks, ...formatResync(status?.resync)]);
@@ -120,54 +120,54 @@ function formatResync(resync: NonNullable<ProtectedVmView["status"]>["resync"]):
   return [`copying: the standby has ${round(percent)}%, ${Math.ceil(leftBytes / 2 ** 20)} MiB are left${estimate}`];
 }
 
-function formatFaults(vm: ProtectedVmView, nowMs: number, paint: Palette): readonly string[] {
+function formatFaults(vm: ProtectedVmView, nowMs: number, palette: Palette): readonly string[] {
   const faults = listFaultViews([vm]);
   const columns = listFaultColumns({ withNamespace: false, withName: false, isWide: false, nowMs });
-  return faults.length === 0 ? [] : indentLines(formatTable(columns, faults, { paint }));
+  return faults.length === 0 ? [] : indentLines(formatTable(columns, faults, { palette }));
 }
 
 /** Condition types with negative polarity. */
 const GOOD_WHEN_FALSE = new Set(["Reconciling", "Stalled"]);
 
-function formatConditions(conditions: readonly KubeCondition[], nowMs: number, paint: Palette): readonly string[] {
+function formatConditions(conditions: readonly KubeCondition[], nowMs: number, palette: Palette): readonly string[] {
   const columns: readonly Column<KubeCondition>[] = [
-    { head: "TYPE", cell: ({ type }) => type },
+    { header: "TYPE", cell: ({ type }) => type },
     {
-      head: "STATUS",
+      header: "STATUS",
       cell: ({ status }) => status,
-      paint: ({ type, status }) =>
+      color: ({ type, status }) =>
         status === (GOOD_WHEN_FALSE.has(type) ? "False" : "True") ? "good" : type === "Stalled" ? "bad" : "doubtful",
     },
-    { head: "SINCE", cell: ({ lastTransitionTime }) => formatAgeOf(lastTransitionTime, nowMs) },
-    { head: "REASON", cell: ({ reason }) => reason ?? "" },
-    { head: "MESSAGE", cell: ({ message }) => message ?? "" },
+    { header: "SINCE", cell: ({ lastTransitionTime }) => formatAgeOf(lastTransitionTime, nowMs) },
+    { header: "REASON", cell: ({ reason }) => reason ?? "" },
+    { header: "MESSAGE", cell: ({ message }) => message ?? "" },
   ];
   return conditions.length === 0
     ? ["  none: the operator has not seen it yet"]
-    : indentLines(formatTable(columns, conditions, { paint }));
+    : indentLines(formatTable(columns, conditions, { palette }));
 }
 
-function formatSides({ pair, nowMs }: DescribeInput, paint: Palette): readonly string[] {
+function formatSides({ pair, nowMs }: DescribeInput, palette: Palette): readonly string[] {
   if (pair.tag !== "known") {
     return pair.tag === "unknown" ? ["Agents' reports:", `  not shown: ${oneLine(pair.why)}`] : [];
   }
   const sides = pair.value.status?.sides ?? [];
   return [
     "Agents' reports:",
-    ...(sides.length === 0 ? ["  none yet"] : sides.flatMap((side) => formatReport(side, nowMs, paint))),
+    ...(sides.length === 0 ? ["  none yet"] : sides.flatMap((side) => formatReport(side, nowMs, palette))),
   ];
 }
 
-const formatReport = (side: SideStatusView, nowMs: number, paint: Palette): readonly string[] => [
+const formatReport = (side: SideStatusView, nowMs: number, palette: Palette): readonly string[] => [
   `  ${side.node}:`,
-  ...formatFieldLines("    ", listReportFields(side, nowMs, paint)),
+  ...formatFieldLines("    ", listReportFields(side, nowMs, palette)),
 ];
 
-function formatEvents({ events, nowMs }: DescribeInput, paint: Palette): readonly string[] {
+function formatEvents({ events, nowMs }: DescribeInput, palette: Palette): readonly string[] {
   if (events.tag !== "known") {
     return ["Events:", `  not shown: ${events.tag === "unknown" ? oneLine(events.why) : "there are none"}`];
   }
   const columns = listEventColumns({ withNamespace: false, withObject: true, nowMs });
   const rows = sortEvents(events.value);
-  return rows.length === 0 ? ["Events:  <none>"] : ["Events:", ...indentLines(formatTable(columns, rows, { paint }))];
+  return rows.length === 0 ? ["Events:  <none>"] : ["Events:", ...indentLines(formatTable(columns, rows, { palette }))];
 }

@@ -7,17 +7,17 @@ export type EventTable = { readonly withNamespace: boolean; readonly withObject:
 
 export function listEventColumns({ withNamespace, withObject, nowMs }: EventTable): readonly Column<KubeEvent>[] {
   return [
-    ...(withNamespace ? [{ head: "NAMESPACE", cell: ({ metadata }: KubeEvent) => metadata.namespace ?? "" }] : []),
-    { head: "LAST SEEN", cell: (event) => formatAgeOf(findEventTime(event), nowMs) },
+    ...(withNamespace ? [{ header: "NAMESPACE", cell: ({ metadata }: KubeEvent) => metadata.namespace ?? "" }] : []),
+    { header: "LAST SEEN", cell: (event) => formatAgeOf(findEventTime(event), nowMs) },
     {
-      head: "TYPE",
+      header: "TYPE",
       cell: ({ type }) => type ?? "",
-      paint: ({ type }) => (type === "Warning" ? "doubtful" : undefined),
+      color: ({ type }) => (type === "Warning" ? "doubtful" : undefined),
     },
-    { head: "REASON", cell: ({ reason }) => reason ?? "" },
-    ...(withObject ? [{ head: "OBJECT", cell: ({ regarding }: KubeEvent) => formatObject(regarding) }] : []),
+    { header: "REASON", cell: ({ reason }) => reason ?? "" },
+    ...(withObject ? [{ header: "OBJECT", cell: ({ regarding }: KubeEvent) => formatObject(regarding) }] : []),
     {
-      head: "MESSAGE",
+      header: "MESSAGE",
       cell: (event) => `${event.note ?? ""}${countOccurrences(event) > 1 ? ` (x${countOccurrences(event)})` : ""}`,
     },
   ];

@@ -43,7 +43,7 @@ const nameOf = (
 ): string => (style.withNamespace ? `${namespace}/${name}` : name);
 
 /** Prefixes the sentence with the guest's name, unless it already starts with it. */
-function formatAbout({ metadata }: ProtectedVmView, sentence: string, style: ReportStyle): string {
+function prefixWithVmName({ metadata }: ProtectedVmView, sentence: string, style: ReportStyle): string {
   const rest = sentence.startsWith(`${metadata.name} `) ? sentence.slice(metadata.name.length) : `: ${sentence}`;
   return style.paint.strong(nameOf(metadata, style)) + oneLine(rest);
 }
@@ -56,7 +56,7 @@ export function formatServiceNotes(
 ): readonly string[] {
   const sentences = services
     .filter(({ summary }) => summary.state !== "Met")
-    .map(({ vm, summary }) => formatAbout(vm, summary.sentence, style));
+    .map(({ vm, summary }) => prefixWithVmName(vm, summary.sentence, style));
   return separate(sentences, formatMap("Service map:", listMapRows(map), style));
 }
 
@@ -66,7 +66,7 @@ export function formatServiceReport(
   map: ServiceMap,
   style: ReportStyle,
 ): readonly string[] {
-  const { paint, nowMs } = style;
+  const { paint: palette, nowMs } = style;
   const dependencies = formatMap("Depends on:", listMapRows(map, mapKeyOfVm(vm)), style);
   if (!isProbed(vm)) {
     return [...formatFirstProbe(vm), ...separate(dependencies)];
@@ -74,12 +74,12 @@ export function formatServiceReport(
   const probes = listProbeViews(vm, nowMs);
   const { at, slowdown } = vm.status?.monitoring ?? {};
   return [
-    `${paint[TONE_PAINTS[summary.tone]](`${summary.word}:`)} ${oneLine(summary.sentence)}`,
+    `${palette[TONE_PAINTS[summary.tone]](`${summary.word}:`)} ${oneLine(summary.sentence)}`,
     ...separate(
       [
-        ...formatTable(probeColumns, probes, { paint }),
+        ...formatTable(probeColumns, probes, { palette }),
         ...listProbeProblems(probes, summary.sentence).map(oneLine),
-        ...(at === undefined ? [] : [paint.faint(`Measured ${formatAgeOf(at, nowMs)} ago.`)]),
+        ...(at === undefined ? [] : [palette.faint(`Measured ${formatAgeOf(at, nowMs)} ago.`)]),
       ],
       slowdown === undefined ? [] : formatSlowdown(slowdown, { vm, summary }, style),
       dependencies,
@@ -99,22 +99,22 @@ export const formatFirstProbe = ({ metadata: { name, namespace = "default" } }: 
 function formatSlowdown(
   slowdown: Slowdown,
   { summary }: ServiceView,
-  { paint, nowMs }: ReportStyle,
+  { paint: palette, nowMs }: ReportStyle,
 ): readonly string[] {
   const { says: message, until, remedy } = slowdown;
   const details = [
     `${oneLine(formatBreakdownTitle(slowdown))}:`,
-    ...indentLines(formatTable(shareColumns, listShareViews(slowdown), { paint, noHeaders: true })),
+    ...indentLines(formatTable(shareColumns, listShareViews(slowdown), { palette, noHeaders: true })),
     ...formatFieldLines("", listSlowdownFields(slowdown)),
   ];
   if (until !== undefined) {
     return [`${formatPastSlowdown(slowdown, nowMs)}:`, ...indentLines([oneLine(message), ...details])];
   }
-  const toDo =
+  const remedyLines =
     remedy === undefined || summary.state === "Stale"
       ? []
-      : [`${paint.strong("What to do:")} ${oneLine(remedy.says)}`, ...formatCommand(remedy.command)];
-  return [...(summary.sentence === message ? [] : [oneLine(message)]), ...details, ...separate(toDo)];
+      : [`${palette.strong("What to do:")} ${oneLine(remedy.says)}`, ...formatCommand(remedy.command)];
+  return [...(summary.sentence === message ? [] : [oneLine(message)]), ...details, ...separate(remedyLines)];
 }
 
 const formatCommand = (command: string | undefined): readonly string[] =>
@@ -123,31 +123,33 @@ const formatCommand = (command: string | undefined): readonly string[] =>
 const BAR_WIDTH = 30;
 
 const shareColumns: readonly Column<ShareView>[] = [
-  { head: "", cell: ({ label: message }) => message },
-  { head: "", cell: ({ ms }) => formatProbeLatency(ms).padStart(8) },
+  { header: "", cell: ({ label: message }) => message },
+  { header: "", cell: ({ ms }) => formatProbeLatency(ms).padStart(8) },
   {
-    head: "",
+    header: "",
     cell: ({ fraction, role }) => (role === "unexplained" ? "░" : "█").repeat(Math.ceil(fraction * BAR_WIDTH)),
-    paint: ({ role }) => (role === "cause" ? "bad" : undefined),
+    color: ({ role }) => (role === "cause" ? "bad" : undefined),
   },
-  { head: "", cell: ({ subject }) => subject },
+  { header: "", cell: ({ subject }) => subject },
 ];
 
 function formatMap(title: string, rows: readonly MapRow[], style: ReportStyle): readonly string[] {
-  const formatBranch = ({ node, lasts }: MapRow): string => {
-    const indents = lasts.slice(0, -1).map((isLast) => (isLast ? "   " : "│  "));
-    const connector = lasts.at(-1) === true ? "└─ " : "├─ ";
-    return lasts.length === 0 ? nameOf(node, style) : `${indents.join("")}${connector}${formatMapNodeName(node)}`;
+  const formatBranch = ({ node, isLastByLevel }: MapRow): string => {
+    const indents = isLastByLevel.slice(0, -1).map((isLast) => (isLast ? "   " : "│  "));
+    const connector = isLastByLevel.at(-1) === true ? "└─ " : "├─ ";
+    return isLastByLevel.length === 0
+      ? nameOf(node, style)
+      : `${indents.join("")}${connector}${formatMapNodeName(node)}`;
   };
   const columns: readonly Column<MapRow>[] = [
-    { head: "", cell: formatBranch },
-    { head: "", cell: ({ node, from }) => formatProbeLatency((from ?? node).latencyMs) },
-    { head: "", cell: ({ node }) => node.summary.word, paint: ({ node }) => TONE_PAINTS[node.summary.tone] },
-    { head: "", cell: formatMapNote },
+    { header: "", cell: formatBranch },
+    { header: "", cell: ({ node, from }) => formatProbeLatency((from ?? node).latencyMs) },
+    { header: "", cell: ({ node }) => node.summary.word, color: ({ node }) => TONE_PAINTS[node.summary.tone] },
+    { header: "", cell: formatMapNote },
   ];
   return rows.length === 0
     ? []
-    : [title, ...indentLines(formatTable(columns, rows, { paint: style.paint, noHeaders: true }))];
+    : [title, ...indentLines(formatTable(columns, rows, { palette: style.paint, noHeaders: true }))];
 }
 
 export function formatAdvice(vm: ProtectedVmView, advice: Advice, style: ReportStyle): readonly string[] {
@@ -155,5 +157,5 @@ export function formatAdvice(vm: ProtectedVmView, advice: Advice, style: ReportS
     ...listAdviceFields(advice),
     ["Command", advice.tag === "step" ? advice.step.command : undefined] as const,
   ];
-  return [formatAbout(vm, advice.says, style), ...formatFieldLines("  ", fields)];
+  return [prefixWithVmName(vm, advice.says, style), ...formatFieldLines("  ", fields)];
 }

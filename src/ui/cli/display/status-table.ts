@@ -68,36 +68,36 @@ export function listStatusColumns(table: StatusTable): readonly Column<Protected
   };
   return [
     ...(withNamespace
-      ? [{ head: "NAMESPACE", cell: ({ metadata }: ProtectedVmView) => orNone(metadata.namespace) }]
+      ? [{ header: "NAMESPACE", cell: ({ metadata }: ProtectedVmView) => orNone(metadata.namespace) }]
       : []),
-    { head: "NAME", cell: ({ metadata }) => metadata.name },
-    { head: "READY", cell: ready, paint: paintReady },
-    { head: "REASON", cell: formatReason, paint: paintReady },
-    { head: "PRIMARY", cell: ({ status }) => orNone(status?.primary?.node) },
-    { head: "STANDBY", cell: ({ status }) => orNone(status?.standby?.node) },
-    { head: "IN-SYNC", cell: formatSync },
+    { header: "NAME", cell: ({ metadata }) => metadata.name },
+    { header: "READY", cell: ready, color: paintReady },
+    { header: "REASON", cell: formatReason, color: paintReady },
+    { header: "PRIMARY", cell: ({ status }) => orNone(status?.primary?.node) },
+    { header: "STANDBY", cell: ({ status }) => orNone(status?.standby?.node) },
+    { header: "IN-SYNC", cell: formatSync },
     {
-      head: "LAST-FAILOVER",
+      header: "LAST-FAILOVER",
       cell: ({ status }) => (status?.lastFailover === undefined ? "never" : formatAgeOf(status.lastFailover.at, nowMs)),
     },
     ...(withRecovery
-      ? [{ head: "RECOVERY-POINT", cell: (vm: ProtectedVmView) => formatRecoveryPoint(vm, nowMs) }]
+      ? [{ header: "RECOVERY-POINT", cell: (vm: ProtectedVmView) => formatRecoveryPoint(vm, nowMs) }]
       : []),
-    ...(withProbes ? [{ head: "SERVICES", cell: (vm: ProtectedVmView) => formatServices(vm, nowMs) }] : []),
-    { head: "AGE", cell: ({ metadata }) => formatAgeOf(metadata.creationTimestamp, nowMs) },
+    ...(withProbes ? [{ header: "SERVICES", cell: (vm: ProtectedVmView) => formatServices(vm, nowMs) }] : []),
+    { header: "AGE", cell: ({ metadata }) => formatAgeOf(metadata.creationTimestamp, nowMs) },
     ...(isWide
       ? [
-          { head: "GROUP", cell: ({ spec }: ProtectedVmView) => orNone(spec?.failover?.group) },
-          { head: "TERM", cell: ({ status }: ProtectedVmView) => orNone(status?.term) },
-          { head: "ADDED-LATENCY", cell: latency },
-          { head: "CHECKPOINTS", cell: ({ status }: ProtectedVmView) => formatRate(status?.checkpoint?.perSecond) },
-          { head: "VERIFIED", cell: ({ status }: ProtectedVmView) => formatVerified(status?.verification, nowMs) },
-          { head: "GUEST", cell: ({ status }: ProtectedVmView) => orNone(status?.guest) },
-          { head: "MESSAGE", cell: formatMessage },
+          { header: "GROUP", cell: ({ spec }: ProtectedVmView) => orNone(spec?.failover?.group) },
+          { header: "TERM", cell: ({ status }: ProtectedVmView) => orNone(status?.term) },
+          { header: "ADDED-LATENCY", cell: latency },
+          { header: "CHECKPOINTS", cell: ({ status }: ProtectedVmView) => formatRate(status?.checkpoint?.perSecond) },
+          { header: "VERIFIED", cell: ({ status }: ProtectedVmView) => formatVerified(status?.verification, nowMs) },
+          { header: "GUEST", cell: ({ status }: ProtectedVmView) => orNone(status?.guest) },
+          { header: "MESSAGE", cell: formatMessage },
         ]
       : []),
-    { head: "MODE", cell: ({ spec }) => orNone(spec?.mode) },
-    { head: "STATE", cell: findVmState, paint: paintReady },
+    { header: "MODE", cell: ({ spec }) => orNone(spec?.mode) },
+    { header: "STATE", cell: findVmState, color: paintReady },
   ];
 }
 

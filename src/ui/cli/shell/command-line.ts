@@ -71,8 +71,8 @@ function suggestFlag(message: string): string {
   if (unknown === undefined) {
     return message;
   }
-  const near = findNearest(unknown.replace(/^-+/, ""), FLAG_NAMES);
-  return `there is no flag ${unknown}${near === undefined ? "" : `; did you mean --${near}?`}`;
+  const suggestion = findNearest(unknown.replace(/^-+/, ""), FLAG_NAMES);
+  return `there is no flag ${unknown}${suggestion === undefined ? "" : `; did you mean --${suggestion}?`}`;
 }
 
 function parseCommand(word: string): CommandName {
@@ -80,8 +80,8 @@ function parseCommand(word: string): CommandName {
   if (command !== undefined) {
     return command;
   }
-  const near = findNearest(word, COMMAND_NAMES);
-  const advice = near === undefined ? `commands are ${COMMAND_NAMES.join(", ")}` : `did you mean ${near}?`;
+  const suggestion = findNearest(word, COMMAND_NAMES);
+  const advice = suggestion === undefined ? `commands are ${COMMAND_NAMES.join(", ")}` : `did you mean ${suggestion}?`;
   throw usageError(`there is no command ${word}; ${advice}`);
 }
 
@@ -95,15 +95,15 @@ function assertFlagsAllowed(command: CommandName, values: Values): void {
 }
 
 function assertCount(command: CommandName, names: readonly string[]): void {
-  const { usage, arguments: desired } = COMMANDS[command];
-  if (names.length < desired.min) {
+  const { usage, arguments: arity } = COMMANDS[command];
+  if (names.length < arity.min) {
     throw usageError(
       `${command} needs ${usage}, as in: kubectl twinrun ${COMMANDS[command].examples[0]?.line ?? command}`,
     );
   }
-  if (names.length > desired.max) {
-    const surplus = names.slice(desired.max).join(" ");
-    throw usageError(`${command} takes ${desired.max === 0 ? "no argument" : usage}; unexpected: ${surplus}`);
+  if (names.length > arity.max) {
+    const surplus = names.slice(arity.max).join(" ");
+    throw usageError(`${command} takes ${arity.max === 0 ? "no argument" : usage}; unexpected: ${surplus}`);
   }
 }
 
@@ -146,13 +146,13 @@ function notEmpty(name: FlagName, value: string): string {
 
 /** Finds the closest name, if its edit distance is at most 40% of its length. */
 function findNearest<Name extends string>(word: string, names: readonly Name[]): Name | undefined {
-  const ranked = names.map((name) => ({ name, distance: measureDistance(word, name) }));
+  const ranked = names.map((name) => ({ name, distance: editDistance(word, name) }));
   const [best] = ranked.toSorted((one, other) => one.distance - other.distance);
   return best !== undefined && best.distance * 5 <= best.name.length * 2 ? best.name : undefined;
 }
 
 /** Levenshtein distance. */
-function measureDistance(one: string, other: string): number {
+function editDistance(one: string, other: string): number {
   const first = Array.from({ length: other.length + 1 }, (_, index) => index);
   const last = Array.from(one).reduce((before, letter, row) => {
     const line = [row + 1];

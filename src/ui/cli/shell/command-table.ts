@@ -179,11 +179,11 @@ const none = { min: 0, max: 0 };
 
 const MINUTE_MS = 60_000;
 
-export const MAINTENANCE_STEPS = ["begin", "end", "status"] as const;
+export const MAINTENANCE_SUBCOMMANDS = ["begin", "end", "status"] as const;
 
 /** Subcommands of `recovery`, dispatched in ui/cli/commands/run-recovery.ts. */
-export const RECOVERY_VERBS = ["points", "report", "test", "start", "move", "failback", "credentials"] as const;
-export type RecoveryVerb = (typeof RECOVERY_VERBS)[number];
+export const RECOVERY_SUBCOMMANDS = ["points", "report", "test", "start", "move", "failback", "credentials"] as const;
+export type RecoverySubcommand = (typeof RECOVERY_SUBCOMMANDS)[number];
 
 const commandTable = {
   status: {
@@ -322,7 +322,7 @@ const commandTable = {
   maintenance: {
     summary: "evacuate a node so that it can be powered off, and return it to service",
     usage: "NODE begin|end|status",
-    arguments: { min: 2, max: 2, completes: "node", last: MAINTENANCE_STEPS },
+    arguments: { min: 2, max: 2, completes: "node", last: MAINTENANCE_SUBCOMMANDS },
     flags: ["reason", "yes", "wait", "timeout", "output"],
     outputs: ["table", "json", "yaml"],
     waits: { isDefault: true, until: "the node can be powered off, or is back in service", timeoutMs: 30 * MINUTE_MS },
@@ -344,7 +344,7 @@ const commandTable = {
   recovery: {
     summary: "show recovery points, test them, and start VMs from them after the loss of a site",
     usage: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | failback NAME | credentials",
-    arguments: { min: 1, max: 100, first: RECOVERY_VERBS, completes: "protectedVm" },
+    arguments: { min: 1, max: 100, first: RECOVERY_SUBCOMMANDS, completes: "protectedVm" },
     flags: [
       ...(["all-namespaces", "since", "output", "no-headers"] as const),
       ...(["at", "uid", "reason", "nodes", "selector", "name", "mode", "site", "call-off", "dry-run", "yes"] as const),

@@ -101,8 +101,8 @@ function planArgument(before: readonly string[], current: string, flags: GivenFl
     return choose(SHELLS, current);
   }
   const { max, completes } = COMMANDS[command].arguments;
-  const given = listPlainWords(before).slice(1);
-  const words = findWords(command, given.length);
+  const given = listPositionals(before).slice(1);
+  const words = findChoices(command, given.length);
   if (words !== undefined) {
     return choose(words, current);
   }
@@ -111,7 +111,7 @@ function planArgument(before: readonly string[], current: string, flags: GivenFl
 }
 
 /** Returns the fixed choices for the argument at this position, if it has any. */
-function findWords(command: CommandName, givenCount: number): readonly string[] | undefined {
+function findChoices(command: CommandName, givenCount: number): readonly string[] | undefined {
   const { max, first, last } = COMMANDS[command].arguments;
   return (givenCount === 0 ? first : undefined) ?? (givenCount === max - 1 ? last : undefined);
 }
@@ -121,10 +121,11 @@ const choose = (words: readonly string[], current: string): CompletionPlan => ({
   candidates: words.filter((word) => word.startsWith(current)).map((word) => ({ word })),
 });
 
-const findCommand = (words: readonly string[]): CommandName | undefined => resolveCommandName(listPlainWords(words)[0]);
+const findCommand = (words: readonly string[]): CommandName | undefined =>
+  resolveCommandName(listPositionals(words)[0]);
 
 /** Words that are neither flags nor their values. */
-function listPlainWords(words: readonly string[]): readonly string[] {
+function listPositionals(words: readonly string[]): readonly string[] {
   return words.filter((word, index) => {
     return !word.startsWith("-") && !takesValue(findFlag(words[index - 1]));
   });
@@ -165,7 +166,7 @@ export function formatCandidates(candidates: readonly Suggestion[] | "files"): r
 }
 
 /** The hidden subcommand that prints candidates. */
-export const COMPLETE_WORD = "__complete";
+export const COMPLETE_COMMAND = "__complete";
 
 const SCRIPTS: Readonly<Record<Shell, string>> = {
   bash: `# bash completion of kubectl-twinrun
@@ -176,7 +177,7 @@ _kubectl_twinrun() {
       :*) directive=\${line#:} ;;
       *) candidates+=("\${line%%$'\\t'*}") ;;
     esac
-  done < <(kubectl-twinrun ${COMPLETE_WORD} "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
+  done < <(kubectl-twinrun ${COMPLETE_COMMAND} "\${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
   if [ "$word" = "=" ]; then word=; fi
   mapfile -t COMPREPLY < <(compgen -W "\${candidates[*]}" -- "$word")
   if [ "$directive" = 0 ]; then compopt -o default; fi
@@ -194,7 +195,7 @@ _kubectl_twinrun() {
       *$'\\t'*) candidates+=("\${\${line%%$'\\t'*}//:/\\\\:}:\${line#*$'\\t'}") ;;
       *) candidates+=("\${line//:/\\\\:}") ;;
     esac
-  done < <(kubectl-twinrun ${COMPLETE_WORD} "\${(@)words[2,CURRENT]}" 2>/dev/null)
+  done < <(kubectl-twinrun ${COMPLETE_COMMAND} "\${(@)words[2,CURRENT]}" 2>/dev/null)
   if [[ $directive == 0 ]]; then _files; else _describe 'kubectl-twinrun' candidates; fi
 }
 compdef _kubectl_twinrun kubectl-twinrun
@@ -202,7 +203,7 @@ compdef _kubectl_twinrun kubectl-twinrun
   fish: `# fish completion of kubectl-twinrun
 function __kubectl_twinrun_complete
   set -l words (commandline -opc) (commandline -ct)
-  kubectl-twinrun ${COMPLETE_WORD} $words[2..-1] 2>/dev/null | string match -v -r '^:[0-9]+$'
+  kubectl-twinrun ${COMPLETE_COMMAND} $words[2..-1] 2>/dev/null | string match -v -r '^:[0-9]+$'
 end
 complete -c kubectl-twinrun -f -a '(__kubectl_twinrun_complete)'
 `,

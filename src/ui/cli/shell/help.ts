@@ -39,11 +39,11 @@ export function formatCliHelp(): readonly string[] {
 }
 
 export function formatCommandHelp(name: CommandName): readonly string[] {
-  const { alias, summary: message, usage, details, flags, examples } = COMMANDS[name];
+  const { alias, summary, usage, details, flags, examples } = COMMANDS[name];
   const section = (title: string, lines: readonly string[]): readonly string[] =>
     lines.length === 0 ? [] : ["", title, ...lines];
   return [
-    ...wrapWords(`${message.charAt(0).toUpperCase()}${message.slice(1)}.`),
+    ...wrapWords(`${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`),
     ...details.flatMap((paragraph) => ["", ...wrapWords(paragraph)]),
     "",
     `usage: kubectl twinrun ${[name, usage, "[FLAG...]"].filter((part) => part !== "").join(" ")}`,
@@ -78,5 +78,5 @@ export function describeFlag(name: CommandName, flag: FlagName): string {
 }
 
 function formatExamples(examples: readonly { readonly line: string; readonly summary: string }[]): readonly string[] {
-  return examples.flatMap(({ line, summary: message }) => [`  # ${message}`, `  kubectl twinrun ${line}`]);
+  return examples.flatMap(({ line, summary }) => [`  # ${summary}`, `  kubectl twinrun ${line}`]);
 }

@@ -1,6 +1,6 @@
 /** `kubectl twinrun export` for a page, which stores the blocks and builds the file from them. */
 import type { ExportRequest, ExportResult } from "../../api/transfer-protocol.ts";
-import { copyDisks, endPause, findExport } from "../../../transfer/steps/disk-reading.ts";
+import { copyDisks, ensureUnpaused, findExport } from "../../../transfer/steps/disk-reading.ts";
 import { buildPauseConfirmation, describeOvaMachine } from "../../../transfer/steps/export-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import type { PageSession } from "./page-import.ts";
@@ -13,7 +13,7 @@ export async function exportToPage(session: PageSession, request: ExportRequest)
   const { side, machine, disks } = found;
   const reportPause = (isPaused: boolean): void => page.send({ tag: "paused", isPaused });
   if (request.wasPaused) {
-    await endPause(session, side);
+    await ensureUnpaused(session, side);
     reportPause(false);
   }
   for (const namespace of new Set(disks.map((disk) => disk.namespace))) {

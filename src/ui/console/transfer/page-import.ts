@@ -39,7 +39,7 @@ export async function importFromPage(session: PageSession, request: ImportReques
   const { cluster, call, page } = session;
   const { step, namespace, disks } = request;
   await assertTransferPermissions(session, "fill", namespace);
-  const plan = request.isVolumeOnly ? planVolumeOnly : planMachine;
+  const plan = request.isVolumeOnly ? planVolumeOnly : planVm;
   const { name, volumes, vm, node, notes } = await plan(session, request);
   await assertFillable(session, volumes);
   const image = await readTransferImage(session, session.ownImage);
@@ -64,18 +64,18 @@ export async function importFromPage(session: PageSession, request: ImportReques
   return { name, notes, objects: [...volumes.map(({ object }) => object), ...(vm === undefined ? [] : [vm])] };
 }
 
-async function planMachine(session: PageSession, request: ImportRequest): Promise<ValidatedPlan> {
+async function planVm(session: PageSession, request: ImportRequest): Promise<ValidatedPlan> {
   const { namespace, template: file, mode, disks } = request;
   const given = file === undefined ? {} : parseTemplate(file.content, file.name);
   const template = mode === undefined ? given : mergeJson(given, { spec: { mode } });
-  const options = parseImportSpec(session.invocation, { namespace, template, machine: completeMachine(request) });
+  const options = parseImportSpec(session.invocation, { namespace, template, machine: toOvfMachine(request) });
   const plan = planImport(options, disks);
   await assertAcceptable(session, options, plan);
   await assertNew(session, plan.vm);
   return { ...plan, name: options.name, node: options.nodes[0] };
 }
 
-function completeMachine({ machine }: ImportRequest): OvfMachine | undefined {
+function toOvfMachine({ machine }: ImportRequest): OvfMachine | undefined {
   if (machine === undefined) {
     return undefined;
   }

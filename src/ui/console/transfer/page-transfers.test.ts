@@ -137,7 +137,7 @@ function startFakePage(
   return { socket, received, last: once(socket, "close").then(() => received.at(-1), String) };
 }
 
-const listMade = (): readonly string[] =>
+const listCreated = (): readonly string[] =>
   ["persistentvolumeclaims", "pods", "protectedvms"].flatMap((plural) => cluster.listNames(plural));
 
 async function waitUntil(condition: () => boolean): Promise<void> {
@@ -153,12 +153,12 @@ describe("import", () => {
       tag: "done",
       result: { name: "web", objects },
     });
-    expect(listMade()).toEqual([]);
+    expect(listCreated()).toEqual([]);
     expect(await startFakePage(importing("copy")).last).toMatchObject({ tag: "done" });
     expect(readFileSync(cluster.pathOf("web-disk")).equals(DISK)).toBe(true);
-    expect(listMade()).toEqual(["web-disk"]);
+    expect(listCreated()).toEqual(["web-disk"]);
     expect(await startFakePage(importing("protect")).last).toMatchObject({ tag: "done" });
-    expect({ created: listMade(), writes: cluster.countFrames("write") }).toEqual({
+    expect({ created: listCreated(), writes: cluster.countFrames("write") }).toEqual({
       created: ["web-disk", "web"],
       writes: 3,
     });
@@ -186,7 +186,7 @@ describe("import", () => {
     ).toMatchObject({
       tag: "done",
     });
-    expect(listMade()).toEqual(["setup"]);
+    expect(listCreated()).toEqual(["setup"]);
     expect(readFileSync(cluster.pathOf("setup")).equals(DISK)).toBe(true);
   });
 
@@ -228,7 +228,7 @@ describe("import", () => {
     cluster.denied.add(denied);
     const { last, received } = startFakePage(request);
     expect(await last).toMatchObject({ tag: "failed", isPassing: false, says: textWith(message) });
-    expect({ created: listMade(), receivedCount: received.filter(({ tag }) => tag !== "beat").length }).toEqual({
+    expect({ created: listCreated(), receivedCount: received.filter(({ tag }) => tag !== "beat").length }).toEqual({
       created: [],
       receivedCount: 1,
     });

@@ -85,12 +85,12 @@ export function sortGroups(groups: readonly FindingGroup[]): readonly FindingGro
   return groups.toSorted((one, other) => worst(one) - worst(other));
 }
 
-const MARKS: Readonly<Record<Level, { readonly word: string; readonly paint: keyof Palette }>> = {
-  ok: { word: "ok", paint: "good" },
-  note: { word: "note", paint: "faint" },
-  warning: { word: "WARN", paint: "doubtful" },
-  failure: { word: "FAIL", paint: "bad" },
-  unknown: { word: "?", paint: "doubtful" },
+const LEVEL_STYLES: Readonly<Record<Level, { readonly label: string; readonly paint: keyof Palette }>> = {
+  ok: { label: "ok", paint: "good" },
+  note: { label: "note", paint: "faint" },
+  warning: { label: "WARN", paint: "doubtful" },
+  failure: { label: "FAIL", paint: "bad" },
+  unknown: { label: "?", paint: "doubtful" },
 };
 
 /** Formats the groups and the totals. Passed checks are only counted, unless `showsAll` is set. */
@@ -111,8 +111,8 @@ function formatGroup({ subject, findings }: FindingGroup, paint: Palette, showsA
 
 /** The message, and below it what to do. */
 export function formatFinding({ level, check, message, remedy }: Finding, paint: Palette): readonly string[] {
-  const { word, paint: colour } = MARKS[level];
-  const lines = [`  ${paint[colour](word.padEnd(5))} ${check}: ${oneLine(message)}`];
+  const { label, paint: colour } = LEVEL_STYLES[level];
+  const lines = [`  ${paint[colour](label.padEnd(5))} ${check}: ${oneLine(message)}`];
   return remedy === undefined ? lines : [...lines, `        -> ${oneLine(remedy)}`];
 }
 

@@ -2,7 +2,7 @@
  * Doctor's checks of one ProtectedVM, or of the draft that `protect` is about to create. A draft has no status, so
  * status checks yield no findings.
  */
-import { machineNameOf } from "../../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import { findPresetBlocker, type GuestBlocker } from "../../../api/guest-blockers.ts";
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
@@ -173,7 +173,7 @@ function checkVirtualMachine(guest: GuestFacts): readonly Finding[] {
   if (!isAdopted(vm)) {
     return [];
   }
-  const name = machineNameOf(vm) ?? "";
+  const name = virtualMachineNameOf(vm) ?? "";
   if (virtualMachine.tag === "unknown") {
     return [unknownFinding("VirtualMachine", virtualMachine, `VirtualMachine ${name}`)];
   }
@@ -204,7 +204,7 @@ const findRunStrategy = (spec: VirtualMachineView["spec"]): string =>
   spec?.runStrategy ?? (spec?.running === true ? "Always" : "Halted");
 
 const formatVmArguments = (vm: ProtectedVmView): string =>
-  `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
+  `-n ${vm.metadata.namespace ?? ""} ${virtualMachineNameOf(vm) ?? ""}`;
 
 /** A GitOps tool would revert the fields that Twinrun sets. */
 function checkOwnership({ virtualMachine }: GuestFacts): Finding | undefined {

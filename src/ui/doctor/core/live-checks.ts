@@ -3,7 +3,7 @@ import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { valueOr } from "../../../lib/known.ts";
-import { outlineInstance } from "../../../cluster/core/objects/instance-outline.ts";
+import { summarizeInstance } from "../../../cluster/core/objects/instance-summary.ts";
 import { readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { findLiveBlocker } from "../../../live-protection/core/plan/live-blockers.ts";
 import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
@@ -59,7 +59,7 @@ function findBlocker(
     return undefined;
   }
   const machine = virtualMachine.value;
-  const instance = { apiVersion, kind, metadata, outline: outlineInstance(spec, status) };
+  const instance = { apiVersion, kind, metadata, outline: summarizeInstance(spec, status) };
   return findLiveBlocker(readGuestSource(machine.spec, machine), instance)?.message;
 }
 

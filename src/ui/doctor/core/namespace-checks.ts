@@ -137,14 +137,14 @@ function measurePod(spec: Json): Demand {
 /** One for each volume that has fewer than two claims in the namespace. */
 function listVolumeDemands(guest: GuestFacts, claims: readonly ObjectHead[]): readonly Demand[] {
   const { vm, virtualMachine, pair } = guest;
-  const machine = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
+  const vmSpec = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
   const sides = [...readObjects(valueOr(pair, undefined), "spec", "sides"), vm.status?.primary, vm.status?.standby];
-  const marks = sides.flatMap((side) => parseSideSuffix(readText(side, "vmi", "name") ?? "") ?? []);
+  const suffixes = sides.flatMap((side) => parseSideSuffix(readText(side, "vmi", "name") ?? "") ?? []);
   return readObjects(findGuestSpec(guest), "volumes").flatMap((volume) => {
     const given = claimNameOf(volume);
-    const names = [given, ...marks.map((mark) => sideName(readText(volume, "name") ?? "", mark))];
+    const names = [given, ...suffixes.map((suffix) => sideName(readText(volume, "name") ?? "", suffix))];
     const existing = claims.filter(({ metadata }) => names.includes(metadata.name));
-    const template = readObjects(machine, "dataVolumeTemplates").find(
+    const template = readObjects(vmSpec, "dataVolumeTemplates").find(
       (each) => readText(each, "metadata", "name") === given,
     );
     const spec =

@@ -135,13 +135,13 @@ function checkLinkCapacity(node: Node): readonly Finding[] {
 
 /** KubeVirt labels nodes with machine types since 1.6. */
 function checkCapabilities(node: Node, hasMachineLabels: boolean): Finding {
-  const machines = listNodeCapabilities(node, "machine").filter(isVersioned);
+  const machineTypes = listNodeCapabilities(node, "machine").filter(isVersioned);
   const models = listNodeCapabilities(node, "model");
-  return (machines.length > 0 || !hasMachineLabels) && models.length > 0
-    ? ok("NodeLabels", `${machines.length} machine types, ${models.length} CPU models`)
+  return (machineTypes.length > 0 || !hasMachineLabels) && models.length > 0
+    ? ok("NodeLabels", `${machineTypes.length} machine types, ${models.length} CPU models`)
     : warning(
         "NodeLabels",
-        `KubeVirt names ${machines.length} versioned machine types and ${models.length} CPU models of it; a VM needs one of each in common with the other node`,
+        `KubeVirt names ${machineTypes.length} versioned machine types and ${models.length} CPU models of it; a VM needs one of each in common with the other node`,
         "wait for virt-handler's node labeller, and check its log (without KVM: developerConfiguration.useEmulation)",
       );
 }

@@ -66,16 +66,16 @@ function checkCompatibility(nodes: readonly Node[]): readonly Finding[] {
     return [];
   }
   const names = nodes.map(({ metadata }) => metadata.name).join(" and ");
-  const machines = listCommonCapabilities(nodes, "machine").filter(isVersioned);
+  const machineTypes = listCommonCapabilities(nodes, "machine").filter(isVersioned);
   const models = listCommonCapabilities(nodes, "model");
   const hasLabelsFor = (what: "machine" | "model"): boolean =>
     nodes.some((node) => listNodeCapabilities(node, what).length > 0);
   const missing = [
-    ...(machines.length === 0 && hasLabelsFor("machine") ? ["machine type"] : []),
+    ...(machineTypes.length === 0 && hasLabelsFor("machine") ? ["machine type"] : []),
     ...(models.length === 0 && hasLabelsFor("model") ? ["CPU model"] : []),
   ];
   return missing.length === 0
-    ? [ok("NodesAlike", `${names} have ${machines.length} machine types and ${models.length} CPU models in common`)]
+    ? [ok("NodesAlike", `${names} have ${machineTypes.length} machine types and ${models.length} CPU models in common`)]
     : [
         failure(
           "NodesAlike",

@@ -23,8 +23,8 @@ const listBlankDisks = ({ pair }: GuestFacts): readonly string[] =>
 export function evaluateReadOnlyDisks(guest: GuestFacts, blockers: readonly GuestBlocker[]): readonly GuestBlocker[] {
   const { vm, virtualMachine, pair } = guest;
   const spec = applyKubevirtDefaults(findGuestSpec(guest) ?? {});
-  const machine = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
-  const fetched = listFetchedDisks({ spec, dataVolumeTemplates: readObjects(machine, "dataVolumeTemplates") });
+  const vmSpec = vm.spec?.virtualMachineTemplate?.spec ?? valueOr(virtualMachine, undefined)?.spec;
+  const fetched = listFetchedDisks({ spec, dataVolumeTemplates: readObjects(vmSpec, "dataVolumeTemplates") });
   const names = readObjects(spec, "domain", "devices", "disks").map((disk) => readText(disk, "name") ?? "");
   const blank = listBlankDisks(guest);
   const isHidden = pair.tag === "unknown" && vm.status?.guest !== undefined;

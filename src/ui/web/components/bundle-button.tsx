@@ -5,7 +5,7 @@ import type { SupportBundle } from "../../api/support-bundle.ts";
 import { validateCount } from "../../core/form-fields.ts";
 import { listTarParts } from "../../../transfer/core/tar-writer.ts";
 import { useConsole } from "../live.tsx";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 import { saveFile } from "../save-file.ts";
 import { call } from "../api-client.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
@@ -25,7 +25,7 @@ const PERIODS = [
   ["86400", "The last day"],
 ] as const;
 
-export function BundleButton({ of }: { readonly of: MachineAddress | undefined }): ReactNode {
+export function BundleButton({ of }: { readonly of: VmAddress | undefined }): ReactNode {
   const {
     cluster,
     clusters: { systemNamespace },
@@ -49,7 +49,7 @@ export function BundleButton({ of }: { readonly of: MachineAddress | undefined }
     saveFile(`${name}.tar`, new Blob([...listTarParts(files, madeAtMs)] as BlobPart[], { type: "application/x-tar" }));
   };
   return (
-    <ConfirmButton label="Support bundle" verb="Save" confirmation={CONFIRMATION} onConfirm={save}>
+    <ConfirmButton label="Support bundle" confirmLabel="Save" confirmation={CONFIRMATION} onConfirm={save}>
       <SelectField label="Logs" options={PERIODS} value={seconds} onChange={setSeconds} />
       <TextField
         label="Lines per container"

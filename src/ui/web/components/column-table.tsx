@@ -11,8 +11,8 @@ type ColumnTableProps<Row> = {
   readonly renderName?: (row: Row) => ReactNode;
 };
 
-const formatHeader = ({ head }: { readonly head: string }): string =>
-  head.charAt(0) + head.slice(1).toLowerCase().replace("-", " ");
+const formatHeader = ({ header }: { readonly header: string }): string =>
+  header.charAt(0) + header.slice(1).toLowerCase().replace("-", " ");
 
 export function ColumnTable<Row>({ label, columns, rows, renderName }: ColumnTableProps<Row>): ReactNode {
   const [first, ...others] = columns;
@@ -22,7 +22,7 @@ export function ColumnTable<Row>({ label, columns, rows, renderName }: ColumnTab
         <thead>
           <tr>
             {columns.map((column) => (
-              <th key={column.head} scope="col">
+              <th key={column.header} scope="col">
                 {formatHeader(column)}
               </th>
             ))}
@@ -34,9 +34,9 @@ export function ColumnTable<Row>({ label, columns, rows, renderName }: ColumnTab
               <th scope="row">{renderName?.(row) ?? first?.cell(row)}</th>
               {others.map((column) => (
                 <td
-                  key={column.head}
+                  key={column.header}
                   data-head={formatHeader(column)}
-                  className={column.paint?.(row) === "bad" ? "tw-warning" : ""}
+                  className={column.color?.(row) === "bad" ? "tw-warning" : ""}
                 >
                   {column.cell(row).replace("<none>", "—")}
                 </td>

@@ -8,7 +8,7 @@ type ConfirmButtonProps = {
   readonly label: string;
   readonly confirmation: ConfirmationPrompt;
   /** The text of the dialog's button. Defaults to the label. */
-  readonly verb?: string;
+  readonly confirmLabel?: string;
   readonly variant?: "primary" | "secondary" | "danger" | "link" | undefined;
   readonly isDangerous?: boolean;
   readonly disabledReason?: string | undefined;
@@ -24,7 +24,7 @@ export function ConfirmButton(props: ConfirmButtonProps): ReactNode {
   const {
     label,
     confirmation,
-    verb = label,
+    confirmLabel = label,
     variant = "secondary",
     isDangerous = false,
     disabledReason,
@@ -47,7 +47,7 @@ export function ConfirmButton(props: ConfirmButtonProps): ReactNode {
       {isOpen && (
         <ConfirmDialog
           confirmation={confirmation}
-          verb={verb}
+          confirmLabel={confirmLabel}
           isDangerous={isDangerous}
           disabledReason={disabledReason}
           onConfirm={onConfirm}

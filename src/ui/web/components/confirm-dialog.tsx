@@ -12,7 +12,7 @@ import type { ConfirmationPrompt } from "../../../lib/confirmation.ts";
 type ConfirmDialogProps = {
   readonly confirmation: ConfirmationPrompt;
   /** The text of the confirm button. */
-  readonly verb: string;
+  readonly confirmLabel: string;
   readonly isDangerous: boolean;
   /** The reason why the action is no longer available. */
   readonly disabledReason?: string | undefined;
@@ -50,7 +50,7 @@ function findDisabledReason(
 
 export function ConfirmDialog(props: ConfirmDialogProps): ReactNode {
   const pinned = usePinnedProps(props);
-  const { confirmation, verb, isDangerous, onConfirm, children } = pinned;
+  const { confirmation, confirmLabel, isDangerous, onConfirm, children } = pinned;
   const ref = useRef<HTMLDialogElement>(null);
   const id = useId();
   const [typed, setTyped] = useState("");
@@ -97,7 +97,7 @@ export function ConfirmDialog(props: ConfirmDialogProps): ReactNode {
           <p key={line}>{line}</p>
         ))}
         {children}
-        {word !== undefined && <WordField word={word} typed={typed} onChange={setTyped} />}
+        {word !== undefined && <TypeToConfirmField word={word} typed={typed} onChange={setTyped} />}
         {alert !== undefined && (
           <p className="tw-dialog__trouble" role="alert">
             {alert}
@@ -105,7 +105,7 @@ export function ConfirmDialog(props: ConfirmDialogProps): ReactNode {
         )}
         <div className="tw-dialog__do">
           <Button variant={isDangerous ? "danger" : "primary"} isSubmit disabledReason={disabledReason}>
-            {verb}
+            {confirmLabel}
           </Button>
           <Button variant="link" onPress={close}>
             Cancel
@@ -116,9 +116,13 @@ export function ConfirmDialog(props: ConfirmDialogProps): ReactNode {
   );
 }
 
-type WordFieldProps = { readonly word: string; readonly typed: string; readonly onChange: (typed: string) => void };
+type TypeToConfirmFieldProps = {
+  readonly word: string;
+  readonly typed: string;
+  readonly onChange: (typed: string) => void;
+};
 
-function WordField({ word, typed, onChange }: WordFieldProps): ReactNode {
+function TypeToConfirmField({ word, typed, onChange }: TypeToConfirmFieldProps): ReactNode {
   return (
     <label className="tw-field">
       <span>

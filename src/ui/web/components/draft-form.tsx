@@ -23,7 +23,7 @@ type DraftFormProps = {
   readonly objects: readonly NewObject[];
   /** The ProtectedVM for doctor to check. Omitted for a VM that is not in this cluster yet. */
   readonly vmToCheck?: NewObject;
-  readonly verb: string;
+  readonly submitLabel: string;
   /** A final confirmation, for actions where a mistake would lose data. */
   readonly confirmation?: ConfirmationPrompt | undefined;
   readonly refusal?: string | undefined;
@@ -79,7 +79,7 @@ function useDraft({ objects, vmToCheck, redirectTo }: DraftFormProps) {
 }
 
 export function DraftForm(props: DraftFormProps): ReactNode {
-  const { validate, objects, verb, confirmation, children } = props;
+  const { validate, objects, submitLabel, confirmation, children } = props;
   const { findings, problem, check, create, fail } = useDraft(props);
   const [isBusy, setBusy] = useState(false);
   const [isConfirming, setConfirming] = useState(false);
@@ -123,7 +123,7 @@ export function DraftForm(props: DraftFormProps): ReactNode {
         )}
         <div className="tw-form__do">
           <Button variant="primary" isSubmit disabledReason={refusal}>
-            {findings === undefined ? "Check" : verb}
+            {findings === undefined ? "Check" : submitLabel}
           </Button>
           <span role="status">{isBusy && "Waiting for the cluster"}</span>
         </div>
@@ -131,7 +131,7 @@ export function DraftForm(props: DraftFormProps): ReactNode {
       {isConfirming && confirmation !== undefined && (
         <ConfirmDialog
           confirmation={confirmation}
-          verb={verb}
+          confirmLabel={submitLabel}
           isDangerous
           onConfirm={create}
           onClose={() => {

@@ -42,7 +42,7 @@ export function EventList({ events, feeds, scopeSuffix = "" }: EventListProps): 
 }
 
 /** One watch for each object of the VM, because a namespace has the events of all its pods as well. */
-export function MachineEvents({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
+export function VmEvents({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   const { cluster, clusters } = useConsole();
   const subjects = listEventSubjects([vm], clusters.systemNamespace);
   const feeds = useFeeds<KubeEvent>(

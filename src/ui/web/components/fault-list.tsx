@@ -5,7 +5,7 @@ import { toSentence } from "../../core/protection-summary.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
 import { PageLink, useConsole } from "../live.tsx";
-import { clearFault } from "../machine-operations.ts";
+import { clearFault } from "../vm-operations.ts";
 import { Button } from "./button.tsx";
 import { SelectField } from "./form-controls.tsx";
 import { OperationButton, type SentOperation } from "./operation-button.tsx";

@@ -20,12 +20,12 @@ export function FeedAlert({ feed, kind }: FeedAlertProps): ReactNode {
 const formatDataAge = (liveAtMs: number, nowMs: number): string =>
   liveAtMs === 0 ? "" : ` This data is ${formatAge(Math.max(0, nowMs - liveAtMs))} old.`;
 
-function UnreachableAlert({ feed: { message: says, liveAtMs } }: Pick<FeedAlertProps, "feed">): ReactNode {
+function UnreachableAlert({ feed: { message, liveAtMs } }: Pick<FeedAlertProps, "feed">): ReactNode {
   const { store } = useConsole();
   const nowMs = useNow(1_000);
   const waitMs = store.nextAttemptAtMs - nowMs;
   return (
-    <AlertBox tone="danger" title={`${says}${formatDataAge(liveAtMs, nowMs)}`}>
+    <AlertBox tone="danger" title={`${message}${formatDataAge(liveAtMs, nowMs)}`}>
       <p>
         VMs keep running without it. Failover needs the API server only if the quorum stores its records there
         (quorum.store=lease).
@@ -45,7 +45,7 @@ function UnreachableAlert({ feed: { message: says, liveAtMs } }: Pick<FeedAlertP
   );
 }
 
-function RefusalAlert({ feed: { message: says, code, liveAtMs }, kind }: FeedAlertProps): ReactNode {
+function RefusalAlert({ feed: { message, code, liveAtMs }, kind }: FeedAlertProps): ReactNode {
   const nowMs = useNow();
   const { store, cluster, namespace } = useConsole();
   const name = useFeedName(kind);
@@ -56,7 +56,7 @@ function RefusalAlert({ feed: { message: says, code, liveAtMs }, kind }: FeedAle
       tone="danger"
       title={code === "NotFound" ? `${cluster} has no ${plural}.` : `You cannot see the ${plural} of ${where}.`}
     >
-      <p>{says}</p>
+      <p>{message}</p>
       {liveAtMs !== 0 && <p>{formatDataAge(liveAtMs, nowMs)}</p>}
       {code === "Unauthorized" && <SignInAgain />}
       {code === "Forbidden" && name.namespace === namespace && !isClusterScoped(kind) && <NamespaceForm />}

@@ -1,13 +1,13 @@
 /** The fields of ui/core/hardware-change.ts. */
 import type { ReactNode } from "react";
-import { type ChangedMachine, type HardwareFields, proposeHardware } from "../../core/hardware-change.ts";
-import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
+import { type EditableVm, type HardwareFields, defaultHardwareFields } from "../../core/hardware-change.ts";
+import { POD_NETWORK, readHardware } from "../../core/vm-hardware.ts";
 import { useListing } from "../use-query.ts";
 import { type Form, TextField, CheckboxField } from "./form-controls.tsx";
 
 type HardwareControlsProps = {
   readonly form: Form<HardwareFields>;
-  readonly machine: ChangedMachine;
+  readonly machine: EditableVm;
   readonly namespace: string;
 };
 
@@ -52,7 +52,7 @@ export function HardwareControls({ form, machine, namespace }: HardwareControlsP
 }
 
 export function DiskControls({ form, machine, namespace }: HardwareControlsProps): ReactNode {
-  const before = proposeHardware(machine);
+  const before = defaultHardwareFields(machine);
   const { isAbsent } = useListing("DataVolume", namespace);
   return (
     <>

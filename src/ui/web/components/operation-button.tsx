@@ -5,7 +5,7 @@ import { countEvents, listNewEvents, type WaitStep } from "../../core/requests.t
 import type { KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { useFeed, useMissingPermission, useNow } from "../live.tsx";
-import type { Operation } from "../machine-operations.ts";
+import type { Operation } from "../vm-operations.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
 import { AlertBox } from "./alert-box.tsx";
 
@@ -36,14 +36,14 @@ export function OperationButton({ operation, vm, variant, onSent }: OperationBut
     await operation.send();
     onSent({ id: Date.now(), operation, namespace, name, eventsBefore });
   };
-  const { label, confirmation, verb, isDangerous } = operation;
+  const { label, confirmation, confirmLabel, isDangerous } = operation;
   return (
     <ConfirmButton
       // A confirmation for one VM must not apply to a recreated VM of the same name.
       key={vm.metadata.uid}
       label={label}
       confirmation={confirmation}
-      verb={verb}
+      confirmLabel={confirmLabel}
       isDangerous={isDangerous}
       variant={variant}
       disabledReason={disabledReason}

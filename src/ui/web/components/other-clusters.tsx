@@ -4,7 +4,7 @@ import { listOtherClusters, type OtherCluster, summarizeCluster } from "../../co
 import type { Tone } from "../../core/protection-summary.ts";
 import { formatAge } from "../../../lib/age.ts";
 import type { Feed } from "../live-store.ts";
-import { PageLink, toMachineView, useConsole, useVmFeed, useNow } from "../live.tsx";
+import { PageLink, toSummarizedVm, useConsole, useVmFeed, useNow } from "../live.tsx";
 import { listOpenedClusters, recordOpenedCluster, type OpenedCluster } from "../opened-clusters.ts";
 import { Button } from "./button.tsx";
 import { formatNamespaceSuffix } from "./page-head.tsx";
@@ -82,7 +82,7 @@ export const OtherClusters = memo(function OtherClusters({ isLoading }: { readon
 function Watched({ cluster, namespace }: OpenedCluster): ReactNode {
   const nowMs = useNow();
   const feed = useVmFeed({ cluster, kind: "ProtectedVM", namespace });
-  const { tone, message } = summarizeCluster(feed.objects.map(toMachineView));
+  const { tone, message } = summarizeCluster(feed.objects.map(toSummarizedVm));
   const sentence = `${message}${formatNamespaceSuffix(namespace)}.`;
   if (feed.phase === "live") {
     return <Row cluster={cluster} tone={tone} message={sentence} />;

@@ -2,17 +2,17 @@
 import type { ReactNode } from "react";
 import { type Feed, isOutdated } from "../live-store.ts";
 import { PageLink, useTitle } from "../live.tsx";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 
 type PageHeadProps = {
   readonly title: string;
-  readonly sentence: string;
+  readonly description: string;
   /** The VM that the page is about. */
-  readonly of?: MachineAddress | undefined;
+  readonly of?: VmAddress | undefined;
   readonly children?: ReactNode;
 };
 
-export function PageHead({ title, sentence, of, children }: PageHeadProps): ReactNode {
+export function PageHead({ title, description, of, children }: PageHeadProps): ReactNode {
   useTitle(title);
   return (
     <>
@@ -25,7 +25,7 @@ export function PageHead({ title, sentence, of, children }: PageHeadProps): Reac
       <header className="tw-head">
         <div>
           <h1>{title}</h1>
-          <p className="tw-head__sentence">{sentence}</p>
+          <p className="tw-head__sentence">{description}</p>
         </div>
         {children !== undefined && <div className="tw-head__do">{children}</div>}
       </header>
@@ -46,8 +46,8 @@ export const STATE_UNKNOWN_MESSAGE = "Current state unknown.";
 /**
  * The summary is derived from the feed's objects, so it is valid only while the feed is live: an empty list proves nothing.
  */
-export const summaryIfLive = ({ phase }: Feed<unknown>, sentence: string): string =>
-  phase === "live" ? sentence : phase === "loading" ? "Loading" : STATE_UNKNOWN_MESSAGE;
+export const summaryIfLive = ({ phase }: Feed<unknown>, description: string): string =>
+  phase === "live" ? description : phase === "loading" ? "Loading" : STATE_UNKNOWN_MESSAGE;
 
 /** Qualifies a sentence that would otherwise apply to the entire cluster. */
 export const formatNamespaceSuffix = (namespace: string | undefined): string =>

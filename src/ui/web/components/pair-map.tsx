@@ -8,10 +8,10 @@ import {
   type ProtectedVmView,
   type SideLink,
 } from "../../../cluster/core/objects/vm-views.ts";
-import type { MachineView, Tone } from "../../core/protection-summary.ts";
+import type { SummarizedVm, Tone } from "../../core/protection-summary.ts";
 import { round } from "../../../lib/round.ts";
 
-export function PairMap({ vm, summary: { tone } }: MachineView): ReactNode {
+export function PairMap({ vm, summary: { tone } }: SummarizedVm): ReactNode {
   if (tone === "unknown" || tone === "down" || tone === "off") {
     return <InactiveMap vm={vm} tone={tone} />;
   }

@@ -2,7 +2,7 @@
 import type { ReactNode } from "react";
 import { MODE_LABELS } from "../../core/guest-changes.ts";
 import { summarizeNode } from "../../core/node-summary.ts";
-import { type ProtectionFields, proposeProtection } from "../../core/protection-fields.ts";
+import { type ProtectionFields, defaultProtectionFields } from "../../core/protection-fields.ts";
 import type { Node, ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { useFeed } from "../live.tsx";
 import { type Form, RadioField, SelectField, TextField } from "./form-controls.tsx";
@@ -27,12 +27,12 @@ export function useProtectionChoices(): ProtectionChoices {
   const sites = listNames(useFeed<ObjectHead>("SplitSitePair").objects);
   const policies = listNames(useFeed<ObjectHead>("DRPolicy").objects);
   const getDefaults = ({ first = nodes[0] ?? "" }: Partial<ProtectionFields>): ProtectionFields =>
-    proposeProtection([first, ...nodes.filter((name) => name !== first)], sites[0]);
+    defaultProtectionFields([first, ...nodes.filter((name) => name !== first)], sites[0]);
   return { nodes, sites, policies, getDefaults };
 }
 
 const LEVELS = Object.entries(MODE_LABELS).map(
-  ([mode, { word, description }]) => [mode, word, `(${mode}). ${description}`] as const,
+  ([mode, { label, description }]) => [mode, label, `(${mode}). ${description}`] as const,
 );
 
 const PLACEMENTS = [

@@ -74,7 +74,7 @@ export function SiteCredentials(): ReactNode {
   return (
     <ConfirmButton
       label="Credentials for a site"
-      verb="Save"
+      confirmLabel="Save"
       confirmation={confirmation}
       disabledReason={disabledReason}
       onConfirm={save}

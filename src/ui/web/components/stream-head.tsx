@@ -1,8 +1,8 @@
 import { type ReactNode, useState } from "react";
 import { toSentence } from "../../core/protection-summary.ts";
-import { PageLink, useMachine } from "../live.tsx";
+import { PageLink, useVm } from "../live.tsx";
 import type { StreamState } from "../guest-stream.ts";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 import { Button } from "./button.tsx";
 
 type StreamHeadProps = {
@@ -18,8 +18,8 @@ type StreamHeadProps = {
  * Reports the VM's new node if it moved while the page was open. A node that loses power can drop the connection
  * without a close frame that reports the move.
  */
-function useObservedMove(address: MachineAddress): string | undefined {
-  const { machine, feed } = useMachine(address);
+function useObservedMove(address: VmAddress): string | undefined {
+  const { machine, feed } = useVm(address);
   const node = feed.phase === "live" ? machine?.vm.status?.primary?.node : undefined;
   const [nodes, setNodes] = useState<readonly string[]>([]);
   if (node !== undefined && !nodes.includes(node)) {

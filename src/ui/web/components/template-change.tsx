@@ -5,10 +5,10 @@
 import { type ReactNode, useState } from "react";
 import { GROUP } from "../../../api/custom-resource.ts";
 import { isShutDown } from "../../core/guest-changes.ts";
-import { validateHardwareFields, planHardwareChange, proposeHardware } from "../../core/hardware-change.ts";
+import { validateHardwareFields, planHardwareChange, defaultHardwareFields } from "../../core/hardware-change.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { PageLink, useConsole, useMissingPermission } from "../live.tsx";
-import { patchVm, startGuest } from "../machine-operations.ts";
+import { patchVm, startGuest } from "../vm-operations.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
 import { useForm } from "./form-controls.tsx";
 import { HardwareControls } from "./hardware-controls.tsx";
@@ -36,7 +36,7 @@ export function TemplateChange({ vm }: { readonly vm: ProtectedVmView }): ReactN
   const { name, namespace = "", uid, resourceVersion } = vm.metadata;
   const machine = { name, spec: vm.spec?.virtualMachineTemplate?.spec ?? {}, claims: [] };
   const form = useForm(
-    () => proposeHardware(machine),
+    () => defaultHardwareFields(machine),
     (values) => validateHardwareFields(machine, values),
   );
   const missingPermission = useMissingPermission({ group: GROUP, resource: "protectedvms", verb: "patch", namespace });

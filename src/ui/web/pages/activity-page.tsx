@@ -4,15 +4,15 @@ import { toSentence } from "../../core/protection-summary.ts";
 import type { KubeEvent, ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import type { Feed } from "../live-store.ts";
-import { navigate, PageLink, useLocation, useConsole, useFeed, useMachines } from "../live.tsx";
-import { EventList, MachineEvents } from "../components/event-list.tsx";
+import { navigate, PageLink, useLocation, useConsole, useFeed, useVms } from "../live.tsx";
+import { EventList, VmEvents } from "../components/event-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { OpenChanges } from "../components/open-changes.tsx";
 import { classOfFeeds, PageHead, summaryIfLive, formatNamespaceSuffix } from "../components/page-head.tsx";
 
 export function ActivityPage(): ReactNode {
   const { namespace } = useConsole();
-  const { feed } = useMachines();
+  const { feed } = useVms();
   const events = useFeed<KubeEvent>("Event");
   const changes = useFeed<ObjectHead>("ChangingMachine").objects.filter((each) => findChangeTask(each) !== undefined);
   const running = feed.objects.filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
@@ -21,7 +21,7 @@ export function ActivityPage(): ReactNode {
     count === 0 ? `Nothing is in progress${formatNamespaceSuffix(namespace)}.` : `In progress: ${count}.`;
   return (
     <div className={classOfFeeds(feed, events)}>
-      <PageHead title="Activity" sentence={summaryIfLive(feed, sentence)} />
+      <PageHead title="Activity" description={summaryIfLive(feed, sentence)} />
       <FeedAlert feed={feed} kind="ProtectedVM" />
       <OpenChanges />
       {running.length > 0 && (
@@ -87,7 +87,7 @@ function Events({
           scopeSuffix={text === "" ? "" : " for that name"}
         />
       ) : (
-        <MachineEvents vm={match} />
+        <VmEvents vm={match} />
       )}
     </section>
   );

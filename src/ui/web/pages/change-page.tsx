@@ -3,28 +3,28 @@
  */
 import { type ReactNode, useState } from "react";
 import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
-import { machineNameOf } from "../../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import type { Feed } from "../live-store.ts";
-import { useFeed, useMachine } from "../live.tsx";
+import { useFeed, useVm } from "../live.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
-import { MachineChange, MachineChangeForm } from "../components/machine-change.tsx";
+import { HardwareChangeSteps, HardwareChangeForm } from "../components/vm-change.tsx";
 import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
 import { TemplateChange } from "../components/template-change.tsx";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 
 /** The task is removed from the VirtualMachine once it is protected again. The page retains it to show the last steps. */
 type Finished = { readonly task: ChangeTask; readonly machineName: string };
 
 /** While the VM has no ProtectedVM, only its task links it to the name in the URL. */
 function findChanged(
-  { namespace, name }: MachineAddress,
+  { namespace, name }: VmAddress,
   machines: readonly ClusterObject[],
   vm: ProtectedVmView | undefined,
   finished: Finished | undefined,
 ) {
-  const machineName = finished?.machineName ?? (vm && machineNameOf(vm));
+  const machineName = finished?.machineName ?? (vm && virtualMachineNameOf(vm));
   const machine = machines.find(
     (each) =>
       each.metadata.namespace === namespace &&
@@ -33,8 +33,8 @@ function findChanged(
   return { machineName, machine, task: (machine && findChangeTask(machine)) ?? finished?.task };
 }
 
-export function ChangePage(address: MachineAddress): ReactNode {
-  const { machine: view, feed } = useMachine(address);
+export function ChangePage(address: VmAddress): ReactNode {
+  const { machine: view, feed } = useVm(address);
   const all = useFeed<ClusterObject>("VirtualMachine");
   const [finished, setFinished] = useState<Finished | undefined>();
   const vm = view?.vm;
@@ -49,7 +49,7 @@ export function ChangePage(address: MachineAddress): ReactNode {
       };
       return [
         "You can leave this page and continue later.",
-        <MachineChange machine={machine} task={task} vm={vm} onProtected={finish} />,
+        <HardwareChangeSteps machine={machine} task={task} vm={vm} onProtected={finish} />,
       ];
     }
     return vm === undefined ? [formatMissingVm(feed.phase)] : renderForm(vm, machine, all);
@@ -57,7 +57,7 @@ export function ChangePage(address: MachineAddress): ReactNode {
   const [sentence, body] = renderBody();
   return (
     <div className={classOfFeeds(feed, all)}>
-      <PageHead title={`Change ${address.name}`} sentence={sentence} of={address} />
+      <PageHead title={`Change ${address.name}`} description={sentence} of={address} />
       <FeedAlert feed={feed} kind="ProtectedVM" />
       {all.phase === "refused" && machineName !== undefined && <FeedAlert feed={all} kind="VirtualMachine" />}
       {body}
@@ -76,7 +76,7 @@ function renderForm(
     return ["Its failback to the source site is in progress or complete, so it cannot be changed here."];
   }
   if (machine !== undefined) {
-    return [sentence, <MachineChangeForm machine={machine} vm={vm} />];
+    return [sentence, <HardwareChangeForm machine={machine} vm={vm} />];
   }
   const hasTemplate = vm.spec?.virtualMachineTemplate !== undefined && vm.spec.recoverFrom === undefined;
   return hasTemplate

@@ -1,14 +1,8 @@
 /** Page that creates a VirtualMachine together with its ProtectedVM. */
 import type { ReactNode } from "react";
 import { validateName } from "../../core/form-fields.ts";
-import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
-import {
-  canBeTemplate,
-  encodeNewMachine,
-  validateMachineFields,
-  hasIsoVolume,
-  type MachineFields,
-} from "../../core/new-machine.ts";
+import { POD_NETWORK, readHardware } from "../../core/vm-hardware.ts";
+import { canBeTemplate, encodeNewVm, validateNewVmFields, hasIsoVolume, type NewVmFields } from "../../core/new-vm.ts";
 import { encodeProtection } from "../../core/new-protection.ts";
 import {
   encodeOptions,
@@ -27,7 +21,7 @@ import { PageHead } from "../components/page-head.tsx";
 import { ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
 import { useListing } from "../use-query.ts";
 
-type Fields = ProtectionFields & MachineFields;
+type Fields = ProtectionFields & NewVmFields;
 
 const SOURCES = [
   ["image", "A disk image", "with an OS on it, such as a cloud image."],
@@ -70,7 +64,7 @@ function useCreationForm() {
       const { cpus, memory } = original === undefined ? { cpus: 2, memory: "2Gi" } : readHardware(original);
       return { ...choices.getDefaults(entered), ...DEFAULTS, namespace, template, processors: String(cpus), memory };
     },
-    (values) => ({ ...validateProtectionFields(values), ...validateMachineFields(values, findTemplate(values)) }),
+    (values) => ({ ...validateProtectionFields(values), ...validateNewVmFields(values, findTemplate(values)) }),
   );
   const templates = listTemplates(form.values.namespace).map(({ metadata }) => metadata.name);
   return { form, namespaces, templates: templates.toSorted(), template: findTemplate(form.values) };
@@ -92,7 +86,7 @@ export function CreatePage(): ReactNode {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachine",
     metadata: { name, namespace },
-    spec: encodeNewMachine(values, template),
+    spec: encodeNewVm(values, template),
   };
   const protection = asProtectedVm(
     encodeProtection({
@@ -102,7 +96,7 @@ export function CreatePage(): ReactNode {
       mode,
       mayRestart: false,
       placement: encodePlacement(values),
-      more: encodeOptions(values),
+      extraSpec: encodeOptions(values),
     }),
   );
   // The VirtualMachine does not exist yet, so doctor gets its spec as a template.
@@ -112,7 +106,7 @@ export function CreatePage(): ReactNode {
   };
   return (
     <>
-      <PageHead title="Create a VM" sentence="It is protected from its first boot.">
+      <PageHead title="Create a VM" description="It is protected from its first boot.">
         <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
           Import from files instead
         </PageLink>
@@ -122,7 +116,7 @@ export function CreatePage(): ReactNode {
         validate={form.validate}
         objects={[machine, protection]}
         vmToCheck={vmToCheck}
-        verb={`Create and protect ${name}`}
+        submitLabel={`Create and protect ${name}`}
         refusal={isCdiMissing ? NO_CDI : listed === "" ? undefined : missingPermission}
         redirectTo={{ tag: "machine", namespace, name }}
       >
@@ -133,7 +127,7 @@ export function CreatePage(): ReactNode {
         <RadioField label="Create from" options={SOURCES} {...form.bind("source")} />
         <SourceControls form={form} templates={templates} />
         <h2>Hardware</h2>
-        <MachineControls form={form} namespace={listed} />
+        <NewHardwareControls form={form} namespace={listed} />
         <h2>Protection</h2>
         <ProtectionControls form={form} />
       </DraftForm>
@@ -197,7 +191,13 @@ const DEVICES = [
   ["plain", "SATA and e1000e, which need no drivers"],
 ] as const;
 
-function MachineControls({ form, namespace }: { readonly form: Form<Fields>; readonly namespace: string }): ReactNode {
+function NewHardwareControls({
+  form,
+  namespace,
+}: {
+  readonly form: Form<Fields>;
+  readonly namespace: string;
+}): ReactNode {
   const networks = [POD_NETWORK, ...useListing("NetworkAttachmentDefinition", namespace).names];
   const classes = useListing("StorageClass", undefined).names;
   return (

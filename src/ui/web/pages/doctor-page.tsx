@@ -10,7 +10,7 @@ import { Button } from "../components/button.tsx";
 import { FindingList } from "../components/finding-list.tsx";
 import { AlertBox } from "../components/alert-box.tsx";
 import { PageHead } from "../components/page-head.tsx";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 import { useQuery } from "../use-query.ts";
 
 /** Findings are a snapshot. After this time they are greyed out. */
@@ -32,7 +32,7 @@ function formatSummary(groups: readonly FindingGroup[] | undefined, ageMs: numbe
     : `Checked ${formatAge(ageMs)} ago: ${formatFindingTotals(countFindings(groups), plainPalette)}.`;
 }
 
-export function DoctorPage({ namespace, name }: Partial<MachineAddress>): ReactNode {
+export function DoctorPage({ namespace, name }: Partial<VmAddress>): ReactNode {
   const {
     cluster,
     clusters: { systemNamespace },
@@ -52,7 +52,7 @@ export function DoctorPage({ namespace, name }: Partial<MachineAddress>): ReactN
     <div className={ageMs > STALE_MS ? "tw-old" : ""}>
       <PageHead
         title={of === undefined ? "Doctor" : `Check of ${of.name}`}
-        sentence={formatSummary(groups, ageMs, isFetching)}
+        description={formatSummary(groups, ageMs, isFetching)}
         of={of}
       >
         <Button disabledReason={isFetching ? "The check is in progress." : undefined} onPress={refetch}>

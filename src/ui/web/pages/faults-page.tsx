@@ -1,5 +1,5 @@
 import { type ReactNode, useState } from "react";
-import { useConsole, useMachines, useNow, useTitle } from "../live.tsx";
+import { useConsole, useVms, useNow, useTitle } from "../live.tsx";
 import { FaultList } from "../components/fault-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { OperationProgress, type SentOperation } from "../components/operation-button.tsx";
@@ -10,7 +10,7 @@ export function FaultsPage(): ReactNode {
   useTitle("Faults");
   const { namespace } = useConsole();
   const nowMs = useNow();
-  const { machines, feed } = useMachines();
+  const { machines, feed } = useVms();
   const [sent, setSent] = useState<SentOperation | undefined>();
   const vms = machines.map(({ vm }) => vm);
   const faults = vms.flatMap(({ status }) => status?.faults ?? []);

@@ -52,7 +52,7 @@ export function IncidentsPage(): ReactNode {
   };
   return (
     <div className={problem === "" ? "" : "tw-old"}>
-      <PageHead title="Incidents" sentence={problem === "" ? formatSummary(value, nowMs) : STATE_UNKNOWN_MESSAGE}>
+      <PageHead title="Incidents" description={problem === "" ? formatSummary(value, nowMs) : STATE_UNKNOWN_MESSAGE}>
         {value?.tag === "known" && (
           <>
             <AcknowledgeButton sendRequest={sendRequest} />
@@ -156,7 +156,7 @@ function AcknowledgeButton({
   };
   const label = incident === undefined ? "Acknowledge in advance" : "Acknowledge";
   return (
-    <ConfirmButton label={label} verb="Acknowledge" confirmation={confirmation} onConfirm={send}>
+    <ConfirmButton label={label} confirmLabel="Acknowledge" confirmation={confirmation} onConfirm={send}>
       {incident === undefined && (
         <TextField label="Incident" hint="Such as node/node-a." value={typed} onChange={setTyped} />
       )}

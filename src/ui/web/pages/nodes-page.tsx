@@ -5,7 +5,7 @@ import {
   guestColumns,
   evaluatePowerOff,
   listGuestsOn,
-  type MaintenanceFacts,
+  type MaintenanceSnapshot,
   formatMaintenance,
 } from "../../core/node-maintenance.ts";
 import {
@@ -22,11 +22,11 @@ import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import type { GuestPairView, ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import type { Feed } from "../live-store.ts";
-import { PageLink, useFeed, useMachines, useMissingPermission, useNow, useConsole, useTitle } from "../live.tsx";
+import { PageLink, useFeed, useVms, useMissingPermission, useNow, useConsole, useTitle } from "../live.tsx";
 import { startNodeMaintenance, endNodeMaintenance } from "../node-operations.ts";
 import { ConfirmButton } from "../components/confirm-button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
-import { FactList } from "../components/fact-list.tsx";
+import { DescriptionList } from "../components/description-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { TextField } from "../components/form-controls.tsx";
 import { LazyDetails } from "../components/lazy-details.tsx";
@@ -36,7 +36,7 @@ import { StateMark } from "../components/state-mark.tsx";
 export function NodesPage(): ReactNode {
   useTitle("Nodes");
   const nodes = useFeed<Node>("Node");
-  const { machines, feed } = useMachines();
+  const { machines, feed } = useVms();
   const summaries = nodes.objects
     .map((node) => summarizeNode(node, machines))
     .toSorted((one, other) => rank(one) - rank(other) || (one.node.metadata.name < other.node.metadata.name ? -1 : 1));
@@ -77,7 +77,7 @@ function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
   const pairs = useFeed<GuestPairView>("GuestPair");
   const { node, isReady, maintenance } = summary;
   const { name } = node.metadata;
-  const facts: MaintenanceFacts = { node, nodes, pairs: pairs.objects };
+  const snapshot: MaintenanceSnapshot = { node, nodes, pairs: pairs.objects };
   const unknownReason =
     pairs.phase === "live"
       ? undefined
@@ -96,13 +96,17 @@ function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
         {maintenance !== undefined && (
           <p>
             {toSentence(formatMaintenance(node, maintenance, nowMs))}
-            {unknownReason === undefined && ` ${toSentence(evaluatePowerOff(facts).message)}`}
+            {unknownReason === undefined && ` ${toSentence(evaluatePowerOff(snapshot).message)}`}
           </p>
         )}
       </div>
-      <MaintenanceButton facts={facts} unknownReason={unknownReason} isInMaintenance={maintenance !== undefined} />
+      <MaintenanceButton
+        snapshot={snapshot}
+        unknownReason={unknownReason}
+        isInMaintenance={maintenance !== undefined}
+      />
       <NodeDetails node={node} vms={vms.objects} />
-      {maintenance !== undefined && <DrainProgress facts={facts} />}
+      {maintenance !== undefined && <DrainProgress snapshot={snapshot} />}
     </li>
   );
 }
@@ -163,8 +167,8 @@ function Links({ keys }: { readonly keys: readonly string[] }): ReactNode {
 }
 
 /** The VMs with a replica on a node in maintenance, and what each is waiting for. */
-function DrainProgress({ facts }: { readonly facts: MaintenanceFacts }): ReactNode {
-  const guests = listGuestsOn(facts);
+function DrainProgress({ snapshot }: { readonly snapshot: MaintenanceSnapshot }): ReactNode {
+  const guests = listGuestsOn(snapshot);
   return guests.length === 0 ? null : (
     <div className="tw-node__details">
       <progress
@@ -172,7 +176,7 @@ function DrainProgress({ facts }: { readonly facts: MaintenanceFacts }): ReactNo
         max={guests.length}
         aria-label="VMs that no longer need this node"
       />
-      <ColumnTable label={`VMs on ${facts.node.metadata.name}`} columns={guestColumns} rows={guests} />
+      <ColumnTable label={`VMs on ${snapshot.node.metadata.name}`} columns={guestColumns} rows={guests} />
     </div>
   );
 }
@@ -184,34 +188,34 @@ const explainEnd = (name: string): MaintenancePrompt => ({
   explains: [`VMs may use ${name} again; those without a standby get one.`],
 });
 
-function explainStart(facts: MaintenanceFacts, unknownReason: string | undefined): MaintenancePrompt {
-  const decision = decideMaintenanceStart(facts);
+function explainStart(snapshot: MaintenanceSnapshot, unknownReason: string | undefined): MaintenancePrompt {
+  const decision = decideMaintenanceStart(snapshot);
   const refusal = decision.tag === "refused" ? toSentence(decision.message) : undefined;
   return { refusal: unknownReason ?? refusal, explains: decision.tag === "possible" ? decision.explains : [] };
 }
 
 type MaintenanceButtonProps = {
-  readonly facts: MaintenanceFacts;
+  readonly snapshot: MaintenanceSnapshot;
   /** The reason why the console cannot determine whether maintenance may start. */
   readonly unknownReason: string | undefined;
   readonly isInMaintenance: boolean;
 };
 
-function MaintenanceButton({ facts, unknownReason, isInMaintenance }: MaintenanceButtonProps): ReactNode {
+function MaintenanceButton({ snapshot, unknownReason, isInMaintenance }: MaintenanceButtonProps): ReactNode {
   const { cluster } = useConsole();
   const [reason, setReason] = useState("");
   const missingPermission = useMissingPermission({ group: "", resource: "nodes", verb: "patch" });
-  const latest = useRef(facts);
+  const latest = useRef(snapshot);
   useEffect(() => {
-    latest.current = facts;
+    latest.current = snapshot;
   });
-  const { name } = facts.node.metadata;
-  const { refusal, explains } = isInMaintenance ? explainEnd(name) : explainStart(facts, unknownReason);
+  const { name } = snapshot.node.metadata;
+  const { refusal, explains } = isInMaintenance ? explainEnd(name) : explainStart(snapshot, unknownReason);
   const verb = isInMaintenance ? "End" : "Start";
   const confirmation = { asks: `${verb} the maintenance of ${name}?`, explains };
   const send = (): Promise<unknown> =>
     isInMaintenance
-      ? endNodeMaintenance(cluster, facts.node)
+      ? endNodeMaintenance(cluster, snapshot.node)
       : startNodeMaintenance(cluster, () => latest.current, reason.trim());
   return (
     <ConfirmButton
@@ -249,7 +253,7 @@ function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonl
           {toSentence(problem)}
         </p>
       ))}
-      <FactList facts={[...listNodeHardware(node), ...links]} />
+      <DescriptionList items={[...listNodeHardware(node), ...links]} />
     </div>
   );
 }

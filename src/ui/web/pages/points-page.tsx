@@ -6,26 +6,26 @@ import { hasPolicy, listRecoveryFields } from "../../core/recovery-text.ts";
 import { findFailbackStatus, hasFailbackRequest, listFailbackFields } from "../../core/failback-request.ts";
 import type { DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { PageLink, useConsole, useFeed, useMachine, useNow } from "../live.tsx";
-import { cancelFailbackOperation, choosePolicy, failbackOperation } from "../machine-operations.ts";
+import { PageLink, useConsole, useFeed, useVm, useNow } from "../live.tsx";
+import { cancelFailbackOperation, choosePolicy, failbackOperation } from "../vm-operations.ts";
 import { ColumnTable } from "../components/column-table.tsx";
-import { FactList } from "../components/fact-list.tsx";
+import { DescriptionList } from "../components/description-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { SelectField } from "../components/form-controls.tsx";
 import { OperationButton, OperationProgress, type SentOperation } from "../components/operation-button.tsx";
 import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
 import { StepList } from "../components/step-list.tsx";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 
-export function PointsPage(address: MachineAddress): ReactNode {
-  const { machine, feed } = useMachine(address);
+export function PointsPage(address: VmAddress): ReactNode {
+  const { machine, feed } = useVm(address);
   const [sent, setSent] = useState<SentOperation | undefined>();
   const vm = machine?.vm;
   return (
     <div className={classOfFeeds(feed)}>
       <PageHead
         title={`Recovery points of ${address.name}`}
-        sentence={vm === undefined ? formatMissingVm(feed.phase) : summaryIfLive(feed, formatSummary(vm))}
+        description={vm === undefined ? formatMissingVm(feed.phase) : summaryIfLive(feed, formatSummary(vm))}
         of={address}
       />
       <FeedAlert feed={feed} kind="ProtectedVM" />
@@ -90,7 +90,7 @@ function Points({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   return (
     <section className="tw-section" aria-labelledby="points">
       <h2 id="points">Points</h2>
-      <FactList facts={listRecoveryFields(vm, nowMs).filter(([name]) => name !== "Points")} />
+      <DescriptionList items={listRecoveryFields(vm, nowMs).filter(([name]) => name !== "Points")} />
       {points.length > 0 && (
         <>
           <ColumnTable label="Recovery point table" columns={listPointColumns(nowMs)} rows={points} />
@@ -158,7 +158,7 @@ function Failback({ vm, site, onSent }: FailbackProps): ReactNode {
       <StepList steps={steps} current={STEP_BY_PHASE[phase]}>
         <OperationButton operation={operation} vm={vm} onSent={onSent} />
       </StepList>
-      {status !== undefined && <FactList facts={listFailbackFields(vm)} />}
+      {status !== undefined && <DescriptionList items={listFailbackFields(vm)} />}
     </section>
   );
 }

@@ -3,7 +3,7 @@ import type { ReactNode } from "react";
 import { findPresetBlocker } from "../../../api/guest-blockers.ts";
 import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
-import { machineNameOf } from "../../../api/recover-from.ts";
+import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { validateName, unlessEmpty } from "../../core/form-fields.ts";
 import { validateMaxPause } from "../../core/live-progress.ts";
@@ -16,7 +16,7 @@ import {
 } from "../../core/protection-fields.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import { readObject } from "../../../lib/json-merge.ts";
-import { PageLink, useFeed, useMachines } from "../live.tsx";
+import { PageLink, useFeed, useVms } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../components/draft-form.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
@@ -30,8 +30,10 @@ const keyOf = ({ metadata }: ClusterObject): string => `${metadata.namespace ?? 
 
 export function ProtectPage(): ReactNode {
   const virtualMachines = useFeed<ClusterObject>("VirtualMachine");
-  const { machines, feed } = useMachines();
-  const protectedKeys = new Set(machines.map(({ vm }) => `${vm.metadata.namespace ?? ""}/${machineNameOf(vm) ?? ""}`));
+  const { machines, feed } = useVms();
+  const protectedKeys = new Set(
+    machines.map(({ vm }) => `${vm.metadata.namespace ?? ""}/${virtualMachineNameOf(vm) ?? ""}`),
+  );
   const unprotected = virtualMachines.objects
     .filter((each) => !protectedKeys.has(keyOf(each)))
     .toSorted((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1));
@@ -41,7 +43,7 @@ export function ProtectPage(): ReactNode {
       : "It gets a standby on a second node, which takes over when the first node fails.";
   return (
     <>
-      <PageHead title="Protect a VM" sentence={sentence}>
+      <PageHead title="Protect a VM" description={sentence}>
         <PageLink to={{ tag: "create" }} className="pf-v6-c-button pf-m-secondary">
           Create a VM
         </PageLink>
@@ -95,7 +97,10 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
       mode,
       mayRestart: values.mayRestart !== "",
       placement: encodePlacement(values),
-      more: { ...encodeOptions(values), ...(pause === "" ? {} : { liveProtection: { maxPauseMs: Number(pause) } }) },
+      extraSpec: {
+        ...encodeOptions(values),
+        ...(pause === "" ? {} : { liveProtection: { maxPauseMs: Number(pause) } }),
+      },
     }),
   );
   const refusals = unprotected.filter((each) => keyOf(each) === values.machine).flatMap(listRefusals);
@@ -104,7 +109,7 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
       validate={form.validate}
       objects={[desired]}
       vmToCheck={desired}
-      verb={`Protect ${virtualMachine}`}
+      submitLabel={`Protect ${virtualMachine}`}
       refusal={refusals.length === 0 ? undefined : "This VM cannot be protected as it is."}
       redirectTo={{ tag: "machine", namespace, name }}
     >

@@ -7,7 +7,7 @@ import { buildRecoveryConfirmation } from "../../core/new-recovery.ts";
 import {
   encodeRecoveryFields,
   validateRecoveryFields,
-  proposeRecovery,
+  defaultRecoveryFields,
   type RecoveryFields,
 } from "../../core/recovery-fields.ts";
 import { useLocation } from "../live.tsx";
@@ -30,18 +30,21 @@ export function RecoverPage(): ReactNode {
   const choices = useProtectionChoices();
   const form = useForm<RecoveryFields>((entered) => {
     const requested = { guest: query.get("guest") ?? "", verb: query.get("verb") ?? "", ...entered };
-    return { ...choices.getDefaults(entered), ...proposeRecovery(requested) };
+    return { ...choices.getDefaults(entered), ...defaultRecoveryFields(requested) };
   }, validateRecoveryFields);
   const { verb, guest } = form.values;
   const desired = asProtectedVm(encodeRecoveryFields(form.values));
   const isTest = verb === "test";
   return (
     <>
-      <PageHead title="Recover a VM" sentence="This cluster's vault stores recovery points of VMs from other sites." />
+      <PageHead
+        title="Recover a VM"
+        description="This cluster's vault stores recovery points of VMs from other sites."
+      />
       <DraftForm
         validate={form.validate}
         objects={[desired]}
-        verb={`${VERBS[verb] ?? ""} ${guest}`}
+        submitLabel={`${VERBS[verb] ?? ""} ${guest}`}
         confirmation={isTest ? undefined : buildRecoveryConfirmation(desired)}
         redirectTo={{ tag: "recovery" }}
       >

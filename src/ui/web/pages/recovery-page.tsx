@@ -9,8 +9,8 @@ import type { DrPolicyView } from "../../../cluster/core/objects/object-views.ts
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { formatCsv } from "../../../lib/csv.ts";
-import { PageLink, useConsole, useStatusFeed, useMachines, useNow } from "../live.tsx";
-import { endProtection } from "../machine-operations.ts";
+import { PageLink, useConsole, useStatusFeed, useVms, useNow } from "../live.tsx";
+import { endProtection } from "../vm-operations.ts";
 import { Button } from "../components/button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
@@ -26,13 +26,13 @@ import { saveFile } from "../save-file.ts";
 import { warnOfUnknown } from "../../core/vm-state.ts";
 
 export function RecoveryPage(): ReactNode {
-  const { machines, feed } = useMachines();
+  const { machines, feed } = useVms();
   const policies = useStatusFeed<DrPolicyView>("DRPolicy");
   const vms = machines.map(({ vm }) => vm);
   const sending = vms.filter(hasPolicy);
   return (
     <div className={classOfFeeds(feed, policies)}>
-      <PageHead title="Recovery" sentence={summaryIfLive(feed, warnOfUnknown(sending) ?? formatSummary(sending))}>
+      <PageHead title="Recovery" description={summaryIfLive(feed, warnOfUnknown(sending) ?? formatSummary(sending))}>
         <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-primary">
           Recover a VM
         </PageLink>

@@ -7,7 +7,7 @@ import { useTitle } from "../live.tsx";
 import { type AttachStream, useGuestStream } from "../guest-stream.ts";
 import { GuestFrame } from "../components/guest-frame.tsx";
 import { StreamHead } from "../components/stream-head.tsx";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 
 addNonceToStyles();
 
@@ -33,7 +33,7 @@ function addNonceToStyles(): void {
 
 /* eslint-enable @typescript-eslint/no-deprecated, @typescript-eslint/no-unnecessary-type-assertion */
 
-export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
+export function SerialPage({ namespace, name }: VmAddress): ReactNode {
   useTitle(`Serial console of ${name}`);
   const container = useRef<HTMLDivElement>(null);
   const terminal = useRef<Terminal | undefined>(undefined);

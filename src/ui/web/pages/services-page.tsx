@@ -4,12 +4,12 @@ import { splitMap } from "../../core/map-layout.ts";
 import { buildServiceMap, listMapRows, type ServiceMap } from "../../core/service-map.ts";
 import { rankServices, type ServiceView, summarizeServices } from "../../core/service-summary.ts";
 import { dependencyColumns, listServiceColumns } from "../../core/service-tables.ts";
-import { PageLink, useMachines, useNow } from "../live.tsx";
+import { PageLink, useVms, useNow } from "../live.tsx";
 import { Button } from "../components/button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { LazyDetails } from "../components/lazy-details.tsx";
-import { FirstProbe } from "../components/machine-services.tsx";
+import { FirstProbe } from "../components/vm-services.tsx";
 import { classOfFeeds, PageHead, summaryIfLive } from "../components/page-head.tsx";
 import { ServiceDrawing } from "../components/service-drawing.tsx";
 import { StateMark } from "../components/state-mark.tsx";
@@ -19,7 +19,7 @@ const VISIBLE_MAX = { sentences: 8, drawings: 12, rows: 100 } as const;
 
 export function ServicesPage(): ReactNode {
   const nowMs = useNow();
-  const { feed } = useMachines();
+  const { feed } = useVms();
   const [showsAll, setShowsAll] = useState(false);
   const services = useMemo(() => rankServices(feed.objects, nowMs), [feed.objects, nowMs]);
   const map = useMemo(() => buildServiceMap(feed.objects, { nowMs, isComplete: true }), [feed.objects, nowMs]);
@@ -32,7 +32,7 @@ export function ServicesPage(): ReactNode {
     unhealthy.length > VISIBLE_MAX.sentences;
   return (
     <div className={classOfFeeds(feed)}>
-      <PageHead title="Services" sentence={summaryIfLive(feed, summarizeServices(services))}>
+      <PageHead title="Services" description={summaryIfLive(feed, summarizeServices(services))}>
         {isTruncated && !showsAll && (
           <Button
             onPress={() => {
@@ -56,7 +56,7 @@ export function ServicesPage(): ReactNode {
             rows={truncate(services, VISIBLE_MAX.rows)}
             renderName={(service) => (
               <>
-                <MachineLink {...service} />
+                <VmLink {...service} />
                 <small>{service.vm.metadata.namespace}</small>
               </>
             )}
@@ -67,7 +67,7 @@ export function ServicesPage(): ReactNode {
   );
 }
 
-function MachineLink({ vm: { metadata } }: ServiceView): ReactNode {
+function VmLink({ vm: { metadata } }: ServiceView): ReactNode {
   const { namespace = "", name } = metadata;
   return <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>;
 }
@@ -78,7 +78,7 @@ function SummaryList({ services }: { readonly services: readonly ServiceView[] }
       {services.map(({ vm, summary }) => (
         <li key={`${vm.metadata.namespace ?? ""}/${vm.metadata.name}`}>
           <StateMark tone={summary.tone} />
-          <MachineLink vm={vm} summary={summary} />
+          <VmLink vm={vm} summary={summary} />
           <p>{summary.sentence}</p>
         </li>
       ))}

@@ -5,7 +5,7 @@ import { encodeManifest } from "../../core/manifests.ts";
 import { listQuorumUses, type QuorumUse } from "../../core/quorum-summary.ts";
 import type { SplitSitePairView } from "../../../cluster/core/objects/object-views.ts";
 import { round } from "../../../lib/round.ts";
-import { PageLink, useStatusFeed, useMachines } from "../live.tsx";
+import { PageLink, useStatusFeed, useVms } from "../live.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { MetricTile } from "../components/guest-metrics.tsx";
 import { CollapsibleManifest } from "../components/manifest-box.tsx";
@@ -19,7 +19,7 @@ export function SitesPage(): ReactNode {
   const pairs = sortWorstFirst(feed.objects, summarizeSites);
   return (
     <div className={classOfFeeds(feed)}>
-      <PageHead title="Sites and quorum" sentence={summaryIfLive(feed, formatSummary(pairs))} />
+      <PageHead title="Sites and quorum" description={summaryIfLive(feed, formatSummary(pairs))} />
       <FeedAlert feed={feed} kind="SplitSitePair" />
       {pairs.map((pair) => (
         <SitePair key={pair.object.metadata.name} {...pair} />
@@ -109,7 +109,7 @@ function Site({ pair, site }: SiteProps): ReactNode {
 }
 
 function Quorums(): ReactNode {
-  const { machines, feed } = useMachines();
+  const { machines, feed } = useVms();
   const uses = feed.phase === "refused" ? [] : listQuorumUses(machines.map(({ vm }) => vm));
   return (
     <section className="tw-section" aria-labelledby="quorums">

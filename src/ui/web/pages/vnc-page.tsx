@@ -8,7 +8,7 @@ import { Button } from "../components/button.tsx";
 import { GuestFrame } from "../components/guest-frame.tsx";
 import { StreamHead } from "../components/stream-head.tsx";
 import { type ChordKey, KEY_CHORDS, listKeyPresses, SHIFT_KEYSYM } from "../typed-text.ts";
-import type { MachineAddress } from "../route.ts";
+import type { VmAddress } from "../route.ts";
 
 type VncClient = {
   scaleViewport: boolean;
@@ -20,7 +20,7 @@ type VncClient = {
 type VncOptions = { readonly shared: boolean };
 const Rfb = rfb as new (target: HTMLElement, channel: WebSocket, options: VncOptions) => VncClient;
 
-export function VncPage({ namespace, name }: MachineAddress): ReactNode {
+export function VncPage({ namespace, name }: VmAddress): ReactNode {
   useTitle(`VNC console of ${name}`);
   const container = useRef<HTMLDivElement>(null);
   const vnc = useRef<VncClient | undefined>(undefined);

@@ -64,8 +64,8 @@ export function ExportPage({ namespace, name }: ExportTarget): ReactNode {
   );
 }
 
-function PauseAlert({ run: { state, job: wish } }: { readonly run: ExportRun }): ReactNode {
-  const { name } = wish.request;
+function PauseAlert({ run: { state, job } }: { readonly run: ExportRun }): ReactNode {
+  const { name } = job.request;
   if (!state.isPaused) {
     return null;
   }
@@ -210,7 +210,7 @@ function PauseDialog({ confirmation, onConfirm, onClose }: PauseDialogProps): Re
     confirmation && (
       <ConfirmDialog
         confirmation={{ asks: toPageText(confirmation.asks), explains: confirmation.explains.map(toPageText) }}
-        verb="Export"
+        confirmLabel="Export"
         isDangerous={false}
         onClose={onClose}
         onConfirm={() => {

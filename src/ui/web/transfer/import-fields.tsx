@@ -54,15 +54,15 @@ export function MainFields({ form, images: { disks, machine }, nodes }: MainFiel
           hint="A local volume can be used only on the node for which it is created."
         />
       ) : (
-        <MachineFields form={form} machine={machine} nodes={nodes} />
+        <VmFields form={form} machine={machine} nodes={nodes} />
       )}
     </>
   );
 }
 
-type MachineFieldsProps = Omit<MainFieldsProps, "images"> & { readonly machine: OvfMachine | undefined };
+type VmFieldsProps = Omit<MainFieldsProps, "images"> & { readonly machine: OvfMachine | undefined };
 
-function MachineFields({ form, machine, nodes }: MachineFieldsProps): ReactNode {
+function VmFields({ form, machine, nodes }: VmFieldsProps): ReactNode {
   const { networks = [], memoryBytes, cores = 1 } = machine ?? {};
   const ovfNetworksHint = networks.length === 0 ? "" : `The OVF has: ${networks.join(", ")}. `;
   return (

@@ -15,10 +15,10 @@ export const discardTransferRecord = (id: string): Promise<boolean> =>
   BrowserStore.use((store) => store.discard(id)).catch(() => false);
 
 const TEXTS = {
-  import: { remedy: "Choose the same files to resume. The copied data stays in its volumes.", verb: "Dismiss" },
+  import: { remedy: "Choose the same files to resume. The copied data stays in its volumes.", buttonLabel: "Dismiss" },
   export: {
     remedy: "Export it in the same format to resume. The copied data stays in this browser for a week.",
-    verb: "Discard it",
+    buttonLabel: "Discard it",
   },
 } as const;
 
@@ -47,7 +47,7 @@ export function UnfinishedList({ tag }: Pick<TransferRecord, "tag">): ReactNode 
           {templateName !== undefined && ` It had the template ${templateName}, which you have to choose again, too.`}
         </p>
         <Button variant="link" onPress={() => void discard(id)}>
-          {TEXTS[tag].verb}
+          {TEXTS[tag].buttonLabel}
         </Button>
       </AlertBox>
     ));

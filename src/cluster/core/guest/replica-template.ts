@@ -1,0 +1,229 @@
+/**
+ * Template for a guest's two VMIs: identical machines, each pinned to its node.
+ *
+ * They share the firmware UUID and serial, MAC addresses, machine type, CPU model, PCI layout and hostname. Memory and
+ * CPU hotplug and free page reporting are disabled. Both start paused, and only the engine resumes them. The
+ * transformation is idempotent, because an adopted VirtualMachine is read back with it already applied.
+ */
+import { GUEST_LABEL, HOOK_LABEL, vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
+import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
+import type { ObjectMeta, OwnerReference } from "../../../api/object-meta.ts";
+import type { ClusterObject, ObjectName } from "../objects/cluster-objects.ts";
+import type { MachineModel } from "../objects/common-machine.ts";
+import { encodeOwnSidecar, HOOK_ANNOTATION, listHookSidecars, listOtherSidecars } from "../objects/hook-sidecars.ts";
+import { kubevirtUuidOf, macOf, sideName, uuidOf } from "../../../api/guest-names.ts";
+import { isMemoryPluggable, readMemorySize, readSockets } from "../objects/guest-size.ts";
+import type { GuestSource } from "./guest-source.ts";
+import type { HookMode, GuestMetadata } from "./plan-types.ts";
+import { renameReferences } from "../objects/references.ts";
+
+export type ReplicaTemplate = {
+  readonly source: GuestSource;
+  readonly identity: GuestIdentity;
+  readonly machine: MachineModel;
+  readonly hook: { readonly image: string; readonly mode: HookMode };
+};
+
+/** Identity that is recorded on every object created for a guest. */
+export type GuestIdentity = {
+  readonly guest: string;
+  /** The VM's id, which survives a restore; see vm-identity.ts. */
+  readonly uid: string;
+  /** The ProtectedVM's present uid. Default: the VM's id. */
+  readonly objectUid?: string | undefined;
+  /** Only after a restore: the uid by which the vault knows the VM. */
+  readonly series?: string | undefined;
+  readonly name: string;
+  readonly namespace: string;
+};
+
+export type ReplicaOptions = {
+  readonly vmi: ObjectName;
+  readonly isSecond?: boolean;
+  /** Name suffix that distinguishes this side's objects (guest-names.ts). */
+  readonly suffix: string;
+  /** The value of the node's label kubernetes.io/hostname. */
+  readonly hostname: string;
+  readonly shape: VmiShape;
+  /** Overrides of the template's volume sources, by volume name. */
+  readonly volumes: ReadonlyMap<string, Json>;
+};
+
+const NETWORK_BINDING = "twinrun";
+
+export function encodeVmi(template: ReplicaTemplate, side: ReplicaOptions): ClusterObject {
+  const { labels, annotations, spec } = encodeInstance(template, side);
+  return {
+    apiVersion: "kubevirt.io/v1",
+    kind: "VirtualMachineInstance",
+    metadata: {
+      ...side.vmi,
+      labels,
+      annotations,
+      // A foreground deletion does not wait for the finalizer, and would end the second replica before the VM has moved back.
+      ...(side.isSecond === true ? {} : encodeOwnerReferences(template.identity, side.vmi.namespace)),
+    },
+    spec,
+  };
+}
+
+/** Encodes the labels and annotations by which the operator finds its objects. */
+export function encodeGuestMetadata({ guest, namespace, name }: GuestIdentity): GuestMetadata {
+  return {
+    labels: { [GUEST_LABEL]: guest },
+    annotations: { [vmiAnnotations.protectedVm]: `${namespace}/${name}` },
+  };
+}
+
+/** A cross-namespace owner would count as deleted, and the object would be garbage-collected. */
+export function encodeOwnerReferences(
+  { namespace, name, uid, objectUid = uid }: GuestIdentity,
+  objectNamespace: string,
+): { readonly ownerReferences?: readonly OwnerReference[] } & Partial<ObjectMeta> {
+  return objectNamespace === namespace
+    ? { ownerReferences: [{ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", name, uid: objectUid }] }
+    : {};
+}
+
+export type EncodedInstance = Pick<GuestSource, "labels" | "annotations" | "spec">;
+
+/** Encodes a VirtualMachineInstance, or the template of an adopted VirtualMachine. */
+export function encodeInstance(template: ReplicaTemplate, side: ReplicaOptions): EncodedInstance {
+  const { identity } = template;
+  const guestMetadata = encodeGuestMetadata(identity);
+  return {
+    labels: { ...encodeHookLabel(template), ...guestMetadata.labels },
+    annotations: {
+      ...pinTscFrequency(encodeHook(template), template.machine),
+      ...guestMetadata.annotations,
+      [vmiAnnotations.guest]: identity.guest,
+      [vmiAnnotations.startedAs]: side.shape,
+      "kubevirt.io/free-page-reporting-disabled": "true",
+    },
+    spec: encodeSpec(template, side),
+  };
+}
+
+/** An adopted VirtualMachine may still have the frequency of an earlier boot. */
+function pinTscFrequency(
+  annotations: GuestSource["annotations"],
+  { tscFrequency }: MachineModel,
+): GuestSource["annotations"] {
+  const others = Object.fromEntries(
+    Object.entries(annotations).filter(([name]) => name !== vmiAnnotations.tscFrequency),
+  );
+  return tscFrequency === undefined ? others : { ...others, [vmiAnnotations.tscFrequency]: String(tscFrequency) };
+}
+
+/** The labels of the source, with the one that asks for KubeVirt's Plugin only in that mode. */
+function encodeHookLabel({ hook, source }: ReplicaTemplate): GuestSource["labels"] {
+  const others = Object.fromEntries(Object.entries(source.labels).filter(([name]) => name !== HOOK_LABEL));
+  return hook.mode === "Plugin" ? { ...others, [HOOK_LABEL]: "plugin" } : others;
+}
+
+/**
+ * Returns the source's annotations, with Twinrun's hook if the mode uses a sidecar. An adopted VirtualMachine may
+ * already have the hook of an earlier version or another mode.
+ *
+ * The hook comes last: KubeVirt passes the domain through the sidecars in container order, and its own sidecars drop
+ * elements that they do not know, such as QEMU's command line.
+ */
+function encodeHook({ hook, source: { annotations } }: ReplicaTemplate): GuestSource["annotations"] {
+  const others = listOtherSidecars(annotations, hook.image);
+  const usesSidecar = hook.mode === "Sidecar";
+  if (!usesSidecar && others.length === listHookSidecars(annotations).length) {
+    return annotations;
+  }
+  const sidecars = usesSidecar ? [...others, encodeOwnSidecar(hook.image)] : others;
+  const rest = Object.entries(annotations).filter(([name]) => name !== HOOK_ANNOTATION);
+  return {
+    ...Object.fromEntries(rest),
+    ...(sidecars.length === 0 ? {} : { [HOOK_ANNOTATION]: JSON.stringify(sidecars) }),
+  };
+}
+
+function encodeSpec({ source, identity, machine, hook }: ReplicaTemplate, side: ReplicaOptions): Json {
+  const { spec } = source;
+  const sockets = readSockets(spec);
+  const memory = readMemorySize(spec);
+  const { interfaces, networks } = encodeNetworks(spec, identity, { side, mode: hook.mode });
+  const own =
+    side.vmi.namespace === identity.namespace ? spec : renameReferences(spec, (name) => sideName(name, side.suffix));
+  return mergeJson(own, {
+    hostname: readText(spec, "hostname") ?? hostnameOf(source.virtualMachine?.metadata.name ?? identity.name),
+    startStrategy: "Paused",
+    evictionStrategy: "External",
+    nodeSelector: { ...readObject(spec, "nodeSelector"), "kubernetes.io/hostname": side.hostname },
+    domain: {
+      cpu: { sockets, maxSockets: sockets, model: machine.cpuModel },
+      memory: memory === undefined ? undefined : { guest: memory, maxGuest: isMemoryPluggable(spec) ? memory : null },
+      machine: machine.type === undefined ? undefined : { type: machine.type },
+      firmware: encodeFirmware(source, identity.uid),
+      // With Terminate a reboot ends the instance, and both sides would treat it as a shutdown.
+      rebootPolicy: readText(spec, "domain", "rebootPolicy") === undefined ? undefined : "Reboot",
+      devices: { interfaces },
+    },
+    networks,
+    volumes: encodeVolumes(own, side),
+  });
+}
+
+/** Builds a DNS label. By default, each VMI would use its own name as the hostname. */
+const hostnameOf = (name: string): string => name.replaceAll(".", "-").slice(0, 63).replace(/-+$/, "");
+
+/** An adopted guest keeps the UUID that it has, because cloud-init and licences depend on it. */
+export function encodeFirmware({ spec, virtualMachine }: GuestSource, uid: string): Json {
+  const [uuid, serial] = ["uuid", "serial"].map((field) => readText(spec, "domain", "firmware", field));
+  return virtualMachine === undefined
+    ? { uuid: uuid ?? uuidOf(`${uid}/firmware`), serial: serial ?? uuidOf(`${uid}/serial`) }
+    : { uuid: uuid ?? kubevirtUuidOf(virtualMachine.metadata.name), serial };
+}
+
+type NetworkOptions = { readonly side: ReplicaOptions; readonly mode: HookMode };
+
+/** Adds the default pod network explicitly, because KubeVirt would give it a random MAC address. */
+function encodeNetworks(
+  spec: Json,
+  { uid, namespace }: GuestIdentity,
+  { side, mode }: NetworkOptions,
+): { readonly interfaces: readonly Json[]; readonly networks: readonly Json[] } {
+  const devices = readObject(spec, "domain", "devices");
+  const usesDefaultNetwork = devices["interfaces"] === undefined && devices["autoattachPodInterface"] !== false;
+  const interfaces = usesDefaultNetwork ? [{ name: "default", masquerade: {} }] : readObjects(devices, "interfaces");
+  const networks = usesDefaultNetwork ? [{ name: "default", pod: {} }] : readObjects(spec, "networks");
+  return {
+    interfaces: interfaces.map((device) => encodeInterface(device, uid, mode)),
+    networks: side.vmi.namespace === namespace ? networks : networks.map((each) => qualifyNetwork(each, namespace)),
+  };
+}
+
+/** The address that the device names, else a stable one derived from `uid`, the VM's id. */
+export const macAddressOf = (device: Json, uid: string): string =>
+  readText(device, "macAddress") ?? macOf(uid, readText(device, "name") ?? "");
+
+/** An adopted VirtualMachine may have Twinrun's binding from an earlier mode. */
+function encodeInterface(device: Json, uid: string, mode: HookMode): Json {
+  const macAddress = macAddressOf(device, uid);
+  const { bridge, binding, ...others } = device;
+  if (!isJson(bridge) && readText(binding, "name") !== NETWORK_BINDING) {
+    return { ...device, macAddress };
+  }
+  const attachment = mode === "NetworkBinding" ? { binding: { name: NETWORK_BINDING } } : { bridge: bridge ?? {} };
+  return { ...others, ...attachment, macAddress };
+}
+
+/** A network attachment without a namespace is looked for in that of the VirtualMachineInstance. */
+function qualifyNetwork(network: Json, namespace: string): Json {
+  const name = readText(network, "multus", "networkName");
+  return name === undefined || name.includes("/")
+    ? network
+    : mergeJson(network, { multus: { networkName: `${namespace}/${name}` } });
+}
+
+function encodeVolumes(spec: Json, { volumes }: ReplicaOptions): readonly Json[] {
+  return readObjects(spec, "volumes").map((volume) => {
+    const name = readText(volume, "name") ?? "";
+    const other = volumes.get(name);
+    return other === undefined ? volume : { name, ...other };
+  });
+}

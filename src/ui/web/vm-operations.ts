@@ -1,0 +1,258 @@
+/** Operations on a protected VM: for each CLI action, its request and its progress tracking. */
+import { VERIFY_ANNOTATION } from "../../api/requests.ts";
+import {
+  buildResyncConfirmation,
+  decideUnprotectStep,
+  buildUnprotectConfirmation,
+  encodeRequest,
+  encodeResync,
+  type ActionOffer,
+  offerClear,
+  offerFailover,
+  offerSwitchover,
+} from "../core/confirmations.ts";
+import {
+  awaitsRestart,
+  findOtherMode,
+  type GuestChange,
+  isShutDown,
+  offerLongerPause,
+  offerOtherMode,
+  offerPause,
+  offerPolicy,
+  offerRestart,
+  offerStart,
+} from "../core/guest-changes.ts";
+import {
+  buildVerifyConfirmation,
+  decideVerification,
+  encodeVerify,
+  findVerifyBlocker,
+  hasDiffered,
+} from "../core/verify-request.ts";
+import { annotationOf, evaluateRequest, type Request, type WaitStep } from "../core/requests.ts";
+import { offerFailbackCancellation, offerFailback } from "../core/failback-request.ts";
+import type { KubeEvent } from "../../cluster/core/objects/object-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ResourcePermission } from "./live.tsx";
+import { call } from "./api-client.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
+
+/** The observed state after a request was sent. */
+export type OperationObservation = {
+  readonly vm: ProtectedVmView | undefined;
+  readonly newEvents: readonly KubeEvent[];
+  readonly goneForMs: number;
+};
+
+export type Operation = {
+  readonly label: string;
+  readonly confirmLabel: string;
+  readonly isDangerous: boolean;
+  readonly permission: ResourcePermission;
+  /** The reason why the operation is unavailable. */
+  readonly disabledReason?: string | undefined;
+  readonly confirmation: ConfirmationPrompt;
+  readonly send: () => Promise<unknown>;
+  /**
+   * Returns whether the request is still on the object. Always false for operations that the operator does not acknowledge.
+   */
+  readonly isWaiting: (vm: ProtectedVmView | undefined) => boolean;
+  readonly evaluate: (observation: OperationObservation) => WaitStep;
+};
+
+const noConfirmation: ConfirmationPrompt = { explains: [], asks: "" };
+const namespaceOf = ({ metadata }: ProtectedVmView): string => metadata.namespace ?? "default";
+const permissionTo = (verb: ResourcePermission["verb"], vm: ProtectedVmView): ResourcePermission => ({
+  group: vm.apiVersion.split("/", 1)[0] ?? "",
+  resource: "protectedvms",
+  verb,
+  namespace: namespaceOf(vm),
+});
+
+export function patchVm(
+  cluster: string,
+  vm: ProtectedVmView,
+  patch: Readonly<Record<string, unknown>>,
+): Promise<unknown> {
+  const { name } = vm.metadata;
+  return call({ verb: "patch", cluster, kind: "ProtectedVM", namespace: namespaceOf(vm), name, patch });
+}
+
+type Labels = Pick<Operation, "label" | "confirmLabel" | "isDangerous">;
+
+function requestOf(cluster: string, vm: ProtectedVmView, offer: ActionOffer, labels: Labels): Operation {
+  const permission = permissionTo("patch", vm);
+  if (offer.tag === "refused") {
+    const reject = (): Promise<unknown> => Promise.reject(new Error(offer.message));
+    const evaluate = (): WaitStep => ({ tag: "refused", message: offer.message });
+    return {
+      ...labels,
+      permission,
+      disabledReason: offer.message,
+      confirmation: noConfirmation,
+      send: reject,
+      isWaiting: () => false,
+      evaluate,
+    };
+  }
+  const { request, confirmation } = offer;
+  return {
+    ...labels,
+    permission,
+    confirmation,
+    send: () => patchVm(cluster, vm, encodeRequest(vm, request)),
+    isWaiting: (current) => hasRequest(current, request),
+    evaluate: (observation) => evaluateRequest({ ...observation, request }),
+  };
+}
+
+const hasRequest = (vm: ProtectedVmView | undefined, request: Request): boolean =>
+  vm?.metadata.annotations?.[annotationOf(request)] !== undefined;
+
+export const switchOver = (cluster: string, vm: ProtectedVmView): Operation => {
+  const node = vm.status?.standby?.node;
+  const label = node === undefined ? "Switch over" : `Switch over to ${node}`;
+  return requestOf(cluster, vm, offerSwitchover(vm), { label, confirmLabel: "Switch over", isDangerous: false });
+};
+
+/** `target` is `all`, a COMPONENT, a NODE or NODE/COMPONENT. */
+export const clearFault = (cluster: string, vm: ProtectedVmView, target: string, label: string): Operation =>
+  requestOf(cluster, vm, offerClear(vm, target), { label, confirmLabel: "Return to service", isDangerous: false });
+
+const failOver = (cluster: string, vm: ProtectedVmView): Operation =>
+  requestOf(cluster, vm, offerFailover(vm), {
+    label: "Fail over",
+    confirmLabel: "Kill the primary",
+    isDangerous: true,
+  });
+
+const resync = (cluster: string, vm: ProtectedVmView): Operation => ({
+  label: "Full resync",
+  confirmLabel: "Resync",
+  isDangerous: false,
+  permission: permissionTo("patch", vm),
+  confirmation: buildResyncConfirmation(vm),
+  send: () => patchVm(cluster, vm, encodeResync(vm, new Date().toISOString())),
+  isWaiting: () => false,
+  evaluate: () => ({ tag: "done", message: `requested a full resync of ${vm.metadata.name}` }),
+});
+
+const isTest = ({ spec }: ProtectedVmView): boolean => spec?.recoverFrom?.use === "Test";
+const formatEndLabel = (vm: ProtectedVmView): string => (isTest(vm) ? "End the test" : "End protection");
+
+export const endProtection = (cluster: string, vm: ProtectedVmView): Operation => ({
+  label: formatEndLabel(vm),
+  confirmLabel: formatEndLabel(vm),
+  isDangerous: true,
+  permission: permissionTo("delete", vm),
+  confirmation: buildUnprotectConfirmation(vm),
+  send: () => {
+    const { name, uid = "" } = vm.metadata;
+    return call({ verb: "remove", cluster, kind: "ProtectedVM", namespace: namespaceOf(vm), name, uid });
+  },
+  isWaiting: () => false,
+  evaluate: ({ vm: current }) => decideUnprotectStep(current, vm),
+});
+
+const GONE: WaitStep = { tag: "refused", message: "the ProtectedVM was deleted in the meantime" };
+
+const changeOf = (
+  cluster: string,
+  vm: ProtectedVmView,
+  { refused: disabledReason, confirmation, patch, evaluate }: GuestChange,
+  label: string,
+): Operation => ({
+  label,
+  confirmLabel: label,
+  isDangerous: false,
+  permission: permissionTo("patch", vm),
+  disabledReason,
+  confirmation,
+  send: () => patchVm(cluster, vm, patch),
+  isWaiting: () => false,
+  evaluate: ({ vm: current }) => (current === undefined ? GONE : evaluate(current)),
+});
+
+export const startGuest = (cluster: string, vm: ProtectedVmView): Operation =>
+  changeOf(cluster, vm, offerStart(vm), "Start");
+
+/** Without a policy no more recovery points are sent. */
+export const choosePolicy = (cluster: string, vm: ProtectedVmView, policy: string | undefined): Operation =>
+  changeOf(cluster, vm, offerPolicy(vm, policy), policy === undefined ? "Stop sending points" : "Send points");
+
+export const failbackOperation = (cluster: string, vm: ProtectedVmView): Operation =>
+  changeOf(cluster, vm, offerFailback(vm), "Fail back");
+
+export const cancelFailbackOperation = (cluster: string, vm: ProtectedVmView): Operation =>
+  changeOf(cluster, vm, offerFailbackCancellation(vm), "Cancel failback");
+
+function verify(cluster: string, vm: ProtectedVmView): Operation {
+  const request = { requestId: new Date().toISOString(), node: vm.status?.primary?.node };
+  const requestedAtOf = ({ metadata }: ProtectedVmView): string | undefined =>
+    metadata.annotations?.[VERIFY_ANNOTATION];
+  const evaluate = (current: ProtectedVmView): WaitStep => {
+    // The watch event for the patch may arrive after the patch's response.
+    if (requestedAtOf(current) === requestedAtOf(vm)) {
+      return { tag: "waiting", message: "verification requested" };
+    }
+    const step = decideVerification(current, request);
+    return step.tag === "done" && hasDiffered(current.status?.verification?.last) ? { ...step, tag: "refused" } : step;
+  };
+  const change = {
+    refused: findVerifyBlocker(vm),
+    confirmation: buildVerifyConfirmation(vm),
+    patch: encodeVerify(vm, request.requestId),
+    evaluate,
+  };
+  return changeOf(cluster, vm, change, "Verify");
+}
+
+/** KubeVirt checks the permission in the namespace of the primary's VMI, which may not be the user's. */
+function pause(cluster: string, vm: ProtectedVmView): Operation {
+  const { verb, ...offer } = offerPause(vm);
+  const instance = vm.status?.primary?.vmi ?? { namespace: namespaceOf(vm), name: vm.metadata.name };
+  return {
+    ...changeOf(cluster, vm, { ...offer, patch: {} }, verb === "pause" ? "Pause" : "Resume"),
+    permission: {
+      group: "subresources.kubevirt.io",
+      resource: "virtualmachineinstances",
+      subresource: verb,
+      verb: "update",
+      namespace: instance.namespace,
+    },
+    send: () => call({ verb, cluster, kind: "VirtualMachineInstance", ...instance }),
+  };
+}
+
+/** Returns the most relevant operation for the VM's state; undefined for a recovery test, which can only be ended. */
+export function findPrimaryOperation(cluster: string, vm: ProtectedVmView): Operation | undefined {
+  if (isTest(vm)) {
+    return undefined;
+  }
+  if (awaitsRestart(vm)) {
+    return changeOf(cluster, vm, offerRestart(vm), "Restart it once");
+  }
+  if (isShutDown(vm)) {
+    return startGuest(cluster, vm);
+  }
+  return vm.status?.guestState === "Paused" ? pause(cluster, vm) : switchOver(cluster, vm);
+}
+
+/** The remedy for a refused live protection that needs no restart; undefined where there is none. */
+export function findLongerPause(cluster: string, vm: ProtectedVmView): Operation | undefined {
+  const offer = offerLongerPause(vm);
+  return offer && changeOf(cluster, vm, offer, "Allow a longer pause");
+}
+
+/** Lists the operations that are needed less often. */
+export function listMoreOperations(cluster: string, vm: ProtectedVmView): readonly Operation[] {
+  const others = [
+    vm.status?.guestState === "Paused" ? switchOver(cluster, vm) : pause(cluster, vm),
+    verify(cluster, vm),
+    resync(cluster, vm),
+    changeOf(cluster, vm, offerOtherMode(vm), `Change to ${findOtherMode(vm)}`),
+    failOver(cluster, vm),
+  ];
+  return [...(isTest(vm) ? [] : others), endProtection(cluster, vm)];
+}
