@@ -146,7 +146,8 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     const later = await source.read();
     expect(later.headers).toEqual({ authorization: "Bearer t1" });
     // Two requests were refused with the same token: the plug-in is asked once.
-    source.invalidate(later);
+    // Behind a proxy, a request uses a copy.
+    source.invalidate({ ...later, sessions: undefined });
     const again = source.read();
     source.invalidate(later);
     expect((await again).headers).toEqual({ authorization: "Bearer t2" });

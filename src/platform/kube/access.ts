@@ -104,7 +104,7 @@ function cacheAccess(read: () => Promise<Access>, onInvalidate: () => void = () 
       return access;
     },
     invalidate: (rejected) => {
-      if (rejected === undefined || rejected === latest) {
+      if (rejected === undefined || rejected.headers === latest?.headers) {
         access = undefined;
         onInvalidate();
       }
