@@ -1,6 +1,6 @@
 /** Inspection of valid and malformed images by the CLI, with the real qemu-img. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -90,6 +90,15 @@ describe("every supported format converts to the same raw disk", () => {
       }
     },
   );
+
+  test("a qcow2 with a leaked cluster, as a crash leaves it, is accepted", async () => {
+    const image = readFileSync(file("plain.qcow2"));
+    const refcountBlock = Number(image.readBigUInt64BE(Number(image.readBigUInt64BE(48))));
+    image.writeUInt16BE(1, refcountBlock + (2 * image.length) / 65_536);
+    writeFileSync(file("leaked.qcow2"), Buffer.concat([image, Buffer.alloc(65_536)]));
+    expect(spawnSync("qemu-img", ["check", file("leaked.qcow2")]).status).toBe(3);
+    expect((await inspect("leaked.qcow2")).disks).toMatchObject([{ header: { virtualBytes: diskBytes } }]);
+  });
 
   test("a raw one is used as it is", async () => {
     const { disks } = await inspect("base.raw");

@@ -22,6 +22,7 @@ export const readSecondsMax = (bytes: number): number => 120 + Math.ceil(bytes /
 
 const OUTPUT_LENGTH_MAX = 1024 * 1024;
 const NOT_FOUND = 127;
+const ONLY_LEAKS = 3;
 
 /**
  * Encodes an image as a block node, for any argument that takes a file name. QEMU then does not guess the format, and opens no
@@ -56,7 +57,7 @@ export function runQemuImg({ args, cpuSeconds, memoryBytes, signal, onOutput }: 
   return new Promise((resolve, reject) => {
     child.once("error", (cause) => reject(signal.aborted ? cause : needsQemuImg(cause)));
     child.once("close", (status, killedBy) => {
-      if (status === 0) {
+      if (status === 0 || (args[0] === "check" && status === ONLY_LEAKS)) {
         resolve(output);
       } else {
         reject(status === NOT_FOUND ? needsQemuImg() : explainExit(args, { status, killedBy, stderr }));
