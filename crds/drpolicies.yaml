@@ -208,7 +208,7 @@ spec:
                       description: The days from one test of a VM to the next.
                   required:
                     - everyDays
-                  description: Asks the vault to boot a point of each VM more often than its own schedule says. A
+                  description: Asks the vault to boot a point of each VM more often than its own schedule requires. A
                     vault whose scheduled tests are turned off runs none.
                 whenSuperseded:
                   default: Stop

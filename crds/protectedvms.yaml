@@ -258,19 +258,19 @@ spec:
                       enum:
                         - Test
                         - Takeover
-                      description: "Test: the VM boots in an isolated network, is not protected, and is deleted with the
-                        ProtectedVM. Takeover: the VM runs here from now on and is protected; it is
-                        paused at the source site when that site comes back."
+                      description: "`Test`: the VM boots in an isolated network, is not protected, and is deleted with the
+                        ProtectedVM. `Takeover`: the VM runs here from now on and is protected; it
+                        is paused at the source site when that site comes back."
                     source:
-                      description: "The state of the source site, for Takeover. Lost (default): writes after the recovery
-                        point are lost. Running: the disks are restored while the VM runs there;
-                        then it is paused, and its remaining changes are copied."
+                      description: "The state of the source site, for `Takeover`. Lost (default): writes after the
+                        recovery point are lost. Running: the disks are restored while the VM runs
+                        there; then it is paused, and its remaining changes are copied."
                       type: string
                       enum:
                         - Lost
                         - Running
                     reason:
-                      description: The reason for the recovery. The vault records it for Takeover. Changing it repeats a
+                      description: The reason for the recovery. The vault records it for `Takeover`. Changing it repeats a
                         test.
                       type: string
                       minLength: 1
@@ -580,7 +580,7 @@ spec:
                           description: The name of the DRPolicy.
                       required:
                         - name
-                      description: The DRPolicy that says where recovery points of the VM go, and how often.
+                      description: The DRPolicy that defines where recovery points of the VM go, and how often.
                   required:
                     - policyRef
                   description: Recovery points at a remote site, from which the VM can be started after the loss of
@@ -1504,7 +1504,7 @@ spec:
                       type: integer
                       minimum: 0
                     generation:
-                      description: The number of the VM's site failovers, including this one. Absent for a test.
+                      description: The number of the VM's site failovers, including this recovery. Absent for a test.
                       type: integer
                       minimum: 0
                     disks:
@@ -1833,8 +1833,8 @@ spec:
                       required:
                         - at
                         - message
-                      description: Why the last recovery point that was to show frozen file systems does not. Absent if it
-                        does, and with consistency Crash.
+                      description: Why the file systems were not frozen at the last attempt. Absent if they were, and with
+                        consistency Crash.
                     notTogether:
                       type: object
                       properties:

@@ -414,7 +414,7 @@ watchdog:
   # Include fault messages, which can contain paths and addresses, in notifications.
   details: false
   # URL of the incident runbooks that notifications link to.
-  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/guides/monitoring/alerting.md
+  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md
   # Log level: debug, info, warn, error or silent.
   logLevel: info
   # Requests and limits.

@@ -217,7 +217,7 @@ watchdog:
   secret: ""
   expectsMonitoring: false
   details: false
-  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/guides/monitoring/alerting.md
+  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md
   logLevel: info
   resources:
     requests:

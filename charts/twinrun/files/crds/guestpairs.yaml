@@ -438,7 +438,7 @@ spec:
                       minLength: 1
                       maxLength: 64
                     consistency:
-                      description: "Application: one point an hour shows frozen file systems, as the DRPolicy says.
+                      description: "Application: file systems are frozen for one point per hour. From the DRPolicy.
                         Default: Crash."
                       type: string
                       enum:
@@ -471,11 +471,11 @@ spec:
                           description: The days from one test of a VM to the next.
                       required:
                         - everyDays
-                      description: Asks the vault to boot a point of each VM more often than its own schedule says. A
+                      description: Asks the vault to boot a point of each VM more often than its own schedule requires. A
                         vault whose scheduled tests are turned off runs none.
                     whenSuperseded:
                       default: Stop
-                      description: What happens to the VM here while another site runs it, as the DRPolicy says.
+                      description: What happens to the VM here while another site runs it, as set in the DRPolicy.
                       type: string
                       enum:
                         - Stop
@@ -1289,8 +1289,8 @@ spec:
                             required:
                               - at
                               - message
-                            description: Why the last recovery point that was to show frozen file systems does not. Absent if it
-                              does, and with consistency Crash.
+                            description: Why the file systems were not frozen at the last attempt. Absent if they were, and with
+                              consistency Crash.
                           notTogether:
                             type: object
                             properties:
