@@ -1,4 +1,4 @@
-import { afterEach, expect, test } from "@jest/globals";
+import { afterEach, expect, jest, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -32,13 +32,15 @@ test.each([
     const migratorPath = join(directory, "migrator.cjs");
     writeFileSync(migratorPath, MIGRATOR);
     const reported: PromiseWithResolvers<void> = Promise.withResolvers();
+    const findSource = jest.fn(() => undefined);
+    const launcherPods = ["uid-1"];
     migration = new GuestMigration({
       migratorPath,
-      findSource: () => undefined,
+      findSource,
       program: { path: migratorPath, cacheDirectory: directory, logLevel: "error" },
       supply: { provide: () => undefined, cancel: () => undefined },
       runDirectory: directory,
-      config: () => ({ checkpoint: {}, disks: [] }) as unknown as EngineConfig,
+      config: () => ({ checkpoint: {}, disks: [], launcherPods }) as unknown as EngineConfig,
       log: silentLog,
       onChanged: reported.resolve,
     });
@@ -49,5 +51,7 @@ test.each([
     migration.force({} as Parameters<GuestMigration["force"]>[0]);
     await reported.promise;
     expect(migration.readReport(order)?.message).toBe(received);
+    // Without the uids, any pod of the namespace could be taken for the source.
+    expect(findSource.mock.calls).toEqual(role === "source" ? [[instance, launcherPods]] : []);
   },
 );

@@ -741,7 +741,7 @@ async function waitForPolicies(): Promise<void> {
       expectSuccess(await send(virtController, "POST", vmis(shop), { body: vmi("ordinary") }));
       expectSuccess(await send(virtController, "POST", vmis(shop), { body: vmi("returned", { annotations }) }));
       // The API server reads the instances from a cache.
-      while ((await migrate("returned")).status === 201) {
+      for (let attempt = 0; attempt < 300 && (await migrate("returned")).status === 201; attempt++) {
         await sleep(100);
       }
       expectRefused(await migrate("returned"), "virtctl restart returned -n shop");

@@ -19,7 +19,7 @@ const pods = [
     status: { conditions: [notReady, { type: UNPAUSED_GATE, status: "False" }] },
   },
 ];
-const service = { metadata: { namespace: "shop", name: "http" }, spec: { selector: { app: "web" } } };
+const service: Json = { metadata: { namespace: "shop", name: "http" }, spec: { selector: { app: "web" } } };
 const pair = buildGuestPair({}, { sides: [{ node: "node-b", term: 2, role: "primary", conditions: [] }] });
 
 const cacheOf = (...items: object[]): object => ({
@@ -30,13 +30,13 @@ const cacheOf = (...items: object[]): object => ({
 });
 
 /** Runs a new leader after a failover, without KubeVirt. Returns its patches by their paths. */
-async function route({ network = podNetwork, isCertain = true, refused = "" }): Promise<Json> {
+async function route({ network = podNetwork, isCertain = true, refused = "", services = [service] }): Promise<Json> {
   jest.useFakeTimers();
   const patches: Record<string, Json> = {};
   const stop = new AbortController();
   const cluster = {
     listPages: async ({ kind }: ObjectRef, take: (page: Json) => void) => {
-      take({ items: kind.kind === "Pod" ? pods : [service] });
+      take({ items: kind.kind === "Pod" ? pods : services });
       return "1";
     },
     watch: (_kind: unknown, { signal }: { signal: AbortSignal }) => once(signal, "abort"),
@@ -45,7 +45,7 @@ async function route({ network = podNetwork, isCertain = true, refused = "" }): 
         throw new Error("refused");
       }
       patches[`${name}/${subresource}`] = patch;
-      return mergeJson(pods.find(({ metadata }) => metadata.name === name) ?? {}, patch);
+      return mergeJson(pods.find(({ metadata }) => metadata.name === name) ?? services[0] ?? {}, patch);
     },
   };
   const caches = {
@@ -78,6 +78,18 @@ test("a new leader removes the dead pod from the Service and opens the new prima
 
 test("a refused patch does not block the other pod's", async () => {
   expect(Object.keys(await route({ refused: "dead" }))).toEqual(["promoted/metadata", "promoted/status"]);
+});
+
+test("a Service that exposes one replica gets the VM's selector and owner", async () => {
+  const ownerReferences = [{ kind: "VirtualMachineInstance", name: "web-node-a" }];
+  const exposed = {
+    metadata: { namespace: "shop", name: "http", ownerReferences },
+    spec: { selector: { "vmi.kubevirt.io/id": "web-node-a" } },
+  };
+  expect((await route({ services: [exposed] }))["http/metadata"]).toMatchObject({
+    metadata: { ownerReferences: [{ kind: "ProtectedVM" }] },
+    spec: { selector: { "vmi.kubevirt.io/id": "web" } },
+  });
 });
 
 test.each([{ network: { multus: {} } }, { isCertain: false }])("nothing is written with %j", async (options) => {
