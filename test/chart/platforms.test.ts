@@ -53,6 +53,14 @@ const findObject = (objects: readonly ChartObject[], kind: string, name: string)
     }
   });
 
+  test("prefers control plane nodes for the operator, whose token can read Secrets", () => {
+    const operator = listPodSpecs(renderChart()).find(({ name }) => name === "Deployment twinrun-operator");
+    const preference = { matchExpressions: [{ key: "node-role.kubernetes.io/control-plane", operator: "Exists" }] };
+    expect(operator?.spec["affinity"]).toMatchObject({
+      nodeAffinity: { preferredDuringSchedulingIgnoredDuringExecution: [{ preference }] },
+    });
+  });
+
   test("lets editors open a WebSocket to the pod of an import or export, which takes two verbs", () => {
     const rule = { apiGroups: [""], resources: ["pods/exec"], verbs: ["get", "create"] };
     expect(findObject(renderChart(), "ClusterRole", "twinrun-transfer")).toMatchObject({

@@ -5,7 +5,7 @@ import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import { known } from "../../../lib/known.ts";
 import type { VmNamespaceFacts } from "./facts.ts";
-import { checkNamespace } from "./namespace-checks.ts";
+import { checkGuest } from "./guest-checks.ts";
 
 const build = (name: string, fields: Json = {}): ObjectHead => ({
   apiVersion: "v1",
@@ -39,8 +39,8 @@ function listProblems(facts: Partial<VmNamespaceFacts>, standbyIn?: string, hasM
     claims: known(["disk", ...(standbyIn === "shop" ? ["system-bbbbbb"] : [])].map(buildClaim)),
     ...facts,
   };
-  return checkNamespace(buildClusterFacts({ hasMacPool: known(hasMacPool) }), buildGuestFacts({ vm, namespace }))
-    .filter(({ level }) => level !== "ok")
+  return checkGuest(buildClusterFacts({ hasMacPool: known(hasMacPool) }), buildGuestFacts({ vm, namespace }))
+    .findings.filter(({ level, check }) => level !== "ok" && ["SharedNamespace", "Quota", "MacPool"].includes(check))
     .map(({ check }) => check);
 }
 
