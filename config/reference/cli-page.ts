@@ -81,7 +81,7 @@ function formatPluginCommand(name: CommandName): readonly string[] {
     formatEntries("Flag", entries),
     formatBlock(
       "sh",
-      examples.map((example) => `kubectl twinrun ${example.line}  # ${example.summary}`),
+      examples.flatMap((example) => [`# ${example.summary}`, `kubectl twinrun ${example.line}`]),
     ),
   ];
 }

@@ -3,6 +3,11 @@ import { HOST_PORT_VALUE, integerValue, type ProgramSpec, TLS_FLAGS } from "../l
 import { parseQuantity } from "../lib/quantity.ts";
 
 const QUANTITY = { placeholder: "QUANTITY", expected: "a quantity such as 100m or 256Mi", parse: parseQuantity };
+/** Also accepts an IPv6 address without brackets, as 0.1.0 did. */
+const QUORUM: typeof HOST_PORT_VALUE = {
+  ...HOST_PORT_VALUE,
+  parse: (text) => HOST_PORT_VALUE.parse(text) ?? HOST_PORT_VALUE.parse(text.replace(/^(.*:.*):/, "[$1]:")),
+};
 
 export const PREFLIGHT_PROGRAM = {
   name: "node src/main/preflight.ts",
@@ -24,7 +29,7 @@ export const PREFLIGHT_PROGRAM = {
     memory: { value: QUANTITY, default: "0", help: "the memory request of the second agent" },
     remove: { value: "KIND/NAME", multiple: true, help: "an object that cleanup deletes" },
     "quorum-service": { value: "NAME", help: "the Service and Deployment of the quorum servers" },
-    quorum: { value: HOST_PORT_VALUE, multiple: true, help: "a quorum server outside the cluster" },
+    quorum: { value: QUORUM, multiple: true, help: "a quorum server outside the cluster" },
     // Nodes may still be pulling images. Helm's own timeout for a test is 5 minutes.
     "patience-ms": { value: integerValue(), default: "240000", help: "the timeout for pods to become ready" },
     ...TLS_FLAGS,

@@ -63,7 +63,10 @@ export const enumValue = <const Choice extends string>(choices: readonly Choice[
 export const integerValue = (min = 0, max = Number.MAX_SAFE_INTEGER): FlagType<number> => ({
   placeholder: "NUMBER",
   expected: `an integer ${max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`}`,
-  parse: (text) => (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max ? Number(text) : undefined),
+  parse: (text) => {
+    const value = Number(text);
+    return text.trim() !== "" && Number.isInteger(value) && value >= min && value <= max ? value : undefined;
+  },
 });
 
 export const TLS_FLAGS = {

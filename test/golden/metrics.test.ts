@@ -40,7 +40,10 @@ function listRows(register: () => unknown): readonly string[] {
   register();
   const rows = spies.flatMap(({ type, spy }) =>
     spy.mock.calls.map(([{ name, help, labelNames = [] }]) => {
-      return `| \`${name}\` | ${type} | ${labelNames.join(", ")} | ${help} |`.replace("|  |", "| |");
+      return `| \`${name}\` | ${type} | ${labelNames.map((label) => `\`${label}\``).join(", ")} | ${help} |`.replace(
+        "|  |",
+        "| |",
+      );
     }),
   );
   jest.restoreAllMocks();

@@ -58,7 +58,7 @@ export const formatBreakdownTitle = (slowdown: Slowdown): string =>
 export function listSlowdownFields({ unmeasured = [], changes = [] }: Slowdown): readonly DescribedField[] {
   return [
     ["Not measured", unmeasured.length === 0 ? undefined : unmeasured.map(formatLayer).join(", ")],
-    ["Changed then", changes.length === 0 ? undefined : changes.map(toSentence).join(" ")],
+    ["At the onset", changes.length === 0 ? undefined : changes.map(toSentence).join(" ")],
   ];
 }
 
