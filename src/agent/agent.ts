@@ -407,9 +407,9 @@ export class Agent implements NodeControl {
     }
     this.#heartbeats?.setPeers(assignments);
     const uplinks = this.#watch.listUplinks();
-    assignments.forEach(({ guest, peerNode }) => {
+    assignments.forEach(({ guest, peerNode, links }) => {
       this.#faults.retainSides(guest, [this.#settings.node, peerNode]);
-      this.#faults.retainUplinks(guest, uplinks);
+      this.#faults.retainLinks(guest, { uplinks, links: links.map(({ name }) => name) });
     });
     this.#guests.removeUnassigned(new Set(assignments.map(({ guest }) => guest)));
   }

@@ -5,11 +5,12 @@
 import { join } from "node:path";
 import { parseObservedFault } from "../api/fault.ts";
 import {
+  type ConfiguredLinks,
   type FaultEffect,
   type FaultEvent,
   type FaultRecord,
   dropFormerNodeFaults,
-  listFormerUplinks,
+  listFormerLinks,
   listRepairs,
   stepFaults,
 } from "../cluster/core/faults/fault-log.ts";
@@ -72,9 +73,9 @@ export class FaultRecorder {
     }
   }
 
-  /** Ends the faults of uplinks that are no longer configured. */
-  retainUplinks(guest: string, uplinks: readonly string[]): void {
-    for (const event of listFormerUplinks(this.read(guest), { node: this.#options.node, uplinks })) {
+  /** Ends the faults of uplinks and replication links that are no longer configured. */
+  retainLinks(guest: string, configured: ConfiguredLinks): void {
+    for (const event of listFormerLinks(this.read(guest), { node: this.#options.node, ...configured })) {
       this.record(guest, event);
     }
   }

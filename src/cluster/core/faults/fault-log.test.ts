@@ -8,7 +8,7 @@ import {
   type FaultRecord,
   FAULTS_MAX,
   dropFormerNodeFaults,
-  listFormerUplinks,
+  listFormerLinks,
   listRepairs,
   stepFaults,
 } from "./fault-log.ts";
@@ -215,9 +215,17 @@ describe("by what its engine reports", () => {
     };
     const records = replay([[0, down]]);
     const node = "node-a";
-    expect(listFormerUplinks(records, { node, uplinks: ["eth0", "eth1"] })).toEqual([]);
+    expect(listFormerLinks(records, { node, uplinks: ["eth0", "eth1"], links: [] })).toEqual([]);
     const repaired = { tag: "repaired", node, component: "uplink/eth1", code: "UplinkDown" };
-    expect(listFormerUplinks(records, { node, uplinks: [] })).toEqual([repaired]);
+    expect(listFormerLinks(records, { node, uplinks: [], links: [] })).toEqual([repaired]);
+  });
+
+  test("the fault of a replication link ends when the link is removed", () => {
+    const fault = { node: "node-a", component: "link/ring", code: "LinkDown" } as const;
+    const records = replay([[0, { ...fault, tag: "faulted", message: "no heartbeats" }]]);
+    const listWith = (name: string) => listFormerLinks(records, { node: fault.node, uplinks: [], links: [name] });
+    expect(listWith("ring")).toEqual([]);
+    expect(listWith("lan")).toEqual([{ ...fault, tag: "repaired" }]);
   });
 
   test("no repairs are reported for another node's components", () => {

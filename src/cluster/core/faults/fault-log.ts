@@ -168,14 +168,16 @@ export function dropFormerNodeFaults(
   return records.filter(({ node }) => sides.includes(node));
 }
 
-/** Finds faults of uplinks that the node does not have any more. No watcher would ever report their end. */
-export function listFormerUplinks(
+export type ConfiguredLinks = { readonly uplinks: readonly string[]; readonly links: readonly string[] };
+
+/** Finds faults of uplinks and replication links that the node does not have any more. No watcher would ever report their end. */
+export function listFormerLinks(
   records: readonly FaultRecord[],
-  { node, uplinks }: { readonly node: string; readonly uplinks: readonly string[] },
+  { node, uplinks, links }: ConfiguredLinks & { readonly node: string },
 ): readonly FaultEvent[] {
-  const components = uplinks.map((name) => `uplink/${name}`);
+  const components = [...uplinks.map((name) => `uplink/${name}`), ...links.map((name) => `link/${name}`)];
   return records
-    .filter((record) => record.node === node && record.state === "OutOfService" && record.code === "UplinkDown")
-    .filter(({ component }) => !components.includes(component))
+    .filter((record) => record.node === node && record.state === "OutOfService")
+    .filter(({ code, component }) => (code === "UplinkDown" || code === "LinkDown") && !components.includes(component))
     .map(({ component, code }) => ({ tag: "repaired", node, component, code }) as FaultEvent);
 }
