@@ -407,8 +407,11 @@ export class Agent implements NodeControl {
     }
     this.#heartbeats?.setPeers(assignments);
     const uplinks = this.#watch.listUplinks();
-    assignments.forEach(({ guest, peerNode, links }) => {
+    // Faults use the names that the heartbeats know, which a renamed link keeps.
+    const peers = this.#heartbeats?.listPeers() ?? [];
+    assignments.forEach(({ guest, peerNode }) => {
       this.#faults.retainSides(guest, [this.#settings.node, peerNode]);
+      const links = peers.find(({ peer }) => peer === peerNode)?.links ?? [];
       this.#faults.retainLinks(guest, { uplinks, links: links.map(({ name }) => name) });
     });
     this.#guests.removeUnassigned(new Set(assignments.map(({ guest }) => guest)));

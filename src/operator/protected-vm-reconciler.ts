@@ -171,7 +171,7 @@ export class ProtectedVmReconciler {
     if (refusal === undefined) {
       throw error;
     }
-    this.#options.log.warn({ protectedVm: key, refusal }, "refused by the API server");
+    this.#options.log.warn({ protectedVm: key, refusal }, "an action was refused");
     state.refusal = refusal;
     const observed = this.#observe(key);
     const laterMs = observed && (await this.#report(observed, state, planProtectedVm(observed)));
