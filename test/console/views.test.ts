@@ -63,7 +63,7 @@ describePages("the console's views", (browser) => {
       await visit(page, name);
       await see(page, /^The API server is not responding/);
       await awaitNotKnown(page);
-      await page.locator(".tw-old").waitFor();
+      await page.locator(".tw-stale").waitFor();
     }
   });
 
@@ -83,7 +83,9 @@ describePages("the console's views", (browser) => {
     second.put(findSample(browser().api, "ProtectedVM", "ledger"));
     await others.getByText("1 needs attention, 3 protected.").waitFor();
     await second.close();
-    await others.locator(".tw-cluster--unseen", { hasText: /Not responding[.] \d+s ago: 1 needs attention/ }).waitFor();
+    await others
+      .locator(".tw-cluster--unknown", { hasText: /Not responding[.] \d+s ago: 1 needs attention/ })
+      .waitFor();
     expect(await readSummary(page)).toBe("2 of 5 would stop if their node failed now.");
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
     await see(page, NOT_KNOWN);
@@ -99,7 +101,7 @@ describePages("the console's views", (browser) => {
     const { page } = await browser().openPage("machines");
     await see(page, "No virtual machine is protected yet");
     await press(page, "Watch plant-hamburg");
-    await findOthers(page).locator(".tw-cluster--unseen", { hasText: "Sign-in required." }).waitFor();
+    await findOthers(page).locator(".tw-cluster--unknown", { hasText: "Sign-in required." }).waitFor();
   });
 
   test("the added latency is plotted as metrics arrive, and their age is shown", async () => {

@@ -73,7 +73,7 @@ function ShortcutDialog({ onClose }: { readonly onClose: () => void }): ReactNod
         ))}
       </dl>
       <p>Shortcuts are disabled in input fields and in the VNC and serial consoles.</p>
-      <div className="tw-dialog__do">
+      <div className="tw-dialog__actions">
         <Button onPress={() => ref.current?.close()}>Close</Button>
       </div>
     </dialog>

@@ -62,7 +62,7 @@ describePages("every state of the console's pages", (browser) => {
         .locator(".tw-notice--danger .tw-notice__title", { hasText: /API server.*\d/ })
         .first()
         .waitFor();
-      expect(await page.locator(".tw-old").count()).toBe(1);
+      expect(await page.locator(".tw-stale").count()).toBe(1);
       await expectNoDefects(page, []);
     }
   });

@@ -99,11 +99,11 @@ export function ConfirmDialog(props: ConfirmDialogProps): ReactNode {
         {children}
         {word !== undefined && <TypeToConfirmField word={word} typed={typed} onChange={setTyped} />}
         {alert !== undefined && (
-          <p className="tw-dialog__trouble" role="alert">
+          <p className="tw-dialog__error" role="alert">
             {alert}
           </p>
         )}
-        <div className="tw-dialog__do">
+        <div className="tw-dialog__actions">
           <Button variant={isDangerous ? "danger" : "primary"} isSubmit disabledReason={disabledReason}>
             {confirmLabel}
           </Button>

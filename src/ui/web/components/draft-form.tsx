@@ -121,7 +121,7 @@ export function DraftForm(props: DraftFormProps): ReactNode {
             )}
           </section>
         )}
-        <div className="tw-form__do">
+        <div className="tw-form__actions">
           <Button variant="primary" isSubmit disabledReason={refusal}>
             {findings === undefined ? "Check" : submitLabel}
           </Button>

@@ -16,7 +16,7 @@ export function ManifestBox({
     .join("---\n");
   return (
     <div className="tw-manifest">
-      <div className="tw-head__do">
+      <div className="tw-head__actions">
         <Button
           onPress={() => {
             navigator.clipboard.writeText(text).then(

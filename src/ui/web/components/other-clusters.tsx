@@ -112,7 +112,7 @@ function Row({
   readonly message: string;
 }): ReactNode {
   return (
-    <p className={tone === undefined ? "tw-cluster tw-cluster--unseen" : "tw-cluster"}>
+    <p className={tone === undefined ? "tw-cluster tw-cluster--unknown" : "tw-cluster"}>
       <StateMark tone={tone ?? "unknown"} />
       <span>
         <PageLink to={{ tag: "machines" }} cluster={cluster}>

@@ -27,7 +27,7 @@ export function PageHead({ title, description, of, children }: PageHeadProps): R
           <h1>{title}</h1>
           <p className="tw-head__sentence">{description}</p>
         </div>
-        {children !== undefined && <div className="tw-head__do">{children}</div>}
+        {children !== undefined && <div className="tw-head__actions">{children}</div>}
       </header>
     </>
   );
@@ -54,4 +54,4 @@ export const formatNamespaceSuffix = (namespace: string | undefined): string =>
   namespace === undefined ? "" : ` in namespace ${namespace}`;
 
 /** The CSS class that greys out content if one of these feeds is stale. */
-export const classOfFeeds = (...feeds: readonly Feed<unknown>[]): string => (feeds.some(isOutdated) ? "tw-old" : "");
+export const classOfFeeds = (...feeds: readonly Feed<unknown>[]): string => (feeds.some(isOutdated) ? "tw-stale" : "");

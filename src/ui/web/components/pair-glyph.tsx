@@ -16,7 +16,7 @@ export function PairGlyph({ tone }: { readonly tone: Tone }): ReactNode {
   return (
     <svg className={`tw-glyph tw-glyph--${tone}`} width="42" height="16" viewBox="0 0 42 16" aria-hidden="true">
       <rect
-        className={["off", "down", "unknown"].includes(tone) ? "tw-glyph__none" : "tw-glyph__runs"}
+        className={["off", "down", "unknown"].includes(tone) ? "tw-glyph__none" : "tw-glyph__primary"}
         x="1"
         y="1"
         width="14"

@@ -69,7 +69,7 @@ function MigrationMap({
   const phaseLabel = PHASE_LABELS[phase];
   return (
     <section className="tw-pair tw-pair--copying" aria-label={`Replicas of ${name}`}>
-      <div className="tw-side tw-side--runs">
+      <div className="tw-side tw-side--primary">
         <p>Source, runs {name}</p>
         <p className="tw-side__node">{sourceNode}</p>
         <p className="tw-side__fact">{phase === "Switch" ? "the VM is paused" : "the VM is running, unprotected"}</p>
@@ -104,7 +104,7 @@ function PrimarySide({ vm, isSynced }: SideProps): ReactNode {
   const pause = checkpoint === undefined ? "" : `pauses for ${round(checkpoint.pause.p50Ms)} ms at each checkpoint`;
   const detail = isSynced ? pause : "running alone, so its output is not buffered";
   return (
-    <div className="tw-side tw-side--runs">
+    <div className="tw-side tw-side--primary">
       <p>Primary, runs {vm.metadata.name}</p>
       <p className="tw-side__node">{primary.node}</p>
       <p className="tw-side__fact">{guestState === undefined ? detail : `the VM is ${guestState.toLowerCase()}`}</p>
@@ -127,7 +127,7 @@ function StandbySide({ vm, isSynced }: SideProps): ReactNode {
   const percent = findSyncPercent(vm);
   if (isSynced) {
     return (
-      <div className="tw-side tw-side--holds">
+      <div className="tw-side tw-side--standby">
         <p>Standby, in sync</p>
         <p className="tw-side__node">{standby.node}</p>
         <p className="tw-side__fact">
@@ -143,7 +143,7 @@ type CopyingProps = { readonly role: string; readonly node: string; readonly per
 
 function CopyingSide({ role, node, percent }: CopyingProps): ReactNode {
   return (
-    <div className="tw-side tw-side--copies">
+    <div className="tw-side tw-side--syncing">
       <p>{role}</p>
       <p className="tw-side__node">{node}</p>
       <p className="tw-side__fact">

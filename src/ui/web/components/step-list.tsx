@@ -23,7 +23,7 @@ export function StepList({ steps, current, children }: StepListProps): ReactNode
             {index < current && <span>done</span>}
           </p>
           <p>{description}</p>
-          {index === current && <div className="tw-steps__do">{children}</div>}
+          {index === current && <div className="tw-steps__actions">{children}</div>}
         </li>
       ))}
     </ol>

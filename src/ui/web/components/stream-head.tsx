@@ -52,7 +52,7 @@ export function StreamHead({ title, namespace, name, state, onConnect, children 
             {toSentence(formatState(state, observedMove))}
           </p>
         </div>
-        <div className="tw-head__do">
+        <div className="tw-head__actions">
           {state.phase === "ended" && (
             <Button
               variant="primary"

@@ -184,7 +184,7 @@ function Command({ says, command, vm, onSent }: ActionProps & NonNullable<Slowdo
     document.querySelector("main")?.scrollTo(0, 0);
   };
   return (
-    <div className="tw-head__do tw-command">
+    <div className="tw-head__actions tw-command">
       {switched === name && targetsStandby && (
         <OperationButton operation={switchOver(cluster, vm)} vm={vm} variant="primary" onSent={showProgress} />
       )}

@@ -49,7 +49,7 @@ export function DoctorPage({ namespace, name }: Partial<VmAddress>): ReactNode {
   const of = namespace === undefined || name === undefined ? undefined : { namespace, name };
   const groups = value?.groups;
   return (
-    <div className={ageMs > STALE_MS ? "tw-old" : ""}>
+    <div className={ageMs > STALE_MS ? "tw-stale" : ""}>
       <PageHead
         title={of === undefined ? "Doctor" : `Check of ${of.name}`}
         description={formatSummary(groups, ageMs, isFetching)}

@@ -51,7 +51,7 @@ export function IncidentsPage(): ReactNode {
     setMessage((await call<{ readonly says: string }>(request)).says);
   };
   return (
-    <div className={problem === "" ? "" : "tw-old"}>
+    <div className={problem === "" ? "" : "tw-stale"}>
       <PageHead title="Incidents" description={problem === "" ? formatSummary(value, nowMs) : STATE_UNKNOWN_MESSAGE}>
         {value?.tag === "known" && (
           <>

@@ -34,7 +34,7 @@ export function SignInPage({ clusters, cluster, problem, onSignedIn }: SignInPag
 
 function ErrorMessage({ message }: { readonly message: string }): ReactNode {
   return message === "" ? null : (
-    <p className="tw-dialog__trouble" role="alert">
+    <p className="tw-dialog__error" role="alert">
       {message}
     </p>
   );

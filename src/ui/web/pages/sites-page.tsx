@@ -42,7 +42,7 @@ function SitePair({ object, summary }: Summarized<SplitSitePairView>): ReactNode
   const { links = [], guestsCount = 0 } = object.status ?? {};
   const [first, second] = object.spec?.sites ?? [];
   return (
-    <section className={summary.tone === "unknown" ? "tw-section tw-old" : "tw-section"} aria-label={`Sites ${name}`}>
+    <section className={summary.tone === "unknown" ? "tw-section tw-stale" : "tw-section"} aria-label={`Sites ${name}`}>
       <SummaryHead name={name} summary={summary} />
       <div className="tw-pair tw-pair--sites">
         <Site pair={object} site={first} />

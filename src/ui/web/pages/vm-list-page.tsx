@@ -83,7 +83,7 @@ export function VmListPage(): ReactNode {
           <h1>Virtual machines</h1>
           <p className="tw-head__sentence">{summaryIfLive(feed, formatVmTotals(machines))}</p>
         </div>
-        <div className="tw-head__do">
+        <div className="tw-head__actions">
           <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
             Import a VM
           </PageLink>

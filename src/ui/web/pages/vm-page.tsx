@@ -142,7 +142,7 @@ function VmActions({ vm, onSent }: { readonly vm: ProtectedVmView; readonly onSe
     more.current?.querySelector("summary")?.focus();
   };
   return (
-    <div className="tw-head__do">
+    <div className="tw-head__actions">
       {longerPause !== undefined && <OperationButton operation={longerPause} vm={vm} onSent={onSent} />}
       {first !== undefined && <OperationButton operation={first} vm={vm} onSent={onSent} />}
       <PageLink to={{ tag: "screen", namespace, name }} className="pf-v6-c-button pf-m-primary">

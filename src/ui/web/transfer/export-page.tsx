@@ -239,7 +239,7 @@ function SaveStep({ job: { id, fileName }, file, onEnd }: SaveStepProps): ReactN
       <p>
         {fileName} is ready ({formatImageBytes(file.size)}). Once you have saved it, this browser keeps no copy.
       </p>
-      <div className="tw-head__do">
+      <div className="tw-head__actions">
         <a
           className="pf-v6-c-button pf-m-primary"
           href={address}

@@ -200,7 +200,7 @@ function CheckOutcome({ check }: { readonly check: Check | undefined }): ReactNo
           {result.notes.map((note) => (
             <p key={note}>{toPageSentence(note)}</p>
           ))}
-          <details className="tw-transfer__made">
+          <details className="tw-transfer__created">
             <summary>Objects to create</summary>
             <pre className="tw-yaml" tabIndex={0} aria-label="Objects to create">
               {result.objects.map((object) => stringify(object)).join("---\n")}

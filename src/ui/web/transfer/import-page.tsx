@@ -91,7 +91,7 @@ function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
           : `The disks are imported. Protecting ${name} starts it, and creates its standby on the second node.`}
       </p>
       {problem !== "" && <AlertBox tone="danger" title={toPageSentence(problem)} />}
-      <div className="tw-head__do">
+      <div className="tw-head__actions">
         {!isVolumeOnly && (
           <Button
             variant="primary"

@@ -60,7 +60,7 @@ export function RunSteps<Job, Result>({ run, steps, children, onBack }: RunSteps
               <span>{describe(index)[1]}</span>
             </p>
             {index === current && (
-              <div className="tw-transfer__present">
+              <div className="tw-transfer__current">
                 {phase === "done" ? children : <CurrentStep run={run} label={label} onBack={onBack} />}
               </div>
             )}
@@ -68,9 +68,9 @@ export function RunSteps<Job, Result>({ run, steps, children, onBack }: RunSteps
         ))}
       </ol>
       {logLines.length > 0 && (
-        <section className="tw-section" aria-labelledby="said">
-          <h2 id="said">Log</h2>
-          <ol className="tw-transfer__said">
+        <section className="tw-section" aria-labelledby="transfer-log">
+          <h2 id="transfer-log">Log</h2>
+          <ol className="tw-transfer__log">
             {logLines.map((line, index) => (
               <li key={index}>{toPageText(line)}</li>
             ))}
@@ -87,12 +87,12 @@ function CurrentStep<Job, Result>({ run, label, onBack }: CurrentStepProps<Job, 
   const { phase, line, share } = run.state;
   return (
     <>
-      <div className={phase === "running" ? "" : "tw-old"}>
+      <div className={phase === "running" ? "" : "tw-stale"}>
         <progress value={share ?? 0} aria-label={label} />
         <p className="tw-transfer__line">{line === "" && phase === "running" ? "Starting" : line}</p>
       </div>
       <ProblemAlert state={run.state} />
-      <div className="tw-head__do">
+      <div className="tw-head__actions">
         <Button
           variant={run.isBusy ? "secondary" : "primary"}
           onPress={() => {
