@@ -802,9 +802,7 @@ spec:
                             - id
                             - syncPercent
                             - dirtyBytes
-                        x-kubernetes-list-type: map
-                        x-kubernetes-list-map-keys:
-                          - id
+                        x-kubernetes-list-type: atomic
                         description: The progress of each disk's copy.
                       links:
                         maxItems: 8
@@ -846,9 +844,7 @@ spec:
                           required:
                             - name
                             - alive
-                        x-kubernetes-list-type: map
-                        x-kubernetes-list-map-keys:
-                          - name
+                        x-kubernetes-list-type: atomic
                         description: The replication links, with the shortest of the last round trips in milliseconds.
                       quorums:
                         description: The VM's quorums as seen by this replica, with their latency in milliseconds.
@@ -1516,9 +1512,7 @@ spec:
                             - lastTransitionTime
                             - reason
                             - message
-                        x-kubernetes-list-type: map
-                        x-kubernetes-list-map-keys:
-                          - type
+                        x-kubernetes-list-type: atomic
                         description: "Condition types: InSync, QuorumReachable, LatencyWithinBound, DisksHealthy,
                           LinksHealthy."
                     required:

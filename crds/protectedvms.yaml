@@ -1336,6 +1336,7 @@ spec:
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     members:
+                      minItems: 1
                       maxItems: 64
                       type: array
                       items:
@@ -1537,9 +1538,7 @@ spec:
                           - claim
                           - bytes
                           - filledBytes
-                      x-kubernetes-list-type: map
-                      x-kubernetes-list-map-keys:
-                        - name
+                      x-kubernetes-list-type: atomic
                       description: The VM's disks.
                     completedAt:
                       description: When the disks were restored and the VirtualMachine was created.
@@ -2047,9 +2046,7 @@ spec:
                         required:
                           - name
                           - state
-                      x-kubernetes-list-type: map
-                      x-kubernetes-list-map-keys:
-                        - name
+                      x-kubernetes-list-type: atomic
                       description: The result of each probe.
                     slowdown:
                       description: The current or most recent slowdown; absent if there was none.
@@ -2130,9 +2127,7 @@ spec:
                             required:
                               - layer
                               - ms
-                          x-kubernetes-list-type: map
-                          x-kubernetes-list-map-keys:
-                            - layer
+                          x-kubernetes-list-type: atomic
                           description: What each layer explains, the largest part first.
                         unexplainedMs:
                           type: number

@@ -256,18 +256,15 @@ const statusSide = struct({
   })
     .optional()
     .describe("How the engine finds dirty pages; absent while no engine reports."),
-  disks: listByKey(
+  disks: atomicList(
     struct({
       id: text(253).describe("The ID of the disk."),
       syncPercent: measurement().max(100).describe("The share of the disk that is in sync."),
       dirtyBytes: counter().describe("The amount of data that remains to be copied."),
     }),
-    "id",
-    {
-      max: 64,
-    },
+    { max: 64 },
   ).describe("The progress of each disk's copy."),
-  links: listByKey(
+  links: atomicList(
     struct({
       name: shortName().describe("The name of the link."),
       alive: z.boolean("true or false").describe("Whether the link is up."),
@@ -283,10 +280,7 @@ const statusSide = struct({
         .optional()
         .describe("Whether checkpoints use this link; heartbeats use all links."),
     }),
-    "name",
-    {
-      max: 8,
-    },
+    { max: 8 },
   ).describe("The replication links, with the shortest of the last round trips in milliseconds."),
   quorums: listByKey(
     struct({
@@ -344,9 +338,7 @@ const statusSide = struct({
     .describe("This node's hardware faults, the most severe first; absent while there are none."),
   courier: courierStatus.optional(),
   liveProtection: sideLiveProtection.optional(),
-  conditions: listByKey(condition, "type", { max: 16 }).describe(
-    `Condition types: ${GUEST_CONDITION_TYPES.join(", ")}.`,
-  ),
+  conditions: atomicList(condition, { max: 16 }).describe(`Condition types: ${GUEST_CONDITION_TYPES.join(", ")}.`),
 });
 
 const status = struct({

@@ -80,9 +80,7 @@ const slowdown = struct({
   causes: atomicList(oneOf(LAYERS), { max: 2 }).describe(
     "The layer that explains it, or two together; empty: unknown.",
   ),
-  shares: listByKey(share, "layer", { max: LAYERS.length }).describe(
-    "What each layer explains, the largest part first.",
-  ),
+  shares: atomicList(share, { max: LAYERS.length }).describe("What each layer explains, the largest part first."),
   unexplainedMs: measurement().describe("What no layer explains, in milliseconds."),
   unmeasured: setOf(oneOf(LAYERS), { max: LAYERS.length }).optional().describe("Layers whose metrics are missing."),
   says: text(1_024).describe("A human-readable diagnosis."),
@@ -133,7 +131,7 @@ export const monitoringStatus = struct({
   })
     .optional()
     .describe("The target of the probes; absent while no address is known."),
-  probes: listByKey(probeStatus, "name", { max: PROBES_MAX }).describe("The result of each probe."),
+  probes: atomicList(probeStatus, { max: PROBES_MAX }).describe("The result of each probe."),
   slowdown: slowdown.optional().describe("The current or most recent slowdown; absent if there was none."),
   dependencies: atomicList(dependencyStatus, { max: DEPENDENCIES_MAX })
     .optional()

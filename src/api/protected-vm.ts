@@ -323,7 +323,7 @@ const status = struct({
         primary: shortName().optional().describe("The node that runs the VM; absent while no node does."),
       }),
       "name",
-      { max: 64 },
+      { min: 1, max: 64 },
     ).describe("The VMs of the group that have their nodes already, the oldest first."),
   })
     .optional()

@@ -4,7 +4,7 @@
  * Everything created for a Test is deleted with the ProtectedVM. A Takeover creates a VirtualMachine with the
  * ProtectedVM's name, which is then protected like any adopted VM and outlives the ProtectedVM.
  */
-import { counter, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
+import { atomicList, counter, objectName, oneOf, struct, text, time } from "./fields.ts";
 import { failbackStatus } from "./failback.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { parseDateTime } from "../lib/past-time.ts";
@@ -89,14 +89,13 @@ export const recoveryStatus = struct({
   generation: counter()
     .optional()
     .describe("The number of the VM's site failovers, including this recovery. Absent for a test."),
-  disks: listByKey(
+  disks: atomicList(
     struct({
       name: text(253).describe("The disk, as the vault knows it."),
       claim: objectName().describe("The PersistentVolumeClaim that the disk is in."),
       bytes: counter().describe("The size of the disk."),
       filledBytes: counter().describe("The number of bytes restored."),
     }),
-    "name",
     { max: 64 },
   ).describe("The VM's disks."),
   completedAt: time().optional().describe("When the disks were restored and the VirtualMachine was created."),

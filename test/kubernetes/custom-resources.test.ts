@@ -170,7 +170,8 @@ const kinds = [
       expect((await apply("agent-node-b", [sideB])).status).toBe(200);
       expect((await read()).status).toEqual({ sides: [sideA, sideB] });
 
-      const later = { ...sideA, epoch: sideA.epoch + 1 };
+      // Required lists can become empty.
+      const later = { ...sideA, epoch: sideA.epoch + 1, disks: [], links: [], conditions: [] };
       expect((await apply("agent-node-a", [later])).status).toBe(200);
       expect((await read()).status).toEqual({ sides: [later, sideB] });
 

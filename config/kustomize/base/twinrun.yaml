@@ -2004,9 +2004,7 @@ spec:
                             - id
                             - syncPercent
                             - dirtyBytes
-                        x-kubernetes-list-type: map
-                        x-kubernetes-list-map-keys:
-                          - id
+                        x-kubernetes-list-type: atomic
                         description: The progress of each disk's copy.
                       links:
                         maxItems: 8
@@ -2048,9 +2046,7 @@ spec:
                           required:
                             - name
                             - alive
-                        x-kubernetes-list-type: map
-                        x-kubernetes-list-map-keys:
-                          - name
+                        x-kubernetes-list-type: atomic
                         description: The replication links, with the shortest of the last round trips in milliseconds.
                       quorums:
                         description: The VM's quorums as seen by this replica, with their latency in milliseconds.
@@ -2718,9 +2714,7 @@ spec:
                             - lastTransitionTime
                             - reason
                             - message
-                        x-kubernetes-list-type: map
-                        x-kubernetes-list-map-keys:
-                          - type
+                        x-kubernetes-list-type: atomic
                         description: "Condition types: InSync, QuorumReachable, LatencyWithinBound, DisksHealthy,
                           LinksHealthy."
                     required:
@@ -4091,6 +4085,7 @@ spec:
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     members:
+                      minItems: 1
                       maxItems: 64
                       type: array
                       items:
@@ -4292,9 +4287,7 @@ spec:
                           - claim
                           - bytes
                           - filledBytes
-                      x-kubernetes-list-type: map
-                      x-kubernetes-list-map-keys:
-                        - name
+                      x-kubernetes-list-type: atomic
                       description: The VM's disks.
                     completedAt:
                       description: When the disks were restored and the VirtualMachine was created.
@@ -4802,9 +4795,7 @@ spec:
                         required:
                           - name
                           - state
-                      x-kubernetes-list-type: map
-                      x-kubernetes-list-map-keys:
-                        - name
+                      x-kubernetes-list-type: atomic
                       description: The result of each probe.
                     slowdown:
                       description: The current or most recent slowdown; absent if there was none.
@@ -4885,9 +4876,7 @@ spec:
                             required:
                               - layer
                               - ms
-                          x-kubernetes-list-type: map
-                          x-kubernetes-list-map-keys:
-                            - layer
+                          x-kubernetes-list-type: atomic
                           description: What each layer explains, the largest part first.
                         unexplainedMs:
                           type: number
