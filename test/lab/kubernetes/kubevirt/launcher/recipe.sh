@@ -1,5 +1,5 @@
 #!/bin/bash
-# Builds the file system of the virt-launcher image: Debian 13 with QEMU 10 and libvirt, laid out as KubeVirt's image is
+# Builds the file system of the virt-launcher image: Debian 13 with QEMU 10, libvirt and swtpm, laid out as KubeVirt's image is
 # (cmd/virt-launcher/BUILD.bazel and rpm/BUILD.bazel there).
 #
 # usage: recipe.sh OUT      OUT is an empty directory; the caller renames it when this script ends well. Needs root.
@@ -33,7 +33,7 @@ echo "  QEMU, libvirt, and the compiler for the shim"
     chroot "$out/compiler" apt-get clean &&
     DEBIAN_FRONTEND=noninteractive chroot "$root" apt-get -q -y --no-install-recommends install \
       qemu-system-x86 qemu-system-common qemu-system-data qemu-utils seabios ipxe-qemu \
-      libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients xorriso libcap2-bin
+      libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients xorriso libcap2-bin swtpm swtpm-tools
 } >>"$out/setup.log" 2>&1 || { tail -n 20 "$out/setup.log" >&2; exit 1; }
 # shellcheck disable=SC2016 # dpkg-query fills these in, not the shell.
 chroot "$root" dpkg-query --show --showformat '${Package} ${Version}\n' >"$out/manifest.txt"
