@@ -43,6 +43,11 @@ annotations:
       name: guestpairs.twinrun.dev
       displayName: Guest pair
       description: Internal state of a protected VM, shared by the operator and two agents.
+    - kind: UsageHistory
+      version: v1alpha1
+      name: usagehistories.twinrun.dev
+      displayName: Usage history
+      description: A day of resource usage of a protected VM.
   artifacthub.io/crdsExamples: |
     - apiVersion: twinrun.dev/v1alpha1
       kind: ProtectedVM

@@ -145,7 +145,8 @@ hardware:
 
 # Prober pods check VMs that have spec.monitoring, from the VM's namespace. See docs/guides/monitoring/probes.md.
 probing:
-  # Run probers. If false, the operator gets no permission to create their pods and Secrets in VM namespaces.
+  # Run probers, and record the usage history of VMs. If false, the operator gets no permission to create prober pods and their
+  # Secrets in VM namespaces.
   enabled: true
   # Requests and limits of each prober. Use a high CPU limit, because throttling inflates the measured latency.
   resources:

@@ -38,6 +38,7 @@ import { monitoringStatus } from "./monitoring-status.ts";
 import { recoverFrom, recoveryStatus } from "./recover-from.ts";
 import { disasterRecovery, disasterRecoveryStatus } from "./recovery-schemas.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
+import { vmAddresses, vmSize } from "./vm-inventory.ts";
 import { verification } from "./verification.ts";
 
 const virtualMachineRef = withTransitionRule(
@@ -266,6 +267,8 @@ const status = struct({
     })
     .optional()
     .describe("The replica that can take over; absent while there is none."),
+  addresses: vmAddresses.optional(),
+  size: vmSize.optional(),
   links: listByKey(link, "name", { max: 8 })
     .optional()
     .describe("The replication links between the two nodes, as the primary sees them."),

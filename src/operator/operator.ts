@@ -22,6 +22,7 @@ import { MonitoringLoop } from "../monitoring/operator/monitoring-loop.ts";
 import type { OtlpExporter } from "../monitoring/operator/otlp-exporter.ts";
 import { ProbeMetrics } from "../monitoring/operator/probe-metrics.ts";
 import type { MonitoringPeers } from "../monitoring/operator/round-collector.ts";
+import { UsageRecorder } from "../monitoring/operator/usage-recorder.ts";
 import { ObjectCaches } from "../cluster/informers/object-caches.ts";
 import { OperatorMetrics } from "./operator-metrics.ts";
 import { ProtectedVmReconciler } from "./protected-vm-reconciler.ts";
@@ -169,6 +170,7 @@ export class Operator {
       runAgentRollout({ ...shared, caches: this.#caches }),
       runDrainController({ ...shared, caches: this.#caches, events }),
       monitoring?.run(leadership.signal) ?? Promise.resolve(),
+      this.#recordUsage(leadership.signal),
     ];
     await new Promise<void>((resolve) => {
       leadership.signal.addEventListener("abort", () => resolve());
@@ -220,6 +222,20 @@ export class Operator {
       nowMs: Date.now,
       log,
     });
+  }
+
+  async #recordUsage(signal: AbortSignal): Promise<void> {
+    const { cluster, probing, log } = this.#options;
+    if (probing !== undefined) {
+      await new UsageRecorder({
+        cluster,
+        caches: this.#caches,
+        peers: probing.peers,
+        nowMs: Date.now,
+        log,
+        signal,
+      }).run();
+    }
   }
 
   #startSites(isLeader: () => boolean): WorkQueue {

@@ -23,6 +23,9 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms/status]
     verbs: [get]
+  - apiGroups: [twinrun.dev]
+    resources: [usagehistories]
+    verbs: [get, list, watch]
   # Cluster-scoped: users read these in order to reference them, but only cluster administrators change them.
   - apiGroups: [twinrun.dev]
     resources: [splitsitepairs, drpolicies]

@@ -3803,6 +3803,48 @@ spec:
                   required:
                     - node
                     - vmi
+                addresses:
+                  maxItems: 64
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      network:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        description: The name of the network in the VM's spec.
+                      address:
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        description: The VM's first unicast IP address on it.
+                    required:
+                      - network
+                      - address
+                  x-kubernetes-list-type: atomic
+                  description: The VM's last known addresses. KubeVirt learns most addresses on secondary networks
+                    from the guest agent.
+                size:
+                  type: object
+                  properties:
+                    cpus:
+                      type: integer
+                      minimum: 0
+                      description: The number of vCPUs.
+                    memoryBytes:
+                      type: integer
+                      minimum: 0
+                      description: The size of the guest memory.
+                    storageBytes:
+                      type: integer
+                      minimum: 0
+                      description: The total capacity of the primary's persistent volumes.
+                  required:
+                    - cpus
+                    - memoryBytes
+                    - storageBytes
+                  description: The size with which the VM runs, or last ran.
                 links:
                   description: The replication links between the two nodes, as the primary sees them.
                   maxItems: 8
@@ -5389,6 +5431,117 @@ spec:
                   minimum: 0
               description: The state of the two sites.
 ---
+# Source: twinrun/templates/crds.yaml
+# Generated from src/api by make generate: change it there.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+  annotations:
+    helm.sh/resource-policy: keep
+  name: usagehistories.twinrun.dev
+spec:
+  group: twinrun.dev
+  scope: Namespaced
+  names:
+    kind: UsageHistory
+    listKind: UsageHistoryList
+    plural: usagehistories
+    singular: usagehistory
+    shortNames:
+      - vmusage
+    categories:
+      - twinrun-metrics
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - name: Age
+          type: date
+          description: Time since the object was created.
+          jsonPath: .metadata.creationTimestamp
+      schema:
+        openAPIV3Schema:
+          type: object
+          description: A day of resource usage of the ProtectedVM with the same name. The operator writes it.
+          required:
+            - spec
+          properties:
+            apiVersion:
+              type: string
+            kind:
+              type: string
+            metadata:
+              type: object
+            spec:
+              type: object
+              properties:
+                protectedVmUid:
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+                  description: The UID of the ProtectedVM.
+              required:
+                - protectedVmUid
+              description: The measured VM.
+            status:
+              type: object
+              properties:
+                samples:
+                  description: Intervals of up to five minutes, the oldest first. Time that was not measured has none.
+                  maxItems: 360
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      at:
+                        type: string
+                        format: date-time
+                        description: The end of the interval.
+                      seconds:
+                        type: integer
+                        minimum: 0
+                        description: The length of the interval.
+                      cpuPercent:
+                        description: The average load of all vCPUs, from 0 to 100.
+                        type: number
+                        minimum: 0
+                      memoryMiB:
+                        description: The memory in use, without reclaimable caches. Absent unless the VM's balloon driver
+                          reports it.
+                        type: integer
+                        minimum: 0
+                      iops:
+                        description: Disk requests per second.
+                        type: number
+                        minimum: 0
+                      packets:
+                        description: Network packets sent per second. Only in FaultTolerant.
+                        type: number
+                        minimum: 0
+                      p50Ms:
+                        description: The median added latency, averaged over the interval.
+                        type: number
+                        minimum: 0
+                      p99Ms:
+                        description: The highest sampled 99th percentile of the added latency.
+                        type: number
+                        minimum: 0
+                    required:
+                      - at
+                      - seconds
+                  x-kubernetes-list-type: atomic
+              description: The recorded usage.
+---
 # Source: twinrun/templates/agent/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -5453,6 +5606,9 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms/status]
     verbs: [get]
+  - apiGroups: [twinrun.dev]
+    resources: [usagehistories]
+    verbs: [get, list, watch]
   # Cluster-scoped: users read these in order to reference them, but only cluster administrators change them.
   - apiGroups: [twinrun.dev]
     resources: [splitsitepairs, drpolicies]
@@ -5521,6 +5677,13 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [get]
+  # Usage charts. OpenShift requires `delete` to set the owner reference of an object that was restored from a backup.
+  - apiGroups: [twinrun.dev]
+    resources: [usagehistories]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [twinrun.dev]
+    resources: [usagehistories/status]
+    verbs: [patch]
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 # Cluster-wide permissions.

@@ -21,6 +21,7 @@ import { evaluatePlacement } from "../../cluster/core/pair/misplacement.ts";
 import { listSideHardware, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import type { EventReason, Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { readCompletedRecovery } from "../../recovery/core/plan/plan-recovery.ts";
+import { encodeInventory } from "./inventory-status.ts";
 import { recordRoleChange } from "./role-history.ts";
 import { findRoundTrip, exceedsRoundTripBound } from "./split-sites.ts";
 import { SWITCHOVER_CAUSE } from "../../cluster/core/faults/takeover-tracker.ts";
@@ -71,6 +72,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...omitUndefined({ quorum }),
     ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
     ...omitUndefined({ group: groupStatus }),
+    ...encodeInventory(observed, findPrimaryVmi(view)),
     ...encodeLiveProtection(observed, findings),
     ...encodeRecovery(observed, findings),
     ...encodeFaultLists(faults, hardwareFaults),
@@ -79,6 +81,8 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   };
   return { ...status, ...encodeHistory(observed, view, status) };
 }
+
+const findPrimaryVmi = (view: PairView | undefined): PairSide["vmi"] => view?.primary?.vmi;
 
 const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
 

@@ -71,7 +71,11 @@ const knownKinds: readonly ResourceKind[] = [
   }),
   ...define("cdi.kubevirt.io/v1beta1", namespaced, { DataSource: "datasources", DataVolume: "datavolumes" }),
   ...define("cdi.kubevirt.io/v1beta1", clusterWide, { CDI: "cdis", StorageProfile: "storageprofiles" }),
-  ...define("twinrun.dev/v1alpha1", namespaced, { GuestPair: "guestpairs", ProtectedVM: "protectedvms" }),
+  ...define("twinrun.dev/v1alpha1", namespaced, {
+    GuestPair: "guestpairs",
+    ProtectedVM: "protectedvms",
+    UsageHistory: "usagehistories",
+  }),
   ...define("twinrun.dev/v1alpha1", clusterWide, { DRPolicy: "drpolicies", SplitSitePair: "splitsitepairs" }),
 ];
 

@@ -1054,6 +1054,48 @@ spec:
                   required:
                     - node
                     - vmi
+                addresses:
+                  maxItems: 64
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      network:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        description: The name of the network in the VM's spec.
+                      address:
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        description: The VM's first unicast IP address on it.
+                    required:
+                      - network
+                      - address
+                  x-kubernetes-list-type: atomic
+                  description: The VM's last known addresses. KubeVirt learns most addresses on secondary networks
+                    from the guest agent.
+                size:
+                  type: object
+                  properties:
+                    cpus:
+                      type: integer
+                      minimum: 0
+                      description: The number of vCPUs.
+                    memoryBytes:
+                      type: integer
+                      minimum: 0
+                      description: The size of the guest memory.
+                    storageBytes:
+                      type: integer
+                      minimum: 0
+                      description: The total capacity of the primary's persistent volumes.
+                  required:
+                    - cpus
+                    - memoryBytes
+                    - storageBytes
+                  description: The size with which the VM runs, or last ran.
                 links:
                   description: The replication links between the two nodes, as the primary sees them.
                   maxItems: 8

@@ -21,6 +21,13 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [get]
+  # Usage charts. OpenShift requires `delete` to set the owner reference of an object that was restored from a backup.
+  - apiGroups: [twinrun.dev]
+    resources: [usagehistories]
+    verbs: [get, create, patch, delete]
+  - apiGroups: [twinrun.dev]
+    resources: [usagehistories/status]
+    verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -7,6 +7,7 @@ import type { ObjectMeta } from "../../../api/object-meta.ts";
 import type { SplitSitePair, SplitSitePairStatus } from "../../../api/split-site-pair.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import type { ClusterObject } from "./cluster-objects.ts";
+import type { UsageSample } from "../../../api/usage-history.ts";
 
 /** The fields that every object has. */
 export type ObjectHead = Omit<ClusterObject, "spec">;
@@ -123,3 +124,8 @@ export function sortEvents(events: readonly KubeEvent[]): readonly KubeEvent[] {
     (left, right) => at(left) - at(right) || left.metadata.name.localeCompare(right.metadata.name),
   );
 }
+
+export type UsageHistoryView = ObjectHead & {
+  readonly spec?: { readonly protectedVmUid?: string };
+  readonly status?: { readonly samples?: readonly UsageSample[] };
+};

@@ -93,7 +93,7 @@ function viewConnectivity(
   const { protectedVm } = facts;
   const instances = [primary, ...sides].flatMap((side) => side?.vmi ?? []);
   const given = findNetwork(protectedVm, instances[0]);
-  const target = given && findTarget(facts, given, { running: primary?.vmi, instances });
+  const target = given && findNetworkAddress(facts, given, { running: primary?.vmi, instances });
   return {
     network: given && encodeNetwork(protectedVm, given),
     tolerations: readObjects(instances[0]?.spec, "tolerations"),
@@ -133,7 +133,11 @@ function encodeNetwork({ metadata, spec }: ProbedVm, network: Json): ProbedNetwo
 
 type Instances = { readonly running: Vmi | undefined; readonly instances: readonly Vmi[] };
 
-function findTarget(facts: ProbedFacts, given: Json, { running, instances }: Instances): ProbeTarget | undefined {
+export function findNetworkAddress(
+  facts: Pick<ProbedFacts, "protectedVm" | "known">,
+  given: Json,
+  { running, instances }: Instances,
+): ProbeTarget | undefined {
   const network = readText(given, "name") ?? "";
   const reported = findInterface(running, network)?.ipAddress;
   // An address on the pod network belongs to the pod, and is reused by an unrelated pod after its deletion.
