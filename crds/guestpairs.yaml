@@ -584,6 +584,54 @@ spec:
                         - name
                         - machine
                       description: The VM's identity and hardware.
+                    snapshotTask:
+                      type: object
+                      properties:
+                        id:
+                          type: string
+                          minLength: 1
+                          maxLength: 128
+                          description: The ID of the task.
+                        action:
+                          type: string
+                          enum:
+                            - Take
+                            - Delete
+                            - Restore
+                          description: The requested action.
+                        target:
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          description: The name of a snapshot. For Restore it can also be the number of a recovery point.
+                        step:
+                          type: string
+                          enum:
+                            - Vault
+                            - Disks
+                          description: "Vault: a request to the vault. Disks: the owner copies its disks, and does not boot
+                            the VM."
+                        point:
+                          description: The number of the target's recovery point, once it is known.
+                          type: integer
+                          minimum: 0
+                        savedAs:
+                          description: The snapshot that stores the disks as they were before the restore.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                      required:
+                        - id
+                        - action
+                        - target
+                        - step
+                      description: The snapshot operation in progress.
+                    restoredTask:
+                      description: The task of a restore that the standby has not received yet. A replica without it does
+                        not boot.
+                      type: string
+                      minLength: 1
+                      maxLength: 128
                   required:
                     - policy
                     - vault
@@ -1402,6 +1450,94 @@ spec:
                           - points
                         description: The DR sender that sends recovery points of the VM from this node; absent where none
                           runs.
+                      snapshots:
+                        type: object
+                        properties:
+                          listedAt:
+                            description: When the vault listed the snapshots, by its own clock.
+                            type: string
+                            format: date-time
+                          items:
+                            maxItems: 32
+                            type: array
+                            items:
+                              type: object
+                              properties:
+                                name:
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 63
+                                  description: The name of the snapshot.
+                                point:
+                                  type: integer
+                                  minimum: 0
+                                  description: The number of its recovery point.
+                                at:
+                                  type: string
+                                  format: date-time
+                                  description: The time of the recovery point.
+                                kind:
+                                  type: string
+                                  enum:
+                                    - Crash
+                                    - Application
+                                  description: "Application: the VM's file systems were frozen."
+                                damaged:
+                                  description: Whether the vault has found damage in the point.
+                                  type: boolean
+                              required:
+                                - name
+                                - point
+                                - at
+                                - kind
+                            x-kubernetes-list-type: atomic
+                            description: The snapshots as the vault last listed them, the newest first.
+                          task:
+                            description: This replica's progress with the task.
+                            type: object
+                            properties:
+                              id:
+                                type: string
+                                minLength: 1
+                                maxLength: 128
+                                description: The ID of the task.
+                              step:
+                                type: string
+                                enum:
+                                  - Vault
+                                  - Disks
+                                description: "Vault: a request to the vault. Disks: the owner copies its disks, and does not boot
+                                  the VM."
+                              state:
+                                type: string
+                                enum:
+                                  - Working
+                                  - Done
+                                  - Failed
+                                description: "Failed: the task has not written to the VM's disks."
+                              message:
+                                type: string
+                                minLength: 1
+                                maxLength: 1024
+                                description: The progress, result or error.
+                              point:
+                                description: The number of the target's recovery point, once it is known.
+                                type: integer
+                                minimum: 0
+                              savedAs:
+                                description: The snapshot that stores the disks as they were before the restore.
+                                type: string
+                                minLength: 1
+                                maxLength: 63
+                            required:
+                              - id
+                              - step
+                              - state
+                              - message
+                          isIncomplete:
+                            description: Whether a restore has left these disks unusable.
+                            type: boolean
+                        description: The VM's snapshots as seen from this node.
                       liveProtection:
                         type: object
                         properties:

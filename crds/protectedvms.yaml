@@ -2018,6 +2018,114 @@ spec:
                     - policy
                     - objectiveSeconds
                   description: The recovery points of the VM; absent without spec.disasterRecovery.
+                snapshots:
+                  type: object
+                  properties:
+                    items:
+                      maxItems: 32
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            description: The name of the snapshot.
+                          point:
+                            type: integer
+                            minimum: 0
+                            description: The number of its recovery point.
+                          at:
+                            type: string
+                            format: date-time
+                            description: The time of the recovery point.
+                          kind:
+                            type: string
+                            enum:
+                              - Crash
+                              - Application
+                            description: "Application: the VM's file systems were frozen."
+                          damaged:
+                            description: Whether the vault has found damage in the point.
+                            type: boolean
+                        required:
+                          - name
+                          - point
+                          - at
+                          - kind
+                      x-kubernetes-list-type: atomic
+                      description: The snapshots as the vault last listed them, the newest first.
+                    request:
+                      type: object
+                      properties:
+                        id:
+                          type: string
+                          minLength: 1
+                          maxLength: 64
+                          description: The ID that the requester chose.
+                        action:
+                          type: string
+                          enum:
+                            - Take
+                            - Delete
+                            - Restore
+                          description: The requested action.
+                        target:
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                          description: The name of a snapshot. For Restore it can also be the number of a recovery point.
+                        phase:
+                          type: string
+                          enum:
+                            - Pending
+                            - Stopping
+                            - Copying
+                            - Starting
+                            - Succeeded
+                            - Failed
+                          description: "Pending: the vault is being asked. Stopping, Copying and Starting: the VM is not
+                            available."
+                        since:
+                          type: string
+                          format: date-time
+                          description: When the phase began.
+                        task:
+                          type: string
+                          minLength: 1
+                          maxLength: 128
+                          description: The ID of the task.
+                        message:
+                          type: string
+                          minLength: 1
+                          maxLength: 1024
+                          description: The progress, result or error.
+                        point:
+                          description: The number of the target's recovery point, once it is known.
+                          type: integer
+                          minimum: 0
+                        savedAs:
+                          description: The snapshot that stores the disks as they were before the restore.
+                          type: string
+                          minLength: 1
+                          maxLength: 63
+                      required:
+                        - id
+                        - action
+                        - target
+                        - phase
+                        - since
+                        - task
+                        - message
+                      description: The latest request.
+                    restoredTask:
+                      description: The task of a restore that the standby has not received yet. A replica without it does
+                        not boot.
+                      type: string
+                      minLength: 1
+                      maxLength: 128
+                  description: Named recovery points, and the latest request to take, delete or restore one.
                 monitoring:
                   type: object
                   properties:

@@ -68,6 +68,9 @@ ProtectedVM annotations:
     verify:
       - TEXT
       - Each new value requests a comparison of the standby with the primary. The result is in `status.verification`.
+    snapshot-request:
+      - JSON
+      - Written by `kubectl twinrun snapshot` and `restore`. The operator moves it to `status.snapshots.request`.
     discard-disks:
       - "true"
       - >-

@@ -47,6 +47,7 @@ import { courierStatus, pairRecovery } from "./recovery-schemas.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { verification } from "./verification.ts";
 import { VMI_SHAPES } from "./vmi-contract.ts";
+import { sideSnapshots } from "./snapshot-schemas.ts";
 
 const host = text(253, "a host name or address");
 const port = integerInRange(1, 65_535);
@@ -337,6 +338,7 @@ const statusSide = struct({
     .optional()
     .describe("This node's hardware faults, the most severe first; absent while there are none."),
   courier: courierStatus.optional(),
+  snapshots: sideSnapshots.optional(),
   liveProtection: sideLiveProtection.optional(),
   conditions: atomicList(condition, { max: 16 }).describe(`Condition types: ${GUEST_CONDITION_TYPES.join(", ")}.`),
 });

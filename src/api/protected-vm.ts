@@ -40,6 +40,7 @@ import { disasterRecovery, disasterRecoveryStatus } from "./recovery-schemas.ts"
 import { withRule, withTransitionRule } from "./structural.ts";
 import { vmAddresses, vmSize } from "./vm-inventory.ts";
 import { verification } from "./verification.ts";
+import { snapshotsStatus } from "./snapshot-schemas.ts";
 
 const virtualMachineRef = withTransitionRule(
   struct({ name: objectName().describe("The name of the VirtualMachine, in the namespace of the ProtectedVM.") }),
@@ -340,6 +341,7 @@ const status = struct({
     .optional()
     .describe("Hardware faults of the VM's nodes; absent while there are none."),
   disasterRecovery: disasterRecoveryStatus.optional(),
+  snapshots: snapshotsStatus.optional(),
   monitoring: monitoringStatus.optional(),
 }).describe("The observed state of the VM.");
 

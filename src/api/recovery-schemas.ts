@@ -6,6 +6,7 @@ import { z } from "zod";
 import { counter, measurement, oneOf, atomicList, shortName, struct, text, time, integerInRange } from "./fields.ts";
 import { withRule } from "./structural.ts";
 import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../lib/time-zone.ts";
+import { restoredTask, snapshotTask } from "./snapshot-schemas.ts";
 
 /** Reasons for a missing recovery point. All but the last come from the courier. */
 export const RECOVERY_ERROR_REASONS = [
@@ -158,6 +159,8 @@ export const pairRecovery = struct({
       .optional()
       .describe("The VirtualMachine as JSON, without anything secret. Absent if it is too long."),
   }).describe("The VM's identity and hardware."),
+  snapshotTask: snapshotTask.optional(),
+  restoredTask,
 }).describe("The destination of the VM's recovery points, and the VM's metadata for the vault.");
 
 const testResult = struct({

@@ -142,7 +142,14 @@ async function runOperator(flags: OperatorFlags, log: ProcessLog): Promise<numbe
   };
   process.once("SIGTERM", stop).once("SIGINT", stop);
   const endpoint = await openEndpoint(flags, { operator, cluster, openCredentials, stop: stopping.signal }, log);
-  const streamService = new StreamService({ cluster, namespace, sides: operator.guestSides, openCredentials, log });
+  const streamService = new StreamService({
+    cluster,
+    namespace,
+    sides: operator.guestSides,
+    recoveries,
+    openCredentials,
+    log,
+  });
   const serving = streams === undefined ? undefined : streamService.run(streams, stopping.signal);
   const reporting = startWatchdogReporting(flags, operator, openCredentials, log);
   const outcome = await operator.run(stopping.signal);

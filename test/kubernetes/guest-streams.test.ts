@@ -204,6 +204,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
     const stop = new AbortController();
     const own = { namespace: systemNamespace, directory: path, log: silentLog, signal: stopping.signal };
     const service = new StreamService({
+      recoveries: { hasVault: false, listVaultVms: async () => [] },
       cluster: operator,
       namespace: systemNamespace,
       sides: new GuestSides(caches, systemNamespace),

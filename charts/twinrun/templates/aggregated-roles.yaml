@@ -30,6 +30,10 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [splitsitepairs, drpolicies]
     verbs: [get, list, watch]
+  # In a namespace, the list has only the VMs that the namespace may recover.
+  - apiGroups: [subresources.twinrun.dev]
+    resources: [vaultvms]
+    verbs: [list]
   {{- else if $.Values.screens.enabled }}
   # Console access includes keyboard input. KubeVirt grants it to the same roles.
   - apiGroups: [subresources.twinrun.dev]

@@ -10,20 +10,20 @@ type Review = KubeObject & { readonly spec: object; readonly status?: { readonly
 /** A review is not stored, and the server requires an empty name. */
 const NAMELESS = { name: "", generateName: "" };
 
-export async function mayOpen(
+export const mayOpen = (
+  cluster: Pick<Cluster, "create">,
+  user: ApiUser,
+  { kind, namespace, name }: Pick<GuestStreamRequest, "kind" | "namespace" | "name">,
+): Promise<boolean> =>
+  reviewApiAccess(cluster, user, { resource: "protectedvms", subresource: kind, verb: "get", namespace, name });
+
+/** Checks a request to the aggregated API. */
+export async function reviewApiAccess(
   cluster: Pick<Cluster, "create">,
   { name: user, uid, groups, extra }: ApiUser,
-  { kind, namespace, name }: Pick<GuestStreamRequest, "kind" | "namespace" | "name">,
+  attributes: Readonly<Record<string, string | undefined>>,
 ): Promise<boolean> {
-  const resourceAttributes = {
-    group: STREAM_GROUP,
-    version: STREAM_VERSION,
-    resource: "protectedvms",
-    subresource: kind,
-    verb: "get",
-    namespace,
-    name,
-  };
+  const resourceAttributes = { group: STREAM_GROUP, version: STREAM_VERSION, ...attributes };
   const review = await cluster.create<Review>({
     apiVersion: "authorization.k8s.io/v1",
     kind: "SubjectAccessReview",

@@ -20,6 +20,7 @@ import type { Address } from "../operator-endpoint.ts";
 import { type ApiUser, type FrontProxy, isFrontProxy, readApiUser } from "./front-proxy.ts";
 import { type StreamRefusal, refuseRequest, refuseUpgrade } from "./refusal.ts";
 import type { StreamApi } from "./stream-api.ts";
+import type { VaultVmsApi } from "./vault-vms-api.ts";
 
 /** The server's certificate and key in PEM. The certificate is signed by the CA that the APIService names. */
 export type StreamCertificate = { readonly cert: string | Buffer; readonly key: string | Buffer };
@@ -34,6 +35,7 @@ type Parsed =
   | { readonly tag: "refused"; readonly refusal: StreamRefusal };
 
 export class StreamServer {
+  vaultVms: VaultVmsApi | undefined;
   readonly #api: StreamApi;
   readonly #log: Log;
   readonly #server: Server;
@@ -86,10 +88,16 @@ export class StreamServer {
     await closing;
   }
 
-  #respond({ method, url = "" }: IncomingMessage, response: ServerResponse): void {
+  #respond({ method, url = "", headersDistinct }: IncomingMessage, response: ServerResponse): void {
     const { path, query } = splitUrl(url);
     if (method === "GET" && path === `/apis/${STREAM_API_VERSION}`) {
       response.writeHead(200, { "content-type": "application/json" }).end(JSON.stringify(resourceList));
+      return;
+    }
+    if (
+      method === "GET" &&
+      this.vaultVms?.serve(path, readApiUser(headersDistinct, this.#frontProxy), response) === true
+    ) {
       return;
     }
     const isStream = parseStreamRequest(path, query).tag !== "unknownPath";

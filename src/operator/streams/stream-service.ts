@@ -13,12 +13,14 @@ import type { GuestSides } from "./guest-sides.ts";
 import { StreamApi } from "./stream-api.ts";
 import { StreamClaims } from "./stream-claims.ts";
 import { type StreamCertificate, StreamServer } from "./stream-server.ts";
+import { VaultVmsApi, type VaultVmSource } from "./vault-vms-api.ts";
 
 export type StreamServiceOptions = {
   readonly cluster: Cluster;
   /** The namespace of the installation. */
   readonly namespace: string;
   readonly sides: GuestSides;
+  readonly recoveries: VaultVmSource;
   readonly openCredentials: () => Promise<TlsCredentials>;
   readonly log: Log;
 };
@@ -52,6 +54,7 @@ export class StreamService {
     let frontProxy = await readFrontProxy(cluster);
     const api = new StreamApi({ cluster, sides, claims: new StreamClaims(cluster, namespace), log });
     const server = new StreamServer(api, certificateOf(credentials), frontProxy, log);
+    server.vaultVms = new VaultVmsApi(cluster, this.#options.recoveries);
     const port = await server.listen(address);
     log.info({ port }, "serving VNC and serial consoles");
     const unsubscribe = credentials.onReloaded(() => server.renew(certificateOf(credentials), frontProxy));

@@ -10,6 +10,7 @@ import type {
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { HelperProcess, type EngineProgram } from "../../platform/linux/helper-process.ts";
+import type { SnapshotProgress } from "../../replication/core/journal/snapshot-task.ts";
 
 type CourierProcess = HelperProcess<ToCourier, FromCourier>;
 
@@ -24,6 +25,7 @@ export type CourierRunnerOptions = {
   readonly onSuperseded: (supersession: Supersession) => void;
   /** Called when a failback has restored the disks and the vault has confirmed it, so the guest may run here. */
   readonly onFailbackComplete?: (() => void) | undefined;
+  readonly onRestoreProgress?: ((progress: SnapshotProgress) => void) | undefined;
   readonly log: Log;
 };
 
@@ -123,6 +125,10 @@ export class CourierRunner {
       }
       if (message.tag === "returned") {
         this.#options.onFailbackComplete?.();
+        return;
+      }
+      if (message.tag === "restoreProgress") {
+        this.#options.onRestoreProgress?.(message.progress);
         return;
       }
       this.#report = message.report;

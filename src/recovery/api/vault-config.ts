@@ -116,6 +116,13 @@ const site = object("an object such as { guestsMax: 100 }", {
       "Accept points with memory. QEMU trusts the state that it resumes, so a compromised site could take control of " +
         "that QEMU process and, without `sandbox`, of this host.",
     ),
+  restore: z
+    .boolean("true or false")
+    .optional()
+    .describe(
+      "Let the site read its own recovery points, which `kubectl twinrun restore` needs. Anyone with the site's " +
+        "certificate can then read the disks of all its VMs. Default: false.",
+    ),
   objectiveMax: duration("the maximum age of the latest point")
     .optional()
     .describe("The age, such as 15m, at which a point is late regardless of the site's own RPO."),

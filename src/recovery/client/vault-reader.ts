@@ -20,7 +20,11 @@ import {
   HASH_BYTES,
   type ToVault,
   type GuestScope,
+  type RestorePoint,
+  type SnapshotChange,
+  type SnapshotList,
   VAULT_PROTOCOL_1,
+  VAULT_PROTOCOL_3,
   VAULT_PROTOCOLS,
   type VaultFrame,
   type VaultRefusalCode,
@@ -45,6 +49,7 @@ export type VaultReaderOptions = {
 
 export type PointDiskRef = { readonly guest: string; readonly point: number; readonly disk: number };
 export type PointPart = DiskRun & PointDiskRef;
+type GuestRef = { readonly uid: string; readonly name: string };
 type DifferenceRequest = Omit<Extract<ToVault, { readonly tag: "differenceWanted" }>, "tag">;
 export type DiskFrame = Extract<VaultFrame, { readonly tag: "blocks" | "zeros" }>;
 
@@ -96,6 +101,24 @@ export class VaultReader {
   /** Exempts the point from retention for one hour. */
   async pin(guest: string, point: number): Promise<void> {
     await this.#request({ tag: "pinWanted", guest, point }, "pinned");
+  }
+
+  /** Applies the change, if any, and returns the guest's snapshots. */
+  async requestSnapshots({ uid, name }: GuestRef, change?: SnapshotChange): Promise<SnapshotList> {
+    this.#assertSnapshotSupport();
+    return this.#request({ tag: "snapshotsWanted", guest: uid, name, change }, "snapshots");
+  }
+
+  /** Makes a snapshot or point readable for the guest's own site, and exempts it from retention meanwhile. */
+  async requestRestore({ uid, name }: GuestRef, target: string): Promise<RestorePoint> {
+    this.#assertSnapshotSupport();
+    return this.#request({ tag: "restoreWanted", guest: uid, name, target }, "restorePoint");
+  }
+
+  #assertSnapshotSupport(): void {
+    if (this.#socket.alpnProtocol !== VAULT_PROTOCOL_3) {
+      throw new VaultReadFailure({ code: "NotAllowed" }, "the vault's version has no snapshots: upgrade the vault");
+    }
   }
 
   /** Sends a test result for the vault's report. Idempotent. */

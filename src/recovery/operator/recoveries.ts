@@ -33,7 +33,9 @@ import { readSecretText, type SecretObject } from "../../cluster/certificates/ca
 import { validateSiteCredentials } from "./site-secret.ts";
 import type { VaultFlags } from "./vault-flags.ts";
 import type { StoredGuest } from "../../replication/core/journal/recovery-spec.ts";
-import { CONSENT_ANNOTATION, mayQueryVault } from "../core/plan/recovery-consent.ts";
+import { CONSENT_ANNOTATION, hasConsent, mayQueryVault } from "../core/plan/recovery-consent.ts";
+import type { VaultVm } from "../../api/vault-vms.ts";
+import { buildVaultInventory, type InventoryEntry } from "../core/plan/vault-inventory.ts";
 
 export type RecoveriesOptions = {
   readonly cluster: Cluster;
@@ -118,6 +120,33 @@ export class Recoveries {
       restoredBytes: state.filledBytes,
       isolation: state.isolation,
     };
+  }
+
+  /** Lists the VMs that a namespace may recover; without one all VMs, each for the namespace of the same name. */
+  async listVaultVms(scope: string | undefined): Promise<readonly VaultVm[]> {
+    const { openCredentials, nowMs = Date.now } = this.#options;
+    const reader = await VaultReader.open({ target: await this.#findVault(), credentials: await openCredentials() });
+    try {
+      const consents = new Map<string | undefined, readonly string[]>([[undefined, []]]);
+      const entries: InventoryEntry[] = [];
+      for (const { guest, site } of await reader.listGuests(null)) {
+        const namespace = scope ?? parseSourceNamespace(guest.name);
+        const sources = consents.get(namespace) ?? (await this.#readSources(namespace ?? ""));
+        consents.set(namespace, sources);
+        const isAllowed = hasConsent(sources, guest.name, site);
+        // Only the response for a single VM has its manifest.
+        const detailed =
+          isAllowed || scope === undefined ? await reader.listGuests(guest.name, { uid: guest.uid }) : [];
+        entries.push(
+          ...detailed
+            .filter((each) => each.guest.uid === guest.uid)
+            .map((stored) => ({ stored, namespace, isAllowed })),
+        );
+      }
+      return buildVaultInventory(entries, nowMs());
+    } finally {
+      reader.close();
+    }
   }
 
   #stateOf(uid = ""): RecoveryState {
@@ -382,6 +411,8 @@ export class Recoveries {
     return open === undefined ? { tag: "closed" } : { tag: "open", policy: open.metadata.name };
   }
 }
+
+const parseSourceNamespace = (guest: string): string | undefined => /^([-a-z0-9]{1,63})[/]/.exec(guest)?.[1];
 
 function formatRequester({ metadata: { name, namespace = "", annotations } }: ProtectedVm): string {
   const by = annotations?.[RECOVERY_REQUESTER_ANNOTATION] ?? `ProtectedVM ${namespace}/${name}`;

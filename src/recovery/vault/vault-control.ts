@@ -27,6 +27,7 @@ import type { VaultGuest } from "./guests/vault-guest.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
 import type { CertificateWatch } from "../../platform/net/certificate-watch.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
+import { listPointNames } from "./guests/snapshot-records.ts";
 
 export type ControlCall = {
   readonly onProgress: (message: string) => void;
@@ -144,6 +145,7 @@ export class VaultControl {
       ...summaryOf(point),
       disks: point.disks,
       damage: point.damage,
+      snapshot: listPointNames(guest.record, point.id)[0]?.name,
       ...(guest.memory.find(point.id) === undefined ? {} : { hasMemory: true }),
       copiedAt: copies.get(point.number)?.copiedAt ?? null,
     }));

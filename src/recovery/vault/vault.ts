@@ -33,6 +33,8 @@ import { type RefusedSender, RefusedSenders } from "./guests/refused-senders.ts"
 import { assertWithinGuestQuota, shareNamespace } from "./guests/site-limits.ts";
 import { changeGuestKey } from "./guests/key-change.ts";
 import { messageOf } from "../../lib/failure.ts";
+import { serveSnapshotRequest } from "./server/snapshot-session.ts";
+import { findRestoreGrant } from "./guests/snapshot-records.ts";
 
 const GIB = 1024 ** 3;
 const FULL_WARNING_DAYS = 7;
@@ -240,8 +242,13 @@ export class Vault implements VaultHost {
         this.guests.filter(({ record }) => isOperator || (record.site === name && name in this.#config.sites)),
       uidOf: ({ record }) => (isOperator ? record.operatorUid : undefined) ?? record.guest.uid,
       allowsDamage: ({ record }) => !isOperator && record.start?.returnsDamaged === true,
-      mayRead: ({ record: { start } }, point) =>
-        isOperator || (start?.returning !== undefined && (point === undefined || point === start.returning.number)),
+      mayRead: (guest, point) => isOperator || this.#maySiteRead(guest, point),
+      serveSnapshots: async (guest, request) => {
+        if (isOperator) {
+          throw new VaultRefusal("NotAllowed", "only a VM's source site may use its snapshots");
+        }
+        return serveSnapshotRequest(guest, request, this.#allowsRestore(name));
+      },
       findFailback: (uid) => (isOperator ? undefined : this.findFailback(name, uid)?.guest),
       advanceFailback: async (guest, request) => {
         assertOperator("may fail VMs back from a cluster");
@@ -274,6 +281,17 @@ export class Vault implements VaultHost {
         ).confirmFailbackPoint(guest, point);
       },
     };
+  }
+
+  #allowsRestore(site: string): boolean {
+    return this.#config.sites[site]?.restore === true;
+  }
+
+  #maySiteRead({ record }: VaultGuest, point: number | undefined): boolean {
+    const { start, site } = record;
+    return start === null
+      ? point !== undefined && point === findRestoreGrant(record, Date.now())?.number && this.#allowsRestore(site)
+      : start.returning !== undefined && (point === undefined || point === start.returning.number);
   }
 
   /** Each store is reopened on its next use, with the current configuration. */

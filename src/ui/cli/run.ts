@@ -31,6 +31,7 @@ import { runVersion } from "./commands/run-version.ts";
 import type { Session } from "./shell/session.ts";
 import type { Terminal } from "./shell/terminal.ts";
 import { CliFailure, type CliFailureCode, usageError } from "../../lib/cli-failure.ts";
+import { runRestore, runSnapshot } from "./commands/run-snapshot.ts";
 
 export type CliContext = {
   readonly terminal: Terminal;
@@ -95,6 +96,8 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   maintenance: runMaintenance,
   import: runImport,
   export: runExport,
+  snapshot: runSnapshot,
+  restore: runRestore,
   recovery: runRecovery,
   events: runEvents,
   faults: runFaults,

@@ -16,20 +16,34 @@ import { parseQuantity } from "../../../lib/quantity.ts";
 import { type GuestSource, listReplicatedDisks } from "./guest-source.ts";
 import { readOriginalSpec } from "./original-spec.ts";
 import { encodeFirmware, type GuestIdentity, macAddressOf } from "./replica-template.ts";
+import { SOURCE_PROTECTION_ANNOTATION } from "../../../api/vault-vms.ts";
+import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 
 type GuestDescription = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
 type Machine = GuestDescription["machine"];
 
 const MIB = 2 ** 20;
 
-export function encodeRecoveredGuest(source: GuestSource, identity: GuestIdentity): GuestDescription {
-  const manifest = JSON.stringify(sortFields(encodeManifest(source, identity)));
+export function encodeRecoveredGuest(
+  source: GuestSource,
+  identity: GuestIdentity,
+  spec?: ProtectedVmSpec,
+): GuestDescription {
+  const manifest = JSON.stringify(sortFields(mergeJson(encodeManifest(source, identity), encodeProtection(spec))));
   return {
     uid: identity.series ?? source.virtualMachine?.metadata.uid ?? identity.uid,
     name: `${identity.namespace}/${identity.name}`,
     machine: encodeMachine(source, identity),
     ...(manifest.length > VM_MANIFEST_LENGTH_MAX ? {} : { manifest }),
   };
+}
+
+function encodeProtection(spec: ProtectedVmSpec | undefined): Json {
+  if (spec === undefined || (spec.mode === "FaultTolerant" && spec.start.order === 0)) {
+    return {};
+  }
+  const protection = JSON.stringify({ mode: spec.mode, ...spec.start });
+  return { metadata: { annotations: { [SOURCE_PROTECTION_ANNOTATION]: protection } } };
 }
 
 function encodeMachine(source: GuestSource, { uid }: GuestIdentity): Machine {

@@ -13,6 +13,7 @@ export type NeighbourVm = {
     | {
         readonly placement?: { readonly apartFrom?: Labels | undefined } | undefined;
         readonly failover?: { readonly group?: string | undefined } | undefined;
+        readonly recoverFrom?: { readonly use?: string | undefined } | undefined;
         readonly start?: { readonly order?: number | undefined } | undefined;
       }
     | undefined;

@@ -71,7 +71,7 @@ function planPolicySpec(observed: Observed, source: GuestSource, identity: Guest
     ...settings,
     ...(consistency === "Crash" ? {} : { consistency }),
     ...encodeGroup(protectedVm),
-    guest: encodeRecoveredGuest(source, identity),
+    guest: encodeRecoveredGuest(source, identity, protectedVm.spec),
   };
 }
 

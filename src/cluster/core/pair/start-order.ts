@@ -15,11 +15,22 @@ import type { Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 /** Returns the start of the wait, or undefined if the guest is running, shut down or first in order. */
-export function planStartAt({ nowMs, protectedVm }: Observed, view: PairView): string | undefined {
-  return protectedVm.spec.start.order > 0 && isStarting(view)
+export function planStartAt(observed: Observed, view: PairView): string | undefined {
+  const { nowMs, protectedVm } = observed;
+  return protectedVm.spec.start.order > 0 && isStarting(view) && !(view.isNew && awaitsRecovery(observed))
     ? (view.notes.startAt ?? new Date(nowMs).toISOString())
     : undefined;
 }
+
+/** The disks of an earlier guest may take hours to come from the vault, so the timeout begins only after that. */
+const awaitsRecovery = ({ neighbours, protectedVm: { spec } }: Observed): boolean =>
+  neighbours.some(
+    ({ protectedVm: other, pair }) =>
+      other.spec?.recoverFrom?.use === "Takeover" &&
+      (other.spec.start?.order ?? 0) < spec.start.order &&
+      pair === undefined &&
+      !isStalled(other),
+  );
 
 /** True if a side is about to boot the guest from disk. */
 const isStarting = ({ isNew, sides }: PairView): boolean =>

@@ -51,6 +51,13 @@
  *   operator -> vault  returnWanted {guest, generation, site, uid, ...}  or  returnCalledOff {guest, uid}
  *   vault -> operator  returnProgress {phase, ...}
  *
+ * Snapshots, since version 3. A site names its own points, and reads one only if the vault's configuration allows restores:
+ *
+ *   site    -> vault   snapshotsWanted {guest, name, change}
+ *   vault   -> site    snapshots {snapshots, ...}
+ *   site    -> vault   restoreWanted {guest, name, target}
+ *   vault   -> site    restorePoint {number, ...}   it is retained, and can be read as in a failback
+ *
  * A frame is a header and its payload. All numbers are unsigned and little-endian.
  *
  *   offset  size  header
@@ -98,13 +105,15 @@ import {
   type ParsedBy,
   type ParsedFields,
 } from "../../../lib/message-parsers.ts";
+import { SNAPSHOTS_MAX } from "../../../lib/snapshot-names.ts";
 
 /**
  * Version 2 adds `superseded` to `siteWanted`, a {@link GuestScope} to `guestsWanted`, longer lists of points to `guests`, and
  * `zeros` as a reply to `hashesWanted`.
  */
 export const VAULT_PROTOCOL_1 = "twinrun-vault/1";
-export const VAULT_PROTOCOLS = ["twinrun-vault/2", VAULT_PROTOCOL_1] as const;
+export const VAULT_PROTOCOL_3 = "twinrun-vault/3";
+export const VAULT_PROTOCOLS = [VAULT_PROTOCOL_3, "twinrun-vault/2", VAULT_PROTOCOL_1] as const;
 /** A vault that does not know this protocol refuses the connection. */
 export const VAULT_MEMORY_PROTOCOL = "twinrun-vault-memory/1";
 /** The most points of a VM in a message to a courier, in a list of all VMs, and in any message of version 1. */
@@ -145,6 +154,25 @@ const aDiskRun = anObject({ offset: aNumber, bytes: aNumber });
 
 const diskRefFields = { guest: aName, point: aNumber, disk: aNumber };
 const aPointList = aList(aPoint, SHORT_LIST_POINTS_MAX);
+
+export type SnapshotChange = ParsedBy<typeof aSnapshotChange>;
+const aSnapshotChange = aVariant({
+  /** `point` is an id; without it the vault only checks the name and its limits. Repeating a `task` changes nothing. */
+  add: { name: aName, task: aName, point: optional(aName) },
+  /** With the point's number, a delayed request cannot delete a later snapshot of the same name. */
+  remove: { name: aName, point: aNumber },
+});
+const aSnapshot = anObject({
+  name: aName,
+  task: aName,
+  point: aNumber,
+  at: aName,
+  kind: aPointKind,
+  damaged: aBoolean,
+});
+
+export type SnapshotList = Extract<FromVault, { readonly tag: "snapshots" }>;
+export type RestorePoint = Extract<FromVault, { readonly tag: "restorePoint" }>;
 
 export type ToVault = ParsedBy<typeof aMessageToVault>;
 export const aMessageToVault = aVariant({
@@ -189,6 +217,10 @@ export const aMessageToVault = aVariant({
   },
   pointHashesWanted: { ...diskRefFields, firstGranule: aNumber, count: aNumber },
   returned: { guest: aName, point: aNumber },
+  /** `name` is the VM's. A tenant can influence the uid, but not the namespace in the name. */
+  snapshotsWanted: { guest: aName, name: aName, change: optional(aSnapshotChange) },
+  /** `target`: the name of a snapshot, or the number of a point. */
+  restoreWanted: { guest: aName, name: aName, target: aName },
   returnWanted: failbackRequestFields,
   returnCalledOff: {
     guest: aName,
@@ -246,6 +278,9 @@ export const aMessageFromVault = aVariant({
     nowMs: aNumber,
   },
   guests: { guests: aList(aStoredGuest, GUESTS_MAX) },
+  /** `disks` are those of the newest point. */
+  snapshots: { snapshots: aList(aSnapshot, SNAPSHOTS_MAX), disks: aDiskList, mayRestore: aBoolean, nowMs: aNumber },
+  restorePoint: { number: aNumber, id: aName, at: aName, disks: aDiskList },
   readEnd: {},
   pinned: {},
   testNoted: {},

@@ -96,6 +96,7 @@ export type GuestPoints = {
     readonly disks: readonly StoredDisk[];
     /** The time of the copy to the S3 store; null if it was not copied. */
     readonly copiedAt: string | null;
+    readonly snapshot?: string | undefined;
     readonly damage?: StoredPoint["damage"];
   })[];
 };

@@ -100,6 +100,8 @@ type PointRow = {
   readonly point: ControlResults["points"][number]["points"][number];
 };
 
+const snapshotColumn: Column<PointRow> = { header: "SNAPSHOT", cell: ({ point }) => point.snapshot ?? "-" };
+
 const copiedColumn: Column<PointRow> = {
   header: "COPIED",
   cell: ({ point: { copiedAt } }) => (copiedAt === null ? "-" : formatLocalTime(copiedAt)),
@@ -134,6 +136,7 @@ export function formatVaultPoints(
       },
       color: ({ point: { test } }) => (test === undefined ? undefined : test.passed ? "good" : "bad"),
     },
+    ...(rows.some(({ point }) => point.snapshot !== undefined) ? [snapshotColumn] : []),
   ];
   return rows.length === 0 ? ["there is no recovery point yet"] : formatTable(columns, rows, { palette });
 }

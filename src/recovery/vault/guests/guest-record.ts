@@ -99,6 +99,15 @@ export type GuestRunRecord = {
   readonly isWanted: boolean;
 };
 
+/** `id` is that of the point, `task` that of the request which named it. */
+export type SnapshotRecord = {
+  readonly name: string;
+  readonly id: string;
+  readonly task: string;
+  /** ISO 8601. */
+  readonly deletedAt?: string | undefined;
+};
+
 type Span = { readonly fromPoint: number };
 type PointsManifest = Span & { readonly manifest?: string | undefined };
 
@@ -144,6 +153,10 @@ export type GuestRecord = {
   readonly clusterReturns?: readonly ClusterFailback[] | undefined;
   /** The latest planned moves, so that a site that stopped the VM for a cancelled one can be released. */
   readonly movesBegunAt?: readonly string[] | undefined;
+  /** See snapshot-records.ts. */
+  readonly snapshots?: readonly SnapshotRecord[] | undefined;
+  /** The point that the site last requested for a restore in place, and when (ISO 8601). */
+  readonly restore?: { readonly id: string; readonly number: number; readonly at: string } | undefined;
   readonly start: GuestStart | null;
 };
 

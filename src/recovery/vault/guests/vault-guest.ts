@@ -44,6 +44,7 @@ import {
   storeOf,
 } from "./guest-directory.ts";
 import { listValidPins, withPin } from "./point-pins.ts";
+import { isSnapshotPoint } from "./snapshot-records.ts";
 
 export type VaultGuestOptions = {
   readonly directory: string;
@@ -105,6 +106,7 @@ export class VaultGuest implements PointSink {
       log: this.log,
       isNeeded: (id) =>
         this.memory.needs(id) ||
+        isSnapshotPoint(this.#record, id, Date.now()) ||
         listFailbackPoints(this.#record).includes(id) ||
         listValidPins(this.#record, Date.now()).some((pinned) => pinned.id === id),
       isOverlayOpen: (path) =>

@@ -32,6 +32,7 @@ import type { Hello, PointSink, ActiveCourier } from "../guests/point-sink.ts";
 import type { VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import { samplePoints } from "../guests/guest-summary.ts";
+import { isSnapshotPoint } from "../guests/snapshot-records.ts";
 
 /** The vault's services for this session. */
 export interface CourierHost {
@@ -250,6 +251,10 @@ export class CourierSession {
         `the point ends after ${frames} frames and ${bytes} bytes, but ${this.#framesCount} and ${this.#bytes} have arrived; ` +
         "all data since the last point must be sent again";
       throw new VaultRefusal("NotWhole", message);
+    }
+    // Otherwise a site could attach the name of a snapshot to other data.
+    if (this.#sink === this.guest && isSnapshotPoint(this.guest.record, id, Date.now())) {
+      throw new VaultRefusal("BadRequest", `there already is a point with the id ${id}`);
     }
     if (!isTime(atMs)) {
       throw new VaultRefusal("BadRequest", `atMs is ${atMs}, which is not a valid time`);

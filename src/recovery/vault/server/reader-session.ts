@@ -21,6 +21,7 @@ import {
 } from "../../../replication/core/journal/recovery-spec.ts";
 import { assertIntact } from "../guests/point-selection.ts";
 import type { PointReader } from "../store/point-reader.ts";
+import type { SiteSnapshotRequest } from "./snapshot-session.ts";
 
 /** The vault's services for a reader, restricted to its permissions. */
 export interface ReaderHost {
@@ -32,7 +33,7 @@ export interface ReaderHost {
   allowsDamage(guest: VaultGuest): boolean;
   /**
    * True if the reader may see the guest's machine and its list of points, or with `point` read that one. An operator
-   * always may; a site only during a failback, and only the offered point.
+   * always may; a site only the point of a failback or of a restore.
    */
   mayRead(guest: VaultGuest, point?: number): boolean;
   /** Only for an operator; throws a {@link VaultRefusal} otherwise. Resolves with the guest's new generation. */
@@ -48,6 +49,8 @@ export interface ReaderHost {
     guest: VaultGuest,
     request: ClusterFailbackRequest | FailbackCancelRequest,
   ): Promise<FailbackProgress>;
+  /** Only for the guest's own site; throws a {@link VaultRefusal} otherwise. */
+  serveSnapshots(guest: VaultGuest, request: SiteSnapshotRequest): Promise<FromVault>;
   /** The guest that the reader's cluster fails back under this uid. The reader may only query its location. */
   findFailback(uid: string): VaultGuest | undefined;
 }
@@ -107,6 +110,9 @@ export class ReaderSession {
     if (message.tag === "returnWanted" || message.tag === "returnCalledOff") {
       const progress = await this.#host.advanceFailback(this.#find(message.guest), message);
       return this.#send(encodeVaultMessage({ tag: "returnProgress", ...progress }));
+    }
+    if (message.tag === "snapshotsWanted" || message.tag === "restoreWanted") {
+      return this.#send(encodeVaultMessage(await this.#host.serveSnapshots(this.#find(message.guest), message)));
     }
     return this.#respondToSite(message);
   }

@@ -1,6 +1,6 @@
 /** Reader of a stored recovery point. It validates data against the checksums and reports any damage. */
 import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
-import type { DiskPart } from "./disk-parts.ts";
+import { clipParts, type DiskPart } from "./disk-parts.ts";
 import { listChangedParts } from "./changed-parts.ts";
 import type { Compactor } from "./compaction.ts";
 import type { StoredDisk } from "./stored-point.ts";
@@ -27,7 +27,7 @@ export type PointReader = {
   listChanged(disk: number, part: DiskPart, since: number | null): Promise<readonly DiskPart[]>;
   /**
    * Lists the changed parts of the whole disk since the newest of these points that still exists. Points are given by
-   * id or number. Resolves with undefined if none of them exists.
+   * id or number, and may also be newer than this one. Resolves with undefined if none of them exists.
    */
   listChangedSince(disk: number, points: readonly string[]): Promise<readonly DiskPart[] | undefined>;
   close(): Promise<void>;
@@ -98,6 +98,10 @@ export async function openPointReader(
       const { disk } = find(index);
       const isNamed = ({ number, id }: PointManifest): boolean => since.includes(id) || since.includes(String(number));
       const base = store.points.all.findLast((each) => each.number <= point && isNamed(each));
+      const newer = store.points.all.find(isNamed);
+      if (base === undefined && newer !== undefined) {
+        return listChangedUntil(store, disk, newer.number).catch(rethrow);
+      }
       const from = base?.disks.find(({ id }) => id === disk.id)?.layer;
       return from === undefined ? undefined : listChangedParts(store.layers, from, disk.layer).catch(rethrow);
     },
@@ -111,6 +115,22 @@ export async function openPointReader(
     },
     close,
   };
+}
+
+/** The reader's own hold does not keep the layers of a newer point from being merged. */
+async function listChangedUntil(
+  store: StoreContents,
+  { id, layer, bytes }: PointManifest["disks"][number],
+  newer: number,
+): Promise<readonly DiskPart[] | undefined> {
+  const release = await store.compactor.hold(newer);
+  try {
+    const to = store.points.find(newer).disks.find((disk) => disk.id === id)?.layer;
+    const parts = to === undefined ? undefined : await listChangedParts(store.layers, layer, to);
+    return parts && clipParts(parts, { offset: 0, bytes });
+  } finally {
+    release();
+  }
 }
 
 async function openReader(

@@ -19,6 +19,7 @@ import {
   type ParsedBy,
   type ParsedFields,
 } from "../../../lib/message-parsers.ts";
+import type { RestoreJob, SnapshotProgress, SnapshotTask } from "./snapshot-task.ts";
 
 /** A guest's recovery point settings, called `order` in messages; see `DRPolicy`. */
 export type RecoverySpec = {
@@ -46,6 +47,9 @@ export type RecoverySpec = {
   readonly tests?: { readonly everyDays: number } | undefined;
   /** On-disk directory for the log of unsent writes. The engine creates a subdirectory named after the guest. */
   readonly directory: string;
+  readonly snapshotTask?: SnapshotTask | undefined;
+  /** The task of a restore that the standby may not have received yet. */
+  readonly restoredTask?: string | undefined;
 };
 
 /** Maximum length of a {@link RecoveredGuest}'s manifest, in characters. */
@@ -195,6 +199,8 @@ export type CourierReport = VaultHealthSummary & {
   readonly notTogether?: { readonly at: string; readonly message: string } | undefined;
   /** The scheduled comparison of this host's disks with the vault: when its last pass ended, and the total mismatch. */
   readonly comparison?: { readonly completedAtMs: number | null; readonly mismatchedBytes: number } | undefined;
+  /** The first point that was cut after a task had requested a snapshot. */
+  readonly requestedPoint?: { readonly task: string; readonly id: string } | undefined;
   /** The vault's clock minus this host's clock. */
   readonly clockSkewMs: number | null;
   readonly trouble?: { readonly reason: RecoveryErrorReason; readonly message: string } | undefined;
@@ -215,6 +221,8 @@ export type CourierConfig = {
   readonly comparisonPeriodMs?: number | undefined;
   /** Failback: instead of sending points, the courier restores the disks to one, while nothing else has them open. */
   readonly returning?: FailbackTarget | undefined;
+  /** Likewise for a restore in place. */
+  readonly restoring?: RestoreJob | undefined;
 };
 export type FailbackTarget = {
   readonly point: NonNullable<GuestLocation["returnPoint"]>;
@@ -230,6 +238,7 @@ export type FromCourier =
   /** `isSending`: the courier currently needs a bandwidth share. */
   | { readonly tag: "report"; readonly report: CourierReport; readonly isSending: boolean }
   | ({ readonly tag: "superseded" } & Supersession)
+  | { readonly tag: "restoreProgress"; readonly progress: SnapshotProgress }
   /** The failback is complete and the vault has recorded it: the guest may run here. */
   | { readonly tag: "returned" };
 

@@ -19,13 +19,15 @@ import { runFailback } from "./recovery-failback.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { LISTED_POINTS_MAX } from "../../../api/recovery-schemas.ts";
 import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
+import { printSiteRecovery, readSiteRecovery, recoverSite } from "./recovery-site.ts";
 
 /** Each gets `invocation.names` without the subcommand. */
 const SUBCOMMANDS: Readonly<Record<RecoverySubcommand, (session: Session) => Promise<number>>> = {
   points: showPoints,
   report: showReport,
   test: testRecovery,
-  start: startRecovery,
+  list: showVaultVms,
+  start: (session) => (session.invocation.switches.has("all") ? recoverSite(session) : startRecovery(session)),
   move: moveRecovery,
   failback: runFailback,
   credentials: printSiteCredentials,
@@ -41,7 +43,30 @@ export async function runRecovery(session: Session): Promise<number> {
   if (subcommand !== "failback" && session.invocation.switches.has("call-off")) {
     throw usageError(`recovery ${subcommand} takes no --call-off: only a failback can be cancelled`);
   }
+  if (subcommand !== "start" && session.invocation.switches.has("all")) {
+    throw usageError(`recovery ${subcommand} takes no --all: only start does`);
+  }
   return SUBCOMMANDS[subcommand]({ ...session, invocation: { ...session.invocation, names } });
+}
+
+async function showVaultVms(session: Session): Promise<number> {
+  const rows = await readSiteRecovery(session);
+  const vms = rows.map(({ vm: { guest, uid, site, mode, start, bytes, point, group }, skipped }) => ({
+    guest,
+    uid,
+    site,
+    mode,
+    order: start.order,
+    bytes,
+    point: point?.number,
+    at: point?.at,
+    group,
+    skipped,
+  }));
+  if (!printStructured(session, { vms }, vms)) {
+    printSiteRecovery(session, rows);
+  }
+  return 0;
 }
 
 async function showPoints(session: Session): Promise<number> {

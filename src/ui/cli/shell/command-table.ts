@@ -43,6 +43,9 @@ const flagTable = {
   watch: { short: "w", help: "keep running and show every change" },
   yes: { short: "y", help: "do not ask for confirmation" },
   wait: { help: "wait until the work is done" },
+  list: { help: "list the VM's snapshots" },
+  delete: { help: "delete the snapshot" },
+  all: { help: "recover all VMs that `recovery list` shows" },
   "call-off": { help: "cancel the failback, so that the VM stays here" },
   timeout: { value: DURATION_VALUE, help: "how long to wait" },
   nodes: { value: "A,B", help: "the two nodes; the VM starts on the first", completes: "node" },
@@ -182,7 +185,16 @@ const MINUTE_MS = 60_000;
 export const MAINTENANCE_SUBCOMMANDS = ["begin", "end", "status"] as const;
 
 /** Subcommands of `recovery`, dispatched in ui/cli/commands/run-recovery.ts. */
-export const RECOVERY_SUBCOMMANDS = ["points", "report", "test", "start", "move", "failback", "credentials"] as const;
+export const RECOVERY_SUBCOMMANDS = [
+  "points",
+  "report",
+  "list",
+  "test",
+  "start",
+  "move",
+  "failback",
+  "credentials",
+] as const;
 export type RecoverySubcommand = (typeof RECOVERY_SUBCOMMANDS)[number];
 
 const commandTable = {
@@ -341,14 +353,47 @@ const commandTable = {
       { line: "maintenance node-a end", summary: "when the node is back" },
     ],
   },
+  snapshot: {
+    summary: "take, list or delete named recovery points of a VM",
+    usage: "NAME [SNAPSHOT]",
+    arguments: { min: 1, max: 2, completes: "protectedVm" },
+    flags: ["list", "delete", "output", "no-headers", "yes", "wait", "timeout"],
+    outputs: ["table", "json", "yaml"],
+    waits: { isDefault: true, until: "the vault has confirmed it", timeoutMs: 30 * MINUTE_MS },
+    details: [
+      "A snapshot is a recovery point of the VM's disks that the vault retains until you delete it. The VM needs a " +
+        "DRPolicy. It keeps running and stays protected. The default name contains the current time.",
+    ],
+    examples: [
+      { line: "snapshot web before-patch", summary: "returns when the vault has stored it" },
+      { line: "snapshot web --list", summary: "also shows the progress of a restore" },
+      { line: "snapshot web before-patch --delete", summary: "when you no longer need it" },
+    ],
+  },
+  restore: {
+    summary: "roll a VM's disks back to a snapshot or recovery point",
+    usage: "NAME SNAPSHOT|POINT",
+    arguments: { min: 2, max: 2, completes: "protectedVm" },
+    flags: ["yes", "wait", "timeout"],
+    waits: { isDefault: true, until: "the VM is restored", timeoutMs: 120 * MINUTE_MS },
+    details: [
+      "The VM is shut down, and its present disks are saved as a snapshot. Then the blocks that differ are copied from " +
+        "the vault, and the VM boots. A stopped VM stays stopped. The vault must allow restores for this site.",
+    ],
+    examples: [
+      { line: "restore web before-patch", summary: "asks you to type the VM's name first" },
+      { line: "restore web 812", summary: "a point that `recovery points web` lists" },
+    ],
+  },
   recovery: {
     summary: "show recovery points, test them, and start VMs from them after the loss of a site",
-    usage: "points NAME | report [NAME...] | test GUEST | start GUEST | move GUEST | failback NAME | credentials",
+    usage:
+      "points NAME | report [NAME...] | list | test GUEST | start GUEST | move GUEST | failback NAME | credentials",
     arguments: { min: 1, max: 100, first: RECOVERY_SUBCOMMANDS, completes: "protectedVm" },
     flags: [
       ...(["all-namespaces", "since", "output", "no-headers"] as const),
       ...(["at", "uid", "reason", "nodes", "selector", "name", "mode", "site", "call-off", "dry-run", "yes"] as const),
-      ...(["wait", "timeout"] as const),
+      ...(["all", "wait", "timeout"] as const),
     ],
     outputs: ["table", "csv", "json", "yaml"],
     waits: {
@@ -366,6 +411,8 @@ const commandTable = {
         "of a listed point.",
       "In the cluster at the vault's site (on a host without Kubernetes use `twinrun vault`, which has the " +
         "same subcommands; `GUEST` is the VM's NAME or NAMESPACE/NAME at its source site):",
+      "list shows the VMs in the vault in their start order, and start --all recovers them together. Both work only in a " +
+        "cluster, on one namespace or with -A on all. If the vault serves several sites, select one with --site.",
       "test boots the VM from a recovery point in an isolated network, reports whether it came up, and removes " +
         "it. The exit status is 0 only if its readiness probe or guest agent responded. With --no-wait the " +
         "VM stays until you delete its ProtectedVM.",
@@ -384,6 +431,7 @@ const commandTable = {
       { line: "recovery report -A --since 90d -o csv", summary: "the last three months, for a spreadsheet" },
       { line: "recovery test web -n shop", summary: "would the newest recovery point boot?" },
       { line: 'recovery start shop/web --reason "hamburg burnt down"', summary: "asks you to type the name first" },
+      { line: 'recovery start --all -A --reason "flood"', summary: "all VMs of the lost site" },
       { line: 'recovery move shop/web --reason "new switches"', summary: "before planned work at the other site" },
       { line: "recovery failback web -n shop", summary: "when that site is back" },
       { line: "recovery credentials --site hamburg > hamburg.yaml", summary: "for kubectl apply at hamburg" },

@@ -1,0 +1,36 @@
+/** Requests to take, delete or restore a snapshot: a named recovery point that the vault retains until it is deleted. */
+import type { SnapshotOperation, SnapshotsStatus } from "./snapshot-schemas.ts";
+
+/** ProtectedVM annotation: a {@link SnapshotRequest} as JSON. The operator moves it to `status.snapshots.request`. */
+export const SNAPSHOT_REQUEST_ANNOTATION = "twinrun.dev/snapshot-request";
+
+export type SnapshotRequest = Pick<SnapshotOperation, "id" | "action" | "target"> & {
+  /** See {@link encodeRequestBasis}. */
+  readonly basis: string;
+};
+
+type Status = { readonly snapshots?: SnapshotsStatus | undefined } | undefined;
+
+/** Binds a request to one object and to the request before it, so that a backup or a GitOps tool cannot replay a restore. */
+export const encodeRequestBasis = (uid: string | undefined, status: Status): string =>
+  `${uid ?? ""}/${status?.snapshots?.request?.id ?? ""}`;
+
+export const isOperationActive = (operation: SnapshotOperation | undefined): boolean =>
+  operation !== undefined && operation.phase !== "Succeeded" && operation.phase !== "Failed";
+
+/** Whether a restore, or a snapshot of a stopped VM, needs the VM's disks to stay as they are. */
+export function isRestoring(status: Status): boolean {
+  const operation = status?.snapshots?.request;
+  return isOperationActive(operation) && (operation?.action === "Restore" || operation?.phase !== "Pending");
+}
+
+/** Only a restore may interrupt another request. That is the way out of a restore whose point turns out to be damaged. */
+export function findRequestConflict(status: Status, action: SnapshotRequest["action"]): string | undefined {
+  const active = status?.snapshots?.request;
+  if (active === undefined || !isOperationActive(active)) {
+    return undefined;
+  }
+  return action === "Restore" && active.action === "Restore"
+    ? undefined
+    : `the request to ${active.action.toLowerCase()} ${active.target} is still in progress: wait until it ends`;
+}

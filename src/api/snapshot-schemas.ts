@@ -1,0 +1,79 @@
+/** Snapshot schemas: the status of a ProtectedVM, and the task and the reports in its GuestPair. */
+import { z } from "zod";
+import { SNAPSHOTS_MAX } from "../lib/snapshot-names.ts";
+import { atomicList, counter, oneOf, struct, text, time } from "./fields.ts";
+
+export const SNAPSHOT_MESSAGE_LENGTH_MAX = 1_024;
+
+const items = atomicList(
+  struct({
+    name: text(63).describe("The name of the snapshot."),
+    point: counter().describe("The number of its recovery point."),
+    at: time().describe("The time of the recovery point."),
+    kind: oneOf(["Crash", "Application"]).describe("Application: the VM's file systems were frozen."),
+    damaged: z.boolean("true or false").optional().describe("Whether the vault has found damage in the point."),
+  }),
+  { max: SNAPSHOTS_MAX },
+).describe("The snapshots as the vault last listed them, the newest first.");
+
+const requestFields = {
+  id: text(64).describe("The ID that the requester chose."),
+  action: oneOf(["Take", "Delete", "Restore"]).describe("The requested action."),
+  target: text(63).describe("The name of a snapshot. For Restore it can also be the number of a recovery point."),
+};
+const point = counter().optional().describe("The number of the target's recovery point, once it is known.");
+const savedAs = text(63).optional().describe("The snapshot that stores the disks as they were before the restore.");
+const message = text(SNAPSHOT_MESSAGE_LENGTH_MAX).describe("The progress, result or error.");
+const taskId = text(128).describe("The ID of the task.");
+const step = oneOf(["Vault", "Disks"]).describe(
+  "Vault: a request to the vault. Disks: the owner copies its disks, and does not boot the VM.",
+);
+
+export const restoredTask = text(128)
+  .optional()
+  .describe("The task of a restore that the standby has not received yet. A replica without it does not boot.");
+
+const operation = struct({
+  ...requestFields,
+  phase: oneOf(["Pending", "Stopping", "Copying", "Starting", "Succeeded", "Failed"]).describe(
+    "Pending: the vault is being asked. Stopping, Copying and Starting: the VM is not available.",
+  ),
+  since: time().describe("When the phase began."),
+  task: taskId,
+  message,
+  point,
+  savedAs,
+}).describe("The latest request.");
+
+export const snapshotsStatus = struct({
+  items: items.optional(),
+  request: operation.optional(),
+  restoredTask,
+}).describe("Named recovery points, and the latest request to take, delete or restore one.");
+
+export const snapshotTask = struct({ ...requestFields, id: taskId, step, point, savedAs }).describe(
+  "The snapshot operation in progress.",
+);
+
+export const sideSnapshots = struct({
+  listedAt: time().optional().describe("When the vault listed the snapshots, by its own clock."),
+  items: items.optional(),
+  task: struct({
+    id: taskId,
+    step,
+    state: oneOf(["Working", "Done", "Failed"]).describe("Failed: the task has not written to the VM's disks."),
+    message,
+    point,
+    savedAs,
+  })
+    .optional()
+    .describe("This replica's progress with the task."),
+  isIncomplete: z.boolean("true or false").optional().describe("Whether a restore has left these disks unusable."),
+}).describe("The VM's snapshots as seen from this node.");
+
+export const snapshotRequestSchema = struct({ ...requestFields, basis: text(256) });
+
+export type SnapshotsStatus = z.output<typeof snapshotsStatus>;
+export type SnapshotOperation = z.output<typeof operation>;
+export type ListedSnapshot = z.output<typeof items>[number];
+export type SideSnapshots = z.output<typeof sideSnapshots>;

@@ -1,0 +1,109 @@
+/** `snapshot` and `restore`: named recovery points, and rolling a VM back to a point. */
+import type { ListedSnapshot } from "../../../api/snapshot-schemas.ts";
+import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { formatAge } from "../../../lib/age.ts";
+import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
+import { type Column, formatTable } from "../../../lib/table.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import type { GuestChange } from "../../core/guest-changes.ts";
+import {
+  defaultSnapshotName,
+  listSnapshots,
+  offerRestore,
+  offerSnapshot,
+  offerSnapshotDeletion,
+} from "../../core/snapshot-changes.ts";
+import { confirm } from "../shell/confirm.ts";
+import { shouldWait, waitForVm } from "../shell/follow.ts";
+import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
+import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+
+export async function runSnapshot(session: Session): Promise<number> {
+  const { names, switches } = session.invocation;
+  const [vmName = "", name] = names;
+  if (switches.has("list") && name !== undefined) {
+    throw usageError("snapshot --list takes only the VM's NAME");
+  }
+  if (switches.has("delete") && name === undefined) {
+    throw usageError(
+      `snapshot --delete needs the snapshot, as in: kubectl twinrun snapshot ${vmName} before-patch --delete`,
+    );
+  }
+  const vm = await readVm(session, await readNamespace(session), vmName);
+  if (switches.has("list")) {
+    printSnapshots(session, vm);
+    return 0;
+  }
+  const offer = switches.has("delete") ? offerSnapshotDeletion : offerSnapshot;
+  const change = offer(vm, name ?? defaultSnapshotName(Date.now()), new Date().toISOString());
+  return submit(session, vm, change, switches.has("delete"));
+}
+
+export async function runRestore(session: Session): Promise<number> {
+  const [vmName = "", target = ""] = session.invocation.names;
+  const vm = await readVm(session, await readNamespace(session), vmName);
+  return submit(session, vm, offerRestore(vm, target, new Date().toISOString()), true);
+}
+
+async function submit(
+  session: Session,
+  vm: ProtectedVmView,
+  change: GuestChange,
+  isDestructive: boolean,
+): Promise<number> {
+  const { cluster, terminal, call } = session;
+  const { name, namespace = "" } = vm.metadata;
+  if (change.refused !== undefined) {
+    throw new CliFailure("Refused", change.refused);
+  }
+  if (isDestructive) {
+    await confirm(session, change.confirmation);
+  }
+  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, change.patch, {
+    ...call,
+    fieldManager: CLI_FIELD_MANAGER,
+  });
+  const timeoutHint = `it continues in the background; check with: kubectl twinrun snapshot ${name} -n ${namespace} --list`;
+  if (!shouldWait(session)) {
+    terminal.print([`requested; ${timeoutHint}`]);
+    return 0;
+  }
+  const message = await waitForVm(session, {
+    namespace,
+    name,
+    timeoutHint,
+    decide: (current) =>
+      current === undefined
+        ? { tag: "refused", message: "the ProtectedVM was deleted meanwhile" }
+        : change.evaluate(current),
+  });
+  terminal.print([message]);
+  return 0;
+}
+
+const COLUMNS: readonly Column<ListedSnapshot>[] = [
+  { header: "SNAPSHOT", cell: ({ name }) => name },
+  { header: "POINT", cell: ({ point }) => String(point) },
+  { header: "TIME", cell: ({ at }) => at.replace(/[.]\d+Z$/, "Z") },
+  { header: "AGE", cell: ({ at }) => formatAge(Date.now() - Date.parse(at)) },
+  { header: "KIND", cell: ({ kind, damaged }) => (damaged === true ? `${kind}, damaged` : kind) },
+];
+
+function printSnapshots({ invocation, terminal }: Session, vm: ProtectedVmView): void {
+  const [snapshots, request] = [listSnapshots(vm), vm.status?.snapshots?.request];
+  const output = invocation.texts.get("output");
+  if (output === "json" || output === "yaml") {
+    terminal.print([encodeOutput({ protectedVm: vm.metadata.name, snapshots, request }, output)]);
+    return;
+  }
+  if (snapshots.length === 0) {
+    terminal.log(`No snapshot of ${vm.metadata.name} is known.`);
+  } else {
+    terminal.print(
+      formatTable(COLUMNS, snapshots, { palette: terminal.paint, noHeaders: invocation.switches.has("no-headers") }),
+    );
+  }
+  if (request !== undefined) {
+    terminal.log(`Latest request: ${request.action} ${request.target} (${request.phase}): ${request.message}`);
+  }
+}
