@@ -7,6 +7,7 @@
 #   pages          the web console, build/console
 #   busybox_guest  the small guest image
 #   debian_guest   the guest image with PostgreSQL and Redis
+#   windows_guest  the Linux guest image for the machine that Windows gets: Secure Boot and a TPM
 #   qemu10         a newer QEMU in addition to the host's, for the tests that run against both
 #   control_plane  the control plane of Kubernetes, kubectl and Helm (test/lab/kubernetes/build.sh)
 #   kubernetes     the same, and the programs of a node
@@ -39,17 +40,18 @@ list_members() {
     for-oldest-api) echo for-api oldest_api ;;
     for-lab) echo for-hosts for-api npm nftables curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
+    for-windows) echo for-hosts swtpm strace windows_guest ;;
     for-qemu10) echo qemu10 ;;
     for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin strace qemu10 glibc launcher ;;
     for-browser) echo pages chromium openssl qemu-utils ;;
     for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
     for-s3) echo host-tools seaweedfs ;;
     for-minio) echo host-tools minio ;;
-    for-kvm) echo for-hosts kvm ;;
+    for-kvm) echo for-windows kvm ;;
     for-release) echo modules shim git npm buildah crun helm ;;
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
-    for-bench) echo for-demo for-qemu10 for-browser for-prometheus strace ;;
+    for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace ;;
     for-all) echo for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
     host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
@@ -58,6 +60,7 @@ list_members() {
     shim) echo gcc libc6-dev ;;
     pages) echo modules ;;
     busybox_guest) echo modules debian-archive-keyring cpio xz-utils ;;
+    windows_guest) echo modules debian-archive-keyring cpio xz-utils openssl binutils sbsigntool mtools fdisk swtpm-tools ;;
     debian_guest | launcher) echo modules bootstrap ;;
     qemu10) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
@@ -86,6 +89,10 @@ requirements=(
   "qemu-img qemu-utils"
   "/usr/share/OVMF/OVMF_CODE.fd|/usr/share/OVMF/OVMF_CODE_4M.fd ovmf"
   "swtpm swtpm"
+  "swtpm_setup swtpm-tools"
+  "sbsign sbsigntool"
+  "objcopy binutils"
+  "sfdisk fdisk"
   "go golang-go"
   "etcd etcd-server"
   "psql postgresql-client"
@@ -323,7 +330,7 @@ build_guest() {
   local line
   "$node" test/lab/images.ts "$1" | while IFS= read -r line; do
     case $line in
-      busybox:* | debian:*) ;;
+      busybox:* | debian:* | windows:*) ;;
       *) report "$line" ;;
     esac
   done
@@ -331,6 +338,7 @@ build_guest() {
 
 setup_busybox_guest() { build_guest busybox; }
 setup_debian_guest() { build_guest debian; }
+setup_windows_guest() { build_guest windows; }
 
 setup_qemu10() {
   local line
@@ -443,4 +451,4 @@ if is_needed modules && ! has_modules; then
   run_step modules
 fi
 run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
-run_in_parallel kvm helm actionlint
+run_in_parallel kvm windows_guest helm actionlint

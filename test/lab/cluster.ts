@@ -22,7 +22,7 @@ import type {
 import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { readAgentStatus, requestSwitchover, type AgentStatus } from "./agent-client.ts";
 import { chooseEngineCache } from "./code-cache.ts";
-import { listGuestArguments, qemuBinary } from "./guests.ts";
+import { listGuestArguments, qemuBinary, tpmDirectoryOf } from "./guests.ts";
 import { addressOf, readStartTime, type Lab, withControlGroups } from "./hosts.ts";
 import { issueCertificates, type LabCertificates, nodeName } from "./lab-certificates.ts";
 import { otherHost, pairHosts, type PairHost, type PlacedGuest } from "./placement.ts";
@@ -498,7 +498,7 @@ export class Cluster {
         peerHost: addressOf(otherHost(host), network),
       })),
       disks: spec.disks.map(({ id, path }) => ({ id, path })),
-      qemu: { binary: qemuBinary, args: listGuestArguments(spec) },
+      qemu: { binary: qemuBinary, args: listGuestArguments(spec), tpmDirectory: tpmDirectoryOf(spec) },
       checkpoint: this.#buildCheckpoint({}),
       failover: { ...tolerantFailover, ...failover },
       tracker,

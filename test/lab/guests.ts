@@ -53,6 +53,10 @@ export type GuestOptions = {
   readonly devices: readonly GuestDevice[];
   /** The machine that KubeVirt builds (kubevirt-devices.ts). It includes the display, the agent's channel and the balloon. */
   readonly kubevirtDevices?: true;
+  /** The machine that KubeVirt gives Windows, booted from the disk; see windows-guest.ts. */
+  readonly windows?: true;
+  /** The interface of a TPM, whose swtpm the agent starts. */
+  readonly tpm?: "crb" | "tis" | undefined;
   /** Busybox only: a disk whose last quarter the guest reads continuously, bypassing its cache. */
   readonly rereads?: "vda" | "vdb";
   /** Busybox only: boot waits, before the disks appear, until {@link resumeBoot} is called. */
@@ -116,15 +120,18 @@ export const defaultOptions: Readonly<Record<GuestKind, GuestOptions>> = {
 export function listGuestArguments(guest: GuestSpec): string[] {
   const { options } = guest;
   assert(
-    options.firmware === undefined || options.vcpuCount === 1,
+    options.firmware === undefined || options.vcpuCount === 1 || options.windows === true,
     "a guest with firmware has one vCPU, see GuestOptions",
   );
   assert(guest.disks.length > 0 && guest.nics.length > 0, `guest ${guest.name} needs a disk and a NIC`);
   const isKubevirt = options.kubevirtDevices === true;
   const list = [
     ...["-name", guest.name, "-nodefaults", "-no-user-config", "-display", "none"],
-    ...["-accel", accelerator.name, "-cpu", accelerator.cpuModel],
-    ...["-machine", `${guest.kind === "debian" || isKubevirt ? "q35" : "pc"},memory-backend=ram,usb=off,vmport=off`],
+    ...["-accel", accelerator.name, "-cpu", formatCpu(options)],
+    ...[
+      "-machine",
+      `${guest.kind === "debian" || isKubevirt || options.windows === true ? "q35" : "pc"},memory-backend=ram,usb=off,vmport=off`,
+    ],
     ...["-m", `${options.memoryMiB}M`, "-smp", String(options.vcpuCount)],
     ...["-object", formatMemoryBackend(options)],
     ...["-chardev", `file,id=serial0,path=${guest.serialLog},append=on`, "-serial", "chardev:serial0"],
@@ -132,12 +139,37 @@ export function listGuestArguments(guest: GuestSpec): string[] {
     ...(options.display ? ["-vga", "std"] : ["-vga", "none"]),
     ...options.devices.flatMap((device) => listDeviceArguments(device, guest)),
     ...listFirmwareArguments(options),
-    ...["-kernel", guest.image.kernel, "-initrd", guest.image.initrd, "-append", kernelCommandLine(guest)],
+    ...listBootArguments(guest),
+    ...listTpmDevice(options),
     ...guest.nics.flatMap((nic, index) => listNicArguments(nic, index, options)),
-    ...guest.disks.flatMap((disk) => listDiskArguments(disk, options)),
+    ...guest.disks.flatMap((disk, index) => listDiskArguments(disk, index, options)),
   ];
   return isKubevirt ? addKubevirtDevices(list, `socket,path=${agentChannelOf(guest)},server=on,wait=off`) : list;
 }
+
+/** Those of KubeVirt's Windows preferences. KVM is hidden, because Linux would prefer its interfaces. */
+const hypervFeatures =
+  "kvm=off,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv-vpindex,hv-runtime,hv-synic,hv-stimer,hv-stimer-direct," +
+  "hv-reset,hv-frequencies,hv-reenlightenment,hv-tlbflush,hv-ipi";
+
+const formatCpu = ({ windows }: GuestOptions): string =>
+  windows === true && accelerator.name === "kvm" ? `${accelerator.cpuModel},${hypervFeatures}` : accelerator.cpuModel;
+
+function listBootArguments(guest: GuestSpec): string[] {
+  return guest.options.windows === true
+    ? [
+        ...["-machine", "smm=on,hpet=off", "-global", "driver=cfi.pflash01,property=secure,value=on"],
+        ...["-device", "qemu-xhci", "-device", "usb-tablet", "-rtc", "driftfix=slew"],
+      ]
+    : ["-kernel", guest.image.kernel, "-initrd", guest.image.initrd, "-append", kernelCommandLine(guest)];
+}
+
+/** QEMU 7.2 does not reveal the address of the PPI block. The machine of `make kvm` has QEMU 10. */
+const listTpmDevice = ({ tpm }: GuestOptions): string[] =>
+  tpm === undefined ? [] : ["-device", `tpm-${tpm},tpmdev=tpm0,ppi=${onOff(accelerator.name === "kvm")}`];
+
+export const tpmDirectoryOf = ({ disks, options }: GuestSpec): string | undefined =>
+  options.tpm === undefined ? undefined : join(dirname(present(disks[0], "a disk").path), "tpm");
 
 const formatMemoryBackend = ({ memoryMiB, vhost = false }: GuestOptions): string =>
   vhost ? `memory-backend-ram,id=ram,size=${memoryMiB}M` : `memory-backend-memfd,id=ram,size=${memoryMiB}M,share=on`;
@@ -200,18 +232,23 @@ function listNicArguments({ tap, mac }: GuestNic, index: number, options: GuestO
   const [tapOptions, nicOptions] = queues === 1 ? ["", ""] : [`,queues=${queues}`, `,mq=on,vectors=${2 * queues + 2}`];
   return [
     ...["-netdev", `tap,id=net${index},ifname=${tap},script=no,downscript=no,vhost=${onOff(vhost)}${tapOptions}`],
-    ...["-device", `virtio-net-pci,netdev=net${index},mac=${mac},romfile=,ioeventfd=${onOff(ioeventfd)}${nicOptions}`],
+    "-device",
+    options.windows === true
+      ? `e1000e,netdev=net${index},mac=${mac},romfile=`
+      : `virtio-net-pci,netdev=net${index},mac=${mac},romfile=,ioeventfd=${onOff(ioeventfd)}${nicOptions}`,
   ];
 }
 
-function listDiskArguments({ id, path }: DiskFile, options: GuestOptions): string[] {
+function listDiskArguments({ id, path }: DiskFile, index: number, options: GuestOptions): string[] {
   const cache = `cache.direct=${onOff(options.directDisk)},cache.no-flush=off`;
   return [
     ...["-blockdev", `driver=file,node-name=${id}-file,filename=${path},discard=unmap,${cache}`],
     ...["-blockdev", `driver=raw,node-name=${id},file=${id}-file,discard=unmap,${cache}`],
     ...[
       "-device",
-      `virtio-blk-pci,drive=${id},id=${id}-device,werror=stop,rerror=stop,ioeventfd=${onOff(options.ioeventfd)}`,
+      options.windows === true
+        ? `ide-hd,drive=${id},id=${id}-device,werror=stop,rerror=stop,bus=ide.${index},bootindex=${index + 1}`
+        : `virtio-blk-pci,drive=${id},id=${id}-device,werror=stop,rerror=stop,ioeventfd=${onOff(options.ioeventfd)}`,
     ],
   ];
 }

@@ -5,7 +5,7 @@
  * a temporary directory and renamed when complete; the next build removes the remains of a killed one. Concurrent runs
  * share one build through a link(2) lock, which is broken if its holder is dead.
  *
- * `node test/lab/images.ts [KIND]` builds one or both images if needed and prints their paths.
+ * `node test/lab/images.ts [KIND]` builds one or all images if needed and prints their paths.
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -17,7 +17,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Failure } from "../../src/lib/failure.ts";
 import type { GuestImage, GuestKind } from "./guests.ts";
 
-export class ImageBuildFailure extends Failure<{ readonly code: "ImageBuildFailed"; readonly image: GuestKind }> {}
+/** The image `windows` is a variant of the busybox guest; see windows-guest.ts. */
+type ImageName = GuestKind | "windows";
+
+export class ImageBuildFailure extends Failure<{ readonly code: "ImageBuildFailed"; readonly image: ImageName }> {}
 
 const recipesPath = new URL("images/", import.meta.url).pathname;
 
@@ -27,7 +30,7 @@ export function cachePath(): string {
 }
 
 /** Returns the image, building it if it is not cached. `log` receives progress lines. */
-export async function provideImage(kind: GuestKind, log: (line: string) => void): Promise<GuestImage> {
+export async function provideImage(kind: ImageName, log: (line: string) => void): Promise<GuestImage> {
   const directory = join(cachePath(), "images");
   await mkdir(directory, { recursive: true });
   const final = join(directory, `${kind}-${await hashRecipe(kind)}`);
@@ -46,8 +49,11 @@ export async function provideImage(kind: GuestKind, log: (line: string) => void)
   return existsSync(rootDisk) ? { ...kernel, rootDisk } : kernel;
 }
 
-async function hashRecipe(kind: GuestKind): Promise<string> {
+async function hashRecipe(kind: ImageName): Promise<string> {
   const hash = createHash("sha256");
+  if (kind === "windows") {
+    hash.update(await hashRecipe("busybox"));
+  }
   const recipe = join(recipesPath, kind);
   for (const name of (await readdir(recipe)).sort()) {
     const mode = (await stat(join(recipe, name))).mode & 0o111;
@@ -56,7 +62,7 @@ async function hashRecipe(kind: GuestKind): Promise<string> {
   return hash.digest("hex").slice(0, 16);
 }
 
-async function buildImage(kind: GuestKind, final: string, log: (line: string) => void): Promise<void> {
+async function buildImage(kind: ImageName, final: string, log: (line: string) => void): Promise<void> {
   const building = `${final}.building`;
   const startedAtMs = Date.now();
   log(`building the ${kind} guest image (once; cached in ${final})`);
@@ -127,7 +133,7 @@ if (import.meta.main) {
   const log = (line: string): void => {
     process.stdout.write(`${line}\n`);
   };
-  for (const kind of (["busybox", "debian"] as const).filter((each) => each === (process.argv[2] ?? each))) {
+  for (const kind of (["busybox", "debian", "windows"] as const).filter((each) => each === (process.argv[2] ?? each))) {
     const image = await provideImage(kind, log);
     log(`${kind}: ${image.rootDisk ?? image.initrd}`);
   }

@@ -11,14 +11,17 @@ import { join } from "node:path";
 import {
   defaultDiskBytes,
   defaultOptions,
+  guestNetworkBits,
   listGuestArguments,
   qemuBinary,
+  tpmDirectoryOf,
   type GuestImage,
   type GuestKind,
   type GuestOptions,
   type GuestSpec,
 } from "./guests.ts";
 import { guestAddress, guestMac, type HostName, type Lab } from "./hosts.ts";
+import { installTpmState, windowsDiskBytes, writeBootArguments } from "./windows-guest.ts";
 
 export type PairHost = Extract<HostName, "a" | "b">;
 export const pairHosts: readonly PairHost[] = ["a", "b"];
@@ -54,6 +57,10 @@ export function placeGuest(lab: Lab, request: GuestRequest, firstHost: PairHost)
     }
     createDisks(specs[host], host === firstHost);
   }
+  const tpmDirectory = tpmDirectoryOf(specs[firstHost]);
+  if (tpmDirectory !== undefined && specs[firstHost].options.windows === true) {
+    installTpmState(request.image, tpmDirectory);
+  }
   const { name, kind, index } = request;
   return { name, kind, index, address: guestAddress(index), specs };
 }
@@ -78,7 +85,7 @@ function specifyGuest(lab: Lab, request: GuestRequest, host: PairHost): GuestSpe
     disks: Array.from({ length: disksCount }, (_, disk) => ({
       id: `disk${disk}`,
       path: join(directory, `disk${disk}.raw`),
-      sizeBytes: defaultDiskBytes[disk === 0 ? kind : "busybox"],
+      sizeBytes: options.windows === true ? windowsDiskBytes : defaultDiskBytes[disk === 0 ? kind : "busybox"],
     })),
     serialLog: join(lab.logDirectory, `${name}-${host}.serial`),
     options: {
@@ -89,10 +96,13 @@ function specifyGuest(lab: Lab, request: GuestRequest, host: PairHost): GuestSpe
   };
 }
 
-function createDisks({ disks, image, options }: GuestSpec, withContent: boolean): void {
+function createDisks({ disks, image, nics, options }: GuestSpec, withContent: boolean): void {
   for (const [index, { path, sizeBytes }] of disks.entries()) {
     if (index === 0 && withContent && image.rootDisk !== undefined) {
       execFileSync("cp", ["--sparse=always", "--reflink=auto", image.rootDisk, path]);
+      if (options.windows === true) {
+        writeBootArguments(path, `twinrun.ip=${nics[0]?.address ?? ""}/${guestNetworkBits}`);
+      }
     } else {
       writeFileSync(path, "", { flag: "w" });
     }

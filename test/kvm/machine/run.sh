@@ -66,7 +66,7 @@ make_checkout() {
   mkdir -p "$copy"/{node_modules,build/cache/images}
   (cd "$checkout" && tar c --exclude=./node_modules --exclude=./.git --exclude=./build .) | tar x -C "$copy"
   cp "$checkout/build/twinrun-shim.so" "$copy/build/"
-  cp -a "$shared"/images/busybox-* "$copy/build/cache/images/"
+  cp -a "$shared"/images/{busybox,windows}-* "$copy/build/cache/images/"
   "$checkout/node_modules/.bin/node" --disable-warning=ExperimentalWarning "$here/stripped-code.ts" "$copy"
   write_job "$@" >"$copy/build/kvm-job"
   mke2fs -q -t ext4 -O ^has_journal -E lazy_itable_init=1 -d "$copy" "$work/checkout.ext4" 1G >/dev/null
