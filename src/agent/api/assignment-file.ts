@@ -167,6 +167,12 @@ const baseGuest = object("a VM", {
       .min(1, "the QEMU to run, such as /usr/bin/qemu-system-x86_64")
       .describe("The QEMU executable."),
     args: qemuArgs.describe("QEMU's arguments, without -S, -incoming, -qmp, -daemonize, -pidfile and -run-with."),
+    tpmDirectory: path("the directory of the TPM's state")
+      .regex(/^[^,]*$/, "a path without a comma, which swtpm cannot parse")
+      .optional()
+      .describe(
+        "A directory for this VM's TPM state. The agent runs swtpm there; add `-device tpm-crb,tpmdev=tpm0` to `args`. Default: no TPM.",
+      ),
   }).describe("How to start QEMU."),
   checkpoint: checkpointContract.strict().prefault({}).describe("Checkpoint frequency and limits."),
   failover: object("an object with detectionTimeoutMs", {
@@ -219,6 +225,14 @@ export const assignmentFile = object("an object with the field guests", {
   guests: z
     .array(guest, "the list of VMs, [] for none")
     .superRefine((guests, context) => rejectDuplicates(context, undefined, guests, ["guest", "port"]))
+    .superRefine((guests, context) => {
+      guests.forEach(({ qemu: { tpmDirectory } }, index) => {
+        if (tpmDirectory !== undefined && guests.findIndex(({ qemu }) => qemu.tpmDirectory === tpmDirectory) < index) {
+          const message = `${tpmDirectory} occurs twice; it must be unique`;
+          context.addIssue({ code: "custom", path: [index, "qemu", "tpmDirectory"], message });
+        }
+      });
+    })
     .describe("The VMs that have a replica on this host."),
 });
 

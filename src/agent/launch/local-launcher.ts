@@ -6,6 +6,7 @@
  *   qemu.json   {version: 1, bootId, pid, startTime, startedAs, argsHash, qemu, disks}: written before an engine is given
  *               the QEMU, so one without this file has never run a guest instruction that mattered and is killed
  *   qmp.sock    QEMU's monitor
+ *   tpm.sock    the control socket of its swtpm, if it has a TPM
  *   qemu.log    QEMU's output; rotated when it grows beyond 4 MiB, the last part is kept in qemu.log.1
  *
  * QEMU gets a dedicated environment: TWINRUN_GUEST, TWINRUN_NODE and TWINRUN_RUN_DIRECTORY mark it as ours (strays are
@@ -22,6 +23,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { FoundGuest, GuestAssignment, GuestShape, QemuOrigin } from "../../replication/core/assignment.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
+import { listTpmArguments, startSwtpm } from "../../platform/qemu/swtpm.ts";
 import { LaunchFailure, type GuestLauncher, type LaunchedGuest } from "./guest-launcher.ts";
 import {
   hasBusyThread,
@@ -52,13 +54,15 @@ type StateFile = {
   readonly startedAs: GuestShape;
   /** The hash lets a person compare two command lines; no decision depends on it. */
   readonly argsHash: string;
-  readonly qemu: Pick<LocalOrigin, "binary" | "args">;
+  readonly qemu: Pick<LocalOrigin, "binary" | "args" | "tpmDirectory">;
   readonly disks: GuestAssignment["disks"];
 };
 
 type LocalOrigin = Extract<QemuOrigin, { readonly tag: "local" }>;
 
 const STATE_VERSION = 1;
+/** In the environment of swtpm, in addition to the markers of its QEMU. */
+const TPM_MARKER = "TWINRUN_TPM";
 /** sun_path holds 108 bytes with its final zero; the engine puts sockets with longer names beside ours. */
 const SOCKET_PATH_BYTES_MAX = 107;
 const LONGEST_SOCKET_NAME = "qmp-migration-in.sock";
@@ -118,6 +122,14 @@ export class LocalLauncher implements GuestLauncher {
     }
     await this.kill(guest);
     this.#prepareDirectory(guest);
+    if (qemu.tpmDirectory !== undefined) {
+      await startSwtpm({
+        directory: qemu.tpmDirectory,
+        socket: this.#pathOf(guest, "tpm.sock"),
+        logPath: this.#pathOf(guest, "qemu.log"),
+        env: { ...this.#environmentOf(guest), [TPM_MARKER]: "1" },
+      });
+    }
     const args = this.#argsOf(guest, qemu, as);
     const child = this.#spawn(guest, qemu.binary, args);
     const identity = child.pid === undefined ? undefined : readIdentity(child.pid);
@@ -131,7 +143,7 @@ export class LocalLauncher implements GuestLauncher {
           argsHash: createHash("sha256")
             .update(JSON.stringify([qemu.binary, ...args]))
             .digest("hex"),
-          qemu: { binary: qemu.binary, args: qemu.args },
+          qemu: { binary: qemu.binary, args: qemu.args, tpmDirectory: qemu.tpmDirectory },
           disks,
         } satisfies StateFile);
       }
@@ -205,6 +217,7 @@ export class LocalLauncher implements GuestLauncher {
     const qmpPath = this.#pathOf(guest, "qmp.sock").replaceAll(",", ",,");
     return [
       ...qemu.args,
+      ...(qemu.tpmDirectory === undefined ? [] : listTpmArguments(this.#pathOf(guest, "tpm.sock"))),
       "-S",
       ...(as === "standby" ? ["-incoming", "defer"] : []),
       // The saved device state has no configuration section; both sides must agree on that.
@@ -215,8 +228,13 @@ export class LocalLauncher implements GuestLauncher {
     ];
   }
 
+  #environmentOf(guest: string): NodeJS.ProcessEnv {
+    const { node, runDirectory } = this.#options;
+    return { PATH: process.env["PATH"], TWINRUN_GUEST: guest, TWINRUN_NODE: node, TWINRUN_RUN_DIRECTORY: runDirectory };
+  }
+
   #spawn(guest: string, binary: string, args: readonly string[]): ChildProcess {
-    const { node, runDirectory, shim } = this.#options;
+    const { shim } = this.#options;
     const logFile = openSync(this.#pathOf(guest, "qemu.log"), "a", 0o600);
     try {
       const child = spawn(binary, args, {
@@ -224,10 +242,7 @@ export class LocalLauncher implements GuestLauncher {
         cwd: "/",
         stdio: ["ignore", logFile, logFile],
         env: {
-          PATH: process.env["PATH"],
-          TWINRUN_GUEST: guest,
-          TWINRUN_NODE: node,
-          TWINRUN_RUN_DIRECTORY: runDirectory,
+          ...this.#environmentOf(guest),
           // Output starts held, so that nothing leaves before an engine has allowed it.
           ...(shim === undefined ? {} : { LD_PRELOAD: shim, TWINRUN_SHIM: "1", TWINRUN_OUTPUT: "held" }),
         },
@@ -284,7 +299,10 @@ export class LocalLauncher implements GuestLauncher {
   async #killStrays(guest: string, except: ProcessIdentity | undefined): Promise<void> {
     const marker = `TWINRUN_GUEST=${guest}`;
     const strays = listEnvironments((environment) => environment.includes(marker) && this.#isOurs(environment));
-    for (const { identity } of strays) {
+    for (const { identity, environment } of strays) {
+      if (except !== undefined && environment.includes(`${TPM_MARKER}=1`) && isAlive(except)) {
+        continue;
+      }
       // Processes that the known QEMU itself started have its environment, and its session.
       if (except === undefined || readSession(identity.pid) !== except.pid) {
         this.#options.log.info({ guest, pid: identity.pid }, "killing a QEMU");

@@ -1,7 +1,7 @@
 /** Tracking by QEMU's own dirty log (dirty-log.ts). It works on every kernel, and is the default. */
 import { assert } from "../../lib/assert.ts";
 import { type Steps, runStepsSync } from "./cooperative-yield.ts";
-import type { DirtyLog, LoggedBlock } from "./dirty-log.ts";
+import type { DirtyLog } from "./dirty-log.ts";
 import type { PageRuns } from "./page-runs.ts";
 import type { GuestActivity, Tracker } from "./tracker.ts";
 
@@ -50,7 +50,8 @@ export class DirtyLogTracker implements Tracker {
   *#collect(runs: PageRuns | undefined, guest: GuestActivity): Steps {
     const { blocks, checkpointsCount, lossesCount } = this.#log;
     for (const block of blocks) {
-      const isAllDirty = lossesCount !== this.#lossesCount || (guest === "stopped" && this.#mayMissWrites(block));
+      const isAllDirty =
+        lossesCount !== this.#lossesCount || (guest === "stopped" && block.isCompared && this.#wasReadRunning);
       if (isAllDirty) {
         runs?.add(block.firstPage, block.pageCount);
       }
@@ -64,10 +65,5 @@ export class DirtyLogTracker implements Tracker {
     this.#checkpointsCount = checkpointsCount;
     this.#lossesCount = lossesCount;
     this.#wasReadRunning = guest === "running";
-  }
-
-  /** A thread of QEMU writes a TPM's response into its buffer (one page), even while the VM is paused. */
-  #mayMissWrites({ isCompared, name }: LoggedBlock): boolean {
-    return isCompared && (this.#wasReadRunning || name.includes("tpm-"));
   }
 }

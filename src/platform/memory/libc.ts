@@ -84,6 +84,18 @@ export const timerfdSettime = c.func("int timerfd_settime(int fd, int flags, voi
   newValue: Bytes,
   oldValue: Bytes | null,
 ) => number;
+export const inotifyInit = c.func("int inotify_init1(int flags)") as (flags: number) => number;
+export const inotifyAddWatch = c.func("int inotify_add_watch(int fd, const char *path, uint32_t mask)") as (
+  fd: number,
+  path: string,
+  mask: number,
+) => number;
+/** Node's `readSync` reports EAGAIN by an exception, which costs many times the call. */
+export const readNonblocking = c.func("long read(int fd, void *buffer, size_t bytes)") as (
+  fd: number,
+  buffer: Bytes,
+  bytes: number,
+) => number;
 export const usleep = c.func("int usleep(uint microseconds)") as (microseconds: number) => number;
 export const setpriority = c.func("int setpriority(int which, uint who, int priority)") as (
   which: number,

@@ -38,6 +38,8 @@ export const WORD = {
   packetsOut: 34,
   leasedUntil: 35,
   queueSaving: 48,
+  hasTpm: 49,
+  tpmCommand: 50,
 } as const;
 /** Byte offsets of the header's 64-bit words. */
 export const OUTPUT_SINCE_OFFSET = 88;

@@ -56,6 +56,10 @@ export interface Shim {
   setMayRun(mayRun: boolean): void;
   /** Changes when QEMU maps one more block than it ever had: memory, or a device with memory of its own, is plugged in. */
   readonly mappingsCount: number;
+  /** True if the shim is the proxy of a TPM (shim/tpm.c). */
+  readonly hasTpm: boolean;
+  /** Identifies the command that the TPM is running, if any. */
+  readonly tpmCommand: number | undefined;
   /** The number of suppressed events. */
   readonly quietedEvents: number;
   /** Leaves the mode and the buffered packets unchanged. */
@@ -188,6 +192,15 @@ class OpenShim implements Shim {
 
   get mappingsCount(): number {
     return Atomics.load(this.#words, WORD.mappingCount) >>> 0;
+  }
+
+  get hasTpm(): boolean {
+    return Atomics.load(this.#words, WORD.hasTpm) === 1;
+  }
+
+  get tpmCommand(): number | undefined {
+    const command = Atomics.load(this.#words, WORD.tpmCommand);
+    return command === 0 ? undefined : command;
   }
 
   get quietedEvents(): number {

@@ -11,6 +11,8 @@ import { hasOwnStop, waitForOwnStops } from "./own-stops.ts";
 import type { QmpClient, QmpEvent } from "./qmp-client.ts";
 
 export type GuestEvent =
+  /** swtpm has exited. QEMU does not report that, and fails every later TPM command. */
+  | { readonly tag: "tpmLost" }
   /** Another client, or QEMU itself, paused the VM. */
   | { readonly tag: "stopped" }
   | { readonly tag: "resumed" }

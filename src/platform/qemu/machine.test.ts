@@ -170,8 +170,6 @@ describe("devices with untracked memory writes or unreplicated state", () => {
     ["virtio-9p-pci", "DeviceIsOfTheHost"],
     ["virtio-pmem-pci", "DeviceStateIsElsewhere"],
     ["nvdimm", "DeviceStateIsElsewhere"],
-    ["tpm-crb", "DeviceStateIsElsewhere"],
-    ["tpm-tis", "DeviceStateIsElsewhere"],
     ["virtio-mem-pci", "MemoryHotplug"],
   ])("%s is refused by its name", (model, code) => {
     const [blocker] = evaluateDevice({ path: "/machine/peripheral/dev0", model });

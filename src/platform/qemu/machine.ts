@@ -299,11 +299,6 @@ const DEVICE_RULES: readonly DeviceRule[] = [
     message: "its content is stored in a file that is not replicated; use a disk",
   },
   {
-    models: /^tpm-/,
-    code: "DeviceStateIsElsewhere",
-    message: "its keys are in files of this host that are not replicated; remove the TPM",
-  },
-  {
     models: /^virtio-mem/,
     code: "MemoryHotplug",
     message: "it hotplugs memory; give the VM all its memory at startup",

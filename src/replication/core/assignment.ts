@@ -70,6 +70,8 @@ export type QemuOrigin =
       readonly tag: "local";
       readonly binary: string;
       readonly args: readonly string[];
+      /** If set, the agent also starts an swtpm with its state there. */
+      readonly tpmDirectory?: string | undefined;
     }
   /** A launcher pod on this node starts it; the agent waits for one that was started in the required role. */
   | {

@@ -41,6 +41,8 @@
  * epochEnd is the sum of the payload lengths of the epoch's other frames, so that a standby detects a frame that its
  * primary never sent. Anything not described here is an error; unknown data is never skipped.
  *
+ * A diskWrite to disk 254 replaces the UEFI variables, and one to disk 255 the permanent state of the TPM (revision 7).
+ *
  * verifyWanted requests hashes of the standby's state at that epoch, and is not part of it. Area 0 is all memory pages, in
  * units of a page; area n is disk n - 1, in units of 64 KiB. The response starts at the same offset, with as many hashes as there
  * was time for before a later epoch changed the rest; at least one. Frames of a revision (revision.ts) go only to a peer that

@@ -274,7 +274,7 @@ export class Engine {
     this.#parts.attached.end();
     this.#parts.log.info({ reason }, message);
     this.#parts.disks.stopRetries();
-    this.#parts.disks.recordStandbyFaults(this.#parts.attached.standbyDisks);
+    this.#parts.disks.recordStandbyFaults(this.#parts.attached.standbyStorage);
     this.#intervals.forEach((interval) => clearInterval(interval));
     this.#parts.totals.close();
     this.#parts.timers.stopAll();

@@ -335,7 +335,11 @@ int open64(const char *path, int flags, ...) {
   va_start(rest, flags);
   mode_t mode = (flags & O_CREAT) || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(rest, mode_t) : 0;
   va_end(rest);
-  if (is_logging && is_checkpoint_fifo(path, flags)) {
+  bool is_checkpoint = shared && is_checkpoint_fifo(path, flags);
+  if (is_checkpoint) {
+    prepare_tpm_checkpoint();
+  }
+  if (is_checkpoint && is_logging) {
     sync_log();
     __atomic_add_fetch(&header->checkpoints, 1, __ATOMIC_SEQ_CST);
   }

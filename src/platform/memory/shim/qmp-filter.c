@@ -119,6 +119,9 @@ static enum verdict filter_message(int fd, const struct msghdr *message, int fla
 }
 
 ssize_t sendmsg(int fd, const struct msghdr *message, int flags) {
+  if (shared && intercept_tpm_send(fd, message)) {
+    return (ssize_t)message->msg_iov->iov_len;
+  }
   if (shared && (shared->quiet || __atomic_load_n(&pending_stops_count, __ATOMIC_ACQUIRE) != 0)) {
     while (__atomic_exchange_n(&pending_stops_lock, 1, __ATOMIC_ACQUIRE) != 0) {
       sched_yield();
@@ -181,11 +184,18 @@ static bool reject_cont(int fd) {
 ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
   static const char refusal[] = "{\"error\": {\"class\": \"GenericError\", \"desc\": \"the VM has two replicas, and only "
     "this one must stop: use the ACPI power button\"}}\n";
+  size_t replayed = replay_tpm_response(fd, message);
+  if (replayed > 0) {
+    return (ssize_t)replayed;
+  }
   if (shared && shared->may_run == MAY_RUN_NO && !(flags & MSG_PEEK) && reject_cont(fd)) {
     errno = EAGAIN;
     return -1;
   }
   ssize_t bytes = syscall(SYS_recvmsg, fd, message, flags);
+  if (bytes > 0) {
+    record_tpm_response(fd, message, (size_t)bytes);
+  }
   if (!shared || !shared->button_only || (flags & MSG_PEEK) || !is_shutdown(message, bytes) || !is_agent_channel(fd)) {
     return bytes;
   }

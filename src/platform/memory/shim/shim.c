@@ -1,5 +1,5 @@
 /*
- * Preload shim: loaded into QEMU with LD_PRELOAD, for eight tasks that an external process cannot perform.
+ * Preload shim: loaded into QEMU with LD_PRELOAD, for nine tasks that an external process cannot perform.
  *
  *   1. Output gate: depending on `mode`, a packet that QEMU writes to a tap is passed, buffered in a shared-memory ring, or
  *      dropped. Only the engine releases buffered packets, so none leave if the engine dies.
@@ -11,6 +11,7 @@
  *   6. Resume filter: while `may_run` is MAY_RUN_NO, rejects libvirt's `cont` (qmp-filter.c).
  *   7. Free page reporting: prevents QEMU from discarding the reported pages.
  *   8. Shorter checkpoint pauses: virtio-queues.c and virtio-notifiers.c.
+ *   9. Consistent and cheap checkpoints of a TPM: tpm.c.
  *
  * State is shared through the memfd "twinrun-shim", which the engine finds in /proc/PID/fd. shim.h defines its layout; the engine
  * accesses it in src/platform/memory/shim.ts and output-gate.ts.

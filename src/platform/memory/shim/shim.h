@@ -4,6 +4,7 @@
  */
 #ifndef TWINRUN_SHIM_H
 #define TWINRUN_SHIM_H
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -34,7 +35,8 @@ struct shared {
   uint64_t state_taken_at;                       /* 144: nanoseconds of CLOCK_MONOTONIC; see guest-clock.c */
   uint32_t pad3[10];
   uint32_t queue_saving;                         /* 192: written by QEMU; see virtio-queues.c */
-  uint32_t pad4[207];
+  uint32_t has_tpm, tpm_command;                 /* 196: see tpm.c; the number of the command that runs, or 0 */
+  uint32_t pad4[205];
   struct mapping mappings[MAPPINGS];             /* 1024 */
 };
 _Static_assert(offsetof(struct shared, mappings) == 1024, "layout is shared with shim.ts");
@@ -52,6 +54,15 @@ void init_clock_compensation(void);
 void init_dirty_log(void);
 void skip_unused_queues(void);
 void disable_idle_ioeventfds(void);
+
+struct msghdr;
+/* Called in the main thread while the VM is paused, before its memory is read. */
+void prepare_tpm_checkpoint(void);
+/* True if the message must not be sent. */
+bool intercept_tpm_send(int fd, const struct msghdr *message);
+/* Returns the bytes put into `message`; 0 if the socket has to be read. */
+size_t replay_tpm_response(int fd, struct msghdr *message);
+void record_tpm_response(int fd, const struct msghdr *message, size_t bytes);
 #pragma GCC visibility pop
 
 #endif

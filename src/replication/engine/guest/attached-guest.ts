@@ -8,6 +8,7 @@ import type { FoundGuestState } from "../../core/side-state.ts";
 import { present } from "../../../lib/assert.ts";
 import { PageSet } from "../../../platform/memory/page-runs.ts";
 import { punchHole } from "../../../platform/memory/sparse-file.ts";
+import type { FirmwareState } from "../../../platform/qemu/firmware-files.ts";
 import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { hasTscScaling, isTscConfigured, readCpu } from "../../../platform/qemu/machine-cpu.ts";
 import { type Activation, type ResizedNode, notifyResizedDisks } from "../../../platform/qemu/standby.ts";
@@ -18,6 +19,8 @@ import { takeStandbyPosition, writeStandbyPosition } from "./standby-position-fi
 import { hasOpen } from "../disks/open-files.ts";
 import type { ResolvedDisk } from "../disks/resolved-disks.ts";
 import { PrimaryDisks } from "../disks/primary-disks.ts";
+import { PrimaryFirmware } from "../disks/primary-firmware.ts";
+import { StandbyFirmware } from "../disks/standby-firmware.ts";
 import type { Problems } from "./problems.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
 
@@ -48,6 +51,8 @@ export class AttachedGuest {
   #standbyDisks: readonly StandbyDisk[] = [];
   /** The standby's disks, also after a failover has closed them. */
   #receivedDisks: readonly Pick<StandbyDisk, "id" | "bytes">[] = [];
+  #primaryFirmware: PrimaryFirmware | undefined;
+  #standbyFirmware: StandbyFirmware | undefined;
   #missingPages: PageSet | undefined;
   /** Resolves when every write is mirrored; no session begins before that. */
   #mirrorsReady: Promise<void> = Promise.resolve();
@@ -71,6 +76,29 @@ export class AttachedGuest {
   /** The disks of a QEMU that waits. After a takeover they are listed until all that they were given is durable. */
   get standbyDisks(): readonly StandbyDisk[] {
     return this.#standbyDisks;
+  }
+
+  /** Everything that a standby writes to. */
+  get standbyStorage(): readonly Pick<StandbyDisk, "id" | "failure">[] {
+    return this.#standbyFirmware === undefined ? this.#standbyDisks : [...this.#standbyDisks, this.#standbyFirmware];
+  }
+
+  get primaryFirmware(): PrimaryFirmware | undefined {
+    return this.#primaryFirmware;
+  }
+
+  get standbyFirmware(): StandbyFirmware | undefined {
+    return this.#standbyFirmware;
+  }
+
+  /** The firmware state that belongs to this side's disks as they are now; empty if there is none, or it is unknown. */
+  get firmwareState(): FirmwareState {
+    try {
+      return this.#primaryFirmware?.read() ?? this.#standbyFirmware?.state ?? {};
+    } catch (error) {
+      this.#options.log.warn({ error }, "cannot read the firmware state");
+      return {};
+    }
   }
 
   /** Pages that have changed since the last session. */
@@ -104,6 +132,7 @@ export class AttachedGuest {
     const guest = this.#guest;
     if (guest?.isWaiting === true) {
       await Promise.all(this.#standbyDisks.map((disk) => disk.quiesce()));
+      await this.#standbyFirmware?.settle();
       writeStandbyPosition(this.#options.config.runDirectory, guest.found, holding);
     }
   }
@@ -132,6 +161,9 @@ export class AttachedGuest {
     };
     const guest = await Guest.attach(found, config, { onDeath, onEvent, onRawProgress }, log);
     problems.delete("guest");
+    if (guest.firmware?.warning !== undefined) {
+      log.warn({}, guest.firmware.warning);
+    }
     const { cpu, vcpus: count } = guest.machine;
     this.#cpu = cpu && { ...cpu, count, isTscConfigured: isTscConfigured(found.pid), hasTscScaling: hasTscScaling() };
     return this.adopt(guest);
@@ -144,6 +176,7 @@ export class AttachedGuest {
     if (guest.isIncoming) {
       this.#standbyDisks = await Promise.all(guest.disks.map((resolved) => StandbyDisk.open(resolved, punchHole)));
       this.#receivedDisks = this.#standbyDisks;
+      this.#standbyFirmware = guest.firmware && new StandbyFirmware(guest.firmware.files);
       return "incoming";
     }
     if (guest.blockers.length === 0) {
@@ -165,8 +198,11 @@ export class AttachedGuest {
         await disk.sync();
       }
     };
-    await Promise.allSettled(this.#standbyDisks.map(complete));
-    return this.#standbyDisks.every(({ failure }) => failure === undefined);
+    await Promise.allSettled([
+      ...this.#standbyDisks.map(complete),
+      this.#standbyFirmware?.settle() ?? Promise.resolve(),
+    ]);
+    return this.standbyStorage.every(({ failure }) => failure === undefined);
   }
 
   /**
@@ -222,7 +258,7 @@ export class AttachedGuest {
   /** Lets the guest run in the QEMU that waits, once its disks are complete. */
   async activate(received: ReceivedState): Promise<Activation> {
     try {
-      return await present(this.#guest, "a QEMU").activate(received);
+      return await present(this.#guest, "a QEMU").activate(received, this.#standbyFirmware?.state.variables);
     } catch (error) {
       // The next engine would leave this QEMU alone, as one that may run the VM, and the VM would stay down.
       if (await this.#isQemuHung()) {
@@ -317,6 +353,9 @@ export class AttachedGuest {
   /** Closes the disks and leaves QEMU as it is. */
   async closeDisks(): Promise<void> {
     this.#guest = undefined;
+    this.#primaryFirmware?.close();
+    this.#primaryFirmware = undefined;
+    this.#standbyFirmware = undefined;
     await this.#primaryDisks?.close();
     this.#primaryDisks = undefined;
     await Promise.all(this.#standbyDisks.map((disk) => disk.close()));
@@ -340,6 +379,7 @@ export class AttachedGuest {
         this.#startMirrors(disks, guest);
       }
     };
+    this.#primaryFirmware ??= guest.firmware && new PrimaryFirmware(guest.firmware.files, log);
     this.#primaryDisks = disks;
     onRunning();
     this.#mirrorsReady = Promise.resolve();

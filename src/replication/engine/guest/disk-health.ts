@@ -94,7 +94,7 @@ export class DiskHealth {
   }
 
   /** Records each failed standby disk as incomplete, because it has missed writes. */
-  recordStandbyFaults(disks: readonly StandbyDisk[]): void {
+  recordStandbyFaults(disks: readonly Pick<StandbyDisk, "id" | "failure">[]): void {
     for (const { id, failure } of this.#isDataLossAccepted ? [] : disks) {
       if (failure !== undefined) {
         const { message, detail } = failure;

@@ -167,11 +167,27 @@ export class GuestWatch {
       case "powerButtonPressed":
         this.#onPowerButtonPressed();
         return;
+      case "tpmLost":
+        this.#onTpmLost();
+        return;
       case "diskFailed":
         this.#onDiskFailed(event);
         return;
       default:
         this.#log.info(event, "VM event");
+    }
+  }
+
+  /** A VM without a standby keeps running, because most need their TPM only to boot. */
+  #onTpmLost(): void {
+    if (this.#guest === this.#exitingGuest) {
+      return; // swtpm exits with QEMU.
+    }
+    if (this.#guest?.isWaiting === true || canStandbyTakeOver(this.#side)) {
+      this.onQemuLost("its swtpm has exited");
+    } else {
+      this.#options.problems.set("guest", "the VM's TPM has failed because swtpm has exited: restart the VM");
+      this.#options.onProblem();
     }
   }
 

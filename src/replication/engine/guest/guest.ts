@@ -39,6 +39,7 @@ import { setOwnStopListener } from "../../../platform/qemu/own-stops.ts";
 import { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { type Activation, announceGuest, Standby } from "../../../platform/qemu/standby.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
+import { findGuestFirmware, type GuestFirmware, loadVariables } from "./guest-firmware.ts";
 import { GuestPause } from "./guest-pause.ts";
 import { type ResolvedDisk, resolveDisks } from "../disks/resolved-disks.ts";
 import { QemuFiles, type SharedPath } from "../disks/qemu-files.ts";
@@ -82,6 +83,7 @@ export class Guest {
   readonly blockers: readonly string[];
   /** The disks that are copied: all of the guest's disks, unless there is a blocker. */
   readonly disks: readonly ResolvedDisk[];
+  readonly firmware: GuestFirmware | undefined;
   /** The socket on which the disk mirrors of this QEMU are served. */
   readonly mirrorSocket: SharedPath;
   /** The file in which a waiting QEMU saves the state that a boot begins from. */
@@ -93,6 +95,7 @@ export class Guest {
   readonly #access: ShimAccess | ShimFailure;
   /** Set only for a QEMU that waits for its state. */
   #taps: StandbyTaps | undefined;
+  #swtpm: GuestProcess | undefined;
   #closed = false;
   /** The thread of each virtual CPU, by its id in this process's pid namespace. */
   readonly vcpuThreads: number[] = [];
@@ -121,7 +124,9 @@ export class Guest {
     this.bootState = files.shared("boot.state");
     const { disks, missing } = resolveDisks(assignedDisks, this.machine, files);
     this.disks = disks;
+    this.firmware = findGuestFirmware(parts.found, this.machine, this.#parts?.shim.hasTpm === true);
     const general = listMachineBlockers(this.machine, { hasShim: true }).map(({ message }) => message);
+    general.push(...(this.firmware?.blockers ?? []));
     const others = [...parts.conversionErrors, ...general, ...listVhost(parts.found.pid), ...missing];
     this.blockers = this.#access instanceof ShimFailure ? [this.#access.message, ...others] : others;
   }
@@ -281,12 +286,18 @@ export class Guest {
   }
 
   /** Starts the guest in a waiting QEMU whose memory and disks have all acknowledged data. Its output is buffered. */
-  async activate({ deviceState, stateTakenAtMs, isBootOnly }: ReceivedState): Promise<Activation> {
+  async activate(
+    { deviceState, stateTakenAtMs, isBootOnly }: ReceivedState,
+    variables?: Uint8Array,
+  ): Promise<Activation> {
     const standby = present(this.#standby, "a QEMU that waits");
     assert(deviceState !== undefined || isBootOnly, "a takeover has a device state, or disks to boot from");
     this.shim.gate.setMode("held");
     let activation: Activation;
     if (deviceState === undefined) {
+      if (variables !== undefined) {
+        loadVariables(this.memory, this.machine, variables);
+      }
       activation = await standby.boot(this.bootState);
     } else {
       this.shim.setStateTakenAt(stateTakenAtMs);
@@ -335,6 +346,7 @@ export class Guest {
     this.qmp.close();
     this.#parts?.memory.close();
     this.#parts?.shim.close();
+    this.#swtpm?.close();
     this.process.close();
   }
 
@@ -349,6 +361,11 @@ export class Guest {
     this.process.onDying(() => once("the process ended"));
     void this.qmp.closed.then((why) => once(`the monitor closed: ${why}`));
     this.#unwatch = watchGuest(this.qmp, listener.onEvent);
+    if (this.firmware?.swtpmPid !== undefined) {
+      this.#swtpm = openGuestProcess(this.firmware.swtpmPid);
+      // Deferred, so that the monitor's report of a shutdown comes first.
+      this.#swtpm.onDying(() => setImmediate(() => (this.#closed ? undefined : listener.onEvent({ tag: "tpmLost" }))));
+    }
   }
 
   #reportSlowSaving(log: Log): void {

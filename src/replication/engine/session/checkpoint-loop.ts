@@ -19,6 +19,7 @@ import type { GuestThrottle } from "./guest-throttle.ts";
 import type { Guest } from "../guest/guest.ts";
 import { observeEpoch, type PacingState, planCapture, startPacing } from "./pacing.ts";
 import { copyWhileRunning } from "./ram-copy.ts";
+import { TpmWait } from "./tpm-wait.ts";
 import type { Verification } from "./verification.ts";
 import { CheckpointPages } from "./checkpoint-pages.ts";
 
@@ -91,6 +92,7 @@ export class CheckpointLoop {
   readonly #inFlight: Epoch[] = [];
   readonly #sender: FrameSender;
   readonly #epochThrottle: EpochThrottle;
+  readonly #tpmWait = new TpmWait();
   #pacing: PacingState;
   #isCapturing = false;
   #captureDone: Promise<void> = Promise.resolve();
@@ -178,7 +180,9 @@ export class CheckpointLoop {
       this.#isFinalRequested || this.#isExpedited
         ? 0
         : planCapture(this.#pacing, pacingInput, this.#options.contract()) - nowMs;
-    if (dueMs < DUE_NOW_MS) {
+    if (dueMs < DUE_NOW_MS && this.#tpmWait.shouldWait(this.#guest.shim.tpmCommand, nowMs)) {
+      this.#timer.arm(BUSY_POLL_MS);
+    } else if (dueMs < DUE_NOW_MS) {
       this.#timer.disarm();
       this.#capture();
     } else {

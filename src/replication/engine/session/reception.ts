@@ -20,6 +20,8 @@ import { splitRuns } from "./epoch-frames.ts";
 import type { PayloadMemory } from "./payload-memory.ts";
 import { noStateTimes, estimateStateTime } from "./state-times.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
+import type { StandbyFirmware } from "../disks/standby-firmware.ts";
+import { findFirmwarePart } from "./firmware-frames.ts";
 import { VerificationResponder } from "./verification-responder.ts";
 import { DiskHashSender } from "./disk-hash-sender.ts";
 import { decodeRunTable, pagesToRuns, decompressPages, sumPageCounts } from "./page-frames.ts";
@@ -55,6 +57,7 @@ export class Reception {
   readonly session: string;
   readonly #memory: GuestMemory;
   readonly #disks: readonly StandbyDisk[];
+  readonly #firmware: StandbyFirmware | undefined;
   readonly #watcher: DiskWriteWatcher | undefined;
   readonly #memoryFeed: MemoryFeed | undefined;
   readonly #connection: FrameConnection<Frame>;
@@ -93,6 +96,7 @@ export class Reception {
     readonly session: string;
     readonly memory: GuestMemory;
     readonly disks: readonly StandbyDisk[];
+    readonly firmware?: StandbyFirmware | undefined;
     /** Notified of each write before it is queued. Disks are identified by their index in `disks`. */
     readonly watcher?: DiskWriteWatcher | undefined;
     /** Notified of pages before they are written. */
@@ -110,6 +114,7 @@ export class Reception {
     this.session = options.session;
     this.#memory = options.memory;
     this.#disks = options.disks;
+    this.#firmware = options.firmware;
     this.#watcher = options.watcher;
     this.#memoryFeed = options.memoryFeed;
     this.#connection = options.connection;
@@ -256,7 +261,7 @@ export class Reception {
       return;
     }
     // The pair counts as protected from the first epoch on: what was copied has to be on the disks, not on its way to them.
-    this.#copied ??= Promise.all(this.#disks.map((disk) => disk.settle()));
+    this.#copied ??= Promise.all([...this.#disks, this.#firmware].map(async (storage) => storage?.settle()));
     Promise.all([this.#copied, copiedMemory]).then(
       () => {
         if (this.#staged.get(end.epoch) === staged) {
@@ -392,6 +397,11 @@ export class Reception {
   }
 
   #applyDisk(frame: DiskFrame): void {
+    const part = findFirmwarePart(frame.disk);
+    if (part !== undefined && frame.tag === "diskWrite" && this.#firmware !== undefined) {
+      this.#firmware.write(part, frame.data, this.#disks).catch((error: unknown) => this.#fail(error));
+      return;
+    }
     const disk = this.#disks[frame.disk];
     if (disk === undefined) {
       throw new Error(`a write to disk ${frame.disk}, which this replica does not have`);

@@ -9,6 +9,9 @@
  * there is what the guest wrote to its disks in one turn of the event loop; each write completes when its epoch is
  * acknowledged. `copyMemory` and then `startEpochs` turn such a session into one with checkpoints.
  *
+ * Changed firmware state is sent with the next checkpoint. In HighAvailability it is sent at once, and always before a later disk
+ * write: a guest seals a key, and then encrypts its disk with it.
+ *
  * Contract with the protocol machine: `copied` once the copy has caught up, `captured` for each epoch in order, nothing after
  * `end`. Pages that were scanned and not acknowledged go back to `missingPages`, so a later session may start from them. Frames that
  * were not acknowledged are kept, at most of EPOCHS_IN_FLIGHT epochs and the one the guest is in, to be sent again on another link.
@@ -27,6 +30,10 @@ import type { FrameConnection } from "../../../platform/net/frame-connection.ts"
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { EpochShipper } from "./epoch-shipper.ts";
 import type { CheckpointMeter } from "./checkpoint-stats.ts";
+import { FIRMWARE_REVISION } from "../../core/revision.ts";
+import type { FirmwareState } from "../../../platform/qemu/firmware-files.ts";
+import type { PrimaryFirmware } from "../disks/primary-firmware.ts";
+import { encodeFirmwareChanges } from "./firmware-frames.ts";
 import { FirstCopy } from "./first-copy.ts";
 import { FrameSender } from "./frame-sender.ts";
 import { GuestThrottle } from "./guest-throttle.ts";
@@ -55,6 +62,10 @@ export class Replication implements DiskStream {
   readonly #throttle: GuestThrottle;
   readonly #checkpoints: CheckpointLoop;
   readonly #writes = new WriteBatches();
+  /** Undefined if the guest has no firmware state, or the standby cannot store it. */
+  #firmware: PrimaryFirmware | undefined;
+  #sentFirmware: FirmwareState = {};
+  #isFirmwareDue = false;
   #contract: CheckpointLimits;
   /** 0 while bulk data goes out, then the epoch the guest is in. */
   #epoch = 0;
@@ -70,6 +81,7 @@ export class Replication implements DiskStream {
     readonly session: string;
     readonly guest: Guest;
     readonly disks: PrimaryDisks;
+    readonly firmware?: PrimaryFirmware | undefined;
     readonly connection: FrameConnection<Frame>;
     readonly contract: CheckpointLimits;
     readonly linkShare: number | undefined;
@@ -86,6 +98,9 @@ export class Replication implements DiskStream {
     this.#events = options.events;
     this.#log = options.log;
     this.#sender = new FrameSender(options.connection, options.stats, options.linkShare);
+    if (options.firmware !== undefined) {
+      this.#beginFirmware(options.firmware, options.connection.revision);
+    }
     this.#shipper = new EpochShipper(this.#sender, options.stats, () => this.#checkpoints.schedule());
     this.#throttle = new GuestThrottle(options.guest, options.log, {
       syncDisks: () => options.disks.sync(),
@@ -102,7 +117,10 @@ export class Replication implements DiskStream {
       copiesPerMs: () => this.copies.rates.copiesPerMs,
       hasEnded: () => this.#ended,
       epoch: () => this.#epoch,
-      nextEpoch: () => this.#nextEpoch(),
+      nextEpoch: () => {
+        this.#sendFirmware();
+        return this.#nextEpoch();
+      },
     });
     this.copies = new FirstCopy({
       ...options,
@@ -121,6 +139,53 @@ export class Replication implements DiskStream {
     });
   }
 
+  // Firmware state.
+
+  #beginFirmware(firmware: PrimaryFirmware, revision: number): void {
+    const { tpm } = firmware.read();
+    if (revision >= FIRMWARE_REVISION) {
+      this.#firmware = firmware;
+      firmware.onChanged = () => {
+        this.#isFirmwareDue = true;
+        this.#sendDueFirmware();
+      };
+      this.#sendFirmware();
+    } else if (tpm !== undefined) {
+      throw new Error("the standby's release cannot replicate a TPM: upgrade its agent");
+    }
+  }
+
+  /** Waits until no batch is in flight, because nothing else slows a guest that changes its state all the time. */
+  #sendDueFirmware(): void {
+    if (this.#isFirmwareDue && this.#writes.oldestStartedAtMs === undefined) {
+      this.#sendFirmwareIfSynchronous();
+    }
+  }
+
+  #sendFirmwareIfSynchronous(): void {
+    if (this.#isSynchronous) {
+      this.#sendFirmware();
+    }
+  }
+
+  #sendFirmware(): void {
+    if (this.#firmware === undefined || this.#ended) {
+      return;
+    }
+    try {
+      const state = this.#firmware.read();
+      for (const parts of encodeFirmwareChanges(this.#epoch, this.#sentFirmware, state)) {
+        this.#sendDiskParts(parts, this.#epoch);
+      }
+      this.#sentFirmware = state;
+      this.#isFirmwareDue = false;
+    } catch (error) {
+      this.#log.warn({ error, session: this.session }, "cannot read the firmware state");
+      this.#sender.end(); // The standby must not complete this epoch.
+      queueMicrotask(this.#events.onBroken);
+    }
+  }
+
   // The stream.
 
   writeBackpressure(): Promise<void> | undefined {
@@ -128,6 +193,7 @@ export class Replication implements DiskStream {
   }
 
   sendDiskWrite(disk: number, offset: number, data: Buffer): void {
+    this.#sendFirmwareIfSynchronous();
     this.copies.recordGuestWrite();
     this.#sender.recordWrite(data.length, this.#epoch === 0 || this.copies.isCopyingMemory || this.#shipper.isSending);
     this.verification?.recordDiskWrite(disk, offset, data.length, data);
@@ -135,6 +201,7 @@ export class Replication implements DiskStream {
   }
 
   sendDiskWriteZero(disk: number, offset: number, bytes: number): void {
+    this.#sendFirmwareIfSynchronous();
     this.verification?.recordDiskWrite(disk, offset, bytes, undefined);
     this.#sendDiskParts(encodeDiskZero(this.#epoch, disk, offset, bytes), this.#epoch);
   }
@@ -205,6 +272,7 @@ export class Replication implements DiskStream {
     this.#disks.setEpoch(first);
     this.#isSynchronous = true;
     this.#writes.begin(this.#epoch);
+    this.#sendFirmware();
     this.#endBatch();
   }
 
@@ -259,6 +327,7 @@ export class Replication implements DiskStream {
     }
     this.#disks.acknowledge(throughEpoch);
     this.#writes.complete(throughEpoch);
+    this.#sendDueFirmware();
     this.#checkpoints.schedule();
   }
 

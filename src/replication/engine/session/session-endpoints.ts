@@ -68,6 +68,7 @@ export class HostSessionEndpoints implements SessionEndpoints<Replication, Recep
       new Replication({
         session,
         guest,
+        firmware: attached.primaryFirmware,
         disks,
         connection,
         missingPages,
@@ -156,6 +157,7 @@ export class HostSessionEndpoints implements SessionEndpoints<Replication, Recep
       session,
       memory: guest.memory,
       disks,
+      firmware: attached.standbyFirmware,
       watcher: recovery.watch(disks.map((disk) => attached.standbyDisks.indexOf(disk))),
       memoryFeed: recovery.openMemory(guest, () => describeWaiting(guest)),
       connection,
