@@ -118,6 +118,7 @@ const inCi: readonly Shard[] = [
 
 const dataSafety = "test/integration/long/safety-*";
 const boundaries = "test/integration/long/trust-*";
+const windowsOnHosts = "test/integration/long/windows-*";
 const s3Stores = "test/integration/long/s3-stores";
 const monitoringOnHosts = [
   "test/integration/long/{watchdog,slowdown-causes,lost-host-notification,noisy-neighbor,git-install}",
@@ -145,7 +146,7 @@ const long: readonly Shard[] = [
       {
         name: "VMs",
         files: ["test/integration/long/*"],
-        except: [dataSafety, boundaries, s3Stores, ...monitoringOnHosts],
+        except: [dataSafety, windowsOnHosts, boundaries, s3Stores, ...monitoringOnHosts],
         workers: 1,
       },
     ],
@@ -161,6 +162,12 @@ const long: readonly Shard[] = [
     setup: ["for-contract", "for-system", "for-api"],
     ignores: notOnCluster,
     steps: [{ name: "data safety", files: [dataSafety], workers: 1 }],
+  },
+  {
+    name: "hosts-windows",
+    setup: ["for-windows", "for-qemu10"],
+    ignores: notOnHosts,
+    steps: [{ name: "TPM and firmware state", files: [windowsOnHosts], workers: 1 }],
   },
   {
     name: "hosts-trust",
@@ -224,6 +231,7 @@ const kvm: readonly Shard[] = [
   onKvm("kvm-checkpoint", { name: "checkpoints", files: ["test/contract/qemu-checkpoint"], isRepeat: true }),
   onKvm("kvm-takeover", { name: "takeover", files: ["test/integration/standby-memory"], isRepeat: true }),
   onKvm("kvm-swap", { name: "takeover on Linux 6.1", files: ["test/kvm/swapping-hosts"], env: onLinux61 }),
+  onKvm("kvm-windows", { name: "Secure Boot, SMM and Hyper-V", files: ["test/kvm/windows"] }),
   onKvm("kvm-live", { name: "live protection", files: ["test/kvm/live-protection"] }),
 ];
 

@@ -42,6 +42,7 @@ import { measureConcurrent, measureIdle } from "./steady-state.ts";
 import { measureStorm } from "./storm.ts";
 import { measureSwitchovers } from "./switchover.ts";
 import { measureTakeovers } from "./takeover.ts";
+import { measureTpm } from "./tpm.ts";
 import { measureVaultCost } from "./vault-cost.ts";
 import { measureVaultStore } from "./vault-store.ts";
 import { measureWatchdog } from "./watchdog.ts";
@@ -65,6 +66,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   idle: measureIdle,
   crowd: measureConcurrent,
   clock: measureClock,
+  tpm: measureTpm,
   "recovery-line": measureRecoveryWan,
   "recovery-cost": measureRecoveryCost,
   "recovery-takeover": measureRecoveryTakeover,

@@ -116,7 +116,6 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
         await copy.checkpoint();
       }
       await guest.qmp.execute("stop", {});
-      await copy.checkpoint(); // Saving the state waits for a TPM command that is under way.
       expect(await copy.listStale()).toEqual([]);
       const buffer = Buffer.alloc(PAGE_BYTES);
       copy.memory.read(firstPageOf(copy, "tpm-crb-cmd"), buffer);

@@ -30,7 +30,7 @@ export async function startSwtpm({ directory, socket, logPath, env }: SwtpmOptio
     ...["socket", "--tpm2", "--daemon", "--terminate"],
     ...["--tpmstate", `dir=${directory},mode=0600`],
     ...["--ctrl", `type=unixio,path=${socket},mode=0600`],
-    ...["--log", "fd=3"],
+    ...["--log", `file=${logPath}`],
   ];
   const log = openSync(logPath, "a", 0o600);
   try {
@@ -38,7 +38,7 @@ export async function startSwtpm({ directory, socket, logPath, env }: SwtpmOptio
       mkdirSync(directory, { mode: 0o700 });
     }
     rmSync(socket, { force: true });
-    const child = spawn("swtpm", args, { cwd: "/", env, stdio: ["ignore", log, log, log] });
+    const child = spawn("swtpm", args, { cwd: "/", env, stdio: ["ignore", log, log] });
     await once(child, "exit", { signal: AbortSignal.timeout(START_TIMEOUT_MS) });
     if (child.exitCode !== 0) {
       throw new Error(`it exited with ${String(child.signalCode ?? child.exitCode)}, see ${logPath}`);
