@@ -14,6 +14,7 @@
  * - A guest whose engine exits as `fenced` or `ended` has no QEMU afterwards, whatever messages came before.
  * - `ended` and `released` outlive the agent (the files `ended.json` and `released.json` in the guest's run directory), not
  *   the host. A released guest's QEMU is no longer managed.
+ * - While the assignment's power state is Off no engine starts, and the exit of one leads to `ended`. That outlives the host.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -29,8 +30,11 @@ import type { GuestSupply } from "./launch/guest-supply.ts";
 import type { GuestMigration } from "./guest-migration.ts";
 import { tryWriteStateFile, readStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 import { isFromFuture } from "../lib/elapsed.ts";
-import type { Supervision } from "./guest-status.ts";
+import type { GuestStatus, Supervision } from "./guest-status.ts";
 import type { GuestRunnerOptions } from "./guest-runner-options.ts";
+import { isSameJson } from "../lib/json-merge.ts";
+import { omitUndefined } from "../lib/omit-undefined.ts";
+import { monotonicMs } from "../platform/telemetry/clock.ts";
 
 type EngineSupervisorOptions = Pick<GuestRunnerOptions, "program" | "spares" | "log" | "onChanged"> & {
   readonly runDirectory: string;
@@ -46,6 +50,13 @@ type EngineSupervisorOptions = Pick<GuestRunnerOptions, "program" | "spares" | "
 const FORK_RETRY_MS = 5_000;
 /** An engine reports at least every 5 s. One that is silent for this long hangs. */
 const ENGINE_SILENCE_MS_MAX = 30_000;
+/** Time for an engine to complete a change of owner, and its final recovery point, after the request to power off. */
+const POWER_OFF_MS_MAX = 30_000;
+/** After the last change of a stopped guest's assignment, a pod that was being created may start a QEMU within this time. */
+const LATE_QEMU_MS_MAX = 300_000;
+
+/** The content of ended.json. Files of earlier releases have only some of the fields. */
+type EndedFile = Partial<SideShutdown> & { readonly cycle?: number; readonly primaryNode?: string | undefined };
 
 export class EngineSupervisor {
   readonly #options: EngineSupervisorOptions;
@@ -60,11 +71,15 @@ export class EngineSupervisor {
   #restartsCount = 0;
   #restartTimer: NodeJS.Timeout | undefined;
   #skipBackoff = false;
+  #ended: EndedFile = {};
+  #appliedPower: GuestAssignment["power"];
+  #assignedAtMs = monotonicMs();
   readonly #exitWaiters = new Set<() => void>();
 
   constructor(options: EngineSupervisorOptions) {
     this.#options = options;
     this.#log = options.log;
+    this.#appliedPower = options.assignment().power;
   }
 
   get state(): Supervision {
@@ -82,8 +97,10 @@ export class EngineSupervisor {
   /** Restores the state that the previous agent has stored, or starts the first engine. */
   async start(): Promise<void> {
     if (existsSync(this.#endedPath)) {
-      this.#state = "ended";
+      this.#ended = readStateFile(this.#endedPath) ?? {};
       await this.#options.supply.kill();
+      this.#state = this.#state === "starting" ? "ended" : this.#state;
+      this.reconcilePower();
     } else if (this.#options.assignment().isReleasing === true && existsSync(this.#releasedPath)) {
       this.#state = "released";
     } else if (this.#state === "starting") {
@@ -91,6 +108,60 @@ export class EngineSupervisor {
       this.startEngine();
     }
     this.#options.onChanged();
+  }
+
+  get #isOff(): boolean {
+    return this.#options.assignment().power?.state === "Off";
+  }
+
+  get powerStatus(): Pick<GuestStatus, "power" | "endedIn"> {
+    const { term = 0, primaryNode = "" } = this.#ended;
+    const endedIn = this.#state === "ended" && primaryNode !== "" ? { term, primaryNode } : undefined;
+    return omitUndefined({ power: this.#options.assignment().power, endedIn });
+  }
+
+  /** Applies the assignment's power state. Call after every change of the assignment. */
+  reconcilePower(): void {
+    const { power } = this.#options.assignment();
+    this.#assignedAtMs = monotonicMs();
+    if (!isSameJson(power, this.#appliedPower)) {
+      this.#appliedPower = power;
+      this.#engine?.send({ tag: "power", power });
+    }
+    if (this.#state === "waiting" && this.#isOff) {
+      clearTimeout(this.#restartTimer);
+      this.startEngine();
+    } else if (this.#state === "ended" && this.#isNewCycle) {
+      this.startEnded();
+    } else if (power !== undefined) {
+      this.#options.onChanged();
+    }
+  }
+
+  get #isNewCycle(): boolean {
+    const { power } = this.#options.assignment();
+    return power?.state === "Running" && power.cycle !== (this.#ended.cycle ?? 0);
+  }
+
+  #checkPowerOff(): void {
+    const offForMs = monotonicMs() - this.#assignedAtMs;
+    if (this.#engine !== undefined && offForMs > POWER_OFF_MS_MAX) {
+      this.#log.warn({ pid: this.#engine.pid }, "the engine has not powered the VM off; killing both");
+      this.#engine.kill();
+    } else if (this.#state === "ended" && offForMs < LATE_QEMU_MS_MAX) {
+      void this.#options.supply.killUnclaimed();
+    }
+  }
+
+  #saveEnded(message: string): void {
+    const { term = 0, primaryNode } = this.report ?? {};
+    this.#ended = {
+      at: new Date().toISOString(),
+      term,
+      primaryNode,
+      cycle: this.#options.assignment().power?.cycle ?? 0,
+    };
+    tryWriteStateFile(this.#endedPath, { version: 1, message, ...this.#ended }, this.#log);
   }
 
   /** Starts an engine for a guest in the state `released`. */
@@ -101,8 +172,10 @@ export class EngineSupervisor {
 
   /** Starts an engine for a guest in the state `ended`. */
   startEnded(): void {
-    removeStateFile(this.#endedPath);
-    this.startEngine();
+    if (!this.#isOff) {
+      removeStateFile(this.#endedPath);
+      this.startEngine();
+    }
   }
 
   /** Restarts a shut-down side as a standby if its peer runs the guest again. Otherwise does nothing. */
@@ -114,7 +187,7 @@ export class EngineSupervisor {
       // No report of the peer would be later than that time.
       tryWriteStateFile(this.#endedPath, { ...shutdown, at: new Date().toISOString() }, this.#log);
     }
-    if (this.#state === "ended" && shouldRejoin({ at, term }, peer)) {
+    if (this.#state === "ended" && !this.#isOff && shouldRejoin({ at, term }, peer)) {
       this.#log.warn({ peer: peer.node }, "the VM runs again on the peer; this replica rejoins as its standby");
       this.startEnded();
     }
@@ -156,6 +229,9 @@ export class EngineSupervisor {
   /** Kills a hung engine. Call every few seconds. */
   checkEngine(): void {
     this.#options.migration.check();
+    if (this.#isOff) {
+      this.#checkPowerOff();
+    }
     if (this.#engine !== undefined && this.#engine.silentMs > ENGINE_SILENCE_MS_MAX) {
       this.#log.error({ silentMs: this.#engine.silentMs, pid: this.#engine.pid }, "the engine hangs; killing it");
       this.#engine.kill();
@@ -171,6 +247,13 @@ export class EngineSupervisor {
   }
 
   startEngine(): void {
+    if (this.#isOff) {
+      this.#saveEnded("the VM is stopped");
+      this.#state = "ended";
+      void this.#options.supply.kill();
+      this.#options.onChanged();
+      return;
+    }
     if (this.#options.migration.reconcile(this.#options.assignment().migration)) {
       this.#state = "migrating";
       this.#options.onChanged();
@@ -197,7 +280,8 @@ export class EngineSupervisor {
     this.#options.onStarted(engine);
   }
 
-  #onEngineExit(ended: EngineEnded): void {
+  #onEngineExit(exit: EngineEnded): void {
+    const ended: EngineEnded = this.#isOff ? { ...exit, reason: "ended" } : exit;
     this.#saveFinalState(ended);
     this.#engine = undefined;
     this.report = undefined;
@@ -221,8 +305,7 @@ export class EngineSupervisor {
   /** Runs even while the agent stops: the next agent must not boot a guest that shut itself down meanwhile. */
   #saveFinalState({ reason, message }: EngineEnded): void {
     if (reason === "ended") {
-      const shutdown: SideShutdown = { at: new Date().toISOString(), term: this.report?.term ?? 0 };
-      tryWriteStateFile(this.#endedPath, { version: 1, message, ...shutdown }, this.#log);
+      this.#saveEnded(message);
     } else if (reason === "released" && !this.#skipBackoff) {
       tryWriteStateFile(this.#releasedPath, { version: 1, message }, this.#log);
     }

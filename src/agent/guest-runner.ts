@@ -231,6 +231,7 @@ export class GuestRunner {
     this.#assignment = assignment;
     const { mode, checkpoint, failover, fullResync, verify, recovery } = assignment;
     this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery });
+    this.#supervisor.reconcilePower();
     this.#reconcileMigration();
   }
 
@@ -275,6 +276,7 @@ export class GuestRunner {
   restartEngine(assignment: GuestAssignment): void {
     this.#assignment = assignment;
     this.#supervisor.restart();
+    this.#supervisor.reconcilePower();
   }
 
   /** Requests a switchover and resolves with the engine's response. */
@@ -357,6 +359,7 @@ export class GuestRunner {
       disks: this.#assignment.disks.map(({ id }) => id),
       links: this.#assignment.links.map(({ name }) => name),
       supervision: this.#supervisor.state,
+      ...this.#supervisor.powerStatus,
       enginePid: this.#supervisor.engine?.pid ?? null,
       engineRestartsCount: this.#supervisor.restartsCount,
       qemu: this.#supply.found ?? null,

@@ -1,5 +1,5 @@
 /** Status of a guest on this node, as the agent reports it. */
-import type { EngineReport, FoundGuest, GuestShape } from "../replication/core/assignment.ts";
+import type { EngineReport, FoundGuest, GuestShape, PowerRequest } from "../replication/core/assignment.ts";
 import type { MigrationReport } from "../replication/core/migration-spec.ts";
 import type { CourierReport } from "../replication/core/journal/recovery-spec.ts";
 import type { GuestTraffic } from "./link-meter.ts";
@@ -15,6 +15,9 @@ export type GuestStatus = {
   readonly disks: readonly string[];
   readonly links: readonly string[];
   readonly supervision: Supervision;
+  readonly power?: PowerRequest | undefined;
+  /** The quorum's record as the last engine knew it, while the VM is stopped. */
+  readonly endedIn?: Pick<EngineReport, "term" | "primaryNode"> | undefined;
   readonly enginePid: number | null;
   readonly engineRestartsCount: number;
   readonly qemu: FoundGuest | null;

@@ -130,6 +130,10 @@ export const PROTECTED_VM_REASONS = {
     "NotConverging",
     /** The guest moves to the other side, planned or not. */
     "ChangingSides",
+    /** The VM is being stopped on request. */
+    "Stopping",
+    /** The VM is being started after a stop. */
+    "Starting",
     /** The pair is being torn down. */
     "Deleting",
     /** The operator waits for the primary to report. */

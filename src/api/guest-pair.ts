@@ -48,6 +48,7 @@ import { withRule, withTransitionRule } from "./structural.ts";
 import { verification } from "./verification.ts";
 import { VMI_SHAPES } from "./vmi-contract.ts";
 import { sideSnapshots } from "./snapshot-schemas.ts";
+import { pairPower, sidePower } from "./power.ts";
 
 const host = text(253, "a host name or address");
 const port = integerInRange(1, 65_535);
@@ -151,6 +152,7 @@ const baseSpec = withRule(
     roles,
     sides,
     intent,
+    power: pairPower.optional(),
     disks: setOf(text(253), { max: 64 }).describe(
       "The replicated disks, by their names in the VirtualMachineInstance. In QEMU the device is " + "called ua-NAME.",
     ),
@@ -214,11 +216,12 @@ const statusSide = struct({
     ),
   reportedAt: time().describe("When the agent wrote this report."),
   role: oneOf(["starting", "primary", "standby", "fenced", "ended", "released"]).describe(
-    "The replica's current role. Ended: the guest OS shut down. Released: the VM runs unprotected, as " +
+    "The replica's current role. Ended: the VM is stopped. Released: the VM runs unprotected, as " +
       "spec.intent requests.",
   ),
   state: text(64).describe("The state within the role, such as protected or syncing."),
   guestState: guestState.optional(),
+  power: sidePower.optional(),
   term: counter().describe("The term of the quorum's record as last read; 0 before the first read."),
   epoch: counter().describe("The newest checkpoint that this replica took or received."),
   primaryNode: shortName().optional().describe("The owner in the quorum's record; absent before the first read."),

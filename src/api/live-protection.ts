@@ -54,9 +54,16 @@ export const sideLiveProtection = struct({
 
 export type SideLiveProtection = z.output<typeof sideLiveProtection>;
 
-export const liveProtection = struct({ maxPauseMs }).describe(
-  "Settings for protecting a running VirtualMachine without a restart, by migrating it to the second node.",
-);
+export const liveProtection = struct({
+  maxPauseMs,
+  switchBack: z
+    .boolean("true or false")
+    .optional()
+    .describe(
+      "Switches the VM back to its original node once that replica is in sync, with a second short pause. The status of " +
+        "the VirtualMachine and virtctl's consoles then refer to the running VM, and not to its standby.",
+    ),
+}).describe("Settings for protecting a running VirtualMachine without a restart, by migrating it to the second node.");
 
 /** Reasons for which the operator refuses or aborts a migration. */
 const REFUSAL_REASONS = [

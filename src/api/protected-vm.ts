@@ -41,6 +41,7 @@ import { withRule, withTransitionRule } from "./structural.ts";
 import { vmAddresses, vmSize } from "./vm-inventory.ts";
 import { verification } from "./verification.ts";
 import { snapshotsStatus } from "./snapshot-schemas.ts";
+import { powerStatus, runState } from "./power.ts";
 
 const virtualMachineRef = withTransitionRule(
   struct({ name: objectName().describe("The name of the VirtualMachine, in the namespace of the ProtectedVM.") }),
@@ -165,6 +166,7 @@ const baseSpec = struct({
     ),
   virtualMachineRef: virtualMachineRef.optional(),
   recoverFrom: recoverFrom.optional(),
+  runState: runState.optional(),
   placement,
   storage: storage.prefault({}),
   checkpoint: checkpointContract.prefault({}),
@@ -258,6 +260,7 @@ const status = struct({
     ),
   primary: side.optional().describe("The replica that runs the VM."),
   guestState: guestState.optional(),
+  power: powerStatus.optional(),
   standby: side
     .extend({
       lagMs: measurement()

@@ -16,6 +16,22 @@ export const requestAnnotations = {
   clearFaults: "twinrun.dev/clear-faults",
 } as const;
 
+/** One-time power requests, with the value "true". The desired state is in spec.runState. */
+export const powerAnnotations = {
+  restart: "twinrun.dev/restart",
+  reset: "twinrun.dev/reset",
+  /** Resumes a VM that was paused through KubeVirt. */
+  resume: "twinrun.dev/resume",
+  /** Ends the grace period of the current stop or restart. */
+  forceStop: "twinrun.dev/force-stop",
+} as const;
+
+/** ProtectedVM annotation: why a power request was refused. Clients remove it with their next request. */
+export const POWER_ERROR_ANNOTATION = "twinrun.dev/power-error";
+
+/** Annotations of an adopted VirtualMachine while the VM runs: its node, and its VMI as NAMESPACE/NAME. */
+export const locationAnnotations = { node: "twinrun.dev/primary-node", instance: "twinrun.dev/primary-vmi" } as const;
+
 /** Persistent ProtectedVM annotation: the request of the last applied override. */
 export const LAST_OVERRIDE_ANNOTATION = "twinrun.dev/last-override";
 

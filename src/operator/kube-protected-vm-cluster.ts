@@ -42,6 +42,7 @@ import { FINALIZER } from "../cluster/core/sides/protected-vm-deletion.ts";
 import { newGuestName } from "../cluster/core/objects/vm-identity.ts";
 import { chooseGuestName } from "../cluster/core/guest/guest-choice.ts";
 import { takeOverFields } from "../platform/kube/field-ownership.ts";
+import { commandInstance, thawInstance } from "./instance-commands.ts";
 
 /** A referenced Secret or ConfigMap cannot be copied. */
 export class SourceMissing extends Failure<{ readonly code: "SourceMissing" }> {}
@@ -280,7 +281,9 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       case "deleteObject":
         return this.#delete(action, observed);
       case "thawInstance":
-        return this.#thaw(action.name);
+        return ignore("NotFound", thawInstance(this.#options.cluster, action.name));
+      case "commandInstance":
+        return commandInstance(this.#options.cluster, action, protectedVm, (event) => this.record(protectedVm, event));
       case "deleteCopies":
         return this.#deleteCopies(action.guest);
       case "deleteRecord":
@@ -306,12 +309,6 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   ): Promise<void> {
     const patch = { metadata: { annotations } };
     await ignore("NotFound", this.#options.cluster.patch({ kind: cachedKinds.protectedVm, namespace, name }, patch));
-  }
-
-  /** If the VMI is gone, the guest is thawed on its other side once it resumes there. */
-  async #thaw(name: ObjectName): Promise<void> {
-    const kind = { ...cachedKinds.vmi, apiVersion: "subresources.kubevirt.io/v1" };
-    await ignore("NotFound", this.#options.cluster.putSubresource({ kind, ...name }, "unfreeze", {}));
   }
 
   async #deleteRecord(

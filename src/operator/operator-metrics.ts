@@ -10,6 +10,7 @@ import { findNodeBlocker, type NodeBlocker, isNodeReady } from "../cluster/core/
 import { listLatestReports, type PairLike, summarizePair } from "../cluster/core/objects/pair-summary.ts";
 import { findReportedMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
 import { type Gauge, MetricsRegistry } from "../platform/telemetry/metrics.ts";
+import { isOffOnPurpose } from "../cluster/core/power/power-view.ts";
 
 type ProtectedVmView = {
   readonly metadata: { readonly namespace?: string | undefined; readonly name: string };
@@ -238,9 +239,12 @@ const isPrimaryUnreachable = (status: ProtectedVmStatus, nodes: readonly Cluster
   findReason(status) === "NotReported" &&
   !isNodeReady(nodes.find(({ metadata }) => metadata.name === status.primary?.node));
 
-/** A guest that was never started has no term yet, and one that shut itself down is to stay so. */
+/** A guest that was never started has no term yet, and one that was stopped is to stay so. */
 function shouldRun(status: ProtectedVmStatus, pair: PairLike): boolean {
-  const hasEnded = status.primary === undefined && listLatestReports(pair).some(({ role }) => role === "ended");
+  const hasEnded = isOffOnPurpose(
+    status,
+    listLatestReports(pair).some(({ role }) => role === "ended"),
+  );
   return status.term !== undefined && !hasEnded && findReason(status) !== "Deleting";
 }
 

@@ -192,6 +192,8 @@ export function describe(action: Action): Description {
       return { action: "delete", object: `${action.kind} ${formatName(action.name)} (${action.reason})` };
     case "thawInstance":
       return { action: "thaw", object: `VirtualMachineInstance ${formatName(action.name)}` };
+    case "commandInstance":
+      return { action: action.verb, object: `VirtualMachineInstance ${formatName(action.name)}` };
     case "copyReference":
       return { action: "copy", object: `${action.kind} ${action.source.name} to ${formatName(action.target)}` };
     case "applyPair":

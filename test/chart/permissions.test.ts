@@ -232,6 +232,7 @@ async function waitForPolicies(): Promise<void> {
       "guest-migrations",
       "guest-snapshots",
       "guest-starts",
+      "guest-stops",
       "machine-deletion",
       "one-protection",
       "guest-records",

@@ -17,6 +17,7 @@ import { SimulatedVault } from "./vault.ts";
 import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignment.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isPairPending, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
+import type { PowerRequest } from "../../src/replication/core/assignment.ts";
 
 type Record = {
   term: number;
@@ -38,6 +39,8 @@ type Side = {
   state: string;
   hasGuest: boolean;
   ended: boolean;
+  /** The power state that the agent has applied. */
+  power?: PowerRequest | undefined;
   wanted: string | undefined;
   takeover: Json | undefined;
   report: string;
@@ -95,7 +98,10 @@ export class SimulatedAgents {
       this.#moveRecord(pair);
       this.#override(pair);
       for (const { node } of pair.spec.sides) {
+        this.#completeShutdown(pair, node);
         this.#wake(pair, node);
+      }
+      for (const { node } of pair.spec.sides) {
         this.#runSide(pair, node);
       }
     }
@@ -200,7 +206,13 @@ export class SimulatedAgents {
 
   #wake(pair: GuestPair, node: string): void {
     const side = this.#sideOf(pair, node);
-    if (pair.metadata.annotations?.[requestAnnotations.start] === "true" && side.role === "ended") {
+    if (this.#cluster.isOff(node) || this.#stopped.has(node)) {
+      return;
+    }
+    const before = side.power?.cycle ?? 0;
+    side.power = this.migrators.outdated.has(node) ? undefined : assign(pair, node).assignment.power;
+    const isRequested = pair.metadata.annotations?.[requestAnnotations.start] === "true";
+    if ((isRequested || (side.power?.cycle ?? 0) !== before) && side.role === "ended") {
       Object.assign(side, { ended: false, hasGuest: false, role: "starting", state: "starting" });
       Object.assign(this.#records.get(pair.spec.guest) ?? {}, { isInSync: false, syncSeconds: 0 });
       this.#kill(pair, node);
@@ -234,12 +246,14 @@ export class SimulatedAgents {
       return;
     }
     if (this.#cluster.isOff(node)) {
-      Object.assign(side, { role: "starting", state: "starting", hasGuest: false, watch: [] });
+      Object.assign(side, { role: "starting", state: "starting", hasGuest: false, ended: false, watch: [] });
       return;
     }
     this.#watchPeer(pair, node, side);
     const record = this.#records.get(pair.spec.guest);
-    if ((this.migrators.report(pair, node)?.phase ?? "Moved") !== "Moved") {
+    if (side.power?.state === "Off") {
+      this.#powerOff(pair, node, side);
+    } else if ((this.migrators.report(pair, node)?.phase ?? "Moved") !== "Moved") {
       const wanted = this.migrators.wantsTarget(pair, node) ? "standby" : undefined;
       Object.assign(side, { role: "starting", state: "migrating", wanted });
     } else if (record === undefined) {
@@ -250,6 +264,29 @@ export class SimulatedAgents {
       this.#runStandby(pair, { node, side, record });
     }
     this.#report(pair, node, side);
+  }
+
+  #powerOff(pair: GuestPair, node: string, side: Side): void {
+    if (side.hasGuest && !side.ended) {
+      this.#cluster.log(node, "powers the guest off");
+    }
+    Object.assign(side, { role: "ended", state: "ended", ended: true, hasGuest: false, wanted: undefined });
+    Object.assign(this.#records.get(pair.spec.guest) ?? {}, { isInSync: false, syncSeconds: 0 });
+    this.#kill(pair, node);
+  }
+
+  #completeShutdown(pair: GuestPair, node: string): void {
+    const side = this.#sideOf(pair, node);
+    const isGone = !this.#cluster.isOff(node) && this.#findQemu(pair, node) === undefined;
+    if (side.power?.state === "ShuttingDown" && side.hasGuest && !side.ended && isGone) {
+      side.ended = true;
+      this.#cluster.log(node, "sees the guest shut down");
+    }
+  }
+
+  #reportPower(pair: GuestPair, node: string, { power, role }: Side): Json {
+    const isPaused = role === "primary" && readText(this.#findQemu(pair, node)?.vmi.status, "guest") === "paused";
+    return { power, guestState: isPaused ? "Paused" : undefined };
   }
 
   #watchPeer(pair: GuestPair, node: string, side: Side): void {
@@ -467,6 +504,7 @@ export class SimulatedAgents {
       faults: side.faults,
       liveProtection: this.migrators.report(pair, node),
       ...this.#listHardware(node),
+      ...this.#reportPower(pair, node, side),
       ...this.#sendPoints(pair, node, { side, record }),
       conditions: this.#listConditions(pair, node, record),
     };

@@ -8,7 +8,7 @@
 import { type DrPolicy, type DrPolicyStatus, parseDrPolicy } from "../../src/api/dr-policy.ts";
 import { type GuestPair, parseGuestPair } from "../../src/api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../../src/api/protected-vm.ts";
-import { REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
+import { POWER_ERROR_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../../src/api/split-site-pair.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../src/api/vmi-contract.ts";
 import type { ClusterObject, ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
@@ -42,6 +42,7 @@ import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts
 import { isCreatedFor } from "../../src/cluster/core/objects/vm-identity.ts";
 import { chooseGuestName } from "../../src/cluster/core/guest/guest-choice.ts";
 import { type GuestNotes, NOTES_ANNOTATION, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
+import { changesOnlyLocation, formatPower, runInstanceCommand, runStateChanges } from "./power.ts";
 
 export class RefusedBySimulation extends Error {}
 
@@ -85,6 +86,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   doClaimsLinger = false;
   /** Time for which a deleted VMI's QEMU keeps running; see terminationGracePeriodSeconds. */
   graceSeconds = 0;
+  /** The chart's policy guest-stops.yaml is installed. */
+  hasStopPolicy = true;
   /** The engines' port range. */
   ports = { low: 7_100, high: 8_099 };
   /** Unusable credentials, by DRPolicy. */
@@ -490,7 +493,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     this.lastAction = [description.action, description.object ?? "", this.#detail(action)].join(" ").trim();
     if (this.#changesOnlyLaunchers(action)) {
       this.lastAction += " with new launcher pods";
-    } else if (description.action !== "readFilledBytes") {
+    } else if (description.action !== "readFilledBytes" && !changesOnlyLocation(action)) {
       this.log("operator", this.lastAction);
     }
     switch (action.tag) {
@@ -527,6 +530,14 @@ export class SimulatedCluster implements ProtectedVmCluster {
         return;
       case "clearRequest":
         this.annotate(protectedVm.metadata.name, action.annotation, undefined);
+        this.annotate(
+          protectedVm.metadata.name,
+          POWER_ERROR_ANNOTATION,
+          action.resultAnnotations?.[POWER_ERROR_ANNOTATION],
+        );
+        return;
+      case "commandInstance":
+        runInstanceCommand(this, action, protectedVm.metadata.name);
         return;
       case "forgetReports":
         this.#forgetReports(guest, action.nodes);
@@ -563,7 +574,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         mib === undefined ? [] : [`${node}:${mib}`],
       );
       const carries = declared.length === 0 ? "" : ` carries ${declared.join(",")}`;
-      return `${places} roles ${roles.term}:${roles.primary}${intent === "Release" ? " Release" : ""}${links}${carries}${formatMigrationSpec(action.pair.spec)}`;
+      return `${places} roles ${roles.term}:${roles.primary}${intent === "Release" ? " Release" : ""}${formatPower(action.pair)}${links}${carries}${formatMigrationSpec(action.pair.spec)}`;
     }
     if (action.tag === "createObject") {
       const shape = action.object.metadata.annotations?.["twinrun.dev/started-as"];
@@ -676,7 +687,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   #startMachine(machine: Stored): void {
     const strategy = readText(machine.spec, "runStrategy");
-    if (["Once", "Always"].includes(strategy ?? "")) {
+    if (runStateChanges(this, machine) || ["Once", "Always"].includes(strategy ?? "")) {
       this.#createInstance(machine, machine.spec);
     }
     if (this.machineStatus !== "stale") {

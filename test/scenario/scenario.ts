@@ -68,6 +68,9 @@
  *   spoil NAME                                   somebody edits the GuestPair
  *   unmark KIND NAMESPACE/NAME-PREFIX            somebody takes away what the operator finds an object by
  *   refuse KIND WORDS..., allow KIND, refuse-handover NODE WORDS..., allow-handover NODE
+ *   virtctl start|stop|restart NAME [force]      writes what KubeVirt's API writes
+ *   no-stop-policy                               KubeVirt may delete the VMI of a replica
+ *   location NAME                                prints where the VM runs according to its VirtualMachine
  *   crash-always                                 from here on the operator dies after every single action
  *   wait SECONDS
  *   objects                                      prints what there is
@@ -103,6 +106,7 @@ import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { SimulatedAgents } from "./agents.ts";
 import { LOCAL_ANNOTATION, nameOf, SimulatedCluster, SYSTEM } from "./cluster.ts";
 import type { VaultState } from "./vault.ts";
+import { listPowerCommands } from "./power.ts";
 
 class SimulatedCrash extends Error {}
 
@@ -515,6 +519,7 @@ export class OperatorScenario {
       shutdown: ([node = ""]) => {
         this.#agents.end(node);
       },
+      ...listPowerCommands(this.#cluster, NAMESPACE),
       spoil: ([name = ""]) => {
         this.#tamperWithPair(name);
       },

@@ -108,6 +108,7 @@ export function planPair(
       failover,
       tracker: "auto",
       isReleasing: spec.intent === "Release",
+      ...encodePower(spec),
       ...encodeQuorums(spec),
       uplinks: own.uplinks,
       ...encodeCapacity(own, peer),
@@ -129,6 +130,9 @@ export function planPair(
     },
   };
 }
+
+const encodePower = ({ power }: GuestPair["spec"]): Pick<GuestAssignment, "power"> =>
+  power === undefined ? {} : { power: { state: power.state, cycle: power.cycle } };
 
 const readLauncherPods = (notes: GuestNotes | undefined, node: string): GuestAssignment["launcherPods"] =>
   notes?.launcherPods && (notes.launcherPods[node] ?? []);

@@ -30,6 +30,8 @@ export type SideView = {
   readonly observedGeneration: number;
   /** The supervisor's state, which is reported as the side's state while no engine reports. */
   readonly supervision: string;
+  readonly power?: SideStatus["power"];
+  readonly endedIn?: Pick<EngineReport, "term" | "primaryNode"> | undefined;
   readonly wantedShape: GuestShape | null;
   readonly trouble: string | null;
   /** The names of all disks, in the order of the assignment. */
@@ -82,6 +84,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     protocol: PROTOCOL_VERSION,
     reportedAt: now,
     ...planRole(view, before),
+    ...omitUndefined({ power: view.power }),
     ...(wantedShape === null ? {} : { wantedShape }),
     ...planError(view),
     ...planStats(view),
@@ -152,7 +155,8 @@ function encodeVerification(report: VerificationReport | undefined): SideStatus[
 
 type RolePart = Pick<SideStatus, "role" | "state" | "guestState" | "term" | "epoch" | "primaryNode" | "outputMode">;
 
-function planRole({ report, supervision }: SideView, before: SideStatus | undefined): RolePart {
+function planRole(view: SideView, before: SideStatus | undefined): RolePart {
+  const { report, supervision } = view;
   if (report !== null && supervision === "running") {
     const { role, state, guestState, epoch, outputMode } = report;
     // A new engine knows neither before it has read the record; what is known is not forgotten.
@@ -167,7 +171,15 @@ function planRole({ report, supervision }: SideView, before: SideStatus | undefi
       ...omitUndefined({ guestState, primaryNode }),
     };
   }
-  return { ...planUnreported(supervision, before), ...planKnown(before) };
+  return planWithoutEngine(view, before);
+}
+
+/** A VM stays stopped while its agent restarts. It may have changed its owner just before it ended, without a report. */
+function planWithoutEngine({ supervision, power, endedIn }: SideView, before: SideStatus | undefined): RolePart {
+  const staysOff = power?.state === "Off" && before?.role === "ended" && supervision !== "running";
+  const known = planKnown(before);
+  const latest = endedIn !== undefined && endedIn.term > known.term ? endedIn : {};
+  return { ...planUnreported(staysOff ? "ended" : supervision, before), ...known, ...latest };
 }
 
 /** While no engine reports, what the last engine knew of the record is kept. */
@@ -396,7 +408,7 @@ function encodeActionable(side: SideStatus): string {
     [lastTakeover?.at, takeoversCount, conditions, links, disks, faults, quorums, side.override?.at],
     side.traffic?.heldToMiBPerSecond !== undefined,
     verificationKey(side),
-    side.guestState,
+    [side.guestState, side.power?.state, side.power?.cycle],
     side.tracking,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),
     courierKey(side),

@@ -44,6 +44,8 @@ export interface GuestLauncher {
   start(assignment: GuestAssignment, as: GuestShape, wait: LaunchWait): Promise<LaunchedGuest>;
   /** Resolves when every QEMU that was returned for this guest is gone. */
   kill(guest: string): Promise<void>;
+  /** Kills the QEMUs that were started for this guest by others, and that no engine has requested. */
+  killUnclaimed?(assignment: GuestAssignment): Promise<void>;
   onDied: (guest: string, pid: number) => void;
   /** Stops watching; kills nothing. */
   close(): void;

@@ -171,6 +171,13 @@ export class GuestSupply {
     });
   }
 
+  /** A QEMU that never ran ignores the power button, so its pod would stay for the whole grace period. */
+  killUnclaimed(): Promise<void> {
+    return this.#enqueue(async () => {
+      await this.#options.launcher.killUnclaimed?.(this.#options.assignment());
+    });
+  }
+
   /** Kills QEMU to simulate a fault, to which the engine reacts. Returns false if there is no QEMU. */
   fail(): boolean {
     const { found } = this;

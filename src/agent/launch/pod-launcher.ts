@@ -181,6 +181,13 @@ export class PodLauncher implements GuestLauncher {
     removeStateFile(this.#statePath(guest));
   }
 
+  async killUnclaimed({ guest, qemu: origin, launcherPods: uids }: GuestAssignment): Promise<void> {
+    const qemus = origin.tag === "pod" ? await this.#listQemus(guest, { namespace: origin.namespace, uids }) : [];
+    for (const { identity } of qemus.filter((qemu) => mayHaveRun(qemu.identity))) {
+      await this.#kill(guest, identity);
+    }
+  }
+
   close(): void {
     clearInterval(this.#pollTimer);
   }

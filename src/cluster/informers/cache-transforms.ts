@@ -54,11 +54,21 @@ export function stripApplyMetadata<T extends KubeObject>(object: T): T {
 /** Drops most of the status, which KubeVirt updates often. */
 export function trimVirtualMachine(object: RawObject): VirtualMachine {
   const { apiVersion, kind, metadata, spec } = stripApplyMetadata(object);
-  const { desiredGeneration, runStrategy, conditions = [] } = (object as VirtualMachine).status ?? {};
+  const {
+    desiredGeneration,
+    runStrategy,
+    stateChangeRequests,
+    conditions = [],
+  } = (object as VirtualMachine).status ?? {};
   const trimmed = conditions
     .filter(({ type }) => type === "RestartRequired" || type === "Failure")
     .map(({ type, status, message }) => (type === "Failure" ? { type, status, message } : { type, status }));
-  const status: Trimmed<VirtualMachine>["status"] = { desiredGeneration, runStrategy, conditions: trimmed };
+  const status: Trimmed<VirtualMachine>["status"] = {
+    desiredGeneration,
+    runStrategy,
+    stateChangeRequests,
+    conditions: trimmed,
+  };
   return { apiVersion, kind, metadata, spec, status };
 }
 
@@ -128,6 +138,7 @@ const trimVmiSpec = (spec: Json | undefined): Json => ({
   networks: readObjects(spec, "networks"),
   volumes: readObjects(spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined),
   tolerations: readObjects(spec, "tolerations"),
+  terminationGracePeriodSeconds: spec?.["terminationGracePeriodSeconds"],
 });
 
 function trimInterface(given: Json): readonly AllFields<VmiInterface>[] {

@@ -15,7 +15,12 @@ import { planDrainCancelled } from "../../cluster/core/sides/cancelled-drain.ts"
 import { planMetadataRepair } from "../../cluster/core/sides/object-labels.ts";
 import { findMisplacement } from "../../cluster/core/pair/misplacement.ts";
 import { noWork, planWork, type WorkPlan } from "../../cluster/core/pair/planned-work.ts";
-import { type PlannedSwitchover, planRoles } from "../../cluster/core/pair/pair-roles.ts";
+import {
+  type PlannedSwitchover,
+  planRoles,
+  refuseRoleRequests,
+  type RolePlan,
+} from "../../cluster/core/pair/pair-roles.ts";
 import { encodePair, isApplied, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import {
   isCurrentStandbyInSync,
@@ -49,6 +54,11 @@ import {
   findIsolatedSide,
   findMissingNode,
 } from "./side-replacement.ts";
+import { planVmUpkeep } from "../../cluster/core/power/adopted-vm.ts";
+import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.ts";
+import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
+import { findStopHold } from "./stop-holds.ts";
+import { isSameJson } from "../../lib/json-merge.ts";
 
 export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const teardown = planPairTeardown(context, view);
@@ -68,8 +78,54 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
 /** With `handBackTo` the pair is kept only until the guest runs on that node. */
 export function planSteadyState(context: GuestContext, view: PairView, handBackTo?: string): PartialPlan {
   const { observed } = context;
-  const { work, replacement, switchover, move } = handBackTo === undefined ? planMoves(context, view) : noMoves;
-  const rolePlan = planRoles(observed, view, { handBackTo, switchover });
+  const { power, isStopping, status, ...own } = planPower(observed, view, { hold: findStopHold(context, view) });
+  const { actions, findings, events } = planReplicas(context, view, { handBackTo, power, isStopping });
+  // The requests come right after the pair, because a quota may refuse a later action.
+  const afterPair = actions.findIndex(({ tag }) => tag === "applyPair") + 1;
+  return {
+    actions: [...actions.toSpliced(afterPair, 0, ...own.actions), ...planVmUpkeep(observed, view, actions)],
+    findings: { ...findings, waitsFor: findings.waitsFor ?? own.waitsFor, power: status },
+    events: [...own.events, ...events],
+  };
+}
+
+/** A VM whose source has become unusable can still be stopped, paused and reset. */
+export function planPowerOnly(
+  observed: Observed,
+  view: PairView,
+  stalled: NonNullable<Findings["stalled"]>,
+): PartialPlan {
+  const { power, status, actions, events } = planPower(observed, view, { startBlocker: stalled.message });
+  const {
+    apiVersion,
+    kind,
+    metadata: { name, namespace, labels, annotations },
+    spec,
+  } = view.pair;
+  const pair = { apiVersion, kind, metadata: { name, namespace, labels, annotations }, spec: { ...spec, power } };
+  const update: readonly Action[] = isSameJson(spec.power, power) ? [] : [{ tag: "applyPair", pair }];
+  return { actions: [...update, ...actions], findings: { stalled, power: status }, events };
+}
+
+type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping"> & { readonly handBackTo: string | undefined };
+
+function planRoleChanges(
+  context: GuestContext,
+  view: PairView,
+  { handBackTo, isStopping }: ReplicaGoal,
+): Moves & { readonly rolePlan: RolePlan } {
+  // Without a primary nothing moves, but a node's maintenance still needs to know that.
+  const mayMove = handBackTo === undefined && (!isStopping || view.primary === undefined);
+  const moves = mayMove ? planMoves(context, view) : noMoves;
+  const rolePlan = isStopping
+    ? refuseRoleRequests(context.observed, view)
+    : planRoles(context.observed, view, { handBackTo, switchover: moves.switchover });
+  return { ...moves, rolePlan };
+}
+
+function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal): PartialPlan {
+  const { observed } = context;
+  const { work, replacement, move, rolePlan } = planRoleChanges(context, view, goal);
   const renewal = planRenewal(work);
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
@@ -79,10 +135,13 @@ export function planSteadyState(context: GuestContext, view: PairView, handBackT
     intent: "Protect",
     replacement,
     moved: move.moved,
+    power: goal.power,
     work,
     claims,
   });
-  const sides = retained.filter(({ node }) => node !== move.retiredNode).map((side) => planSide(context, view, side));
+  const sides = retained
+    .filter(({ node }) => node !== move.retiredNode)
+    .map((side) => planSide(context, view, side, goal));
   const error = sides.find((side) => side.problem !== undefined)?.problem;
   const missing = (): Findings["stalled"] =>
     isSwitchingOver(view)
@@ -117,10 +176,18 @@ export function planSteadyState(context: GuestContext, view: PairView, handBackT
   };
 }
 
-function planSide(context: GuestContext, view: PairView, side: PairSide): SidePlan {
+function planSide(context: GuestContext, view: PairView, side: PairSide, { isStopping }: ReplicaGoal): SidePlan {
   const { observed, source, identity } = context;
   const unmanagedVmi = side.isVirtualMachine ? findUnmanagedVmi(observed, source, identity.guest) : undefined;
-  return unmanagedVmi === undefined ? planSideInstance(context, view, side) : planRestart(context, view, unmanagedVmi);
+  if (unmanagedVmi !== undefined) {
+    return planRestart(context, view, unmanagedVmi);
+  }
+  if (!isStopping) {
+    return planSideInstance(context, view, side);
+  }
+  // Halted agrees with a stop, so it is left to whoever wrote it.
+  const needsAdoption = side.isVirtualMachine && readRunStrategy(source.virtualMachine?.spec) !== "Halted";
+  return { actions: needsAdoption ? planAdoption(context, view) : [] };
 }
 
 /**

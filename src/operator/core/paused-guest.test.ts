@@ -16,7 +16,7 @@ test.each<{ guestState: GuestState | undefined; message: Names }>([
   { guestState: undefined, message: ["node-a", "node-b"] },
   {
     guestState: "Paused",
-    message: ["node-a", "virtctl unpause vmi", "node-b"],
+    message: ["node-a", "kubectl twinrun resume", "node-b"],
   },
   { guestState: "Asleep", message: ["node-a", "node-b"] },
 ])("[paused-status] a guest stays protected while it is not executing: $guestState", ({ guestState, message }) => {

@@ -14,6 +14,8 @@ export type Findings = {
   readonly waitsFor?: string | undefined;
   /** The waiting ends after this time, even if nothing else happens. */
   readonly settlesInMs?: number | undefined;
+  /** An intended stop, or the start after it. */
+  readonly power?: ProtectedVmStatus["power"];
   /** Message about a switchover in progress. */
   readonly moving?: string | undefined;
   /** Planned work on this guest that waits for its turn. */

@@ -71,7 +71,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     guest,
     ...omitUndefined({ quorum }),
     ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
-    ...omitUndefined({ group: groupStatus }),
+    ...omitUndefined({ group: groupStatus, power: findings.power }),
     ...encodeInventory(observed, findPrimaryVmi(view)),
     ...encodeLiveProtection(observed, findings),
     ...encodeRecovery(observed, findings),
@@ -300,7 +300,7 @@ export function planStatusEvents(
     ...listHardwareEvents(previous?.hardwareFaults, status.hardwareFaults),
     ...listLiveEvents(previous?.liveProtection, status.liveProtection),
     ...listSideEvents(previous, status, protectedVm.spec.mode),
-    ...listReadyEvents(findStatusCondition(previous, "Ready"), findStatusCondition(status, "Ready")),
+    ...listAvailabilityEvents(previous, status),
     ...listStalledEvents(findStatusCondition(previous, "Stalled"), findStatusCondition(status, "Stalled")),
     ...listRecoveryEvents(
       findStatusCondition(previous, "RecoveryPointFresh"),
@@ -311,6 +311,16 @@ export function planStatusEvents(
 
 const findStatusCondition = (status: ProtectedVmStatus | undefined, type: string): Condition | undefined =>
   status?.conditions?.find((condition) => condition.type === type);
+
+/** An intended stop is no cause for a warning, and neither is the time alone just after the start. */
+function listAvailabilityEvents(
+  previous: ProtectedVmStatus | undefined,
+  status: ProtectedVmStatus,
+): readonly PlannedEvent[] {
+  const ready = findStatusCondition(status, "Ready");
+  const before = previous?.power === undefined ? findStatusCondition(previous, "Ready") : undefined;
+  return status.power === undefined ? listReadyEvents(before, ready) : [];
+}
 
 function listReadyEvents(before: Condition | undefined, now: Condition | undefined): readonly PlannedEvent[] {
   const reason = now?.reason as ReadyReason | undefined;

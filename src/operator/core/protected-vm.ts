@@ -48,7 +48,8 @@ import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts
 import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
-import { planPaired, planSteadyState } from "./pair-reconciliation.ts";
+import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
+import { planDeletedVmInstance } from "../../cluster/core/power/kubevirt-requests.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
@@ -110,7 +111,7 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
   if (choice.tag === "stalled") {
-    const plan = planStalled(observed, identity, { reason: choice.reason, message: choice.message });
+    const plan = planStalled(observed, identity, view, { reason: choice.reason, message: choice.message });
     return buildPlanWithFailback(observed, { ...plan, findings: { ...base, ...plan.findings } }, failback);
   }
   const context = contextOf(choice.source);
@@ -123,10 +124,14 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
 function planStalled(
   observed: Observed,
   identity: GuestIdentity,
+  view: PairView | undefined,
   stalled: NonNullable<Findings["stalled"]>,
 ): PartialPlan {
+  if (view !== undefined) {
+    return planPowerOnly(observed, view, stalled);
+  }
   const known = findAnySource(observed);
-  return stalled.reason === "NotProtectable" && observed.pair === undefined && known.tag === "found"
+  return stalled.reason === "NotProtectable" && known.tag === "found"
     ? planUnprotectable({ observed, source: known.source, identity }, stalled)
     : { actions: [], findings: { stalled }, events: [] };
 }
@@ -188,7 +193,7 @@ function buildPlan(
   const status = planStatus(observed, findings, recovery);
   const clear = planClear(observed, findings.faults);
   return {
-    actions: limitActions([...clear.actions, ...actions]),
+    actions: limitActions([...clear.actions, ...actions, ...planDeletedVmInstance(observed)]),
     status,
     events: [...clear.events, ...events],
     changes: planStatusEvents(observed, status),
@@ -200,7 +205,8 @@ const minDelay = (left: number | undefined, right: number | undefined): number |
   left === undefined || right === undefined ? (left ?? right) : Math.min(left, right);
 
 function decideRecheck({ settlesInMs, ...findings }: Findings): number | undefined {
-  return settlesInMs ?? decideUsualRecheck(findings);
+  const isPowerChanging = findings.power !== undefined && findings.power.phase !== "Stopped";
+  return settlesInMs ?? (isPowerChanging ? RECHECK_MS : decideUsualRecheck(findings));
 }
 
 function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | undefined {
@@ -224,9 +230,10 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
 function handBackFindings(
   message: string,
   view: PairView,
-  { stalled, waitsFor }: PartialPlan["findings"],
-): Pick<Findings, "stalled" | "deleting"> {
+  { stalled, waitsFor, power }: PartialPlan["findings"],
+): Pick<Findings, "stalled" | "deleting" | "power"> {
   return {
+    power,
     stalled,
     deleting: waitsFor === undefined || view.hasShutDown ? message : `${message} (waiting for ${waitsFor})`,
   };

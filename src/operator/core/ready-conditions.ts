@@ -7,6 +7,7 @@ import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "./plan-findings.ts";
+import { findRunningSide } from "../../cluster/core/power/power-view.ts";
 
 /** The VM has run before, but the operator has no GuestPair whose reports it can use. */
 const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [
@@ -36,7 +37,7 @@ export function decideState(
     view === undefined && WITHOUT_REPORTS.includes(stalled?.reason)
       ? "no agent reports on the VM; see the condition Stalled"
       : stale;
-  return { ready, running: decideRunning({ view, ready, unreported, isElsewhere }) };
+  return { ready, running: decideRunning({ view, ready, unreported, isElsewhere, power: findings.power }) };
 }
 
 const discardIfStale = (ready: Verdict<ReadyReason>, stale: string | undefined): Verdict<ReadyReason> =>
@@ -67,13 +68,24 @@ function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict
   if (deleting !== undefined) {
     return { status: "False", reason: "Deleting", message: deleting };
   }
-  if (view?.hasShutDown === true) {
-    const message = "the VM shut itself down; to start it again annotate the ProtectedVM with twinrun.dev/start=true";
+  const message = explainStop(findings);
+  if (message !== undefined) {
     return { status: "False", reason: "NotRunning", message };
   }
   return view?.primary === undefined
     ? decideUnready(findings)
     : decideReadyOf({ ...view, mode }, view.primary, findings);
+}
+
+/** Undefined while the guest runs, as it does during its shutdown. */
+function explainStop({ view, power, waitsFor }: Findings): string | undefined {
+  if (view === undefined || findRunningSide(view) !== undefined) {
+    return undefined;
+  }
+  if (power !== undefined) {
+    return waitsFor === undefined ? power.message : `${power.message}; waiting for ${waitsFor}`;
+  }
+  return view.hasShutDown ? "the VM has shut down; to start it: kubectl twinrun start" : undefined;
 }
 
 /** Decides Ready when no side reports being the primary. */
@@ -134,10 +146,10 @@ function formatBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
 }
 
 /** Formats where the guest runs and, if it is paused, how to resume it. */
-function formatLocation({ node, vmiName, report }: PairSide): string {
+function formatLocation({ node, report }: PairSide): string {
   switch (report?.guestState) {
     case "Paused":
-      return `the VM is paused on ${node} (virtctl unpause vmi ${vmiName.name} -n ${vmiName.namespace})`;
+      return `the VM is paused on ${node} (kubectl twinrun resume)`;
     case "Asleep":
       return `the VM is suspended on ${node}, until a key or its clock wakes it`;
     case undefined:
@@ -204,6 +216,12 @@ export function decideReconciling(findings: Findings, ready: ReadyReason): Verdi
   }
   if (isPausedForFailback(findings.recovery?.return)) {
     return { status: "False", reason: "Settled", message: "the VM is not to run here any more" };
+  }
+  if (findings.power !== undefined) {
+    const { phase, message } = findings.power;
+    return phase === "Stopped"
+      ? { status: "False", reason: "Settled", message }
+      : { status: "True", reason: phase, message };
   }
   if (moving !== undefined) {
     return { status: "True", reason: "ChangingSides", message: moving };

@@ -3,6 +3,8 @@ import type { ProtectedVmReason, ReadyReason } from "../../api/conditions.ts";
 import { isCold, type PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
+import type { PowerStatus } from "../../api/power.ts";
+import { findOwnerSide, findRunningSide, isSideDown } from "../../cluster/core/power/power-view.ts";
 
 type Running = Verdict<ProtectedVmReason["Running"]>;
 
@@ -13,6 +15,7 @@ type RunningInput = {
   readonly unreported: string | undefined;
   /** Another site has taken the VM over. */
   readonly isElsewhere: boolean;
+  readonly power?: PowerStatus | undefined;
 };
 
 const unknown = (message: string): Running => ({ status: "Unknown", reason: "NotReported", message });
@@ -24,7 +27,18 @@ const UNMANAGED: Running = {
   message: "the VM does not run under Twinrun; see the condition Ready",
 };
 
-export function decideRunning({ view, ready, unreported, isElsewhere }: RunningInput): Running {
+export const decideRunning = (input: RunningInput): Running => decideIntended(input) ?? decideObserved(input);
+
+/** A VM is not down between an intended stop and the end of its start. */
+function decideIntended({ view, power }: RunningInput): Running | undefined {
+  if (view === undefined || power === undefined || findRunningSide(view) !== undefined) {
+    return undefined;
+  }
+  const isUnconfirmed = power.phase === "Stopping" && !view.hasShutDown && isSideDown(findOwnerSide(view));
+  return isUnconfirmed ? unknown(power.message) : { status: "False", reason: "Stopped", message: power.message };
+}
+
+function decideObserved({ view, ready, unreported, isElsewhere }: RunningInput): Running {
   if (isElsewhere || view?.hasShutDown === true) {
     return { status: "False", reason: "Stopped", message: ready.message };
   }

@@ -23,6 +23,7 @@
  *   agent  -> moveQuorum           make the other quorum active; an error is reported if that fails
  *   agent  -> force                a manual override makes this side the owner; the next report has the result
  *   agent  -> health               the node's health, so that the healthier side of a partitioned pair continues
+ *   agent  -> power                the VM is being stopped on request; see PowerRequest
  *   agent  -> release              remove protection: the owner gets permission to run alone, opens its output
  *                                  permanently and exits as released; the other side is unaffected
  *   agent  -> stop                 hand over if that is requested and a standby is in sync, then exit; response: exiting
@@ -104,6 +105,12 @@ export type TrackerMethod = "dirtyLog" | "userfaultfd" | "softDirty" | "comparis
 /** The two quorums of a split site, each with the endpoints of its replicas. */
 export type Quorums = { readonly preferred: readonly Endpoint[]; readonly alternate: readonly Endpoint[] };
 
+/**
+ * `ShuttingDown`: the power button and the termination of QEMU end the guest, instead of causing a failover. `Off`: the
+ * engine ends its guest and exits, and none is started. A side that has ended starts again when `cycle` changes.
+ */
+export type PowerRequest = { readonly state: "Running" | "ShuttingDown" | "Off"; readonly cycle: number };
+
 /** One guest on this node. */
 export type GuestAssignment = {
   readonly guest: string;
@@ -123,6 +130,7 @@ export type GuestAssignment = {
   readonly quorums?: Quorums | undefined;
   /** Protection is being removed; see `release` above. */
   readonly isReleasing?: boolean | undefined;
+  readonly power?: PowerRequest | undefined;
   /** The interfaces through which clients reach the guest; default: the agent's. Not passed to engines. */
   readonly uplinks?: readonly string[] | undefined;
   /** Total capacity of this node's links and of the peer's; undefined if not configured. Not passed to engines. */
@@ -411,6 +419,7 @@ export type AgentMessage =
   | { readonly tag: "switchover"; readonly requestId: string }
   | { readonly tag: "totalsWanted" }
   | { readonly tag: "release" }
+  | { readonly tag: "power"; readonly power: PowerRequest | undefined }
   | { readonly tag: "stop"; readonly handOver: boolean }
   /**
    * Leaves the guest here; the engine exits once the quorum lets it run alone. After an earlier exit, a

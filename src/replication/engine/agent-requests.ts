@@ -92,12 +92,35 @@ export class AgentRequests {
         this.#isReleasing = true;
         this.requestRelease();
         return;
+      case "power":
+        this.#parts.config = { ...this.#parts.config, power: message.power };
+        this.#parts.watch.updateShutdownFilter();
+        this.enforcePowerOff();
+        return;
       case "keepGuest":
         this.#cancelSwitchoverAndRelease();
         return;
       case "stop":
         this.#onStopRequested(message.handOver);
         return;
+    }
+  }
+
+  /** Call repeatedly: a change of owner that the quorum may have granted is completed first, so that the owner's disks are whole. */
+  enforcePowerOff(): void {
+    const { config, machine, side, guest, watch, post } = this.#parts;
+    if (config.power?.state !== "Off" || machine.isOver) {
+      return;
+    }
+    if (stateName(side) === "handingOver") {
+      post({ tag: "stayAsked" });
+    } else if (roleOf(side) !== "primary" || ["coldWaiting", "booting"].includes(stateName(side))) {
+      post({ tag: "stopAsked" });
+    } else {
+      // On SIGTERM QEMU ends its mirrors cleanly, so the final recovery point needs no comparison. The agent kills it later.
+      watch.expectExit();
+      guest?.process.sendSignal("SIGTERM");
+      post({ tag: "guestShutDown" });
     }
   }
 

@@ -197,6 +197,7 @@ export class EngineParts {
 
   #createWatch(): GuestWatch {
     return new GuestWatch({
+      power: () => this.config.power,
       log: this.log,
       problems: this.problems,
       faultReporter: this.#faultReporter,

@@ -24,14 +24,7 @@ import { trimHeap } from "../../platform/memory/heap-trim.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { limitsOf } from "./session/heartbeats.ts";
 import type { AppliedStep } from "./side-machine.ts";
-import {
-  isAwaitingStandby,
-  linkOf,
-  canStandbyTakeOver,
-  roleOf,
-  sessionOf,
-  stateName,
-} from "./guest/side-predicates.ts";
+import { isAwaitingStandby, linkOf, roleOf, sessionOf, stateName } from "./guest/side-predicates.ts";
 import { type EngineOptions, REPORT_MS, EngineParts } from "./engine-parts.ts";
 import { AgentRequests } from "./agent-requests.ts";
 import { GuestLifecycle } from "./guest-lifecycle.ts";
@@ -84,6 +77,7 @@ export class Engine {
         this.#parts.quorum.tick();
         void this.#parts.generations.flush();
         this.#parts.sessions.observe();
+        this.#requests.enforcePowerOff();
         this.#requests.applyPendingChanges();
         this.#parts.verification.tick({
           state: stateName(this.#parts.side),
@@ -225,7 +219,7 @@ export class Engine {
     this.#parts.log.info(transition, `${transition.from} -> ${transition.to} (${event.tag})`);
     this.#parts.options.sendToAgent({ tag: "transition", transition });
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
-    this.#parts.guest?.setButtonOnly(canStandbyTakeOver(this.#parts.side));
+    this.#parts.watch.updateShutdownFilter();
     this.#report();
     if (transition.to === "protected") {
       this.#parts.problems.delete("standby");

@@ -86,7 +86,7 @@ export async function copyDisks(session: TransferSession, options: ExportCopyOpt
   const { vm, side, disks } = options;
   const targets: DiskCopy[] = [];
   try {
-    const stopped = side.isRunning ? undefined : await readStoppedState(session, side);
+    const stopped = side.isRunning ? undefined : await readStoppedState(session, vm, side);
     for (const disk of disks) {
       const target = await prepareCopy(session, options, disk);
       targets.push(target);
@@ -97,7 +97,7 @@ export async function copyDisks(session: TransferSession, options: ExportCopyOpt
     } else {
       const now = await readVm(session, vm.metadata.namespace ?? "", vm.metadata.name);
       const sideNow = decideCurrentSide(now, await tryReadPair(session, now), false);
-      assertNotRestarted(vm.metadata.name, stopped, await readStoppedState(session, sideNow));
+      assertNotRestarted(vm.metadata.name, stopped, await readStoppedState(session, vm, sideNow));
     }
   } finally {
     for (const { pod } of targets) {
@@ -106,9 +106,14 @@ export async function copyDisks(session: TransferSession, options: ExportCopyOpt
   }
 }
 
-async function readStoppedState(session: TransferSession, side: CurrentSide): Promise<StoppedGuestState> {
+async function readStoppedState(
+  session: TransferSession,
+  vm: ProtectedVmView,
+  side: CurrentSide,
+): Promise<StoppedGuestState> {
   const instance = await findObject(session, { kind: kinds.vmi, ...side.vmi });
-  return { side, instance: instance?.metadata.uid };
+  const pair = valueOr(await tryReadPair(session, vm), undefined);
+  return { side, instance: instance?.metadata.uid, cycle: pair?.spec?.power?.cycle };
 }
 
 type DiskCopy = { readonly disk: string; readonly pod: TransferPod; readonly sink: DiskSink };

@@ -39,7 +39,7 @@ export function decideCurrentSide(vm: ProtectedVmView, pair: Known<GuestPairView
   if (primary !== undefined) {
     if (!isLive) {
       const message = `${name} runs on ${primary.node}, and its disk changes while it is read`;
-      throw new CliFailure("Refused", `${message}: shut the VM down from inside, or use --live (see help export)`);
+      throw new CliFailure("Refused", `${message}: stop it (kubectl twinrun stop), or use --live (see help export)`);
     }
     return { ...primary, isRunning: true };
   }
@@ -79,13 +79,17 @@ function findShutDownSide(pair: GuestPairView | undefined): Pick<CurrentSide, "n
   return pair?.spec?.sides?.find(({ node }) => node === owner);
 }
 
-/** The side on which a guest shut down, and the UID of its VMI. Each start creates a new VMI. */
-export type StoppedGuestState = { readonly side: CurrentSide; readonly instance: string | undefined };
+/** The side on which a guest shut down, and the UID of its VMI. Each start creates a new VMI, and begins a new power cycle. */
+export type StoppedGuestState = {
+  readonly side: CurrentSide;
+  readonly instance: string | undefined;
+  readonly cycle?: number | undefined;
+};
 
 /** Throws Refused if a guest that was shut down has run since, even if it has stopped again. */
 export function assertNotRestarted(name: string, before: StoppedGuestState, now: StoppedGuestState): void {
   const isStarted = now.instance !== undefined && now.instance !== before.instance;
-  if (isStarted || now.side.node !== before.side.node) {
+  if (isStarted || (now.cycle ?? 0) !== (before.cycle ?? 0) || now.side.node !== before.side.node) {
     const message = `${name} was started while its disk was read`;
     throw new CliFailure("Refused", `${message}: start the same command again, which reads what differs`);
   }

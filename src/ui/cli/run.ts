@@ -32,6 +32,7 @@ import type { Session } from "./shell/session.ts";
 import type { Terminal } from "./shell/terminal.ts";
 import { CliFailure, type CliFailureCode, usageError } from "../../lib/cli-failure.ts";
 import { runRestore, runSnapshot } from "./commands/run-snapshot.ts";
+import { runPower } from "./commands/run-power.ts";
 
 export type CliContext = {
   readonly terminal: Terminal;
@@ -89,6 +90,12 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   describe: runDescribe,
   protect: runProtect,
   unprotect: runUnprotect,
+  start: (session) => runPower(session, "start"),
+  stop: (session) => runPower(session, "stop"),
+  restart: (session) => runPower(session, "restart"),
+  reset: (session) => runPower(session, "reset"),
+  pause: (session) => runPower(session, "pause"),
+  resume: (session) => runPower(session, "resume"),
   switchover: runSwitchover,
   failover: runFailover,
   resync: runResync,

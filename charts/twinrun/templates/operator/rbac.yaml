@@ -54,7 +54,11 @@ rules:
     resources: [virtualmachines]
     verbs: [get, list, watch, update, patch]
   - apiGroups: [subresources.kubevirt.io]
-    resources: [virtualmachineinstances/unfreeze]
+    resources:
+      - virtualmachineinstances/unfreeze
+      - virtualmachineinstances/pause
+      - virtualmachineinstances/unpause
+      - virtualmachineinstances/reset
     verbs: [update]
   {{- if .Values.screens.enabled }}
   # Proxied to users who may get protectedvms/screen and protectedvms/serial.

@@ -59,7 +59,7 @@ export type PairView = {
   readonly isRedundant: boolean;
   /** The guest has never run on either side. */
   readonly isNew: boolean;
-  /** The guest shut itself down. */
+  /** The guest shut itself down, or was stopped. */
   readonly hasShutDown: boolean;
   /** No side reports running the guest, briefly, during a role change or an engine replacement. */
   readonly isInTransition: boolean;
@@ -90,7 +90,7 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
   const isStandbyTerminating = sides.some(
     (side) => side !== primary && side.vmi !== undefined && isTerminating(side.vmi),
   );
-  const hasShutDown = primary === undefined && reports.some(({ role, term: at }) => role === "ended" && at === term);
+  const hasShutDown = primary === undefined && reports.some((report) => provesShutdown(report, pair, term));
   return {
     pair,
     notes,
@@ -106,6 +106,16 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
     isInTransition:
       primary === undefined && !isNew && !hasShutDown && sides.some((side) => isInTransition(side, observed.nowMs)),
   };
+}
+
+/** A standby that is powered off on request knows nothing about the owner, and a report from before a start is outdated. */
+function provesShutdown(
+  { role, term: at, power, node, primaryNode = node }: PairReport,
+  { spec }: GuestPair,
+  term: number,
+): boolean {
+  const isOutdated = power !== undefined && spec.power !== undefined && power.cycle !== spec.power.cycle;
+  return role === "ended" && at === term && !isOutdated && (power?.state !== "Off" || primaryNode === node);
 }
 
 const reportsInSync = (side: PairSide | undefined): boolean => isTrue(side?.report?.conditions, "InSync");

@@ -153,6 +153,8 @@ export type Action =
     }
   /** Thaws the guest's file systems in this VMI. */
   | { readonly tag: "thawInstance"; readonly name: ObjectName }
+  /** Calls a subresource of KubeVirt. A reset also removes its request, and is skipped if that is gone. */
+  | { readonly tag: "commandInstance"; readonly name: ObjectName; readonly verb: "pause" | "unpause" | "reset" }
   /** Deletes every Secret and ConfigMap that was copied for the guest. */
   | { readonly tag: "deleteCopies"; readonly guest: string }
   /** Deletes the quorum record of a deleted guest. */
@@ -212,6 +214,10 @@ export type EventReason =
   | "FailedOver"
   | "FailoverRefused"
   | "Started"
+  | "Stopping"
+  | "PoweredOff"
+  | "Reset"
+  | "PowerRefused"
   | "OwnerForced"
   | "OverrideRefused"
   | "FaultDetected"

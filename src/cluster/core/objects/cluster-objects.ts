@@ -87,6 +87,9 @@ export type VirtualMachine = ClusterObject & {
     readonly desiredGeneration?: number | undefined;
     /** The strategy that KubeVirt has read last. */
     readonly runStrategy?: string | undefined;
+    /** Pending requests of virtctl. */
+    readonly stateChangeRequests?:
+      readonly { readonly action: string; readonly uid?: string | undefined }[] | undefined;
     /** Only RestartRequired and Failure are kept. */
     readonly conditions?:
       readonly { readonly type: string; readonly status: string; readonly message?: string | undefined }[] | undefined;
@@ -112,7 +115,7 @@ export type VmiInterface = {
 export type Vmi = ObjectHead & {
   /** Set only for a VMI that is not a side of a guest. */
   readonly outline?: InstanceSummary | undefined;
-  /** Only networks, volumes on claims and tolerations are cached, and only for protected guests. */
+  /** Only networks, volumes on claims, tolerations and the grace period are cached, and only for protected guests. */
   readonly spec?: Json | undefined;
   readonly status?: {
     /** Cached only for protected guests, and only with an address that can be probed. */

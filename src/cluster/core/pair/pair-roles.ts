@@ -85,6 +85,21 @@ export function retainRoles(view: PairView): RolePlan {
   return { ...retained, failoverFrom: undefined, isStartRequested: false, message: undefined, actions: [], events: [] };
 }
 
+/** For a VM that is stopped or stopping. A request that stayed would take effect at its next start, perhaps months later. */
+export function refuseRoleRequests({ protectedVm }: Observed, view: PairView): RolePlan {
+  const reasons = [
+    ["forceOwner", "OverrideRefused"],
+    ["switchoverTo", "SwitchoverRefused"],
+    ["failoverFrom", "FailoverRefused"],
+  ] as const;
+  const found = reasons.find(
+    ([request]) => protectedVm.metadata.annotations?.[requestAnnotations[request]] !== undefined,
+  );
+  return found === undefined
+    ? retainRoles(view)
+    : closeRequest(view, found[0], refused(found[1], "the VM is stopped, or being stopped: start it first"));
+}
+
 function withdrawRoles({ pair: { spec }, primary, term }: PairView): Roles {
   const { roles } = spec;
   return primary !== undefined && roles.primary !== primary.node && roles.term > term
@@ -103,11 +118,11 @@ const awaitMove = (view: PairView): RolePlan => ({
 
 /**
  * The request stays until the guest runs and no side is stopped. Otherwise a side that is down now would remain stopped
- * after it recovers.
+ * after it recovers, unless its agent follows the pair's spec.power.
  */
 function planStart(view: PairView): RolePlan {
   const { primary, sides } = view;
-  const isStopped = sides.some(({ report }) => report?.role === "ended");
+  const isStopped = sides.some(({ report }) => report?.role === "ended" && report.power === undefined);
   return primary === undefined || isCold(primary) || isStopped
     ? { ...retainRoles(view), isStartRequested: true, message: "the VM is being restarted" }
     : closeRequest(view, "start", { type: "Normal", reason: "Started", message: `the VM runs on ${primary.node}` });

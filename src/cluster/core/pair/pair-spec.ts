@@ -61,6 +61,7 @@ type PairFields = {
   readonly quorum: PairSpec["quorum"];
   readonly override?: OverrideRequest | undefined;
   readonly settledFor?: string | undefined;
+  readonly power?: PairSpec["power"];
 };
 
 function buildPair({ observed, source, identity }: GuestContext, fields: PairFields): DesiredPair {
@@ -97,7 +98,7 @@ function buildPair({ observed, source, identity }: GuestContext, fields: PairFie
       disks: disks.map(({ name }) => name),
       ...(podDisks.length === 0 ? {} : { podDisks }),
       port: fields.port,
-      ...omitUndefined({ quorum: fields.quorum }),
+      ...omitUndefined({ quorum: fields.quorum, power: fields.power }),
       checkpoint: spec.checkpoint,
       failover: { detectionTimeoutMs: decideDetectionMs(spec) },
       ...encodeRequests(metadata.annotations ?? {}),
@@ -193,6 +194,8 @@ export type PairChange = {
   /** A replica that takes the place of the one on its node. */
   readonly moved?: PairSide | undefined;
   readonly work: WorkPlan;
+  /** Default: unchanged. */
+  readonly power?: PairSpec["power"];
   readonly claims: GuestNotes["claims"];
 };
 
@@ -233,7 +236,15 @@ export function encodePair(context: GuestContext, view: PairView, change: PairCh
     quorum,
     override: rolePlan.override,
     settledFor: work.settledFor,
+    power: decidePairPower(view, change),
   });
+}
+
+/** The override that confirms the restored backup of a stopped VM needs an engine. */
+function decidePairPower({ pair }: PairView, { power = pair.spec.power, rolePlan }: PairChange): PairSpec["power"] {
+  return rolePlan.override !== undefined && power?.state === "Off"
+    ? { state: "Running", cycle: power.cycle + 1 }
+    : power;
 }
 
 function planLauncherNotes(
@@ -327,6 +338,7 @@ export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
     !hasLeftover &&
     hasJson(pair.spec, desired.spec) &&
     isSameJson(pair.spec.recovery, desired.spec.recovery) && // A limit or the entire section may be removed.
+    isSameJson(pair.spec.power, desired.spec.power) &&
     isSameJson(pair.spec.liveProtection, desired.spec.liveProtection) &&
     hasJson(pair.metadata.labels ?? {}, desired.metadata.labels) &&
     hasJson(pair.metadata.annotations ?? {}, desired.metadata.annotations)

@@ -93,7 +93,16 @@ function findRequest(
   const standby = peerOf(view, primary);
   if (!isSideInMaintenance(primary) && !isSideInMaintenance(standby)) {
     const renewal = observed.settings.renewsLaunchers ? findRenewal(primary, standby) : undefined;
-    return applyHardwarePolicy(observed, view, findRelocation({ substitute, misplaced, move }) ?? renewal);
+    const requests = [
+      findRelocation({ substitute, misplaced, move }),
+      renewal,
+      findSwitchBack(observed, view, standby),
+    ];
+    return applyHardwarePolicy(
+      observed,
+      view,
+      requests.find((each) => each !== undefined),
+    );
   }
   if (isSideInMaintenance(primary)) {
     return isSideInMaintenance(standby)
@@ -121,6 +130,20 @@ function findRelocation({ substitute, misplaced, move }: WorkInput): WorkRequest
     return move;
   }
   return { tag: misplaced.side === "primary" ? "switchover" : "relocateStandby", reason: misplaced.reason };
+}
+
+/** Only the move of the live protection itself is undone, so that a later switchover or failover stays in effect. */
+function findSwitchBack(
+  { protectedVm: { spec } }: Observed,
+  { notes }: PairView,
+  standby: PairSide,
+): WorkRequest | undefined {
+  const isRequested = spec.liveProtection?.switchBack === true && spec.failover.group === undefined;
+  const isAtTarget =
+    notes.running !== undefined && standby.isVirtualMachine && standby.report?.lastTakeover === undefined;
+  return isRequested && isAtTarget && standby.state.blocker === undefined
+    ? { tag: "switchover", reason: `its VirtualMachine is on ${standby.node}` }
+    : undefined;
 }
 
 /** The standby is renewed first, so that the guest then moves to a side that is new already. */

@@ -60,13 +60,21 @@ function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boole
   const reports = listLatestReports(pair).filter(({ node, reportedAt }) =>
     isFromCurrentAgent(observed.agents, node, reportedAt),
   );
-  if (reports.some(({ role }) => role === "ended" || role === "released")) {
+  if (staysOff(pair, reports)) {
     return true;
   }
   const primary = reports.find(({ role, state }) => role === "primary" && !isColdState(state));
   const name = pair.spec?.sides?.find(({ node }) => node === primary?.node)?.vmi;
   const vmi = name === undefined ? undefined : observed.findVmi(name);
   return vmi !== undefined && findCondition(vmi, "Ready")?.status !== "False";
+}
+
+/** Just after a start request the sides still report the end of the previous cycle. */
+function staysOff({ spec }: NonNullable<Neighbour["pair"]>, reports: ReturnType<typeof listLatestReports>): boolean {
+  const { state, since } = spec?.power ?? {};
+  return (
+    state === "Off" || (since === undefined && reports.some(({ role }) => role === "ended" || role === "released"))
+  );
 }
 
 const isStalled = ({ status }: NeighbourVm): boolean => isTrue(status?.conditions, "Stalled");

@@ -9,7 +9,7 @@
  * A guest that runs without Twinrun's hook is either migrated first (live protection) or restarted once, with the
  * user's consent.
  */
-import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
+import { ALLOW_RESTART_ANNOTATION, locationAnnotations } from "../../../api/requests.ts";
 import { vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
 import { diffJson, isJson, isSameJson, type Json, mergeJson, readObject, readText } from "../../../lib/json-merge.ts";
 import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
@@ -20,6 +20,7 @@ import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/replica-template.ts";
+import { decideIdleStrategy, restartsAutomatically } from "./run-strategy.ts";
 
 /** On a VirtualMachine that is not adopted yet: the time since which only the operator starts it. */
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
@@ -138,7 +139,11 @@ export function planAdoptedInstance(context: GuestContext, view: PairView, { sid
   const startedAs = readText(virtualMachine.spec, "template", "metadata", "annotations", vmiAnnotations.startedAs);
   const currentShape = startedAs === "standby" ? "standby" : "primary";
   const desired = encodeAdopted(context, view, { side, shape: shape ?? currentShape });
-  const patch = planPatch(virtualMachine, desired, shape === undefined ? "Manual" : "Once");
+  const patch = planPatch(
+    virtualMachine,
+    desired,
+    shape === undefined ? decideIdleStrategy(virtualMachine, view) : "Once",
+  );
   return {
     actions: patch === undefined ? [] : [patchVirtualMachine(virtualMachine, patch)],
     waitsFor: `KubeVirt to start VirtualMachine ${virtualMachine.metadata.name}${describeFailure(virtualMachine)}`,
@@ -206,7 +211,7 @@ function avoidHalt(spec: Json): Json {
 const patchVirtualMachine = (virtualMachine: VirtualMachine, patch: Json): Action =>
   patchAnyVersion(virtualMachine, withVersion(patch, virtualMachine.metadata.resourceVersion));
 
-function patchAnyVersion({ metadata }: VirtualMachine, patch: Json): Action {
+export function patchAnyVersion({ metadata }: VirtualMachine, patch: Json): Action {
   const name = { namespace: metadata.namespace ?? "", name: metadata.name };
   return { tag: "patchObject", kind: "VirtualMachine", name, patch };
 }
@@ -220,6 +225,15 @@ function withVersion(patch: Json, resourceVersion: string | undefined): Json {
 export function planNoRestart(virtualMachine: VirtualMachine): Action | undefined {
   const isStartPending = readText(virtualMachine.spec, "runStrategy") === "Once";
   return isStartPending ? patchVirtualMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
+}
+
+/** Makes the undo patch of a stopped VM end in Halted, because its original strategy would boot it. Undefined once done. */
+export function planStoppedRelease(virtualMachine: VirtualMachine): Action | undefined {
+  const original = parseOriginal(virtualMachine.metadata.annotations?.[ORIGINAL_ANNOTATION]);
+  const annotations = { [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(original), runStrategy: "Halted" }) };
+  return restartsAutomatically(original)
+    ? patchVirtualMachine(virtualMachine, { metadata: { annotations } })
+    : undefined;
 }
 
 /** True once {@link planHalt} has begun. */
@@ -265,7 +279,13 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
       : [
           patchVirtualMachine(virtualMachine, {
             metadata: {
-              annotations: { [ORIGINAL_ANNOTATION]: null, [RESERVED_ANNOTATION]: null, [HALTED_ANNOTATION]: null },
+              annotations: {
+                [ORIGINAL_ANNOTATION]: null,
+                [RESERVED_ANNOTATION]: null,
+                [HALTED_ANNOTATION]: null,
+                [locationAnnotations.node]: null,
+                [locationAnnotations.instance]: null,
+              },
             },
             spec,
           }),

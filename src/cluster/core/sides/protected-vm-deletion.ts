@@ -20,6 +20,7 @@ import {
   mayHaveGuest,
   planHalt,
   planNoRestart,
+  planStoppedRelease,
   planVmRestore,
   isReserved,
 } from "./adoption.ts";
@@ -117,7 +118,7 @@ function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | un
   if (own === undefined || !bootsNext(view, own) || !hasOwnDisks(observed) || mayDiscard(observed)) {
     return undefined;
   }
-  const start = hasShutDown ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and then ` : "";
+  const start = hasShutDown ? "run kubectl twinrun start, and then " : "";
   const message =
     `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
     `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
@@ -211,10 +212,38 @@ function planHandBackToVm(observed: Observed, guest: string, view: PairView): De
   if (own === undefined || virtualMachine === undefined || own.report?.role === "released") {
     return planPairDeletion(view);
   }
-  if (view.hasShutDown) {
-    const last = findLastOwner(view);
-    return last === own.node ? planPairDeletion(view) : guardNewerDisks(observed, view, own);
+  return planStopped(observed, view, { own, virtualMachine }) ?? planStarted(virtualMachine, view, { own, guest });
+}
+
+/** Undefined unless the VM is stopped, or being stopped. */
+function planStopped(
+  observed: Observed,
+  view: PairView,
+  { own, virtualMachine }: { own: PairSide; virtualMachine: VirtualMachine },
+): DeletionStep | undefined {
+  const isStopRequested = (view.pair.spec.power?.state ?? "Running") !== "Running";
+  if (!view.hasShutDown) {
+    return isStopRequested && !view.isNew
+      ? { tag: "handBack", node: own.node, message: "waiting for the VM to stop" }
+      : undefined;
   }
+  return view.isNew || findLastOwner(view) === own.node
+    ? planStoppedDeletion(virtualMachine, view)
+    : guardNewerDisks(observed, view, own);
+}
+
+function planStoppedDeletion(virtualMachine: VirtualMachine, view: PairView): DeletionStep {
+  const halt = view.pair.spec.power?.state === "Off" ? planStoppedRelease(virtualMachine) : undefined;
+  return halt === undefined
+    ? planPairDeletion(view)
+    : { tag: "remove", actions: [halt], message: "the VirtualMachine is released as Halted" };
+}
+
+function planStarted(
+  virtualMachine: VirtualMachine,
+  view: PairView,
+  { own, guest }: { own: PairSide; guest: string },
+): DeletionStep {
   return view.isNew || isUnstarted(view, own)
     ? planUnstarted(virtualMachine, view, { own, guest })
     : planRelease(view, own);
@@ -245,7 +274,7 @@ function formatHandBackHint({ hasShutDown }: PairView, origin: string | undefine
     return "the node that had it was replaced, so copy the disks yourself (kubectl twinrun export)";
   }
   return hasShutDown
-    ? `annotate the ProtectedVM with ${requestAnnotations.start}=true to move the VM back to ${origin}`
+    ? `run kubectl twinrun start to move the VM back to ${origin}`
     : `the VM moves back to ${origin} once that replica is in sync (a partially copied claim is unusable)`;
 }
 
@@ -268,8 +297,8 @@ function guardNewerDisks(observed: Observed, view: PairView, own: PairSide): Del
   }
   const last = findLastOwner(view) ?? "the other node";
   const message =
-    `the VM shut itself down on ${last}, whose disks may be newer than those of its VirtualMachine: annotate the ` +
-    `ProtectedVM with ${requestAnnotations.start}=true to move it back, or with ${DISCARD_DISKS_ANNOTATION}=true to discard them`;
+    `the VM was stopped on ${last}, whose disks may be newer than those of its VirtualMachine: run kubectl twinrun start ` +
+    `to move it back, or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard them`;
   return { tag: "handBack", node: own.node, message };
 }
 

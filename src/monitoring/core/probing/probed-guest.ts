@@ -163,7 +163,7 @@ const hasForeignAddress = ({ spec }: ProbedVm, vmi: Vmi | undefined, network: st
   findInterface(vmi, network)?.infoSource?.includes("guest-agent") !== true;
 
 function explainInactive(protectedVm: ProbedVm, primary: Side | undefined): string | undefined {
-  const { guestState, conditions = [] } = protectedVm.status ?? {};
+  const { guestState, power, conditions = [] } = protectedVm.status ?? {};
   if (isTerminating(protectedVm)) {
     return "the ProtectedVM is being deleted";
   }
@@ -174,7 +174,7 @@ function explainInactive(protectedVm: ProbedVm, primary: Side | undefined): stri
   if (primary?.vmi === undefined || isOff) {
     return "the VM is not running; see condition Ready";
   }
-  return guestState === undefined ? undefined : `the VM is ${guestState.toLowerCase()}`;
+  return guestState === undefined ? power?.message : `the VM is ${guestState.toLowerCase()}`;
 }
 
 function explainTarget(

@@ -8,6 +8,7 @@ import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import type { ReportedAudience, ReportedService, ReportedServices } from "../../api/watchdog-report.ts";
 import { listLatestReports, type PairLike } from "../../../cluster/core/objects/pair-summary.ts";
 import { formatNameList } from "./guest-impact.ts";
+import { isOffOnPurpose } from "../../../cluster/core/power/power-view.ts";
 
 export type MonitoredVm = {
   readonly metadata: { readonly namespace?: string | undefined; readonly name: string };
@@ -91,9 +92,12 @@ function toMonitoredGuest(
   };
 }
 
-/** False for a guest that was never started, has shut itself down, or is being deleted. */
+/** False for a guest that was never started, is stopped or paused, or is being deleted. */
 const shouldBeRunning = (status: ProtectedVmStatus, hasShutDown: boolean): boolean =>
-  status.term !== undefined && findReadyReason(status) !== "Deleting" && !(status.primary === undefined && hasShutDown);
+  status.term !== undefined &&
+  findReadyReason(status) !== "Deleting" &&
+  status.guestState !== "Paused" &&
+  !isOffOnPurpose(status, hasShutDown);
 
 const findReadyReason = ({ conditions }: ProtectedVmStatus): string | undefined =>
   conditions?.find(({ type }) => type === "Ready")?.reason;

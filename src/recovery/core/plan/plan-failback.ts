@@ -172,7 +172,7 @@ function applyResponse(
 
 function findLocalBlocker({ view, observed }: FailbackContext): string | undefined {
   if (view?.hasShutDown === true) {
-    return "the VM is shut down, and must run to send its disks: annotate it with twinrun.dev/start=true";
+    return "the VM is shut down, and must run to send its disks: run kubectl twinrun start";
   }
   const problem = findFailbackSpec(observed.pair) && findCourier(view)?.trouble;
   return problem === undefined || ["Superseded", "LinkTooSlow", "LogFull"].includes(problem.reason)

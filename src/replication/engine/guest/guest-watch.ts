@@ -11,7 +11,8 @@ import type { FaultReporter } from "./fault-reporter.ts";
 import type { Guest } from "./guest.ts";
 import type { Problems } from "./problems.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
-import { isTakingOver, canStandbyTakeOver, stateName } from "./side-predicates.ts";
+import { isTakingOver, canStandbyTakeOver, roleOf, stateName } from "./side-predicates.ts";
+import type { PowerRequest } from "../../core/assignment.ts";
 
 export type GuestWatchOptions = {
   readonly log: Log;
@@ -20,6 +21,7 @@ export type GuestWatchOptions = {
   readonly disks: DiskHealth;
   readonly guest: () => Guest | undefined;
   readonly side: () => Side;
+  readonly power: () => PowerRequest | undefined;
   /** True once the engine has ended, so that events are ignored. */
   readonly isOver: () => boolean;
   readonly post: (event: SideEvent) => void;
@@ -62,6 +64,15 @@ export class GuestWatch {
 
   get #isOver(): boolean {
     return this.#options.isOver();
+  }
+
+  get #isStopRequested(): boolean {
+    return (this.#options.power()?.state ?? "Running") !== "Running";
+  }
+
+  /** KubeVirt may use the guest agent for a shutdown only if no failover is to follow; see #onPowerButtonPressed. */
+  updateShutdownFilter(): void {
+    this.#guest?.setButtonOnly(canStandbyTakeOver(this.#side) && !this.#isStopRequested);
   }
 
   /** Resets the state for a new QEMU. */
@@ -194,7 +205,9 @@ export class GuestWatch {
   #onShutDown({ byGuest, reason }: Extract<GuestEvent, { tag: "shutDown" }>): void {
     this.#exitingGuest = this.#guest;
     const isProtected = stateName(this.#side) === "protected";
-    if (isProtected && byGuest && this.isShuttingDown) {
+    if (this.#isStopRequested && roleOf(this.#side) === "primary") {
+      this.#options.post({ tag: "guestShutDown" });
+    } else if (isProtected && byGuest && this.isShuttingDown) {
       this.killQemu("it has shut down after a power button press, and boots on the other replica");
     } else if (byGuest || this.#hasCrashed) {
       this.#options.post({ tag: "guestShutDown" });
@@ -260,8 +273,8 @@ export class GuestWatch {
    * sent, and every checkpoint that completed earlier was captured before the press.
    */
   #onPowerButtonPressed(): void {
-    if (this.#hasCrashed) {
-      return; // The guest's watchdog has pressed the button.
+    if (this.#hasCrashed || this.#isStopRequested) {
+      return; // The guest's watchdog has pressed the button, or the VM itself is to end.
     }
     const { state } = this.#side;
     if (state.tag === "protected" && state.mode === "HighAvailability") {

@@ -20,7 +20,10 @@ export type ProtectionDraft = {
 export function parseDraft(invocation: Invocation, namespace: string): ProtectionDraft {
   const { names, texts, switches } = invocation;
   const [virtualMachine = ""] = names;
-  const maxPauseMs = parseLivePauseMs(invocation);
+  const liveProtection = omitUndefined({
+    maxPauseMs: parseLivePauseMs(invocation),
+    switchBack: switches.has("switch-back") || undefined,
+  });
   const object = {
     apiVersion: API_VERSION,
     kind: "ProtectedVM",
@@ -33,7 +36,7 @@ export function parseDraft(invocation: Invocation, namespace: string): Protectio
       mayRestart: switches.has("allow-restart"),
       extraSpec: {
         ...parseSettings(invocation),
-        ...(maxPauseMs === undefined ? {} : { liveProtection: { maxPauseMs } }),
+        ...(Object.keys(liveProtection).length === 0 ? {} : { liveProtection }),
       },
     }),
   };
@@ -42,11 +45,12 @@ export function parseDraft(invocation: Invocation, namespace: string): Protectio
 }
 
 /** The fields of the spec that the command line gives, apart from the pause of a live protection. */
-export function parseSettings({ texts, numbers }: Invocation): Readonly<Record<string, unknown>> {
+export function parseSettings({ texts, numbers, switches }: Invocation): Readonly<Record<string, unknown>> {
   const [mode, nodes, selector] = [texts.get("mode"), texts.get("nodes"), texts.get("selector")];
   const [maxAddedLatencyMs, detectionTimeoutMs] = [numbers.get("max-added-latency"), numbers.get("detection-timeout")];
   return {
     ...omitUndefined({ mode }),
+    ...(switches.has("switch-back") ? { liveProtection: { switchBack: true } } : {}),
     ...((nodes ?? selector) === undefined ? {} : { placement: parsePlacement(nodes, selector) }),
     ...(maxAddedLatencyMs === undefined ? {} : { checkpoint: { maxAddedLatencyMs } }),
     ...(detectionTimeoutMs === undefined ? {} : { failover: { detectionTimeoutMs } }),

@@ -32,7 +32,7 @@ export function decideReady(vm: ProtectedVmView | undefined): WaitStep {
   }
   const [ready, stalled] = [findVmCondition(vm, "Ready"), findVmCondition(vm, "Stalled")];
   if (ready?.status === "True") {
-    return { tag: "done", message: `protected: ${formatConditionText(ready)}` };
+    return findSwitchBackStep(vm) ?? { tag: "done", message: `protected: ${formatConditionText(ready)}` };
   }
   if (stalled?.status !== "True") {
     return { tag: "waiting", message: formatMigrationProgress(vm) ?? formatCreation(vm) };
@@ -40,6 +40,13 @@ export function decideReady(vm: ProtectedVmView | undefined): WaitStep {
   return isRemedyPending(vm)
     ? { tag: "waiting", message: "waiting for the operator" }
     : { tag: "refused", message: `action required: ${formatConditionText(stalled)}` };
+}
+
+function findSwitchBackStep(vm: ProtectedVmView): WaitStep | undefined {
+  const { status, message = "" } = findVmCondition(vm, "Reconciling") ?? {};
+  return vm.spec?.liveProtection?.switchBack === true && status === "True"
+    ? { tag: "waiting", message: `protected; ${message}` }
+    : undefined;
 }
 
 /** The status keeps a refusal until the operator has seen the remedy. */

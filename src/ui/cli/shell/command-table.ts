@@ -5,6 +5,7 @@
  */
 import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
 import { parseDuration } from "../../../lib/duration.ts";
+import { POWER_COMMANDS } from "./power-commands.ts";
 
 export type Choice = readonly [string, ...string[]];
 
@@ -59,7 +60,8 @@ const flagTable = {
   mode: { value: "LEVEL", help: "FaultTolerant (default) or HighAvailability" },
   "allow-restart": { help: "restart a running VM once, instead of protecting it while it runs" },
   "max-pause": { value: DURATION_VALUE, help: "the maximum pause of a running VM while it migrates (default 300ms)" },
-  force: { help: "continue even if a check fails" },
+  "switch-back": { help: "return a running VM to its original node once it is protected, with a second pause" },
+  force: { help: "continue even if a check fails; stop, restart: power off without a shutdown" },
   "smoke-test": { help: "also protect a temporary VM, fail it over, verify it and delete it" },
   "dry-run": { help: "only run the checks, and print what would be created" },
   to: { value: "NODE", help: "the target node (default: the standby's)", completes: "node" },
@@ -224,7 +226,7 @@ const commandTable = {
     arguments: { min: 1, max: 1, completes: "virtualMachine" },
     flags: [
       ...(["nodes", "selector", "name", "mode", "max-added-latency", "detection-timeout", "allow-restart"] as const),
-      ...(["max-pause", "force", "dry-run", "wait", "timeout"] as const),
+      ...(["max-pause", "switch-back", "force", "dry-run", "wait", "timeout"] as const),
     ],
     waits: { isDefault: false, until: "the VM is protected", timeoutMs: 30 * MINUTE_MS },
     details: [
@@ -232,8 +234,8 @@ const commandTable = {
         "problem with its fix. If a check fails, nothing is created unless you pass --force.",
       "A running VM is protected without a restart. Its disks and memory are copied to the second node while it runs; " +
         "then it pauses briefly and resumes there, and its original node gets the standby. --wait shows the progress " +
-        "and the length of the pause. From then on, virtctl with the VM's name addresses the standby, until " +
-        "a switchover brings the VM back.",
+        "and the length of the pause. From then on, KubeVirt shows the standby under the VM's name, until " +
+        "a switchover brings the VM back. --switch-back does that as the last step.",
       "A VM that cannot migrate keeps running, and the command reports why. Repeat it with --max-pause if the VM dirties " +
         "its memory too fast, or with --allow-restart. Both also update a ProtectedVM that was refused or is still copying; " +
         "--nodes is optional then. Without either flag, a failed migration is retried.",
@@ -263,6 +265,7 @@ const commandTable = {
     ],
     examples: [{ line: "unprotect web", summary: "explain the consequences, ask for confirmation, and wait" }],
   },
+  ...POWER_COMMANDS,
   switchover: {
     summary: "move the VM to its standby, with a brief pause for clients",
     usage: "NAME",

@@ -13,6 +13,7 @@ import { formatAge } from "../../../lib/age.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { readOperatorOutage } from "../../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
+import { findStopAllowanceMs } from "../../core/power-changes.ts";
 
 export type FollowOptions<T extends KubeObject> = {
   readonly kind: ResourceKind;
@@ -71,17 +72,22 @@ const POLL_INTERVAL_MS = 1_000;
 export async function waitForVm(session: Session, wait: VmWaitOptions): Promise<string> {
   const { cluster, terminal, signal } = session;
   const { namespace, name } = wait;
-  const timeoutMs = readWaitTimeoutMs(session);
+  let timeoutMs = readWaitTimeoutMs(session);
   const scope = { namespace, fieldSelector: `metadata.name=${name}` };
   const reflector = new Reflector<ProtectedVmView>({ cluster, kind: kinds.protectedVm, scope });
   reflector.start();
-  const untilMs = performance.now() + timeoutMs;
+  const startedAtMs = performance.now();
   try {
     await Promise.race([reflector.synced(), untilAborted(signal), sleep(timeoutMs)]);
     for (;;) {
       signal.throwIfAborted();
+      const vm = reflector.get(`${namespace}/${name}`);
+      if (!session.invocation.numbers.has("timeout")) {
+        timeoutMs = Math.max(timeoutMs, readWaitTimeoutMs(session) + findStopAllowanceMs(vm));
+      }
+      const untilMs = startedAtMs + timeoutMs;
       const step: WaitStep = reflector.isSynced
-        ? await decideVerified(session, wait, reflector.get(`${namespace}/${name}`))
+        ? await decideVerified(session, wait, vm)
         : { tag: "waiting", message: "the API server is not responding" };
       if (isDone(step, { timeoutHint: wait.timeoutHint, timeoutMs, untilMs })) {
         return step.message;

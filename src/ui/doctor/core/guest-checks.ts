@@ -3,10 +3,10 @@
  * status checks yield no findings.
  */
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
-import type { Json } from "../../../lib/json-merge.ts";
+import { type Json, readText } from "../../../lib/json-merge.ts";
 import { findPresetBlocker, type GuestBlocker } from "../../../api/guest-blockers.ts";
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
-import { vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { formatHardwareFault } from "../../../cluster/core/faults/hardware-faults.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
@@ -189,6 +189,11 @@ function checkRunStrategy({ vm, virtualMachine }: GuestFacts): Finding | undefin
   const strategy = findRunStrategy(valueOr(virtualMachine, undefined)?.spec);
   if (strategy === "Manual") {
     return ok("RunStrategy", "Manual");
+  }
+  if (
+    readText(valueOr(virtualMachine, undefined), "spec", "template", "metadata", "labels", GUEST_LABEL) !== undefined
+  ) {
+    return ok("RunStrategy", `${strategy}; Twinrun sets Manual whenever a replica has to be replaced`);
   }
   return findVmCondition(vm, "Ready")?.status === "True"
     ? failure(

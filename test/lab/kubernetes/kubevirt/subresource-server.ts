@@ -17,8 +17,8 @@ import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-obje
 import type { Certificate } from "../certificates.ts";
 import type { Controller } from "./controller.ts";
 import { InstanceStreams } from "./instance-streams.ts";
-import type { StateChangeRequest, Vm } from "./vm-plan.ts";
-import { isFinal, isPodFinished } from "./vmi-status.ts";
+import { planVmCommand, type Vm } from "./vm-plan.ts";
+import { isPodFinished } from "./vmi-status.ts";
 import type { Vmi } from "./vmi.ts";
 
 export type ServerOptions = {
@@ -134,16 +134,16 @@ export class SubresourceServer {
       return refuse(404, `virtualmachine.kubevirt.io "${name}" not found`);
     }
     const vmi = controller.findVmi(`${namespace}/${name}`);
-    const requests = planRequests(verb, vmi);
-    if (requests === undefined) {
+    const change = planVmCommand(verb, vm, vmi);
+    if (change === undefined) {
       return refuse(409, `VM is ${vmi === undefined ? "not running" : "already running"}`);
     }
     const patch = {
       metadata: { resourceVersion: vm.metadata.resourceVersion },
-      status: { stateChangeRequests: requests },
+      ...change,
     };
     try {
-      await cluster.patch(ref, patch, { subresource: "status" });
+      await cluster.patch(ref, patch, "status" in change ? { subresource: "status" } : {});
     } catch (cause) {
       if (hasKubeCode(cause, "Conflict")) {
         return this.#commandVm(namespace, name, verb); // The controller updated the VM concurrently.
@@ -195,21 +195,6 @@ export class SubresourceServer {
 }
 
 const accepted: ApiReply = { status: 202, body: {} };
-
-/** Returns undefined if the VM's state does not allow the verb. */
-function planRequests(verb: string, vmi: Vmi | undefined): StateChangeRequest[] | undefined {
-  const isUp = vmi !== undefined && !isFinal(vmi);
-  switch (verb) {
-    case "start":
-      return isUp ? undefined : [{ action: "Start" }];
-    case "stop":
-      return isUp ? [{ action: "Stop", uid: vmi.metadata.uid }] : undefined;
-    case "restart":
-      return isUp ? [{ action: "Stop", uid: vmi.metadata.uid }, { action: "Start" }] : undefined;
-    default:
-      throw new Error(`the lab has no ${verb}`);
-  }
-}
 
 type Review = {
   readonly request: {

@@ -144,3 +144,30 @@ export function planInstance({ apiVersion, kind, metadata, spec: { template } }:
     },
   };
 }
+
+type CommandPatch =
+  | { readonly spec: Pick<Vm["spec"], "runStrategy"> }
+  | { readonly status: { readonly stateChangeRequests: readonly StateChangeRequest[] } };
+
+/** What virt-api writes for start, stop and restart (pkg/virt-api/rest/lifecycle.go); undefined for a conflict. */
+export function planVmCommand(verb: string, vm: Vm, vmi: Vmi | undefined): CommandPatch | undefined {
+  const isUp = vmi !== undefined && !isFinal(vmi);
+  const stop: readonly StateChangeRequest[] = vmi === undefined ? [] : [{ action: "Stop", uid: vmi.metadata.uid }];
+  const restart: CommandPatch = { status: { stateChangeRequests: [...stop, { action: "Start" }] } };
+  switch (`${verb} ${strategyOf(vm).replace("RerunOnFailure", "Manual")}`) {
+    case "start Halted":
+      return isUp ? undefined : { spec: { runStrategy: "Always" } };
+    case "start Manual":
+      return isUp ? undefined : restart;
+    case "stop Always":
+    case "stop Once":
+      return { spec: { runStrategy: "Halted" } };
+    case "stop Manual":
+      return isUp ? { status: { stateChangeRequests: stop } } : undefined;
+    case "restart Always":
+    case "restart Manual":
+      return vmi === undefined ? undefined : restart;
+    default:
+      return undefined;
+  }
+}

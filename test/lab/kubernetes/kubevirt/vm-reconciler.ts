@@ -5,6 +5,7 @@ import type { Caches } from "./controller.ts";
 import { planMergePatch } from "./merge-patch.ts";
 import { planHotplug, planInstance, planVm, planVmStatus, type Vm } from "./vm-plan.ts";
 import type { Vmi } from "./vmi.ts";
+import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
 
 export class VmReconciler {
   readonly #cluster: Cluster;
@@ -52,10 +53,14 @@ export class VmReconciler {
       await this.#cluster.create(planInstance(vm) as KubeObject);
     } else if (action === "removeVmi" && vmi !== undefined && vmi.metadata.deletionTimestamp === undefined) {
       const { namespace, name, uid } = vmi.metadata;
-      await this.#cluster.remove(
-        { kind: kindOf("kubevirt.io/v1", "VirtualMachineInstance"), namespace, name },
-        { uid },
-      );
+      await this.#cluster
+        .remove({ kind: kindOf("kubevirt.io/v1", "VirtualMachineInstance"), namespace, name }, { uid })
+        .catch((error: unknown) => {
+          // KubeVirt retries a deletion that a policy has denied, and serves other VMs meanwhile.
+          if (!hasKubeCode(error, "Forbidden", "Refused")) {
+            throw error;
+          }
+        });
     }
   }
 

@@ -1,0 +1,34 @@
+/** Upkeep of an adopted VirtualMachine, whose own status describes only one of the two replicas. */
+import { locationAnnotations } from "../../../api/requests.ts";
+import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Action, Observed } from "../guest/plan-types.ts";
+import type { VirtualMachine } from "../objects/cluster-objects.ts";
+import { patchAnyVersion, planManualStrategy } from "../sides/adoption.ts";
+import { decideIdleStrategy, restartsAutomatically } from "../sides/run-strategy.ts";
+import { findAdoptedVm } from "./kubevirt-requests.ts";
+import { findRunningSide } from "./power-view.ts";
+
+/** Waits for a pass in which no `other` action patches the VirtualMachine. */
+export function planVmUpkeep(observed: Observed, view: PairView, other: readonly Action[]): readonly Action[] {
+  const vm = findAdoptedVm(observed);
+  const isPatched = other.some((action) => action.tag === "patchObject" && action.kind === "VirtualMachine");
+  if (vm?.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined || isPatched) {
+    return [];
+  }
+  return restartsAutomatically(vm.spec) && decideIdleStrategy(vm, view) === "Manual"
+    ? planManualStrategy(vm)
+    : planLocation(vm, view);
+}
+
+function planLocation(vm: VirtualMachine, view: PairView): readonly Action[] {
+  const side = findRunningSide(view);
+  const annotations = {
+    [locationAnnotations.node]: side?.node ?? null,
+    [locationAnnotations.instance]: side === undefined ? null : `${side.vmiName.namespace}/${side.vmiName.name}`,
+  };
+  const isCurrent = Object.entries(annotations).every(
+    ([name, value]) => (vm.metadata.annotations?.[name] ?? null) === value,
+  );
+  return isCurrent || view.isInTransition ? [] : [patchAnyVersion(vm, { metadata: { annotations } })];
+}

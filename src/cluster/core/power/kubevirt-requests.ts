@@ -1,0 +1,101 @@
+/**
+ * Power requests through an adopted VirtualMachine, as virt-api writes them (pkg/virt-api/rest/lifecycle.go):
+ *
+ *   virtctl   runStrategy Manual                          Always               Halted
+ *   stop      status.stateChangeRequests [Stop uid]       runStrategy Halted   -
+ *   restart   [Stop uid, Start]                           the same             -
+ *   start     [Start]; [Stop uid, Start] if the VMI ended -                    runStrategy Always
+ *
+ * A lost pod or a deleted VMI writes none of these. A Stop stays until its VMI is gone, and the chart's policy
+ * guest-stops.yaml leaves that deletion to the operator. A Start is removed within milliseconds, so it is also recognized
+ * by the VMI that it creates.
+ */
+import type { PairPower } from "../../../api/power.ts";
+import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
+import { isVmReplaced } from "../guest/replaced-vm.ts";
+import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
+import { isUnmanagedVmi } from "../sides/adoption.ts";
+import { readRunStrategy, restartsAutomatically } from "../sides/run-strategy.ts";
+import { hasLiveInstance, isStopRequested, readPower } from "./power-view.ts";
+
+export type KubevirtRequest = {
+  readonly action?: "stop" | "restart" | "start" | undefined;
+  /** What the GuestPair records, so that each request counts once. */
+  readonly seen: Pick<PairPower, "stoppedInstance" | "virtualMachine">;
+};
+
+export const findAdoptedVm = (observed: Observed): VirtualMachine | undefined =>
+  isVmReplaced(observed) ? undefined : observed.virtualMachine;
+
+export function readKubevirtRequest(observed: Observed, view: PairView): KubevirtRequest {
+  const vm = findAdoptedVm(observed);
+  const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
+  if (vm === undefined || own === undefined) {
+    return { seen: {} };
+  }
+  const before = readPower(view);
+  const stoppedInstance = findStopTarget(vm, own, observed.guest) ?? before.stoppedInstance;
+  const seen = { stoppedInstance, virtualMachine: classify(vm, own, view) };
+  if (stoppedInstance !== before.stoppedInstance) {
+    return { action: hasStartRequest(vm) ? "restart" : "stop", seen };
+  }
+  if (isNewlyHalted(vm, before)) {
+    return { action: "stop", seen };
+  }
+  return { action: isStopRequested(view) && isStarted(vm, own, before) ? "start" : undefined, seen };
+}
+
+const listRequests = ({ status }: VirtualMachine) => status?.stateChangeRequests ?? [];
+
+const hasStartRequest = (vm: VirtualMachine): boolean => listRequests(vm).some(({ action }) => action === "Start");
+
+function findStopTarget(vm: VirtualMachine, own: PairSide, guest: string): string | undefined {
+  const [first] = listRequests(vm);
+  if (first?.action !== "Stop" || own.vmi === undefined || isUnmanagedVmi(own.vmi, guest)) {
+    return undefined;
+  }
+  // `virtctl start` for a failed replica must not restart a VM that runs on the other one.
+  const isStart = hasStartRequest(vm) && !hasLiveInstance(own);
+  return first.uid === own.vmi.metadata.uid && !isStart ? first.uid : undefined;
+}
+
+/** A VirtualMachine that was adopted as Halted becomes Halted again whenever its unchanged manifest is applied. */
+const isNewlyHalted = ({ spec, metadata }: VirtualMachine, before: PairPower): boolean =>
+  readRunStrategy(spec) === "Halted" &&
+  before.virtualMachine !== "Halted" &&
+  restartsAutomatically(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]));
+
+/** A change from Manual to Always is a reapplied manifest, and starts nothing. */
+function isStarted(vm: VirtualMachine, own: PairSide, { virtualMachine: before }: PairPower): boolean {
+  return readRunStrategy(vm.spec) === "Manual"
+    ? hasStartRequest(vm) || (before === "Idle" && hasLiveInstance(own))
+    : before === "Halted" && restartsAutomatically(vm.spec);
+}
+
+function classify({ spec, status }: VirtualMachine, own: PairSide, view: PairView): PairPower["virtualMachine"] {
+  if (readRunStrategy(spec) === "Halted") {
+    return "Halted";
+  }
+  const isManual = readRunStrategy(spec) === "Manual" && status?.runStrategy === "Manual";
+  return isStopRequested(view) && isManual && !hasLiveInstance(own) ? "Idle" : undefined;
+}
+
+/** KubeVirt recreates a VMI that is deleted before it has removed the request for it. */
+export const isStartPending = ({ virtualMachine }: Observed, side: PairSide): boolean =>
+  side.isVirtualMachine && virtualMachine !== undefined && listRequests(virtualMachine)[0]?.action === "Start";
+
+/** KubeVirt's finalizer on a deleted VirtualMachine waits for the VMI, which the chart's policy does not let KubeVirt delete. */
+export function planDeletedVmInstance({ virtualMachine, findVmi, guest }: Observed): readonly Action[] {
+  if (virtualMachine === undefined || !isTerminating(virtualMachine)) {
+    return [];
+  }
+  const { namespace = "", name, finalizers = [] } = virtualMachine.metadata;
+  const isAwaited =
+    finalizers.includes("kubevirt.io/virtualMachineControllerFinalize") && !finalizers.includes("orphan");
+  const vmi = findVmi({ namespace, name });
+  return isAwaited && vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest)
+    ? [deleteInstance(vmi, "its VirtualMachine was deleted")]
+    : [];
+}

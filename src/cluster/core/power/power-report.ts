@@ -1,0 +1,67 @@
+/** The status and events of a stop or start. */
+import type { PairPower, PowerStatus } from "../../../api/power.ts";
+import type { PlannedEvent } from "../guest/plan-types.ts";
+import { isStoppedBySpec, type PowerInput } from "./power-state.ts";
+import { findRunningSide, isPoweredOff, isSideDown, listPoweredSides, readPower } from "./power-view.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+
+/** Completes "the VM is stopped". */
+function formatCause({ observed, hold }: PowerInput, { stoppedBy }: PairPower): string {
+  if (hold !== undefined) {
+    return hold;
+  }
+  if (stoppedBy !== undefined) {
+    return stoppedBy === "GuestOS" ? "because its guest OS shut down" : "through its VirtualMachine";
+  }
+  return isStoppedBySpec(observed) ? "because spec.runState is Stopped" : "for a restart";
+}
+
+export function reportPower(input: PowerInput, power: PairPower): PowerStatus | undefined {
+  const { state, since, gracePeriodSeconds } = power;
+  if (state === "Running") {
+    return since === undefined ? undefined : { phase: "Starting", message: "the VM is starting" };
+  }
+  const cause = formatCause(input, power);
+  if (!isPoweredOff(input.view)) {
+    const message = `the VM is being stopped ${cause}${formatWait(input, power)}`;
+    return { phase: "Stopping", message, ...omitUndefined({ gracePeriodSeconds }) };
+  }
+  const { name, namespace = "" } = input.observed.protectedVm.metadata;
+  const remedy = input.hold === undefined ? `; to start it: kubectl twinrun start ${name} -n ${namespace}` : "";
+  return { phase: "Stopped", message: `the VM is stopped ${cause}${remedy}` };
+}
+
+function formatWait({ view }: PowerInput, { state, gracePeriodSeconds = 0 }: PairPower): string {
+  if (state === "Off") {
+    const down = listPoweredSides(view).find(isSideDown);
+    return down === undefined ? "" : `; ${down.node} is unavailable and has not confirmed the stop`;
+  }
+  const report = findRunningSide(view)?.report;
+  const isSeen = readPower(view).state === state && report?.observedGeneration === view.pair.metadata.generation;
+  return isSeen && report !== undefined && report.power === undefined
+    ? `; waiting for the agent on ${report.node}, which has to be of the operator's release`
+    : `; its guest OS has ${gracePeriodSeconds} s to shut down`;
+}
+
+export function listPowerEvents(input: PowerInput, power: PairPower): readonly PlannedEvent[] {
+  const { observed, view, request } = input;
+  const before = readPower(view).state;
+  const events: PlannedEvent[] = [];
+  if (before === "Running" && power.state !== "Running") {
+    // Nobody may have intended a shutdown from inside: a kernel panic can end in one.
+    const type = power.stoppedBy === "GuestOS" ? "Warning" : "Normal";
+    events.push({ type, reason: "Stopping", message: `the VM is being stopped ${formatCause(input, power)}` });
+  }
+  if (before !== "Off" && power.state === "Off" && findRunningSide(view) !== undefined) {
+    events.push({
+      type: "Warning",
+      reason: "PoweredOff",
+      message: "the VM is powered off before its guest OS has shut down",
+    });
+  }
+  if (request.action === "start" && isStoppedBySpec(observed)) {
+    const message = "the VirtualMachine cannot start the VM while spec.runState is Stopped: use kubectl twinrun start";
+    events.push({ type: "Warning", reason: "PowerRefused", message });
+  }
+  return events;
+}

@@ -1,0 +1,144 @@
+/**
+ * Power state machine of a VM. Its state is the GuestPair's spec.power, which outlives operators, agents and nodes.
+ *
+ *   Running --a stop or restart--> ShuttingDown --shut down, grace period over, or forced--> Off
+ *      ^                                                                                      |
+ *      +------------ next cycle: all is powered off, and nothing holds the VM stopped --------+
+ *
+ * A stop that has begun always completes, because a guest OS cannot be asked to abandon its shutdown. A restart is a stop
+ * that nothing holds.
+ */
+import type { PairPower } from "../../../api/power.ts";
+import { powerAnnotations, requestAnnotations } from "../../../api/requests.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { findCondition } from "../objects/cluster-objects.ts";
+import type { KubevirtRequest } from "./kubevirt-requests.ts";
+import {
+  findOwnerSide,
+  findRunningSide,
+  hasLiveInstance,
+  isSideDown,
+  listPoweredSides,
+  readPower,
+} from "./power-view.ts";
+
+export type PowerInput = {
+  readonly observed: Observed;
+  readonly view: PairView;
+  readonly request: KubevirtRequest;
+  /** The purpose for which another operation needs the VM stopped, such as "to restore point 7". */
+  readonly hold?: string | undefined;
+  /** Why the operator could not create the VM's replicas. */
+  readonly startBlocker?: string | undefined;
+};
+
+/** KubeVirt's default. */
+const GRACE_SECONDS_DEFAULT = 30;
+/** `virtctl stop --force` sets the VMI's grace period to 0, and `virtctl restart --force` to 1. */
+const FORCED_SECONDS_MAX = 1;
+/** A VM that has not started by then is down. */
+const START_TIMEOUT_SECONDS = 300;
+
+export const hasPowerRequest = ({ protectedVm }: Observed, annotation: string): boolean =>
+  protectedVm.metadata.annotations?.[annotation] !== undefined;
+
+export const isStoppedBySpec = ({ protectedVm }: Observed): boolean => protectedVm.spec.runState === "Stopped";
+
+export const hasLasted = (since: string | undefined, seconds: number, { nowMs }: Observed): boolean =>
+  since !== undefined && elapsedSince(Date.parse(since), nowMs) >= seconds * 1_000;
+
+export function stepPower(input: PowerInput): PairPower {
+  const { observed, view, request } = input;
+  const { state: before, cycle, since } = readPower(view);
+  const stoppedBy = decideStoppedBy(input);
+  const state = decideState(input, stoppedBy !== undefined || needsStop(input));
+  const sinceNow = state === before ? since : new Date(observed.nowMs).toISOString();
+  if (state !== "Running") {
+    const gracePeriodSeconds = state === "ShuttingDown" ? findGraceSeconds(view) : undefined;
+    return { state, cycle, since: sinceNow, gracePeriodSeconds, stoppedBy, ...request.seen };
+  }
+  return before === "Running"
+    ? { state, cycle, since: isStartOver(input) ? undefined : since, ...request.seen }
+    : { state, cycle: cycle + 1, since: sinceNow, ...request.seen };
+}
+
+const isRestartRequested = ({ observed, request, startBlocker }: PowerInput): boolean =>
+  startBlocker === undefined && (request.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart));
+
+const needsStop = (input: PowerInput): boolean =>
+  isStoppedBySpec(input.observed) || input.hold !== undefined || isRestartRequested(input);
+
+/** With runState Stopped the spec takes over, so that a change to Running starts the VM. */
+function decideStoppedBy(input: PowerInput): PairPower["stoppedBy"] {
+  const { observed, view, request } = input;
+  if (isStoppedBySpec(observed)) {
+    return undefined;
+  }
+  if (request.action === "stop") {
+    return "VirtualMachine";
+  }
+  if (request.action === "start" || isRestartRequested(input) || hasPowerRequest(observed, requestAnnotations.start)) {
+    return undefined;
+  }
+  return hasShutItselfDown(view) ? "GuestOS" : readPower(view).stoppedBy;
+}
+
+/** A guest OS that was shut down with its node has to boot with it. The kubelet marks the node as not Ready beforehand. */
+function hasShutItselfDown(view: PairView): boolean {
+  const { state, cycle } = readPower(view);
+  const owner = findOwnerSide(view);
+  const { report } = owner;
+  if (state !== "Running" || !view.hasShutDown || report?.role !== "ended" || isSideDown(owner)) {
+    return false;
+  }
+  return (report.power?.cycle ?? 0) === cycle && Date.parse(report.reportedAt) >= readReadySinceMs(owner.state.node);
+}
+
+const readReadySinceMs = (node: Observed["nodes"][number] | undefined): number =>
+  Date.parse((node && findCondition(node, "Ready")?.lastTransitionTime) ?? "");
+
+function decideState(input: PowerInput, isHeld: boolean): PairPower["state"] {
+  const { view, startBlocker } = input;
+  const { state } = readPower(view);
+  if (state === "Off") {
+    // A lost owner is not waited for, because an override needs the other side's engine.
+    const isComplete = listPoweredSides(view).every(({ isUnresponsive }) => isUnresponsive);
+    return isComplete && !isHeld && startBlocker === undefined ? "Running" : "Off";
+  }
+  if (state === "Running" && !isHeld) {
+    return "Running";
+  }
+  return hasNoGuest(view) || isGraceOver(input) ? "Off" : "ShuttingDown";
+}
+
+/** A missing primary proves nothing: its engine may be restarting, or the standby taking over. */
+const hasNoGuest = ({ isNew, hasShutDown, primary, sides }: PairView): boolean =>
+  isNew || hasShutDown || primary?.report?.state === "booting" || !sides.some(hasLiveInstance);
+
+/** The time counts from the request to the guest OS, so that a slow operator or agent does not shorten it. */
+function isGraceOver({ observed, view }: PowerInput): boolean {
+  const { state, since } = readPower(view);
+  const seconds = findGraceSeconds(view);
+  if (seconds <= FORCED_SECONDS_MAX || hasPowerRequest(observed, powerAnnotations.forceStop)) {
+    return true;
+  }
+  const vmi = findRunningSide(view)?.vmi;
+  return (
+    state === "ShuttingDown" && hasLasted(vmi === undefined ? since : vmi.metadata.deletionTimestamp, seconds, observed)
+  );
+}
+
+/** The VMIs have the value with the preference applied, and virtctl shortens it only on the VirtualMachine's own. */
+function findGraceSeconds(view: PairView): number {
+  const given = view.sides.map(({ vmi }) => vmi?.spec?.["terminationGracePeriodSeconds"]);
+  const known = [...given, readPower(view).gracePeriodSeconds].filter((each) => typeof each === "number");
+  return known.length === 0 ? GRACE_SECONDS_DEFAULT : Math.min(...known);
+}
+
+function isStartOver({ observed, view }: PowerInput): boolean {
+  const { order, waitSeconds } = observed.protectedVm.spec.start;
+  const timeoutSeconds = START_TIMEOUT_SECONDS + (order > 0 ? waitSeconds : 0);
+  return findRunningSide(view) !== undefined || hasLasted(readPower(view).since, timeoutSeconds, observed);
+}

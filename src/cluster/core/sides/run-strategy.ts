@@ -1,0 +1,22 @@
+/** The runStrategy of an adopted VirtualMachine, which its owner's GitOps tool may set back at any time. */
+import { type Json, readText } from "../../../lib/json-merge.ts";
+import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
+
+export const readRunStrategy = (spec: Json | undefined): string =>
+  readText(spec, "runStrategy") ?? (spec?.["running"] === true ? "Always" : "Halted");
+
+export const restartsAutomatically = (spec: Json | undefined): boolean =>
+  ["Always", "RerunOnFailure"].includes(readRunStrategy(spec));
+
+/**
+ * Decides the strategy while no VMI is to be created. The owner's own strategy has no effect while the VMI runs, so a
+ * reapplied one stays until a replica ends. A VMI that KubeVirt creates in that moment has the hook, and waits for an engine.
+ */
+export function decideIdleStrategy({ spec, metadata }: VirtualMachine, { sides, isInSync, pair }: PairView): string {
+  const original = readText(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]), "runStrategy");
+  const areRunning = sides.every(({ vmi }) => vmi?.status?.phase === "Running" && !isTerminating(vmi));
+  const isStable = isInSync && areRunning && (pair.spec.power?.state ?? "Running") === "Running";
+  return isStable && restartsAutomatically(spec) && original === readRunStrategy(spec) ? original : "Manual";
+}

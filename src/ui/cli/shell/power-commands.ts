@@ -1,0 +1,64 @@
+/** The power commands of the command table. */
+const common = { usage: "NAME", arguments: { min: 1, max: 1, completes: "protectedVm" } } as const;
+
+const waitUntil = (until: string) => ({ isDefault: true, until, timeoutMs: 600_000 });
+
+const SHUTDOWN =
+  "The guest OS is asked to shut down, and is powered off after the VM's terminationGracePeriodSeconds. That time is added " +
+  "to the default timeout. --force powers it off at once, also during a shutdown.";
+
+export const POWER_COMMANDS = {
+  start: {
+    ...common,
+    summary: "boot a stopped VM",
+    flags: ["wait", "timeout"],
+    waits: waitUntil("the VM runs"),
+    details: ["The VM boots on the node that ran it last, and is protected once its standby is in sync."],
+    examples: [{ line: "start web", summary: "boot the VM, however it was stopped" }],
+  },
+  stop: {
+    ...common,
+    summary: "shut a VM down, and keep it off",
+    flags: ["force", "yes", "wait", "timeout"],
+    waits: waitUntil("the VM is stopped"),
+    details: ["Sets spec.runState to Stopped. The VM stays off when its nodes reboot.", SHUTDOWN],
+    examples: [
+      { line: "stop web", summary: "ask for confirmation, and shut the guest OS down" },
+      { line: "stop web --force --yes", summary: "power the VM off" },
+    ],
+  },
+  restart: {
+    ...common,
+    summary: "shut a VM down, and boot it in new pods",
+    flags: ["force", "yes", "wait", "timeout"],
+    waits: waitUntil("the VM runs again"),
+    details: [SHUTDOWN],
+    examples: [{ line: "restart web", summary: "ask for confirmation, and restart the VM" }],
+  },
+  reset: {
+    ...common,
+    summary: "reboot a hung VM at once, as with a reset button",
+    flags: ["yes", "wait", "timeout"],
+    waits: waitUntil("the VM is reset"),
+    details: ["The VM keeps its pods and stays protected. Data that the guest OS has not written to disk is lost."],
+    examples: [{ line: "reset web", summary: "ask for confirmation, and reset the VM" }],
+  },
+  pause: {
+    ...common,
+    summary: "stop a VM's CPUs, and keep its memory",
+    flags: ["wait", "timeout"],
+    waits: waitUntil("the VM is paused"),
+    details: [
+      "Sets spec.runState to Paused. The VM stays protected. After a failover it runs briefly, and is paused again.",
+    ],
+    examples: [{ line: "pause web", summary: "pause the VM until it is resumed" }],
+  },
+  resume: {
+    ...common,
+    summary: "continue a paused VM",
+    flags: ["wait", "timeout"],
+    waits: waitUntil("the VM runs"),
+    details: [],
+    examples: [{ line: "resume web", summary: "resume the VM, also after virtctl pause" }],
+  },
+} as const;

@@ -1,0 +1,177 @@
+/** Power actions on a ProtectedVM, shared by the CLI and the console: preconditions, prompts, patches and progress. */
+import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../api/requests.ts";
+import {
+  findMigration,
+  findVmCondition,
+  isStatusBehind,
+  type ProtectedVmView,
+} from "../../cluster/core/objects/vm-views.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import type { GuestChange } from "./guest-changes.ts";
+import type { WaitStep } from "./requests.ts";
+
+export type PowerAction = "start" | "stop" | "restart" | "reset" | "pause" | "resume";
+
+type PowerRule = {
+  readonly label: string;
+  readonly explains: string;
+  /** The state in which the action is not needed, worded to follow the VM's name. */
+  readonly findReached?: (vm: ProtectedVmView) => string | undefined;
+  readonly findBlocker?: (vm: ProtectedVmView) => string | undefined;
+  readonly runState?: "Running" | "Stopped" | "Paused";
+  /** The annotation that the operator removes when it has accepted the request. */
+  readonly request?: string;
+  readonly evaluate: (vm: ProtectedVmView) => WaitStep;
+};
+
+const isRunning = (vm: ProtectedVmView): boolean =>
+  findVmCondition(vm, "Running")?.status === "True" && vm.status?.power === undefined;
+const isPaused = ({ status }: ProtectedVmView): boolean => status?.guestState === "Paused";
+const isStopped = ({ status }: ProtectedVmView): boolean => status?.power?.phase === "Stopped";
+const isSetTo = ({ spec }: ProtectedVmView, runState: PowerRule["runState"]): boolean => spec?.runState === runState;
+const requireRunning = (vm: ProtectedVmView): string | undefined =>
+  isRunning(vm) && !isSetTo(vm, "Stopped") ? undefined : "is not running";
+
+const done = ({ metadata }: ProtectedVmView, state: string): WaitStep => ({
+  tag: "done",
+  message: `${metadata.name} ${state}`,
+});
+
+const waiting = (vm: ProtectedVmView): WaitStep => ({
+  tag: "waiting",
+  message: vm.status?.power?.message ?? findVmCondition(vm, "Ready")?.message ?? "waiting for the operator",
+});
+
+function evaluateStart(vm: ProtectedVmView): WaitStep {
+  if (isRunning(vm)) {
+    return done(vm, `runs on ${vm.status?.primary?.node ?? "its node"}`);
+  }
+  // A VM boots without its standby's node, so being stalled does not end a start that is in progress.
+  const stalled = findVmCondition(vm, "Stalled");
+  return stalled?.status === "True" && (vm.status?.power === undefined || isStopped(vm))
+    ? { tag: "refused", message: `action required: ${stalled.message ?? ""}` }
+    : waiting(vm);
+}
+
+const RULES: Readonly<Record<PowerAction, PowerRule>> = {
+  start: {
+    label: "Start",
+    explains: "The VM boots from its disks, and is protected again.",
+    findReached: (vm) => (requireRunning(vm) === undefined && !isPaused(vm) ? "is already running" : undefined),
+    findBlocker: (vm) => (requireRunning(vm) === undefined ? "is paused: resume it" : undefined),
+    runState: "Running",
+    request: requestAnnotations.start,
+    evaluate: evaluateStart,
+  },
+  stop: {
+    label: "Stop",
+    explains: "Its clients lose their connections. It stays off until it is started, even if its nodes reboot.",
+    findReached: (vm) => (isStopped(vm) && isSetTo(vm, "Stopped") ? "is already stopped" : undefined),
+    runState: "Stopped",
+    evaluate: (vm) => (isStopped(vm) ? done(vm, "is stopped") : waiting(vm)),
+  },
+  restart: {
+    label: "Restart",
+    explains:
+      "Its clients lose their connections. It boots in new pods, and is unprotected until its standby is in sync.",
+    findBlocker: (vm) => (isStopped(vm) || isSetTo(vm, "Stopped") ? "is stopped: start it" : undefined),
+    runState: "Running",
+    request: powerAnnotations.restart,
+    evaluate: evaluateStart,
+  },
+  reset: {
+    label: "Reset",
+    explains: "The VM reboots at once, as with a reset button. Data that the guest OS has not written to disk is lost.",
+    findBlocker: (vm) => requireRunning(vm) ?? (isPaused(vm) ? "is paused: resume it first" : undefined),
+    request: powerAnnotations.reset,
+    evaluate: (vm) => done(vm, "was reset"),
+  },
+  pause: {
+    label: "Pause",
+    explains: "The VM stops responding until it is resumed. It keeps its memory and stays protected.",
+    findReached: (vm) => (isPaused(vm) && isSetTo(vm, "Paused") ? "is already paused" : undefined),
+    findBlocker: requireRunning,
+    runState: "Paused",
+    evaluate: (vm) => (isPaused(vm) ? done(vm, "is paused") : waiting(vm)),
+  },
+  resume: {
+    label: "Resume",
+    explains: "The VM continues from where it was paused.",
+    findReached: (vm) => (isRunning(vm) && !isPaused(vm) && !isSetTo(vm, "Paused") ? "is not paused" : undefined),
+    findBlocker: requireRunning,
+    runState: "Running",
+    request: powerAnnotations.resume,
+    evaluate: (vm) => (isRunning(vm) && !isPaused(vm) ? done(vm, "has resumed") : waiting(vm)),
+  },
+};
+
+const GRACEFUL =
+  "The guest OS is asked to shut down, and is powered off if it has not done so within its grace period.";
+const FORCED = "The VM is powered off at once. Data that the guest OS has not written to disk is lost.";
+
+/** `isReached`: the action is refused only because the VM is in that state already. */
+export function offerPower(
+  vm: ProtectedVmView,
+  action: PowerAction,
+  { isForced = false }: { readonly isForced?: boolean } = {},
+): GuestChange & { readonly isReached: boolean } {
+  const { name } = vm.metadata;
+  const rule = RULES[action];
+  const stops = action === "stop" || action === "restart";
+  const { refused, isReached } = checkPreconditions(vm, rule);
+  return {
+    refused: refused === undefined ? undefined : `${name} ${refused}`,
+    isReached,
+    confirmation: {
+      explains: [...(stops ? [isForced ? FORCED : GRACEFUL] : []), rule.explains],
+      asks: `${rule.label} ${name}?`,
+    },
+    patch: encodePatch(vm, rule, stops && isForced),
+    evaluate: (current) =>
+      findInterruption(current, rule) ?? (isPending(current, rule) ? waiting(current) : rule.evaluate(current)),
+  };
+}
+
+function checkPreconditions(vm: ProtectedVmView, rule: PowerRule): { refused: string | undefined; isReached: boolean } {
+  const reached = rule.findReached?.(vm);
+  return { refused: reached ?? findUnmanaged(vm) ?? rule.findBlocker?.(vm), isReached: reached !== undefined };
+}
+
+function findUnmanaged(vm: ProtectedVmView): string | undefined {
+  if (vm.spec?.recoverFrom?.use === "Test") {
+    return "is a recovery test: delete it to stop it";
+  }
+  return findMigration(vm) !== undefined || findVmCondition(vm, "Stalled")?.reason === "RestartNeeded"
+    ? "does not run under Twinrun yet: wait until it is protected, or use virtctl"
+    : undefined;
+}
+
+function encodePatch({ metadata, spec }: ProtectedVmView, { runState, request }: PowerRule, isForced: boolean): Json {
+  const obsolete =
+    runState === "Stopped" ? [requestAnnotations.start, powerAnnotations.restart, powerAnnotations.reset] : [];
+  const annotations = {
+    ...Object.fromEntries([POWER_ERROR_ANNOTATION, ...obsolete].map((name) => [name, null])),
+    ...(request === undefined ? {} : { [request]: "true" }),
+    ...(isForced ? { [powerAnnotations.forceStop]: "true" } : {}),
+  };
+  const isChanged = runState !== undefined && runState !== (spec?.runState ?? "Running");
+  return { metadata: { uid: metadata.uid, annotations }, ...(isChanged ? { spec: { runState } } : {}) };
+}
+
+function findInterruption({ metadata, spec }: ProtectedVmView, { runState }: PowerRule): WaitStep | undefined {
+  const current = spec?.runState ?? "Running";
+  const reverted =
+    (runState ?? current) === current
+      ? undefined
+      : `spec.runState is ${current} again; if a GitOps tool manages it, change it in Git`;
+  const message = metadata.annotations?.[POWER_ERROR_ANNOTATION] ?? reverted;
+  return message === undefined ? undefined : { tag: "refused", message };
+}
+
+/** The request for a start stays until the VM runs, so it does not show whether the operator has seen it. */
+const isPending = (vm: ProtectedVmView, { request = requestAnnotations.start }: PowerRule): boolean =>
+  isStatusBehind(vm) || (request !== requestAnnotations.start && vm.metadata.annotations?.[request] !== undefined);
+
+/** The time by which a shutdown in progress may prolong a wait. Windows preferences allow an hour. */
+export const findStopAllowanceMs = (vm: ProtectedVmView | undefined): number =>
+  (vm?.status?.power?.gracePeriodSeconds ?? 0) * 1_000;

@@ -1,0 +1,84 @@
+/** KubeVirt's part in the power operations of a simulated cluster. It follows the rules of the lab's stand-in. */
+import { locationAnnotations, powerAnnotations } from "../../src/api/requests.ts";
+import { GUEST_LABEL } from "../../src/api/vmi-contract.ts";
+import type { Action, DesiredPair } from "../../src/cluster/core/guest/plan-types.ts";
+import type { ClusterObject, ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { readObject } from "../../src/lib/json-merge.ts";
+import { planVm, planVmCommand, type Vm } from "../lab/kubernetes/kubevirt/vm-plan.ts";
+import type { Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";
+import type { SimulatedCluster } from "./cluster.ts";
+
+const read = (cluster: SimulatedCluster, name: ClusterObject["metadata"]): readonly [Vm, Vmi | undefined] => [
+  cluster.get("VirtualMachine", name) as unknown as Vm,
+  cluster.get("VirtualMachineInstance", name) as unknown as Vmi | undefined,
+];
+
+/** Carries out requests, and the strategy of a VirtualMachine whose VMI is a replica. Returns true if a VMI is to be created. */
+export function runStateChanges(cluster: SimulatedCluster, { metadata }: ClusterObject): boolean {
+  const [vm, vmi] = read(cluster, metadata);
+  const isReplica = vmi?.metadata.labels?.[GUEST_LABEL] !== undefined;
+  if (vm.status?.stateChangeRequests === undefined && !isReplica) {
+    return false;
+  }
+  const { action, requests } = planVm(vm, vmi);
+  cluster.setStatus("VirtualMachine", metadata, { stateChangeRequests: requests.length === 0 ? null : requests });
+  const isDenied = cluster.hasStopPolicy && isReplica && vmi.status?.phase === "Running";
+  if (action === "removeVmi" && !isDenied) {
+    cluster.remove("VirtualMachineInstance", metadata);
+  }
+  return action === "createVmi";
+}
+
+export function runInstanceCommand(
+  cluster: SimulatedCluster,
+  { name, verb }: Extract<Action, { tag: "commandInstance" }>,
+  vm: string,
+): void {
+  if (verb === "reset") {
+    cluster.annotate(vm, powerAnnotations.reset, undefined);
+  } else {
+    cluster.setStatus("VirtualMachineInstance", name, { guest: verb === "pause" ? "paused" : null });
+  }
+}
+
+/** Such a patch follows every change of the primary, so timelines leave it out. The command `location` shows its effect. */
+export const changesOnlyLocation = (action: Action): boolean =>
+  action.tag === "patchObject" &&
+  action.patch["spec"] === undefined &&
+  locationAnnotations.node in readObject(action.patch, "metadata", "annotations");
+
+export const formatPower = ({ spec: { power } }: DesiredPair): string =>
+  power === undefined || power.state === "Running" ? "" : ` ${power.state}`;
+
+function runVirtctl(cluster: SimulatedCluster, verb: string, name: ObjectName, isForced: boolean): void {
+  const patch = planVmCommand(verb, ...read(cluster, name));
+  cluster.log(
+    "person",
+    `runs virtctl ${verb} ${name.name}${isForced ? " --force" : ""}${patch === undefined ? ", which fails" : ""}`,
+  );
+  if (isForced) {
+    cluster.patch("VirtualMachineInstance", name, {
+      spec: { terminationGracePeriodSeconds: Number(verb === "restart") },
+    });
+  }
+  cluster.patch("VirtualMachine", name, patch ?? {});
+}
+
+export const listPowerCommands = (
+  cluster: SimulatedCluster,
+  namespace: string,
+): Readonly<Record<string, (args: readonly string[]) => void>> => ({
+  virtctl: ([verb = "", name = "", force]) => runVirtctl(cluster, verb, { namespace, name }, force === "force"),
+  "no-stop-policy": () => {
+    cluster.hasStopPolicy = false;
+  },
+  location: ([name = ""]) => {
+    const { annotations = {} } = read(cluster, { namespace, name })[0].metadata;
+    cluster.log(
+      "location",
+      Object.values(locationAnnotations)
+        .map((each) => annotations[each] ?? "none")
+        .join(" "),
+    );
+  },
+});
