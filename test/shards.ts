@@ -196,6 +196,7 @@ const long: readonly Shard[] = [
     steps: [{ name: "every state of every page", files: ["test/e2e/long/console-{states,transfer-states}"] }],
   },
   onCluster("cluster-operations", ["long/{high-availability,maintenance,groups}"]),
+  onCluster("cluster-power", ["long/power"]),
   onCluster("cluster-operator", ["long/dying-operator"]),
   onCluster("cluster-hardware", ["long/{disk-faults,block-volumes,pod-disks,rare-faults}"]),
   onCluster("cluster-users", ["long/{users,import-export,smoke-test,standby-replacement,lease-store}"], ["for-system"]),
