@@ -257,6 +257,55 @@ spec:
                   enum:
                     - Protect
                     - Release
+                power:
+                  type: object
+                  properties:
+                    state:
+                      type: string
+                      enum:
+                        - Running
+                        - ShuttingDown
+                        - Off
+                      description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
+                        Off: no engine or QEMU runs."
+                    cycle:
+                      type: integer
+                      minimum: 0
+                      description: The number of starts after a stop. A replica that ended in another cycle starts again.
+                    since:
+                      description: When the state was requested; absent once the VM runs.
+                      type: string
+                      format: date-time
+                    gracePeriodSeconds:
+                      description: The time in seconds that the guest OS has to shut down before it is powered off.
+                      type: integer
+                      minimum: 0
+                    stoppedBy:
+                      description: The origin of a stop that is not in the ProtectedVM's spec. It lasts until a start is
+                        requested.
+                      type: string
+                      enum:
+                        - GuestOS
+                        - VirtualMachine
+                    paused:
+                      description: Whether it is the operator's task to resume the VM.
+                      type: boolean
+                    stoppedInstance:
+                      description: The VMI's uid in the last accepted stop request of KubeVirt.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                    virtualMachine:
+                      description: "The last seen state of the adopted VirtualMachine. Idle: only a user's request would
+                        give it a VMI."
+                      type: string
+                      enum:
+                        - Halted
+                        - Idle
+                  required:
+                    - state
+                    - cycle
+                  description: The VM's power state; absent if it was never stopped or paused.
                 disks:
                   maxItems: 64
                   type: array
@@ -722,7 +771,7 @@ spec:
                           - fenced
                           - ended
                           - released
-                        description: "The replica's current role. Ended: the guest OS shut down. Released: the VM runs
+                        description: "The replica's current role. Ended: the VM is stopped. Released: the VM runs
                           unprotected, as spec.intent requests."
                       state:
                         type: string
@@ -736,6 +785,25 @@ spec:
                           - Asleep
                         description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
                           Absent while the VM runs."
+                      power:
+                        type: object
+                        properties:
+                          state:
+                            type: string
+                            enum:
+                              - Running
+                              - ShuttingDown
+                              - Off
+                            description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
+                              Off: no engine or QEMU runs."
+                          cycle:
+                            type: integer
+                            minimum: 0
+                            description: The number of starts after a stop. A replica that ended in another cycle starts again.
+                        required:
+                          - state
+                          - cycle
+                        description: The spec.power that the agent has applied.
                       term:
                         type: integer
                         minimum: 0

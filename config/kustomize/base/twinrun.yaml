@@ -1459,6 +1459,55 @@ spec:
                   enum:
                     - Protect
                     - Release
+                power:
+                  type: object
+                  properties:
+                    state:
+                      type: string
+                      enum:
+                        - Running
+                        - ShuttingDown
+                        - Off
+                      description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
+                        Off: no engine or QEMU runs."
+                    cycle:
+                      type: integer
+                      minimum: 0
+                      description: The number of starts after a stop. A replica that ended in another cycle starts again.
+                    since:
+                      description: When the state was requested; absent once the VM runs.
+                      type: string
+                      format: date-time
+                    gracePeriodSeconds:
+                      description: The time in seconds that the guest OS has to shut down before it is powered off.
+                      type: integer
+                      minimum: 0
+                    stoppedBy:
+                      description: The origin of a stop that is not in the ProtectedVM's spec. It lasts until a start is
+                        requested.
+                      type: string
+                      enum:
+                        - GuestOS
+                        - VirtualMachine
+                    paused:
+                      description: Whether it is the operator's task to resume the VM.
+                      type: boolean
+                    stoppedInstance:
+                      description: The VMI's uid in the last accepted stop request of KubeVirt.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                    virtualMachine:
+                      description: "The last seen state of the adopted VirtualMachine. Idle: only a user's request would
+                        give it a VMI."
+                      type: string
+                      enum:
+                        - Halted
+                        - Idle
+                  required:
+                    - state
+                    - cycle
+                  description: The VM's power state; absent if it was never stopped or paused.
                 disks:
                   maxItems: 64
                   type: array
@@ -1924,7 +1973,7 @@ spec:
                           - fenced
                           - ended
                           - released
-                        description: "The replica's current role. Ended: the guest OS shut down. Released: the VM runs
+                        description: "The replica's current role. Ended: the VM is stopped. Released: the VM runs
                           unprotected, as spec.intent requests."
                       state:
                         type: string
@@ -1938,6 +1987,25 @@ spec:
                           - Asleep
                         description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
                           Absent while the VM runs."
+                      power:
+                        type: object
+                        properties:
+                          state:
+                            type: string
+                            enum:
+                              - Running
+                              - ShuttingDown
+                              - Off
+                            description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
+                              Off: no engine or QEMU runs."
+                          cycle:
+                            type: integer
+                            minimum: 0
+                            description: The number of starts after a stop. A replica that ended in another cycle starts again.
+                        required:
+                          - state
+                          - cycle
+                        description: The spec.power that the agent has applied.
                       term:
                         type: integer
                         minimum: 0
@@ -3173,6 +3241,17 @@ spec:
                         && (!has(self.source) || self.source == oldSelf.source))
                       message: "cannot change after Takeover was requested: delete the ProtectedVM and create another"
                   description: A recovery point of the vault of this site, from which the VM is created.
+                runState:
+                  type: string
+                  enum:
+                    - Running
+                    - Stopped
+                    - Paused
+                  description: "The desired power state; absent means Running. Stopped: the guest OS is shut down, and
+                    powered off after the VM's terminationGracePeriodSeconds. Paused: the VM keeps
+                    its memory and its protection, but does not execute. A VM that was shut down
+                    from inside or through its VirtualMachine stays off until it is started, even
+                    with Running."
                 placement:
                   type: object
                   properties:
@@ -3449,6 +3528,11 @@ spec:
                       type: integer
                       minimum: 10
                       maximum: 60000
+                    switchBack:
+                      description: Switches the VM back to its original node once that replica is in sync, with a second
+                        short pause. The status of the VirtualMachine and virtctl's consoles then
+                        refer to the running VM, and not to its standby.
+                      type: boolean
                   description: Settings for protecting a running VirtualMachine without a restart, by migrating it to
                     the second node.
                 disasterRecovery:
@@ -3902,6 +3986,30 @@ spec:
                     - Asleep
                   description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
                     Absent while the VM runs."
+                power:
+                  type: object
+                  properties:
+                    phase:
+                      type: string
+                      enum:
+                        - Stopping
+                        - Stopped
+                        - Starting
+                      description: The progress of the stop or restart.
+                    message:
+                      type: string
+                      minLength: 1
+                      maxLength: 1024
+                      description: Why the VM is stopped, or what the operation is waiting for.
+                    gracePeriodSeconds:
+                      description: The time in seconds that the guest OS has to shut down before it is powered off.
+                      type: integer
+                      minimum: 0
+                  required:
+                    - phase
+                    - message
+                  description: Present from the beginning of an intended stop until the VM runs again, or has failed
+                    to start.
                 standby:
                   description: The replica that can take over; absent while there is none.
                   type: object
@@ -5985,7 +6093,11 @@ rules:
     resources: [virtualmachines]
     verbs: [get, list, watch, update, patch]
   - apiGroups: [subresources.kubevirt.io]
-    resources: [virtualmachineinstances/unfreeze]
+    resources:
+      - virtualmachineinstances/unfreeze
+      - virtualmachineinstances/pause
+      - virtualmachineinstances/unpause
+      - virtualmachineinstances/reset
     verbs: [update]
   # Proxied to users who may get protectedvms/screen and protectedvms/serial.
   - apiGroups: [subresources.kubevirt.io]
@@ -7704,6 +7816,41 @@ spec:
         + 'its other node by now: see status.liveProtection of its ProtectedVM'
       reason: Forbidden
 ---
+# Source: twinrun/templates/policies/guest-stops.yaml
+# KubeVirt stops a VirtualMachine by deleting its VMI, which an engine takes for the loss of a pod. With this policy the request
+# stays in the VirtualMachine until the operator has told both engines, and deletes the VMI itself.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: twinrun-guest-stops
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [kubevirt.io]
+        apiVersions: ["*"]
+        resources: [virtualmachineinstances]
+        operations: [DELETE]
+    objectSelector:
+      matchExpressions:
+        - { key: twinrun.dev/guest, operator: Exists }
+  matchConditions:
+    - name: by-kubevirt
+      expression: request.userInfo.username.matches('^system:serviceaccount:[^:]+:kubevirt-controller$')
+  validations:
+    - expression: oldObject.?status.?phase.orValue('') != 'Running' || has(oldObject.metadata.deletionTimestamp)
+      message: >-
+        this VMI is a replica of a protected VM, so Twinrun's operator carries out the request: see status.power of its
+        ProtectedVM
+      reason: Forbidden
+---
 # Source: twinrun/templates/policies/guest-template.yaml
 # Keeps both replicas identical: a template change under a running VM would reach only the next replica created. A stopped VM's
 # template may change, except for its volumes, because renamed volumes would be recreated empty.
@@ -8283,6 +8430,22 @@ spec:
     namespace: "twinrun"
     selector: {}
     parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Source: twinrun/templates/policies/guest-stops.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: twinrun-guest-stops
+  labels:
+    app.kubernetes.io/instance: twinrun
+    app.kubernetes.io/managed-by: kustomize
+    app.kubernetes.io/name: twinrun
+    app.kubernetes.io/part-of: twinrun
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: twinrun-0.2.0
+spec:
+  policyName: twinrun-guest-stops
   validationActions: [Deny]
 ---
 # Source: twinrun/templates/policies/guest-template.yaml

@@ -84,10 +84,18 @@ export function planSteadyState(context: GuestContext, view: PairView, handBackT
   const afterPair = actions.findIndex(({ tag }) => tag === "applyPair") + 1;
   return {
     actions: [...actions.toSpliced(afterPair, 0, ...own.actions), ...planVmUpkeep(observed, view, actions)],
-    findings: { ...findings, waitsFor: findings.waitsFor ?? own.waitsFor, power: status },
+    findings: {
+      ...findings,
+      waitsFor: findings.waitsFor ?? own.waitsFor,
+      power: hasStartFailed(status, findings) ? undefined : status,
+    },
     events: [...own.events, ...events],
   };
 }
+
+/** A VM that needs user action to boot is down. It does boot without a standby. */
+const hasStartFailed = (status: Findings["power"], { stalled }: PartialPlan["findings"]): boolean =>
+  status?.phase === "Starting" && stalled !== undefined && !["NodesMissing", "Isolated"].includes(stalled.reason);
 
 /** A VM whose source has become unusable can still be stopped, paused and reset. */
 export function planPowerOnly(

@@ -288,6 +288,17 @@ spec:
                         && (!has(self.source) || self.source == oldSelf.source))
                       message: "cannot change after Takeover was requested: delete the ProtectedVM and create another"
                   description: A recovery point of the vault of this site, from which the VM is created.
+                runState:
+                  type: string
+                  enum:
+                    - Running
+                    - Stopped
+                    - Paused
+                  description: "The desired power state; absent means Running. Stopped: the guest OS is shut down, and
+                    powered off after the VM's terminationGracePeriodSeconds. Paused: the VM keeps
+                    its memory and its protection, but does not execute. A VM that was shut down
+                    from inside or through its VirtualMachine stays off until it is started, even
+                    with Running."
                 placement:
                   type: object
                   properties:
@@ -564,6 +575,11 @@ spec:
                       type: integer
                       minimum: 10
                       maximum: 60000
+                    switchBack:
+                      description: Switches the VM back to its original node once that replica is in sync, with a second
+                        short pause. The status of the VirtualMachine and virtctl's consoles then
+                        refer to the running VM, and not to its standby.
+                      type: boolean
                   description: Settings for protecting a running VirtualMachine without a restart, by migrating it to
                     the second node.
                 disasterRecovery:
@@ -1017,6 +1033,30 @@ spec:
                     - Asleep
                   description: "Why the VM is not executing on its primary: a user paused it, or it is suspended.
                     Absent while the VM runs."
+                power:
+                  type: object
+                  properties:
+                    phase:
+                      type: string
+                      enum:
+                        - Stopping
+                        - Stopped
+                        - Starting
+                      description: The progress of the stop or restart.
+                    message:
+                      type: string
+                      minLength: 1
+                      maxLength: 1024
+                      description: Why the VM is stopped, or what the operation is waiting for.
+                    gracePeriodSeconds:
+                      description: The time in seconds that the guest OS has to shut down before it is powered off.
+                      type: integer
+                      minimum: 0
+                  required:
+                    - phase
+                    - message
+                  description: Present from the beginning of an intended stop until the VM runs again, or has failed
+                    to start.
                 standby:
                   description: The replica that can take over; absent while there is none.
                   type: object
