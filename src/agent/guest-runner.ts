@@ -229,8 +229,8 @@ export class GuestRunner {
   /** Applies changed settings to the running engine. */
   reconfigure(assignment: GuestAssignment): void {
     this.#assignment = assignment;
-    const { mode, checkpoint, failover, fullResync, verify, recovery } = assignment;
-    this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery });
+    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes } = assignment;
+    this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery, diskSizes });
     this.#supervisor.reconcilePower();
     this.#reconcileMigration();
   }

@@ -49,6 +49,7 @@ import { verification } from "./verification.ts";
 import { VMI_SHAPES } from "./vmi-contract.ts";
 import { sideSnapshots } from "./snapshot-schemas.ts";
 import { pairPower, sidePower } from "./power.ts";
+import { diskSizes } from "./hardware-spec.ts";
 
 const host = text(253, "a host name or address");
 const port = integerInRange(1, 65_535);
@@ -162,6 +163,7 @@ const baseSpec = withRule(
         "The disks that are in the VM's pod and not on a volume. They are converted to raw and made equally large on " +
           "both replicas.",
       ),
+    diskSizes: diskSizes.optional(),
     port: port.describe("The port on which the engines of this VM listen on every link."),
     checkpoint: checkpointContract,
     failover: struct({ detectionTimeoutMs: detectionTimeoutMs.default(DETECTION_MS.FaultTolerant) }).describe(
@@ -265,6 +267,8 @@ const statusSide = struct({
       id: text(253).describe("The ID of the disk."),
       syncPercent: measurement().max(100).describe("The share of the disk that is in sync."),
       dirtyBytes: counter().describe("The amount of data that remains to be copied."),
+      bytes: counter().optional().describe("The size of the disk; absent without a QEMU whose disks can grow."),
+      growth: text(1_024).optional().describe("Why the disk is still smaller than spec.diskSizes requests."),
     }),
     { max: 64 },
   ).describe("The progress of each disk's copy."),

@@ -42,6 +42,7 @@ import { vmAddresses, vmSize } from "./vm-inventory.ts";
 import { verification } from "./verification.ts";
 import { snapshotsStatus } from "./snapshot-schemas.ts";
 import { powerStatus, runState } from "./power.ts";
+import { hardwareSpec, hardwareStatus } from "./hardware-spec.ts";
 
 const virtualMachineRef = withTransitionRule(
   struct({ name: objectName().describe("The name of the VirtualMachine, in the namespace of the ProtectedVM.") }),
@@ -162,11 +163,12 @@ const baseSpec = struct({
     .optional()
     .describe(
       "A VM that exists only under protection, described like a VirtualMachine. After the first start of the VM " +
-        "the template can change only while the VM is shut down, and its volumes cannot change.",
+        "the template can change only while the VM is shut down, and its volumes cannot change. Use hardware to resize it.",
     ),
   virtualMachineRef: virtualMachineRef.optional(),
   recoverFrom: recoverFrom.optional(),
   runState: runState.optional(),
+  hardware: hardwareSpec.optional(),
   placement,
   storage: storage.prefault({}),
   checkpoint: checkpointContract.prefault({}),
@@ -335,6 +337,7 @@ const status = struct({
   })
     .optional()
     .describe("The group that failover.group names; absent without a group."),
+  hardware: hardwareStatus.optional(),
   liveProtection: liveProtectionStatus.optional(),
   recovery: recoveryStatus.optional(),
   faults: atomicList(fault, { max: 32 })

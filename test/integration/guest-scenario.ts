@@ -28,14 +28,22 @@ export const waitTimeoutMs = accelerator.name === "kvm" ? 900_000 : 180_000;
 
 export type Scenario = { readonly lab: Lab; readonly cluster: Cluster; readonly guest: PlacedGuest };
 export type ScenarioGuest = Partial<GuestRequest> &
-  Pick<ClusterOptions, "mode" | "installation" | "failover" | "uplinks"> & {
+  Pick<ClusterOptions, "mode" | "installation" | "failover" | "uplinks" | "environment"> & {
     /** Runs when disks and configuration exist, before any process starts. */
     readonly prepare?: (scenario: Scenario) => Promise<void> | void;
   };
 
 /** Runs the scenario once the guest is protected on A. */
 export async function runGuestScenario(
-  { mode = "FaultTolerant", installation, failover = {}, uplinks = [], prepare, ...request }: ScenarioGuest,
+  {
+    mode = "FaultTolerant",
+    installation,
+    failover = {},
+    uplinks = [],
+    environment = {},
+    prepare,
+    ...request
+  }: ScenarioGuest,
   scenario: (scenario: Scenario) => Promise<void>,
 ): Promise<void> {
   await withLab({}, async (lab) => {
@@ -47,6 +55,7 @@ export async function runGuestScenario(
       mode,
       failover,
       uplinks,
+      environment,
       ...(installation === undefined ? {} : { installation }),
     });
     await prepare?.({ lab, cluster, guest });

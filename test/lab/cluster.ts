@@ -368,6 +368,7 @@ export class Cluster {
     change: {
       readonly checkpoint: Partial<CheckpointLimits>;
       readonly fullResync?: string;
+      readonly diskSizes?: AssignmentFile["guests"][number]["diskSizes"];
       readonly verify?: string;
       readonly linkCapacity?: LinkCapacity;
     },

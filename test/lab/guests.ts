@@ -8,6 +8,7 @@
  * are raw files whose block node name is the engine's disk id, and an I/O error pauses the guest. Tests omit devices
  * that they do not need; the benchmark sets `kubevirtDevices`.
  */
+import { statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { assert, present } from "../../src/lib/assert.ts";
 import { accelerator } from "./accelerator.ts";
@@ -240,9 +241,10 @@ function listNicArguments({ tap, mac }: GuestNic, index: number, options: GuestO
 }
 
 function listDiskArguments({ id, path }: DiskFile, index: number, options: GuestOptions): string[] {
+  const driver = statSync(path, { throwIfNoEntry: false })?.isBlockDevice() === true ? "host_device" : "file";
   const cache = `cache.direct=${onOff(options.directDisk)},cache.no-flush=off`;
   return [
-    ...["-blockdev", `driver=file,node-name=${id}-file,filename=${path},discard=unmap,${cache}`],
+    ...["-blockdev", `driver=${driver},node-name=${id}-file,filename=${path},discard=unmap,${cache}`],
     ...["-blockdev", `driver=raw,node-name=${id},file=${id}-file,discard=unmap,${cache}`],
     ...[
       "-device",

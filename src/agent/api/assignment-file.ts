@@ -6,6 +6,7 @@ import { checkpointContract, decideDetectionMs, detectionTimeoutMs } from "../..
 import { NAME_LENGTH_MAX, NAME_PATTERN } from "../../api/fields.ts";
 import { isTimeZone, TIME_ZONE_HINT } from "../../lib/time-zone.ts";
 import { consistency, recoveryMemory, rpoSecondsSchema, whenSuperseded } from "../../api/recovery-schemas.ts";
+import { diskSizes } from "../../api/hardware-spec.ts";
 
 const name = (what: string): z.ZodString =>
   z
@@ -197,6 +198,7 @@ const baseGuest = object("a VM", {
   })
     .optional()
     .describe("The total bandwidth of the replication links. If set, VMs that exceed their share are throttled."),
+  diskSizes: diskSizes.optional(),
   fullResync: z
     .string("text")
     .max(253, "at most 253 characters")
@@ -214,6 +216,9 @@ const baseGuest = object("a VM", {
     context.addIssue({ code: "custom", path: ["recovery"], message });
   }
   rejectDuplicates(context, "links", assignment.links, ["name", "peerHost"]);
+  if (assignment.diskSizes?.some(({ id }) => !assignment.disks.some((each) => each.id === id)) === true) {
+    context.addIssue({ code: "custom", path: ["diskSizes"], message: "must name only disks that are listed in disks" });
+  }
   rejectDuplicates(context, "disks", assignment.disks, ["id", "path"]);
 });
 const guest = baseGuest.transform((input) => ({

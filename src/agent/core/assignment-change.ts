@@ -57,7 +57,7 @@ function planRelease(before: GuestAssignment, { guest, isReleasing = false }: Gu
 function liveSettingsOf(assignment: GuestAssignment): unknown {
   const { mode, checkpoint, failover, firstPrimary, isReleasing = false, fullResync, verify, uplinks } = assignment;
   const { linkCapacity, recovery, migration, launcherPods } = assignment;
-  const requests = [assignment.power, isReleasing, fullResync, verify, migration];
+  const requests = [assignment.power, assignment.diskSizes, isReleasing, fullResync, verify, migration];
   return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, launcherPods, ...requests];
 }
 
@@ -69,6 +69,7 @@ function qemuStartupConfigOf({ qemu, disks }: GuestAssignment): unknown {
 const NO_RESTART_FIELDS = new Set([
   "qemu",
   "disks",
+  "diskSizes",
   "mode",
   "checkpoint",
   "failover",

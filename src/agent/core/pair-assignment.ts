@@ -102,6 +102,7 @@ export function planPair(
         device: qemuDeviceOf(id),
         ...(spec.podDisks?.includes(id) === true ? { isOfPod: true } : {}),
       })),
+      diskSizes: spec.diskSizes,
       qemu: { tag: "pod", namespace: own.vmi.namespace },
       launcherPods: readLauncherPods(notes, node),
       checkpoint,

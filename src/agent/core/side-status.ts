@@ -277,7 +277,13 @@ function encodeResync({ leftBytes, secondsLeft }: NonNullable<EngineReport["resy
 function planDisks(names: readonly string[], report: EngineReport | null): StatsPart["disks"] {
   return names.map((id) => {
     const { syncPercent = 0, dirtyBytes = 0 } = report?.disks.find((disk) => disk.id === id) ?? {};
-    return { id, syncPercent: round(syncPercent), dirtyBytes };
+    const { bytes, growth } = report?.diskSizes?.find((disk) => disk.id === id) ?? {};
+    return {
+      id,
+      syncPercent: round(syncPercent),
+      dirtyBytes,
+      ...omitUndefined({ bytes, growth: growth?.slice(0, 1_024) }),
+    };
   });
 }
 
@@ -399,7 +405,7 @@ function encodeActionable(side: SideStatus): string {
   const conditions = side.conditions.map(({ type, status, reason }) => [type, status, reason]);
   const links = side.links.map(({ name, alive, carriesData }) => [name, alive, carriesData]);
   const quorums = side.quorums?.map(({ seat, reachable, inForce }) => [seat, reachable, inForce]);
-  const disks = side.disks.map(({ id }) => id);
+  const disks = side.disks.map(({ id, bytes, growth }) => [id, bytes, growth]);
   const faults = side.faults?.map(({ node, component, code, state, incidents }) => {
     return [node, component, code, state, incidents];
   });

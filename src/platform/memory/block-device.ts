@@ -5,7 +5,7 @@
  * completes, the kernel invalidates the cached range again for files, but not for block devices. Data cached during the
  * write would stay stale forever.
  */
-import { constants } from "node:fs";
+import { constants, fstatSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { pinDisk } from "../linux/pod-descriptors.ts";
 import { check, addressOf, fallocate, ioctl, posixFadvise, readErrno } from "./libc.ts";
@@ -53,6 +53,10 @@ export async function openForWriting(name: string): Promise<OpenedDisk> {
   check(ioctl(file.fd, BLKFLSBUF, NO_ARGUMENT), "BLKFLSBUF", "run as root");
   return { file, bytes: readDeviceBytes(file.fd), isDevice: true };
 }
+
+/** The present length of the file or device, which may have been expanded since it was opened. */
+export const measureDisk = ({ file, isDevice }: Omit<OpenedDisk, "bytes">): number =>
+  isDevice ? readDeviceBytes(file.fd) : fstatSync(file.fd).size;
 
 function readDeviceBytes(fd: number): number {
   const bytes = new BigUint64Array(1);

@@ -33,6 +33,7 @@ export const WORD = {
   full: 19,
   quieted: 20,
   clock: 21,
+  filtersResize: 26,
   released: 32,
   tail: 33,
   packetsOut: 34,

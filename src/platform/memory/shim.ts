@@ -50,6 +50,8 @@ export interface Shim {
   readonly clock: layout.ClockCompensation;
   /** Why QEMU saves unused virtio queues field by field; undefined if it does not. Valid once the monitor responds. */
   readonly slowSavingReason: string | undefined;
+  /** False for an older shim, which lets libvirt resize the disks. */
+  readonly filtersResize: boolean;
   /** The value last set by any engine; undefined if never set. */
   readonly mayRun: boolean | undefined;
   /** The setting outlives the engine. While the guest may not run, libvirt's `cont` is refused; the engine's is not. */
@@ -179,6 +181,10 @@ class OpenShim implements Shim {
 
   get slowSavingReason(): string | undefined {
     return layout.SLOW_SAVING_REASONS[Atomics.load(this.#words, WORD.queueSaving)];
+  }
+
+  get filtersResize(): boolean {
+    return Atomics.load(this.#words, WORD.filtersResize) === 1;
   }
 
   get mayRun(): boolean | undefined {

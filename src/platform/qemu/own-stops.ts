@@ -49,6 +49,13 @@ export function sendOwnStop(qmp: QmpClient, requests: readonly QmpRequest[]): Pr
   return outcomes;
 }
 
+/** Runs `work`, which stops and resumes the guest with separate commands, as one stop of our own. */
+export function runAsOwnStop(qmp: QmpClient, work: () => Promise<void>): Promise<void> {
+  const done = withClockCompensation(qmp, work);
+  countOwnStop(qmp, Promise.allSettled([done]));
+  return done;
+}
+
 /** Resolves when all of our own stops that are in flight now have ended. */
 export async function waitForOwnStops(qmp: QmpClient): Promise<void> {
   await Promise.all([...(inFlight.get(qmp) ?? [])]);

@@ -65,6 +65,12 @@ export class UnmirroredWrites {
     await this.#remove(await this.#add(await this.#list()), 1);
   }
 
+  /** Removes the bitmaps of disks whose size differs from QEMU's view. */
+  async removeMismatched(): Promise<void> {
+    const mismatched = (await this.#list()).filter(({ sizeMatches }) => !sizeMatches);
+    await this.#remove(mismatched, 0);
+  }
+
   /** Removes all bitmaps, which leaves QEMU as it was. */
   async stopRecording(): Promise<void> {
     await this.#stopStaleServer();

@@ -64,6 +64,14 @@ export type DiskAssignment =
       readonly isOfPod?: boolean | undefined;
     };
 
+export type DiskSize = { readonly id: string; readonly bytes: number };
+
+/** The size of a disk as the guest has it. */
+export type DiskSizeReport = DiskSize & {
+  /** Set while the disk is smaller than requested: the progress, or what this side needs. */
+  readonly growth?: string | undefined;
+};
+
 /** Launch method of the guest's QEMU. */
 export type QemuOrigin =
   /** The agent starts it. Arguments without -S, -incoming and -qmp: the agent adds those. */
@@ -122,6 +130,8 @@ export type GuestAssignment = {
   readonly port: number;
   readonly links: readonly Link[];
   readonly disks: readonly DiskAssignment[];
+  /** Disks that are smaller than this grow while the guest runs. */
+  readonly diskSizes?: readonly DiskSize[] | undefined;
   readonly qemu: QemuOrigin;
   readonly checkpoint: CheckpointLimits;
   readonly failover: FailoverTiming;
@@ -302,6 +312,8 @@ export type EngineReport = {
   /** 0..100; 100 while in sync. */
   readonly syncPercent: number;
   readonly disks: readonly { readonly id: string; readonly syncPercent: number; readonly dirtyBytes: number }[];
+  /** Absent without a QEMU whose disks can grow. */
+  readonly diskSizes?: readonly DiskSizeReport[] | undefined;
   /** The progress of the copy of memory and disks; null while there is none. `secondsLeft` is null while it is unknown. */
   readonly resync: { readonly leftBytes: number; readonly secondsLeft: number | null } | null;
   readonly checkpoint: CheckpointStats;
@@ -397,6 +409,7 @@ export type AgentMessage =
       readonly failover: FailoverTiming;
       readonly fullResync?: string | undefined;
       readonly verify?: string | undefined;
+      readonly diskSizes?: readonly DiskSize[] | undefined;
       /** Undefined: recovery points are turned off. */
       readonly recovery?: RecoverySpec | undefined;
     }

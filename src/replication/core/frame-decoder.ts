@@ -221,6 +221,7 @@ const DECODERS: Readonly<Record<FrameTag, (payload: Payload) => Frame>> = {
   zeroPages: decodeZeroPages,
   diskWrite: decodeDiskWrite,
   diskZero: decodeDiskZero,
+  diskGrow: (payload) => ({ ...decodeDiskZero(payload), tag: "diskGrow" }),
   deviceState: decodeDeviceState,
   epochEnd: decodeEpochEnd,
   diskHashes: decodeDiskHashes,
@@ -291,7 +292,7 @@ function decodeDiskWrite(payload: Payload): Frame {
   return { tag: "diskWrite", epoch, payloadBytes: length, disk, offset, data: retainPayload(payload, 16) };
 }
 
-function decodeDiskZero(payload: Payload): Frame {
+function decodeDiskZero(payload: Payload): Extract<Frame, { tag: "diskZero" }> {
   const { header, view } = payload;
   const { tag, epoch, length } = header;
   const disk = readDisk(payload, 8);

@@ -31,6 +31,7 @@
  *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes per unit                      (revision 1, from the standby)
  *   16 recoveryPoint      > 0  the id of a point that the vault has, ASCII                 (revision 3)
  *   17 guestFreeze       >= 0  u8 index into `FREEZE_TAGS`, text in UTF-8                  (revision 4)
+ *   24 diskGrow           > 0  as diskZero: the range that is added at the end of the disk (revision 7)
  *
  * The epoch is the one whose state the frame is part of; 0 is the bulk copy before the first. 32 bits would be used up
  * within a year at 200 checkpoints a second. A run is `counts[i]` guest pages from global page number `starts[i]`; page
@@ -90,6 +91,7 @@ export const FRAME_TYPES = {
   verifyHashes: 15,
   recoveryPoint: 16,
   guestFreeze: 17,
+  diskGrow: 24,
 } as const;
 export type FrameTag = keyof typeof FRAME_TYPES;
 
@@ -111,6 +113,7 @@ export const PAYLOAD_LIMITS: Readonly<Record<FrameTag, { readonly minBytes: numb
   zeroPages: { minBytes: 4 + 8, maxBytes: 4 + 8 * ZERO_RUNS_PER_FRAME_MAX },
   diskWrite: { minBytes: 16 + 1, maxBytes: 16 + DISK_WRITE_BYTES_MAX },
   diskZero: { minBytes: 24, maxBytes: 24 },
+  diskGrow: { minBytes: 24, maxBytes: 24 },
   deviceState: { minBytes: 1, maxBytes: DEVICE_STATE_BYTES_MAX },
   epochEnd: { minBytes: 20, maxBytes: 20 },
   diskHashes: { minBytes: 12 + DISK_HASH_BYTES, maxBytes: 12 + DISK_HASHES_PER_FRAME_MAX * DISK_HASH_BYTES },
@@ -141,6 +144,7 @@ const IN_ANY_EPOCH: ReadonlySet<FrameTag> = new Set<FrameTag>([
 const IN_NUMBERED_EPOCH: ReadonlySet<FrameTag> = new Set<FrameTag>([
   "deviceState",
   "epochEnd",
+  "diskGrow",
   "pageDeltas",
   "stateDelta",
   "verifyWanted",
@@ -158,7 +162,7 @@ export type RunTable = { readonly starts: Uint32Array; readonly counts: Uint32Ar
 export type EpochTotals = {
   /** Pages in pages, zeroPages and pageDeltas frames. */
   readonly pageCount: number;
-  /** Number of diskWrite and diskZero frames. */
+  /** Number of diskWrite, diskZero and diskGrow frames. */
   readonly diskRecords: number;
   /** Sum of `payloadBytes` of the epoch's frames without epochEnd. */
   readonly bytes: number;
@@ -186,6 +190,8 @@ export type VerifiedPart = { readonly area: number; readonly offset: number; rea
 /** Bytes that may be compressed; `rawBytes` is their length without compression. */
 export type WireData = { readonly data: Uint8Array; readonly compressed: boolean; readonly rawBytes: number };
 
+export type DiskRange = { readonly disk: number; readonly offset: number; readonly bytes: number };
+
 export type Frame =
   | { readonly tag: "message"; readonly message: Message }
   | ({ readonly tag: "pages"; readonly epoch: number; readonly payloadBytes: number } & RunTable & WireData)
@@ -198,14 +204,8 @@ export type Frame =
       readonly offset: number;
       readonly data: Uint8Array;
     }
-  | {
-      readonly tag: "diskZero";
-      readonly epoch: number;
-      readonly payloadBytes: number;
-      readonly disk: number;
-      readonly offset: number;
-      readonly bytes: number;
-    }
+  | ({ readonly tag: "diskZero"; readonly epoch: number; readonly payloadBytes: number } & DiskRange)
+  | ({ readonly tag: "diskGrow"; readonly epoch: number; readonly payloadBytes: number } & DiskRange)
   | ({ readonly tag: "deviceState"; readonly epoch: number; readonly payloadBytes: number } & WireData)
   | ({ readonly tag: "epochEnd"; readonly epoch: number } & EpochTotals)
   | {
@@ -297,8 +297,13 @@ export function encodeDiskWrite(epoch: number, disk: number, offset: number, dat
 }
 
 export function encodeDiskZero(epoch: number, disk: number, offset: number, bytes: number): FrameParts {
+  return encodeDiskRange("diskZero", epoch, { disk, offset, bytes });
+}
+
+export function encodeDiskRange(tag: "diskZero" | "diskGrow", epoch: number, range: DiskRange): FrameParts {
+  const { disk, offset, bytes } = range;
   assert(bytes > 0 && Number.isSafeInteger(offset + bytes), `${bytes} bytes of zeros at ${offset}`);
-  const head = encodeHead({ tag: "diskZero", epoch, bodyBytes: 24 });
+  const head = encodeHead({ tag, epoch, bodyBytes: 24 });
   const view = viewOf(head);
   writeDisk(view, disk);
   writeUint64(view, HEADER_BYTES + 8, offset);

@@ -145,6 +145,8 @@ export const aMessage = aVariant({
   probeStandby: { session: aName },
   /** Since the probe, each disk of the standby has completed a write and a sync, and its QEMU has responded. */
   standbyReady: { session: aName },
+  /** The standby's copy of the disk can grow to `bytes`; see replication/engine/growth/disk-growth.ts. */
+  diskCapacity: { session: aName, disk: aName, bytes: aNumber },
   /** The quorum granted the hand-over: the standby owns the guest from `term` on, at `epoch`. */
   handOver: { session: aName, epoch: aNumber, term: aNumber },
   /**

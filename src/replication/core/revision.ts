@@ -13,7 +13,7 @@
  *   4  the frame guestFreeze
  *   5  `cpu` in the layout of hello, and the messages probeStandby and standbyReady
  *   6  `generation` in hello and inSync; only a hello with one is refused as Diverged or PrimaryOutdated
- *   7  firmware state, as writes to the disks 254 and 255
+ *   7  firmware state, as writes to the disks 254 and 255; the message diskCapacity and the frame diskGrow
  */
 import type { Message } from "./messages.ts";
 import { REVISION_PREFIX } from "../../lib/alpn.ts";
@@ -76,6 +76,9 @@ export const FREEZE_REVISION = 4;
 
 /** The first revision in which a standby stores the UEFI variables and the state of a TPM. */
 export const FIRMWARE_REVISION = 7;
+
+/** The first revision in which a disk can grow during a session. */
+export const DISK_GROWTH_REVISION = 7;
 
 /** ALPN protocol names, newest first. Revision 0 is always included, because the handshake fails without a common one. */
 export const REVISION_PROTOCOLS: readonly string[] = Array.from(

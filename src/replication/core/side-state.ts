@@ -198,6 +198,8 @@ export type SideEvent =
   | { readonly tag: "activated" }
   | { readonly tag: "activateFailed" }
   | { readonly tag: "healthChanged"; readonly isImpaired: boolean }
+  /** A disk of the standby was expanded. */
+  | { readonly tag: "layoutChanged"; readonly shape: MachineLayout }
   | { readonly tag: "switchoverAsked" }
   /** Requests a mode change. Sent only while the quorum is reachable, because the change may end the session. */
   | { readonly tag: "modeAsked"; readonly mode: AvailabilityMode }

@@ -104,6 +104,8 @@ function recordEvent(side: Side, event: SideEvent): Side {
       return { ...side, timers: side.timers.filter((timer) => timer !== event.timer) };
     case "guestReady":
       return { ...side, shape: event.shape };
+    case "layoutChanged":
+      return { ...side, shape: side.shape && event.shape };
     case "started":
       return { ...side, shape: event.shape, generation: event.generation };
     case "recordRead":

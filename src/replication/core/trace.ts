@@ -156,6 +156,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
   holdingKept: {},
   activated: {},
   activateFailed: {},
+  layoutChanged: { shape: aLayout },
   healthChanged: { isImpaired: aBoolean },
   switchoverAsked: {},
   modeAsked: { mode: aMode },

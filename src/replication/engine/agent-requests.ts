@@ -135,8 +135,8 @@ export class AgentRequests {
   }
 
   #reconfigure(message: Extract<AgentMessage, { tag: "retuned" }>): void {
-    const { mode, checkpoint, failover, fullResync, verify, recovery } = message;
-    this.#parts.config = { ...this.#parts.config, mode, checkpoint, failover, fullResync, verify, recovery };
+    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes } = message;
+    this.#parts.config = { ...this.#parts.config, mode, checkpoint, failover, fullResync, verify, recovery, diskSizes };
     this.#parts.recovery.configure(recovery);
     this.#parts.sessions.replication?.setContract(checkpoint);
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));

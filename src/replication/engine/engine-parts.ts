@@ -35,6 +35,8 @@ import { GuestTakeover } from "./takeover.ts";
 import { TotalsReader } from "./totals-reader.ts";
 import { VerificationWatch } from "./session/verification-watch.ts";
 import { isTakingOver, linkOf, mayRunAlone, roleOf, sessionOf } from "./guest/side-predicates.ts";
+import { DiskGrowth } from "./growth/disk-growth.ts";
+import { StandbyGrowth } from "./growth/standby-growth.ts";
 
 export type EngineOptions = {
   readonly config: EngineConfig;
@@ -90,6 +92,8 @@ export class EngineParts {
   readonly timers: MachineTimers;
   readonly trace: WriteStream | undefined;
   readonly machine: SideMachine;
+  readonly growth: DiskGrowth;
+  readonly standbyGrowth: StandbyGrowth;
 
   constructor(options: EngineOptions, engine: EngineCallbacks) {
     const { config, credentials, nonce, log } = options;
@@ -134,6 +138,8 @@ export class EngineParts {
     this.timers = this.#createTimers();
     this.trace = config.traceFile === "" ? undefined : createWriteStream(config.traceFile, { flags: "a" });
     this.machine = this.#createMachine();
+    this.growth = new DiskGrowth(this, engine.report);
+    this.standbyGrowth = new StandbyGrowth(this, engine.restart);
   }
 
   readonly #readSide = (): Side => this.machine.side;
@@ -266,9 +272,11 @@ export class EngineParts {
         }
         this.problems.recordReceived(message);
         this.stall.receive(message);
+        this.growth.receive(message);
         this.standbyHealth.receive(message);
         if (message.tag === "hello") {
           this.endpoints.recordHello(message.shape);
+          this.standbyGrowth.receiveHello(message.shape);
         }
         this.post({ tag: "received", link, message });
       },

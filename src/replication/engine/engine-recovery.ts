@@ -178,7 +178,8 @@ export class EngineRecovery {
     if (guest === undefined || !this.#isEnabled) {
       return undefined;
     }
-    const sizes = primaryDisks?.sizes ?? standbyDisks;
+    const sizes =
+      primaryDisks?.sizes ?? standbyDisks.map(({ bytes, plannedBytes }) => ({ bytes: Math.max(bytes, plannedBytes) }));
     const disks = guest.disks.map(({ device }, index) => ({ node: device, bytes: sizes[index]?.bytes ?? 0 }));
     return new UnmirroredWrites(guest.qmp, new QemuFiles(guest.found).shared("unseen.sock"), disks);
   }
@@ -186,6 +187,11 @@ export class EngineRecovery {
   /** Makes QEMU track the guest's disk writes, to cover periods without an engine. Existing marks are retained. */
   trackUnmirroredWrites(): void {
     this.#updateBitmaps("start");
+  }
+
+  /** Removes a waiting QEMU's bitmaps of disks that have grown, or are about to. */
+  async removeShortBitmaps(): Promise<void> {
+    await this.#unmirroredWrites?.removeMismatched();
   }
 
   /** Only the timer renews: two renewals in quick succession would drop writes that are still on their way to this engine. */

@@ -40,10 +40,15 @@ export function collectEngineReport(parts: EngineParts): EngineReport {
     diskFaults: parts.disks.listFailed(),
     slowDisks: [...parts.stall.listProblems(), ...parts.disks.listSlow()],
   };
-  return planReport(snapshot);
+  return { ...planReport(snapshot), diskSizes: reportDiskSizes(parts) };
 }
 
 /** Returns why the quorum is unreachable or cannot decide. */
 function findQuorumProblem({ quorums, side, quorum }: EngineParts): string | undefined {
   return quorums.problem ?? (side.ask === null ? undefined : quorum.undecidedReason);
+}
+
+/** Without sizes the operator expands no claim, which KubeVirt would pass on to a QEMU with an older shim. */
+function reportDiskSizes({ guest, growth, standbyGrowth }: EngineParts): EngineReport["diskSizes"] {
+  return guest?.blockers.length === 0 && guest.shim.filtersResize ? (growth.report ?? standbyGrowth.report) : undefined;
 }

@@ -75,6 +75,7 @@ export class Engine {
         this.#parts.attached.standbyDisks.forEach((disk) => disk.checkStall(monotonicMs()));
         this.#parts.standbyHealth.tick();
         this.#parts.quorum.tick();
+        void this.#parts.standbyGrowth.tick();
         void this.#parts.generations.flush();
         this.#parts.sessions.observe();
         this.#requests.enforcePowerOff();

@@ -181,6 +181,25 @@ static bool reject_cont(int fd) {
   return true;
 }
 
+/* ---- resize filter ---- */
+
+/*
+ * When a claim is expanded, KubeVirt resizes the disk of one replica to a size of its own, which may be smaller than the present
+ * one, and retries until that succeeds. So libvirt's `block_resize` is misspelled for as long as this QEMU lives, and QEMU rejects
+ * it as unknown. QEMU reads commands byte by byte; peeking only after a "z" adds no system call to a checkpoint.
+ */
+static void filter_resize(int fd, char *byte) {
+  static const char rest[] = "e\",\"arguments\":{\"node-name\":", id[] = "\"id\":\"libvirt-";
+  if (*byte != 'z') {
+    return;
+  }
+  char line[LINE_BYTES] = { 0 };
+  ssize_t bytes = syscall(SYS_recvfrom, fd, line, sizeof line, MSG_PEEK | MSG_DONTWAIT, NULL, NULL);
+  if (bytes > 0 && memcmp(line, rest, sizeof rest - 1) == 0 && memmem(line, (size_t)bytes, id, sizeof id - 1) != NULL) {
+    *byte = 'Z';
+  }
+}
+
 ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
   static const char refusal[] = "{\"error\": {\"class\": \"GenericError\", \"desc\": \"the VM has two replicas, and only "
     "this one must stop: use the ACPI power button\"}}\n";
@@ -195,6 +214,9 @@ ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
   ssize_t bytes = syscall(SYS_recvmsg, fd, message, flags);
   if (bytes > 0) {
     record_tpm_response(fd, message, (size_t)bytes);
+  }
+  if (shared && bytes == 1 && !(flags & MSG_PEEK) && message->msg_iov->iov_len == 1) {
+    filter_resize(fd, message->msg_iov->iov_base);
   }
   if (!shared || !shared->button_only || (flags & MSG_PEEK) || !is_shutdown(message, bytes) || !is_agent_channel(fd)) {
     return bytes;

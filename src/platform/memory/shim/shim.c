@@ -8,7 +8,7 @@
  *   3. Event filter: while `quiet` is set, hides each checkpoint's STOP and RESUME events from QEMU's monitors (qmp-filter.c).
  *   4. Shutdown filter: while `button_only` is set, rejects libvirt's shutdown through the guest agent (qmp-filter.c).
  *   5. Clock compensation across checkpoints and takeovers: guest-clock.c.
- *   6. Resume filter: while `may_run` is MAY_RUN_NO, rejects libvirt's `cont` (qmp-filter.c).
+ *   6. Command filters: reject libvirt's `block_resize`, and its `cont` while `may_run` is MAY_RUN_NO (qmp-filter.c).
  *   7. Free page reporting: prevents QEMU from discarding the reported pages.
  *   8. Shorter checkpoint pauses: virtio-queues.c and virtio-notifiers.c.
  *   9. Consistent and cheap checkpoints of a TPM: tpm.c.
@@ -134,6 +134,7 @@ __attribute__((constructor)) static void start(int count, char **arguments) {
     : strcmp(output, "held") == 0 ? MODE_HELD
     : strcmp(output, "closed") == 0 ? MODE_CLOSED : MODE_OPEN;
   state->userfaultfd = -1;
+  state->filters_resize = 1;
   state->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   ring = (uint8_t *)at + RING_OFFSET;
   shared = state;

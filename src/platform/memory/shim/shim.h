@@ -29,7 +29,8 @@ struct shared {
   uint32_t quieted, clock;                       /* 80 */
   uint64_t output_since;                         /* 88: nanoseconds of CLOCK_MONOTONIC; 0 if unset, or with an older shim */
   uint64_t packets_sent;                         /* 96: passed or held; an older shim leaves 0 */
-  uint32_t pad2[6];                              /* 104 */
+  uint32_t filters_resize;                       /* 104: 1; an older shim leaves 0 */
+  uint32_t pad2[5];
   uint32_t released, tail, packets_out;          /* 128: written by the engine */
   uint32_t leased_until;                         /* 140: milliseconds of CLOCK_MONOTONIC, modulo 2^32 */
   uint64_t state_taken_at;                       /* 144: nanoseconds of CLOCK_MONOTONIC; see guest-clock.c */

@@ -70,6 +70,14 @@ export class DirtyMap {
     }
   }
 
+  /** A copy for a disk that has grown. The new granules are clean. */
+  grownTo(diskBytes: number): DirtyMap {
+    const grown = new DirtyMap(diskBytes);
+    grown.#bits.set(this.#bits);
+    grown.#dirtyCount = this.#dirtyCount;
+    return grown;
+  }
+
   /** Runs {start, count} of dirty granules, for the wire. */
   runs(): { readonly start: number; readonly count: number }[] {
     const runs: { start: number; count: number }[] = [];

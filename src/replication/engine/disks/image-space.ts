@@ -5,16 +5,20 @@ import { statfsSync, statSync } from "node:fs";
 
 const STAT_BLOCK_BYTES = 512;
 
-/** Returns why the image at `path` must not grow to `bytes`. Like KubeVirt, it counts the image's own blocks and free ones. */
-export function findSpaceShortage(path: string, bytes: number): string | undefined {
+/** The size to which the image at `path` may grow. Like KubeVirt, it counts the image's own blocks and free ones. */
+export function readImageCapacity(path: string): number {
   const { size, blocks } = statSync(path);
-  if (bytes <= size) {
-    return undefined;
-  }
   const volume = statfsSync(path);
-  const usableBytes = blocks * STAT_BLOCK_BYTES + volume.bavail * volume.bsize;
   // Some FUSE file systems report no size.
-  return bytes <= usableBytes || volume.blocks === 0
+  return volume.blocks === 0
+    ? Number.MAX_SAFE_INTEGER
+    : Math.max(size, blocks * STAT_BLOCK_BYTES + volume.bavail * volume.bsize);
+}
+
+/** Returns why the image at `path` must not grow to `bytes`. */
+export function findSpaceShortage(path: string, bytes: number): string | undefined {
+  const usableBytes = readImageCapacity(path);
+  return bytes <= usableBytes
     ? undefined
     : `the VM's disk has ${bytes} bytes, and the volume has space for only ${usableBytes}`;
 }

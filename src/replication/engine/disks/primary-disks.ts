@@ -2,10 +2,10 @@
  * The primary's disks. Each write arrives through the mirror target, and goes into the replication stream or, without a
  * session, into the dirty map.
  */
-import { createHash } from "node:crypto";
 import type { FileHandle } from "node:fs/promises";
+import { present } from "../../../lib/assert.ts";
 import { Failure, messageOf } from "../../../lib/failure.ts";
-import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
+import { type OpenedDisk, openForReading } from "../../../platform/memory/block-device.ts";
 import { findData } from "../../../platform/memory/sparse-file.ts";
 import type { SyncBasis } from "../../core/messages.ts";
 import { DiskMirror } from "../../../platform/qemu/mirror.ts";
@@ -17,6 +17,7 @@ import type { DiskWriteWatcher } from "./disk-write-watcher.ts";
 import { MirrorTarget, type MirrorSink } from "./mirror-target.ts";
 import type { ResolvedDisk } from "./resolved-disks.ts";
 import type { SharedPath } from "./qemu-files.ts";
+import { hashGranules, readFully } from "./granule-hashes.ts";
 
 /** Destination of the background copy during a session. */
 export interface DiskCopies extends CopyStream {
@@ -38,10 +39,10 @@ export interface DiskStream {
 type PrimaryDisk = {
   readonly resolved: ResolvedDisk;
   readonly file: FileHandle;
-  readonly bytes: number;
+  bytes: number;
   readonly isDevice: boolean;
   /** The granules that the standby is missing, apart from those in the stream. */
-  readonly dirty: DirtyMap;
+  dirty: DirtyMap;
   copy: DiskCopy | undefined;
   uncomparedBytes: number;
   /** The granules that the guest has discarded, which may differ from the standby's; undefined before the first. */
@@ -65,6 +66,8 @@ export class PrimaryDisks implements MirrorSink {
   readonly #disks: readonly PrimaryDisk[];
   #target: MirrorTarget | undefined;
   #mirrors: DiskMirror[] = [];
+  /** Shared with the mirror target, which reads a size whenever QEMU connects. */
+  readonly #exports: { readonly name: string; bytes: number }[];
   #stream: DiskStream | undefined;
   #unacknowledged: UnacknowledgedWrite[] = [];
   #epoch = 0;
@@ -85,16 +88,20 @@ export class PrimaryDisks implements MirrorSink {
 
   private constructor(disks: readonly PrimaryDisk[], reconnectSeconds: number) {
     this.#disks = disks;
+    this.#exports = disks.map(({ resolved, bytes }) => ({ name: resolved.id, bytes }));
     this.#reconnectSeconds = reconnectSeconds;
   }
 
   static async open(resolvedDisks: readonly ResolvedDisk[], reconnectSeconds = 0): Promise<PrimaryDisks> {
     const disks = resolvedDisks.map(async (resolved) => {
       const opened = await openForReading(resolved.path);
+      // The volume may have been expanded under the running QEMU.
+      const bytes = Math.min(opened.bytes, resolved.bytesInQemu ?? Infinity);
       return {
         resolved,
         ...opened,
-        dirty: new DirtyMap(opened.bytes),
+        bytes,
+        dirty: new DirtyMap(bytes),
         copy: undefined,
         uncomparedBytes: 0,
         discarded: undefined,
@@ -103,7 +110,7 @@ export class PrimaryDisks implements MirrorSink {
     return new PrimaryDisks(await Promise.all(disks), reconnectSeconds);
   }
 
-  get opened(): readonly { readonly file: FileHandle; readonly bytes: number }[] {
+  get opened(): readonly OpenedDisk[] {
     return this.#disks;
   }
 
@@ -130,11 +137,7 @@ export class PrimaryDisks implements MirrorSink {
    */
   async startMirrors(qmp: QmpClient, socket: SharedPath): Promise<void> {
     await this.stopMirrors();
-    const exports = this.#disks.map(({ resolved, bytes }) => ({
-      name: resolved.id,
-      bytes,
-    }));
-    this.#target ??= await MirrorTarget.listen(socket.own, exports, this);
+    this.#target ??= await MirrorTarget.listen(socket.own, this.#exports, this);
     await this.#mirrorAll(qmp, socket.inQemu);
   }
 
@@ -155,26 +158,63 @@ export class PrimaryDisks implements MirrorSink {
 
   async #mirrorAll(qmp: QmpClient, socketPath: string): Promise<void> {
     for (const [index, { resolved }] of this.#disks.entries()) {
-      const { id, device } = resolved;
-      if (resolved.isReadOnly) {
-        continue;
+      if (!resolved.isReadOnly) {
+        await this.#mirror(qmp, socketPath, index);
       }
-      const mirror = await DiskMirror.start(qmp, {
-        device,
-        index,
-        socketPath,
-        exportName: id,
-        reconnectSeconds: this.#reconnectSeconds,
-        isTargetFull: () => this.#target?.isFull === true,
-      });
-      void mirror.ended.then((end) => {
-        if (end.tag === "failed" && this.#mirrors.includes(mirror)) {
-          this.#hasGap = true;
-          this.onMirrorLost(id, end.reason);
-        }
-      });
-      this.#mirrors.push(mirror);
     }
+  }
+
+  async #mirror(qmp: QmpClient, socketPath: string, index: number): Promise<void> {
+    const { id, device } = present(this.#disks[index], "a disk").resolved;
+    const mirror = await DiskMirror.start(qmp, {
+      device,
+      index,
+      socketPath,
+      exportName: id,
+      reconnectSeconds: this.#reconnectSeconds,
+      isTargetFull: () => this.#target?.isFull === true,
+    });
+    void mirror.ended.then((end) => {
+      if (end.tag === "failed" && this.#mirrors.includes(mirror)) {
+        this.#hasGap = true;
+        this.onMirrorLost(id, end.reason);
+      }
+    });
+    this.#mirrors.push(mirror);
+  }
+
+  /**
+   * Runs `change` while a disk has no mirror, because a mirror job has a fixed size. The guest must be paused, and the mirror
+   * counts as lost if it is not.
+   */
+  async withoutMirror(qmp: QmpClient, socket: SharedPath, index: number, change: () => Promise<void>): Promise<void> {
+    const lose = (error: unknown): never => {
+      this.#hasGap = true;
+      this.onMirrorLost(this.#exports[index]?.name ?? "", messageOf(error));
+      throw error;
+    };
+    const restart = async (): Promise<void> => {
+      await this.#mirror(qmp, socket.inQemu, index);
+      if ((await qmp.execute("query-status", {})).running) {
+        throw new Error("the VM was resumed while a disk had no mirror");
+      }
+    };
+    const mirror = this.#mirrors.find((each) => each.index === index);
+    this.#mirrors = this.#mirrors.filter((each) => each !== mirror);
+    await mirror?.stop().catch(lose);
+    await change().finally(() => restart().catch(lose));
+  }
+
+  /** Records that QEMU has enlarged a disk. The new part is copied again unless the standby acknowledges the present epoch. */
+  grow(index: number, bytes: number): void {
+    const disk = present(this.#disks[index], "a disk");
+    const before = disk.bytes;
+    disk.bytes = bytes;
+    disk.dirty = disk.dirty.grownTo(bytes);
+    disk.discarded = disk.discarded?.grownTo(bytes);
+    present(this.#exports[index], "an export").bytes = bytes;
+    this.#recordWrite(index, before, bytes - before);
+    this.watcher?.growDisk?.(index, bytes);
   }
 
   // The sink of the mirror target.
@@ -388,103 +428,4 @@ function readFailure({ id, path }: ResolvedDisk, cause: unknown): DiskReadFailur
   const remedy = "the data cannot be copied to the standby: repair the volume, or move the VM off it";
   const message = formatDiskFault(id, `reading ${path} failed: ${reason}; ${remedy}`);
   return new DiskReadFailure({ code: "DiskReadFailed", disk: id }, message, { cause });
-}
-
-const HASH_CHUNK_GRANULES = 16;
-/** A zero granule hashes to zeros, so that holes need not be read on either side. */
-const ZERO_HASH = Buffer.alloc(16);
-const ZERO_GRANULE = Buffer.alloc(GRANULE_BYTES);
-
-/** A granule's 16-byte hash: half of a SHA-256, or zeros for zeros. */
-export function hashGranule(data: Buffer): Buffer {
-  if (data.length === GRANULE_BYTES ? data.equals(ZERO_GRANULE) : data.every((byte) => byte === 0)) {
-    return ZERO_HASH;
-  }
-  return createHash("sha256").update(data).digest().subarray(0, 16);
-}
-
-type GranuleComparison = { readonly granule: number; readonly hash: Buffer; readonly differs: boolean };
-
-type GranuleRun = {
-  readonly first: number;
-  readonly count: number;
-  /** Resolves when `bytes` may be read. */
-  readonly throttleRead: (bytes: number) => Promise<void>;
-};
-
-/**
- * Hashes granules of a disk, skipping holes. Given `theirs`, the other side's hashes, a granule that is zeros there and
- * data here is reported as different without being hashed.
- */
-export async function* hashGranules(
-  disk: { readonly file: FileHandle; readonly bytes: number; readonly isDevice: boolean },
-  { first, count, throttleRead }: GranuleRun,
-  peerHashes?: Uint8Array,
-): AsyncGenerator<GranuleComparison> {
-  const { file, bytes: diskSize, isDevice } = disk;
-  const chunk = allocateAligned(HASH_CHUNK_GRANULES * GRANULE_BYTES);
-  for (let at = first; at < first + count; at += HASH_CHUNK_GRANULES) {
-    const granules = Math.min(HASH_CHUNK_GRANULES, first + count - at);
-    const offset = at * GRANULE_BYTES;
-    const bytes = Math.min(granules * GRANULE_BYTES, diskSize - offset);
-    const isHole = bytes <= 0 || findData(file.fd, offset, offset + bytes) === undefined;
-    const isPeerZero =
-      peerHashes !== undefined && isAllZero(peerHashes.subarray((at - first) * 16, (at - first + granules) * 16));
-    if (!isHole && isPeerZero && !isDevice) {
-      // Initial copy to an empty volume: all data differs, so it is read only once, for the copy. Block devices report
-      // no holes.
-      yield* listDiffering(at, granules);
-      continue;
-    }
-    if (!isHole) {
-      await throttleRead(bytes);
-      await readFully(file, chunk.subarray(0, bytes), offset);
-    }
-    for (let index = 0; index < granules; index += 1) {
-      const peerHash = peerHashes?.subarray((at - first + index) * 16, (at - first + index + 1) * 16);
-      const data = chunk.subarray(index * GRANULE_BYTES, Math.min((index + 1) * GRANULE_BYTES, Math.max(0, bytes)));
-      yield compareGranule(at + index, isHole || data.length === 0 ? undefined : data, peerHash);
-    }
-    if (!isHole) {
-      await new Promise((resolve) => setImmediate(resolve));
-    }
-  }
-}
-
-function* listDiffering(first: number, count: number): Generator<GranuleComparison> {
-  for (let granule = first; granule < first + count; granule += 1) {
-    yield { granule, hash: ZERO_HASH, differs: true };
-  }
-}
-
-function isAllZero(hashes: Uint8Array): boolean {
-  return hashes.every((byte) => byte === 0);
-}
-
-function compareGranule(
-  granule: number,
-  data: Buffer | undefined,
-  peerHash: Uint8Array | undefined,
-): GranuleComparison {
-  if (data !== undefined && peerHash !== undefined && ZERO_HASH.equals(peerHash)) {
-    return { granule, hash: ZERO_HASH, differs: !isZero(data) };
-  }
-  const hash = data === undefined ? ZERO_HASH : hashGranule(data);
-  return { granule, hash, differs: peerHash !== undefined && !hash.equals(peerHash) };
-}
-
-function isZero(data: Buffer): boolean {
-  return data.length === GRANULE_BYTES ? data.equals(ZERO_GRANULE) : data.every((byte) => byte === 0);
-}
-
-async function readFully(file: FileHandle, target: Buffer, offset: number): Promise<void> {
-  let filled = 0;
-  while (filled < target.length) {
-    const { bytesRead } = await file.read(target, filled, target.length - filled, offset + filled);
-    if (bytesRead === 0) {
-      target.fill(0, filled);
-      return;
-    }
-    filled += bytesRead;
-  }
 }

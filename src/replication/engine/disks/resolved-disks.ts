@@ -1,7 +1,7 @@
 /** Disk resolution: maps assigned disks to QEMU's block nodes, and to paths that this process can open. */
 import { findDisk, parseFilename } from "../../../lib/qemu-disks.ts";
 import type { DiskAssignment } from "../../core/assignment.ts";
-import type { MachineDisk } from "../../../platform/qemu/machine.ts";
+import type { Machine, MachineDisk } from "../../../platform/qemu/machine.ts";
 
 export type ResolvedDisk = {
   /** The name by which both engines know the disk. */
@@ -71,4 +71,19 @@ export function resolveDisks(
     });
   }
   return { disks, missing };
+}
+
+/** QEMU's view of the disk when the engine attached. */
+export const findMachineDisk = ({ disks }: Machine, resolved: ResolvedDisk): MachineDisk | undefined =>
+  disks.find(({ device, node }) => resolved.device === device || resolved.device === node);
+
+/**
+ * The largest disk that a waiting QEMU can take over. A SCSI disk rejects requests beyond the size that it had at QEMU's start
+ * until the guest asks for its capacity, which a resumed guest has no reason to do first.
+ */
+export function findSizeLimit(machine: Machine, resolved: ResolvedDisk): number {
+  const disk = findMachineDisk(machine, resolved);
+  const isScsi = ({ qdev }: MachineDisk): boolean =>
+    machine.devices.some(({ path, model }) => model === "scsi-hd" && (path === qdev || path.endsWith(`/${qdev}`)));
+  return disk !== undefined && isScsi(disk) ? disk.bytes : Infinity;
 }

@@ -16,7 +16,7 @@ import type { FileHandle } from "node:fs/promises";
 import { setImmediate } from "node:timers/promises";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { Failure } from "../../../lib/failure.ts";
-import { type OpenedDisk, openForWriting, tryZeroRange } from "../../../platform/memory/block-device.ts";
+import { measureDisk, type OpenedDisk, openForWriting, tryZeroRange } from "../../../platform/memory/block-device.ts";
 import { formatDiskFault } from "./disk-faults.ts";
 import { findSpaceShortage } from "./image-space.ts";
 import type { ResolvedDisk } from "./resolved-disks.ts";
@@ -72,6 +72,10 @@ export class StandbyDisk {
   readonly path: string;
   readonly file: FileHandle;
   #bytes: number;
+  /** The size of the guest's disk, once a session has begun. The file or device may be larger. */
+  guestBytes: number | undefined;
+  /** The size that the disk is about to have; 0 if it is not growing. */
+  plannedBytes = 0;
   readonly #punchHole: PunchHole;
   readonly isDevice: boolean;
   /** False once the device has refused to write zeros by itself. */
@@ -123,6 +127,25 @@ export class StandbyDisk {
       this.#bytes = bytes;
     } else {
       this.#fail("extending", Object.assign(new Error(`ENOSPC: ${shortage}`), { code: "ENOSPC" }));
+    }
+  }
+
+  /** Reads the size again, because the volume may have been expanded. */
+  refreshSize(): void {
+    this.#bytes = measureDisk(this);
+  }
+
+  /** Makes a file at least this long, or throws. Free space is not checked, because the guest may have the size already. */
+  extend(bytes: number): void {
+    try {
+      this.refreshSize();
+      if (bytes > this.#bytes) {
+        ftruncateSync(this.file.fd, bytes);
+        this.zero(this.#bytes, bytes - this.#bytes); // Gives the next sync a reason to store the length.
+        this.#bytes = bytes;
+      }
+    } catch (cause) {
+      throw this.#fail("extending", cause);
     }
   }
 

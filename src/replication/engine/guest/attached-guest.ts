@@ -17,7 +17,7 @@ import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { Guest, type ReceivedState } from "./guest.ts";
 import { takeStandbyPosition, writeStandbyPosition } from "./standby-position-file.ts";
 import { hasOpen } from "../disks/open-files.ts";
-import type { ResolvedDisk } from "../disks/resolved-disks.ts";
+import { findMachineDisk, findSizeLimit, type ResolvedDisk } from "../disks/resolved-disks.ts";
 import { PrimaryDisks } from "../disks/primary-disks.ts";
 import { PrimaryFirmware } from "../disks/primary-firmware.ts";
 import { StandbyFirmware } from "../disks/standby-firmware.ts";
@@ -59,6 +59,8 @@ export class AttachedGuest {
   #durable: Promise<void> = Promise.resolve();
   #resolveDurable = (): void => undefined;
   #isStopped = false;
+  /** Resolves when the devices know their sizes after a takeover. They would miss the change behind a mirror. */
+  #sizesNotified: Promise<void> = Promise.resolve();
 
   constructor(options: AttachedGuestOptions) {
     this.#options = options;
@@ -250,6 +252,15 @@ export class AttachedGuest {
     }
   }
 
+  /** Runs `change` while no mirror is being started and no session begins. */
+  changeMirrors(change: () => Promise<void>): Promise<void> {
+    const before = this.#mirrorsReady;
+    const changed = before.then(change);
+    this.#mirrorsReady = changed.catch(() => before);
+    this.#mirrorsReady.catch(() => undefined);
+    return changed;
+  }
+
   /** Stops discarding incoming packets, because they are for the guest that this QEMU is about to run. */
   keepInput(): void {
     this.#guest?.keepInput();
@@ -285,9 +296,12 @@ export class AttachedGuest {
   /** Notifies the guest of disks whose size has changed since QEMU started. */
   notifyDiskSizes(): void {
     if (this.#guest !== undefined) {
-      notifyResizedDisks(this.#guest.qmp, listResized(this.#guest, this.#standbyDisks)).catch((error: unknown) => {
-        this.#options.log.warn({ error }, "cannot notify a disk's device of its new size");
-      });
+      this.#standbyDisks.forEach((disk) => disk.refreshSize());
+      this.#sizesNotified = notifyResizedDisks(this.#guest.qmp, listResized(this.#guest, this.#standbyDisks)).catch(
+        (error: unknown) => {
+          this.#options.log.warn({ error }, "cannot notify a disk's device of its new size");
+        },
+      );
     }
   }
 
@@ -295,15 +309,17 @@ export class AttachedGuest {
   async becomePrimary(): Promise<void> {
     const guest = present(this.#guest, "a QEMU");
     await guest.openCheckpointer();
+    await this.#sizesNotified;
     await this.#openPrimaryDisks(guest);
     this.#cpu &&= { ...this.#cpu, ...(await readCpu(guest.qmp)) };
   }
 
-  /** The layout for a primary's hello. After a failover `layout` is still the standby's, in which images have no size. */
+  /** The layout for a primary's hello. `layout` may be from before a disk grew, or a standby's, in which images have no size. */
   completeLayout(layout: MachineLayout): MachineLayout {
+    const sizes = this.#primaryDisks?.sizes ?? this.#receivedDisks;
     const disks = layout.disks.map(({ id, bytes }) => ({
       id,
-      bytes: bytes ?? this.#receivedDisks.find((disk) => disk.id === id)?.bytes ?? null,
+      bytes: sizes.find((disk) => disk.id === id)?.bytes ?? bytes,
     }));
     return this.#withCpu({ ...layout, disks });
   }
@@ -329,8 +345,9 @@ export class AttachedGuest {
     return peerDisks.flatMap(({ id, bytes }) => {
       const index = resolvedDisks.findIndex((disk) => disk.id === id);
       const disk = this.#standbyDisks[index];
-      if (disk !== undefined && bytes !== null && resolvedDisks[index]?.isResizable === true) {
-        disk.resize(bytes);
+      if (disk !== undefined && bytes !== null) {
+        disk.guestBytes = bytes;
+        disk.resize(resolvedDisks[index]?.isResizable === true ? bytes : disk.bytes);
       }
       return disk === undefined ? [] : [disk];
     });
@@ -370,7 +387,11 @@ export class AttachedGuest {
 
   async #openPrimaryDisks(guest: Guest): Promise<void> {
     const { log, problems, onRunning, onMirrorLost, leaseMs } = this.#options;
-    const disks = await PrimaryDisks.open(guest.disks, Math.ceil(leaseMs() / 1000));
+    const withGuestSize = (disk: ResolvedDisk, index: number): ResolvedDisk => ({
+      ...disk,
+      bytesInQemu: guest.isIncoming ? this.#receivedDisks[index]?.bytes : findMachineDisk(guest.machine, disk)?.bytes,
+    });
+    const disks = await PrimaryDisks.open(guest.disks.map(withGuestSize), Math.ceil(leaseMs() / 1000));
     disks.onMirrorLost = (device, reason) => {
       log.warn({ device, reason }, "a disk is not mirrored any more");
       if (this.#guest === guest && guest.qmp.isOpen && !this.#isStopped) {
@@ -409,15 +430,18 @@ function isAsStarted(
   { file, bytes }: StandbyDisk,
   resolved: ResolvedDisk | undefined,
 ): boolean {
-  const inQemu = machine.disks.find(({ device, node }) => resolved?.device === device || resolved?.device === node);
+  const inQemu = resolved && findMachineDisk(machine, resolved);
   const hasSameSize = inQemu === undefined || inQemu.bytes === Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES;
-  return hasOpen(found.pid, file.fd) && (hasSameSize || resolved?.isResizable === true);
+  return (
+    hasOpen(found.pid, file.fd) &&
+    (hasSameSize || (resolved?.isResizable === true && bytes <= findSizeLimit(machine, resolved)))
+  );
 }
 
 function listResized(guest: Guest, standbyDisks: readonly StandbyDisk[]): readonly ResizedNode[] {
-  return guest.disks.flatMap(({ device, bytesInQemu, isResizable, isReadOnly }, index) => {
+  return guest.disks.flatMap((disk, index) => {
     const bytes = standbyDisks[index]?.bytes;
-    const isCurrent = !isResizable || isReadOnly || bytes === undefined || bytes === bytesInQemu;
-    return isCurrent ? [] : [{ node: device, bytes }];
+    const isCurrent = disk.isReadOnly || bytes === undefined || bytes === findMachineDisk(guest.machine, disk)?.bytes;
+    return isCurrent ? [] : [{ node: findMachineDisk(guest.machine, disk)?.node ?? disk.device, bytes }];
   });
 }

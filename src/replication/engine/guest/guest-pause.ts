@@ -15,7 +15,7 @@
 import { type GuestState, hasRunGuest } from "../../core/assignment.ts";
 import type { RunState } from "../../../platform/qemu/qmp-commands.ts";
 import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
-import { sendOwnStop, waitForOwnStops } from "../../../platform/qemu/own-stops.ts";
+import { runAsOwnStop, sendOwnStop, waitForOwnStops } from "../../../platform/qemu/own-stops.ts";
 import type { QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 
@@ -35,6 +35,8 @@ export class GuestPause {
   #isActive: boolean;
   #isPausedByOthers: boolean;
   #isAsleep: boolean;
+  /** Set during {@link whilePaused}; never rejects. */
+  #work: Promise<unknown> | undefined;
 
   /** `runState` is QEMU's current state. `mark` is undefined for a QEMU without the shim. */
   constructor(qmp: QmpClient, runState: RunState, { mark, log }: { readonly mark: PauseMark | undefined; log: Log }) {
@@ -61,6 +63,9 @@ export class GuestPause {
 
   /** Resolves when the guest is paused. It is kept stopped until {@link end}. */
   async begin(): Promise<void> {
+    if (this.#work !== undefined) {
+      await this.#work;
+    }
     const before = this.#isActive ? undefined : this.#qmp.execute("query-status", {}, { timeoutMs: 0 });
     before?.catch(() => undefined); // It is awaited only after the stop, which waits for as long as a disk stalls.
     this.#isActive = true;
@@ -73,6 +78,9 @@ export class GuestPause {
 
   /** Lifts the engine's pause, and resumes the guest unless it was paused externally. */
   async end(): Promise<void> {
+    if (this.#work !== undefined) {
+      await this.#work;
+    }
     this.#isActive = false;
     this.#mark?.setMayRun(true);
     if (this.#isPausedByOthers) {
@@ -80,6 +88,28 @@ export class GuestPause {
     } else {
       await this.#qmp.execute("cont", {});
     }
+  }
+
+  /** Pauses the guest for `work`, and leaves it as it was. {@link begin} and {@link end} wait meanwhile. */
+  async whilePaused(work: () => Promise<void>): Promise<void> {
+    const done = runAsOwnStop(this.#qmp, async () => {
+      const { status, running } = await this.#qmp.execute("query-status", {}, { timeoutMs: 0 });
+      if (this.#isActive || (!running && status !== "paused")) {
+        throw new Error(`the VM's state is ${status}`); // It could resume at any moment.
+      }
+      this.#mark?.setMayRun(false);
+      try {
+        await this.#qmp.execute("stop", {}, { timeoutMs: 0 });
+        await work();
+      } finally {
+        this.#mark?.setMayRun(true);
+        await (running ? this.#qmp.execute("cont", {}, { timeoutMs: 0 }) : undefined);
+      }
+    });
+    this.#work = Promise.allSettled([done]);
+    await this.#work;
+    this.#work = undefined;
+    return done;
   }
 
   /** Call this with every event of the guest except the engine's own stops and starts. */

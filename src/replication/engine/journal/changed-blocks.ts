@@ -28,8 +28,8 @@ const POINTS_MAX = 32;
 const OFFERED_MAX = 8;
 
 export class ChangedBlocks {
-  readonly #emptyMap: GranuleMap;
-  readonly #intervals: WriteInterval[];
+  #emptyMap: GranuleMap;
+  #intervals: WriteInterval[];
   #points: Point[];
 
   /** `saved` is the state saved by a previous engine. */
@@ -50,6 +50,13 @@ export class ChangedBlocks {
 
   mark(disk: number, offset: number, bytes: number): void {
     this.current.written.mark(disk, offset, bytes);
+  }
+
+  /** Follows disks that have grown from the sizes `before`. The points stay valid, and the new parts count as written. */
+  grow(before: readonly number[], after: readonly number[]): void {
+    this.#emptyMap = this.#emptyMap.grownTo(after);
+    this.#intervals = this.#intervals.map((interval) => ({ ...interval, written: interval.written.grownTo(after) }));
+    before.forEach((bytes, disk) => this.mark(disk, bytes, (after[disk] ?? 0) - bytes));
   }
 
   /** Begins a new interval for the writes from now on. `afterEpoch` is the epoch that has just ended, if one has. */

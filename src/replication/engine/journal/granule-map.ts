@@ -43,6 +43,17 @@ export class GranuleMap {
     return new GranuleMap(this.#diskBytes);
   }
 
+  /** A copy for the same disks after some have grown. The new granules are not marked. */
+  grownTo(diskBytes: readonly number[]): GranuleMap {
+    const grown = new GranuleMap(diskBytes);
+    const [from, to] = [this.encode(), Buffer.alloc(grown.byteCount)];
+    this.#starts.forEach((start, disk) => {
+      from.copy(to, (grown.#starts[disk] ?? 0) / 8, start / 8, (this.#starts[disk + 1] ?? 8 * this.byteCount) / 8);
+    });
+    grown.decode(to);
+    return grown;
+  }
+
   get markedBytes(): number {
     return this.#markedCount * GRANULE_BYTES;
   }

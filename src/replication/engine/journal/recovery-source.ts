@@ -23,7 +23,14 @@ import { ChangedBlocksFile, removeChangedBlocksFiles } from "./changed-blocks-fi
 import { MemoryFeed, type WaitingQemu } from "./memory-feed.ts";
 import { ChangedBlocks } from "./changed-blocks.ts";
 import { WriteLog, type WriteLogLimits } from "./write-log.ts";
-import { type SourceDisks, type UnmirroredWriteScan, areMarksComplete, encodeDiskLayout } from "./source-disks.ts";
+import {
+  type SourceDisks,
+  type UnmirroredWriteScan,
+  areMarksComplete,
+  coversDisks,
+  encodeDiskLayout,
+  listDiskBytes,
+} from "./source-disks.ts";
 import { finalLogPath, writeFinalPoint } from "./final-point-writer.ts";
 import { type SessionEpochs, type CourierServerOptions, CourierServer } from "./courier-server.ts";
 
@@ -155,7 +162,7 @@ export class RecoverySource implements DiskWriteWatcher {
   }
 
   /**
-   * Sets this side's disks. If they have the same ids and sizes as before, their marks are kept. Pass `markUnmirroredWrites` if the
+   * Sets this side's disks. If they have the same ids as before and have not shrunk, their marks are kept. Pass `markUnmirroredWrites` if the
    * guest has already run on them.
    */
   openDisks(disks: SourceDisks, markUnmirroredWrites?: UnmirroredWriteScan): void {
@@ -167,14 +174,12 @@ export class RecoverySource implements DiskWriteWatcher {
       // The log outlasts a reboot of the host, unlike the run directory that refers to it.
       rm(finalLogPath(this.#spec, this.#options.guest), { force: true }).catch(() => undefined);
     }
-    if (
-      this.#changedBlocks !== undefined &&
-      before !== undefined &&
-      encodeDiskLayout(before) === encodeDiskLayout(disks)
-    ) {
+    if (this.#changedBlocks === undefined || before === undefined || !coversDisks(before, disks)) {
+      this.#openChangedBlocks();
+    } else if (encodeDiskLayout(before) === encodeDiskLayout(disks)) {
       this.#file?.setOwnership(this.#changedBlocks, { writer: disks.writer, standby: disks.standby });
     } else {
-      this.#openChangedBlocks();
+      this.#growChangedBlocks(before, disks);
     }
     this.#token = undefined;
     if (markUnmirroredWrites !== undefined) {
@@ -220,7 +225,22 @@ export class RecoverySource implements DiskWriteWatcher {
     return feed?.isEnabled === true ? feed : undefined;
   }
 
-  #openChangedBlocks(): void {
+  growDisk(disk: number, bytes: number): void {
+    const before = this.#disks;
+    if (before !== undefined) {
+      this.#disks = { ...before, disks: before.disks.map((each, at) => (at === disk ? { ...each, bytes } : each)) };
+      this.#hasWritten = true;
+      this.#courierServer.disconnect("a disk has grown");
+      this.#growChangedBlocks(before, this.#disks);
+    }
+  }
+
+  #growChangedBlocks(before: SourceDisks, after: SourceDisks): void {
+    this.#changedBlocks?.grow(listDiskBytes(before), listDiskBytes(after));
+    this.#openChangedBlocks(this.#changedBlocks);
+  }
+
+  #openChangedBlocks(known?: ChangedBlocks): void {
     this.#file?.close();
     this.#file = undefined;
     this.#changedBlocks = undefined;
@@ -236,10 +256,9 @@ export class RecoverySource implements DiskWriteWatcher {
       log,
     );
     this.#file = file;
-    this.#changedBlocks = new ChangedBlocks(
-      emptyMap,
-      found !== undefined && areMarksComplete(found, this.#disks) ? found : undefined,
-    );
+    this.#changedBlocks =
+      known ??
+      new ChangedBlocks(emptyMap, found !== undefined && areMarksComplete(found, this.#disks) ? found : undefined);
     file.rewrite(this.#changedBlocks, { writer, standby });
   }
 
@@ -296,6 +315,7 @@ export class RecoverySource implements DiskWriteWatcher {
     return {
       writeDisk: (disk, offset, data) => this.writeDisk(indexes[disk] ?? 0, offset, data),
       zeroDisk: (disk, offset, bytes) => this.zeroDisk(indexes[disk] ?? 0, offset, bytes),
+      growDisk: (disk, bytes) => this.growDisk(indexes[disk] ?? 0, bytes),
       beginEpoch: (epoch) => this.beginEpoch(epoch),
     };
   }

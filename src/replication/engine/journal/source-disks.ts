@@ -39,3 +39,10 @@ export function areMarksComplete(found: DiskOwnership, { disks, writer, writerBe
 
 export const encodeDiskLayout = ({ disks }: SourceDisks): string =>
   JSON.stringify(disks.map(({ id, bytes }) => [id, bytes]));
+
+export const listDiskBytes = ({ disks }: SourceDisks): readonly number[] => disks.map(({ bytes }) => bytes);
+
+/** True if `after` has the same disks as `before`, and none is smaller. */
+export const coversDisks = (before: SourceDisks, after: SourceDisks): boolean =>
+  before.disks.length === after.disks.length &&
+  before.disks.every(({ id, bytes }, index) => after.disks[index]?.id === id && after.disks[index].bytes >= bytes);

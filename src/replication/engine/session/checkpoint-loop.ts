@@ -114,6 +114,8 @@ export class CheckpointLoop {
   #lastSection: number | undefined;
   #mappingsCount: number | undefined;
   #isExpedited = false;
+  /** While set, no checkpoint is scheduled. */
+  isSuspended = false;
 
   constructor(options: CheckpointLoopOptions) {
     this.#options = options;
@@ -191,9 +193,12 @@ export class CheckpointLoop {
     }
   }
 
+  get #isBusy(): boolean {
+    return this.#isCapturing || this.#isCopyingAhead || this.isSuspended;
+  }
+
   #mayCapture(): boolean {
-    const isBusy = this.#isCapturing || this.#isCopyingAhead;
-    if (this.#options.hasEnded() || !this.#isRunningEpochs || isBusy || this.#isFinalStop) {
+    if (this.#options.hasEnded() || !this.#isRunningEpochs || this.#isBusy || this.#isFinalStop) {
       return false;
     }
     // While an epoch is sent in chunks, another one would only repeat its pages.

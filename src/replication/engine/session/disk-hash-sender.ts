@@ -4,7 +4,7 @@ import { encodeDiskHashes, encodeDiskHashesEnd, type Frame } from "../../core/fr
 import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { hashGranules } from "../disks/primary-disks.ts";
+import { hashGranules } from "../disks/granule-hashes.ts";
 import { initialResyncPace, chargeResyncPace } from "./resync-pace.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 

@@ -17,7 +17,7 @@ import {
   WIRE_BLOCK_BYTES,
 } from "../../core/frames.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { hashGranule } from "../disks/primary-disks.ts";
+import { hashGranule } from "../disks/granule-hashes.ts";
 import { PayloadMemory } from "./payload-memory.ts";
 import { Reception } from "./reception.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";

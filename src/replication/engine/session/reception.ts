@@ -25,10 +25,10 @@ import { findFirmwarePart } from "./firmware-frames.ts";
 import { VerificationResponder } from "./verification-responder.ts";
 import { DiskHashSender } from "./disk-hash-sender.ts";
 import { decodeRunTable, pagesToRuns, decompressPages, sumPageCounts } from "./page-frames.ts";
+import { applyDiskFrame, type DiskFrame } from "./disk-frames.ts";
 
 type PagesFrame = Extract<Frame, { tag: "pages" | "zeroPages" | "pageDeltas" }>;
 type BulkFrame = Extract<Frame, { tag: "pages" | "zeroPages" }>;
-type DiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" }>;
 type Staged = {
   pages: PagesFrame[];
   disk: DiskFrame[];
@@ -182,6 +182,7 @@ export class Reception {
         return;
       case "diskWrite":
       case "diskZero":
+      case "diskGrow":
         if (frame.epoch === 0) {
           this.#applyDisk(frame);
         } else {
@@ -409,13 +410,7 @@ export class Reception {
     if (disk.failure !== undefined) {
       throw disk.failure; // The disk failed in an earlier session.
     }
-    if (frame.tag === "diskZero") {
-      this.#watcher?.zeroDisk(frame.disk, frame.offset, frame.bytes);
-      disk.zero(frame.offset, frame.bytes);
-    } else {
-      this.#watcher?.writeDisk(frame.disk, frame.offset, frame.data);
-      disk.write(frame.offset, Buffer.from(frame.data.buffer, frame.data.byteOffset, frame.data.byteLength));
-    }
+    applyDiskFrame(frame, disk, this.#watcher);
     this.#checkDiskBacklog(disk);
   }
 

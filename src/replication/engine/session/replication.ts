@@ -18,6 +18,8 @@
  */
 import type { CheckpointLimits } from "../../core/assignment.ts";
 import {
+  type DiskRange,
+  encodeDiskRange,
   encodeDiskWrite,
   encodeDiskZero,
   encodeEpochEnd,
@@ -204,6 +206,25 @@ export class Replication implements DiskStream {
     this.#sendFirmwareIfSynchronous();
     this.verification?.recordDiskWrite(disk, offset, bytes, undefined);
     this.#sendDiskParts(encodeDiskZero(this.#epoch, disk, offset, bytes), this.#epoch);
+  }
+
+  /** Adds `range` to the standby's disk, as a part of the present epoch. */
+  sendDiskGrowth(range: DiskRange): void {
+    this.verification?.end("a disk has grown");
+    this.#sendDiskParts(encodeDiskRange("diskGrow", this.#epoch, range), this.#epoch);
+  }
+
+  /** Runs `work` between two checkpoints. */
+  async betweenCheckpoints(work: () => Promise<void>): Promise<void> {
+    this.#checkpoints.isSuspended = true;
+    try {
+      await this.#checkpoints.settle();
+      await this.#checkpoints.settle(); // A copy ahead ends with another capture.
+      await work();
+    } finally {
+      this.#checkpoints.isSuspended = false;
+      this.#checkpoints.schedule();
+    }
   }
 
   acknowledged(): Promise<void> | undefined {

@@ -11,14 +11,14 @@ import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { encodeVerifyHashes, type Frame, type FrameParts, MEMORY_AREA } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { hashGranules } from "../disks/primary-disks.ts";
+import { hashGranules } from "../disks/granule-hashes.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 import { CHUNK_BYTES, hashUnits } from "./verification-image.ts";
 import { readMemory } from "./verification-memory.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
+import type { DiskFrame } from "./disk-frames.ts";
 
 type HashRequest = Extract<Frame, { tag: "verifyWanted" }>;
-type DiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" }>;
 
 export type VerificationResponderOptions = {
   readonly memory: Pick<GuestMemory, "readBulk">;
@@ -156,7 +156,7 @@ export class VerificationResponder {
 }
 
 function touchesUnread({ request, unreadOffset }: HashResponse, write: DiskFrame): boolean {
-  const bytes = write.tag === "diskZero" ? write.bytes : write.data.length;
+  const bytes = write.tag === "diskWrite" ? write.data.length : write.bytes;
   return (
     write.disk === request.area - 1 &&
     write.offset < request.offset + request.bytes &&

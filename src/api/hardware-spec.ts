@@ -1,0 +1,93 @@
+/** Schemas for resizing a protected VM: `spec.hardware` and `status.hardware` of a ProtectedVM, and the disk sizes for agents. */
+import type { z } from "zod";
+import { atomicList, counter, integerInRange, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
+import { DEVICE_NAME_PATTERN, DISK_BYTES_MAX, NETWORK_PATTERN, SIZE_PATTERN, VM_CPUS_MAX } from "./hardware-limits.ts";
+import { withRule } from "./structural.ts";
+
+const size = text(16, "a size").regex(SIZE_PATTERN, "a whole number of Mi, Gi or Ti, such as 20Gi");
+const deviceName = text(63, "a name").regex(DEVICE_NAME_PATTERN, 'a name of lower-case letters, digits and "-"');
+const state = oneOf(["Present", "Absent"]).optional();
+
+const disk = struct({
+  name: deviceName.describe("The name of the disk in the VM's spec. A new name adds an empty disk."),
+  size: size.optional().describe("The minimum size, as the guest OS sees it. A smaller disk grows without a restart."),
+  state: state.describe("Absent detaches the disk, and leaves its volumes. Default: Present."),
+});
+
+const nic = struct({
+  name: deviceName.describe("The name of the interface in the VM's spec. A new name adds an interface."),
+  network: text(317)
+    .regex(NETWORK_PATTERN, "pod, NAME or NAMESPACE/NAME")
+    .optional()
+    .describe("The NetworkAttachmentDefinition, or pod for the pod network."),
+  state: state.describe("Absent removes the interface. Default: Present."),
+});
+
+export const hardwareSpec = withRule(
+  struct({
+    cpus: integerInRange(1, VM_CPUS_MAX).optional().describe("The number of virtual CPUs."),
+    memory: size.optional().describe("The VM's memory."),
+    instancetype: objectName().optional().describe("Another instance type of the same kind, for a VM that has one."),
+    disks: listByKey(disk, "name", { max: 64 }).optional().describe("Disks to grow, add or detach."),
+    interfaces: listByKey(nic, "name", { max: 32 }).optional().describe("Network interfaces to add, move or remove."),
+    restartAt: time()
+      .optional()
+      .describe(
+        "When to restart the VM for the pending changes. Each value allows one restart, within an hour of that time. " +
+          "Default: the changes wait until the VM is stopped or restarted.",
+      ),
+  }),
+  {
+    rule: "!has(self.instancetype) || (!has(self.cpus) && !has(self.memory))",
+    message: "must not have cpus or memory together with instancetype, which sets both",
+  },
+  ({ instancetype, cpus, memory }) => instancetype === undefined || (cpus === undefined && memory === undefined),
+).describe(
+  "Overrides of the hardware in the template or VirtualMachine. Disks grow online. Other changes need one restart, and " +
+    "are rolled back if the VM does not start with them.",
+);
+
+export const hardwareStatus = struct({
+  phase: oneOf([
+    "Applied",
+    "Growing",
+    "RestartRequired",
+    "Restarting",
+    "RollingBack",
+    "RolledBack",
+    "Refused",
+  ]).describe("The progress of spec.hardware."),
+  message: text(2_048).optional().describe("What is pending or has failed; absent in the phase Applied."),
+  cpus: counter().describe("The number of virtual CPUs."),
+  memory: text(64).optional().describe("The VM's memory."),
+  instancetype: text(253).optional().describe("The VM's instance type."),
+  disks: atomicList(
+    struct({
+      name: text(253).describe("The name of the disk."),
+      bytes: counter().optional().describe("The size as last reported; absent for a disk that cannot grow."),
+    }),
+    { max: 256 },
+  )
+    .optional()
+    .describe("The VM's disks."),
+  interfaces: atomicList(
+    struct({
+      name: text(253).describe("The name of the interface."),
+      network: text(317).describe("The NetworkAttachmentDefinition, or pod."),
+    }),
+    { max: 256 },
+  )
+    .optional()
+    .describe("The VM's network interfaces."),
+}).describe("The hardware that the VM has now, and the progress of a change.");
+
+export const diskSizes = atomicList(
+  struct({
+    id: text(253).describe("The ID of the disk."),
+    bytes: integerInRange(1, DISK_BYTES_MAX).describe("The minimum size. It is rounded up to whole MiB."),
+  }),
+  { max: 64 },
+).describe("Disks to grow while the VM runs. Both replicas need the same sizes.");
+
+export type HardwareSpec = z.output<typeof hardwareSpec>;
+export type HardwareStatus = z.output<typeof hardwareStatus>;

@@ -1,0 +1,25 @@
+/** Applies the disk frames of a session to the standby's disks. */
+import type { Frame } from "../../core/frames.ts";
+import type { DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
+
+export type DiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" | "diskGrow" }>;
+
+export function applyDiskFrame(frame: DiskFrame, disk: StandbyDisk, watcher: DiskWriteWatcher | undefined): void {
+  // The new part of a growing disk arrives before it belongs to the guest, and so to a recovery point.
+  const notified = frame.offset < (disk.guestBytes ?? Infinity) ? watcher : undefined;
+  switch (frame.tag) {
+    case "diskGrow":
+      disk.extend(frame.offset + frame.bytes);
+      disk.guestBytes = frame.offset + frame.bytes;
+      watcher?.growDisk?.(frame.disk, disk.guestBytes);
+      return;
+    case "diskZero":
+      notified?.zeroDisk(frame.disk, frame.offset, frame.bytes);
+      disk.zero(frame.offset, frame.bytes);
+      return;
+    case "diskWrite":
+      notified?.writeDisk(frame.disk, frame.offset, frame.data);
+      disk.write(frame.offset, Buffer.from(frame.data.buffer, frame.data.byteOffset, frame.data.byteLength));
+  }
+}
