@@ -26,6 +26,7 @@ import { runVnc } from "./commands/run-vnc.ts";
 import { runSerial } from "./commands/run-serial.ts";
 import { runAdvise, runSlow } from "./commands/run-slow.ts";
 import { runDescribe, runEvents, runStatus } from "./commands/run-status.ts";
+import { runResize } from "./commands/run-resize.ts";
 import { runVerify } from "./commands/run-verify.ts";
 import { runVersion } from "./commands/run-version.ts";
 import type { Session } from "./shell/session.ts";
@@ -100,6 +101,7 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   failover: runFailover,
   resync: runResync,
   verify: runVerify,
+  resize: runResize,
   maintenance: runMaintenance,
   import: runImport,
   export: runExport,

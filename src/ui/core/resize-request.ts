@@ -46,7 +46,8 @@ const findNamed = <Item extends Named>(items: readonly Item[] | undefined, name:
 export function offerResize(vm: ProtectedVmView, request: ResizeRequest, waitsForRestart = false): GuestChange {
   const { name, uid, generation } = vm.metadata;
   const [before, now] = [vm.spec?.hardware ?? {}, vm.status?.hardware];
-  const hardware = request.cancel === true && now !== undefined ? encodeCancel(before, now) : encodeChange(before, request);
+  const hardware =
+    request.cancel === true && now !== undefined ? encodeCancel(before, now) : encodeChange(before, request);
   const explains = explainRequest(request);
   return {
     refused: explains.length === 0 ? "nothing is to be changed" : findProblem(request, now),
@@ -106,9 +107,10 @@ function listDeviceProblems(request: ResizeRequest, { disks, interfaces }: Hardw
   return [
     ...listUnknown("disk", [...Object.keys(growDisks), ...removeDisks], disks),
     ...listUnknown("interface", removeNics, interfaces),
-    ...[...removeDisks.filter((name) => name in growDisks), ...removeNics.filter((name) => nics?.[name] !== undefined)].map(
-      (name) => `${name} cannot be both changed and removed`,
-    ),
+    ...[
+      ...removeDisks.filter((name) => name in growDisks),
+      ...removeNics.filter((name) => nics?.[name] !== undefined),
+    ].map((name) => `${name} cannot be both changed and removed`),
     ...Object.keys(addDisks)
       .filter((name) => findNamed(disks, name) !== undefined)
       .map((name) => `the VM has a disk ${name} already: choose another name`),
@@ -128,7 +130,17 @@ function mergeItems(before: readonly Named[] | undefined, changed: readonly Name
 const encodeAbsent = (name: string): Named & Json => ({ name, state: "Absent" });
 
 function encodeChange(before: HardwareSpec, request: ResizeRequest): Json {
-  const { cpus, memory, instancetype, restartAt, growDisks, addDisks, removeDisks = [], nics = {}, removeNics = [] } = request;
+  const {
+    cpus,
+    memory,
+    instancetype,
+    restartAt,
+    growDisks,
+    addDisks,
+    removeDisks = [],
+    nics = {},
+    removeNics = [],
+  } = request;
   const sized = Object.entries({ ...growDisks, ...addDisks }).map(([name, size]) => ({ name, size: encodeSize(size) }));
   const connected = Object.entries(nics).map(([name, network]) => ({ name, network }));
   const disks = mergeItems(before.disks, [...sized, ...removeDisks.map(encodeAbsent)]);
@@ -148,7 +160,10 @@ function encodeCancel(before: HardwareSpec, now: HardwareStatus): Json {
   // A size that is not whole MiB never came from an override.
   const size =
     instancetype === undefined
-      ? { cpus: before.cpus && cpus, memory: before.memory && (bytesOf(memory) % MIB === 0 ? encodeSize(memory) : null) }
+      ? {
+          cpus: before.cpus && cpus,
+          memory: before.memory && (bytesOf(memory) % MIB === 0 ? encodeSize(memory) : null),
+        }
       : { instancetype: before.instancetype && instancetype };
   return { cpus: null, memory: null, instancetype: null, ...size, disks, interfaces, restartAt: null };
 }
@@ -161,9 +176,13 @@ function explainRequest(request: ResizeRequest): readonly string[] {
   const changes = explainRestartChanges(request);
   const later = changes.length === 0 ? [] : ["This takes effect when the VM is next stopped or restarted."];
   return [
-    ...Object.entries(growDisks).map(([name, size]) => `Disk ${name} grows to ${size} without a restart. It cannot shrink again.`),
+    ...Object.entries(growDisks).map(
+      ([name, size]) => `Disk ${name} grows to ${size} without a restart. It cannot shrink again.`,
+    ),
     ...changes,
-    ...(restartAt === undefined ? later : [`If a change needs it, the VM restarts at ${restartAt}, and its clients lose their connections.`]),
+    ...(restartAt === undefined
+      ? later
+      : [`If a change needs it, the VM restarts at ${restartAt}, and its clients lose their connections.`]),
   ];
 }
 

@@ -14,12 +14,14 @@ import { configureRecovery, startRemoteVault, waitForNewPoints } from "../../lab
 import {
   countBoots,
   expectUnnoticed,
+  runGuestScenario,
   runInGuest,
   type Scenario,
   waitForBoots,
   waitUntilOn,
 } from "../guest-scenario.ts";
 import { type Pair, sharePair } from "../shared-pair.ts";
+import { provideWindowsImage } from "../../lab/windows-guest.ts";
 
 const TIMEOUT_MS = 600_000;
 const WAIT_MS = 90_000;
@@ -242,3 +244,38 @@ describe("virtio disks", () => {
     TIMEOUT_MS,
   );
 });
+
+test(
+  "SCSI and SATA disks grow, and the guest uses the new parts throughout a failover",
+  async () => {
+    const { kernel, initrd } = await provideWindowsImage(() => undefined);
+    const options = { memoryMiB: 256, buses: ["scsi", "sata"] } as const;
+    await runGuestScenario(
+      { image: { kernel, initrd }, disksCount: 2, options, prepare: addShell },
+      async (scenario) => {
+        const pair = { ...scenario, primary: "a", standby: "b" } as const;
+        const bytes = 256 * MIB;
+        const findDevice = (vendor: string): Promise<string> =>
+          runInGuest(pair, `grep -l ${vendor} /sys/block/*/device/vendor | cut -d/ -f4`);
+        const [scsi, sata] = [await findDevice("QEMU"), await findDevice("ATA")];
+        await grow(pair, 0, bytes);
+        await markEnd(pair, scsi, bytes);
+        await grow(pair, 1, bytes);
+        // SATA has no notification, and Linux identifies the disk again only in a scan of its port.
+        expect(await readSize(pair, sata)).toBe(128 * MIB);
+        const scan = 'for host in /sys/class/scsi_host/*; do echo "- - -" >$host/scan; done';
+        await runInGuest(pair, `${scan}; echo 1 >/sys/block/${sata}/device/rescan; echo done`);
+        await markEnd(pair, sata, bytes);
+
+        const read = `dd if=/dev/${scsi} of=/dev/null skip=${bytes / 1024} count=4096 iflag=direct || touch /tmp/failed`;
+        await runInGuest(pair, `while :; do ${read}; done >/dev/null 2>&1 </dev/null & echo done`);
+        await failOver(pair);
+        await expectMark(pair, scsi, bytes);
+        await expectMark(pair, sata, bytes);
+        expect(await runInGuest(pair, "test -e /tmp/failed; echo $?")).toBe("1");
+        expect(countBoots(pair.guest)).toBe(1);
+      },
+    );
+  },
+  TIMEOUT_MS,
+);

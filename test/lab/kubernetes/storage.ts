@@ -3,7 +3,7 @@
  * first pod that uses it, bound to that node. Deleting the claim deletes the directory.
  *
  * A Block volume is a loop device on a file there, as large as it was claimed. It stays when the node loses power, as a disk
- * does. A Filesystem volume has no size limit and can use all of the host's free space.
+ * does. A Filesystem volume has no size limit and can use all of the host's free space. Both kinds can be expanded while in use.
  */
 import { chmodSync, existsSync, mkdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -36,6 +36,7 @@ type Claim = {
     readonly accessModes: readonly string[];
     readonly resources: { readonly requests: { readonly storage: string } };
   };
+  readonly status?: { readonly capacity?: { readonly storage: string } };
 };
 type Volume = {
   readonly metadata: { readonly name: string; readonly annotations?: Readonly<Record<string, string>> };
@@ -61,6 +62,7 @@ export class LabStorage {
       body: {
         metadata: { name: storageClass, annotations: { "storageclass.kubernetes.io/is-default-class": "true" } },
         provisioner,
+        allowVolumeExpansion: true,
         volumeBindingMode: "WaitForFirstConsumer",
       },
     });
@@ -82,6 +84,12 @@ export class LabStorage {
     const [claims, volumes] = await Promise.all([this.#list(claimsPath), this.#list(volumesPath)]);
     for (const claim of (claims.items as Claim[]).filter(isWaiting)) {
       await this.#provision(claim);
+    }
+    for (const claim of (claims.items as Claim[]).filter(needsExpansion)) {
+      await this.#expand(
+        claim,
+        (volumes.items as Volume[]).find(({ metadata }) => metadata.name === claim.spec.volumeName),
+      );
     }
     for (const volume of (volumes.items as Volume[]).filter(isReleased)) {
       await this.#remove(volume);
@@ -146,6 +154,24 @@ export class LabStorage {
     });
   }
 
+  /** Does the work of a CSI resizer and of the kubelet. The claim reports the capacity last. */
+  async #expand({ metadata: { namespace, name }, spec }: Claim, volume: Volume | undefined): Promise<void> {
+    const path = this.#diskPath(volume?.metadata.annotations?.[nodeAnnotation] ?? "", volume?.spec.local?.path ?? "");
+    if (volume === undefined || path === undefined) {
+      return;
+    }
+    const capacity = spec.resources.requests;
+    if (spec.volumeMode === "Block") {
+      truncateSync(imageOf(path), parseQuantity(capacity.storage));
+      const loop = runCommand(["losetup", "--noheadings", "--output", "NAME", "--associated", imageOf(path)]).trim();
+      runCommand(["losetup", "--set-capacity", loop]);
+    }
+    const type = "application/merge-patch+json";
+    const statusPath = `/api/v1/namespaces/${namespace}/persistentvolumeclaims/${name}/status`;
+    await this.#admin.send("PATCH", `${volumesPath}/${volume.metadata.name}`, { type, body: { spec: { capacity } } });
+    await this.#admin.send("PATCH", statusPath, { type, body: { status: { capacity } } });
+  }
+
   async #remove({ metadata, spec }: Volume): Promise<void> {
     const node = metadata.annotations?.[nodeAnnotation] ?? "";
     const directory = this.#diskPath(node, spec.local?.path ?? "");
@@ -180,6 +206,11 @@ const isWaiting = ({ metadata, spec }: Claim): boolean =>
   spec.storageClassName === storageClass &&
   (spec.volumeName ?? "") === "" &&
   metadata.annotations?.[selectedNode] !== undefined;
+
+const needsExpansion = ({ spec, status }: Claim): boolean =>
+  spec.storageClassName === storageClass &&
+  status?.capacity !== undefined &&
+  parseQuantity(spec.resources.requests.storage) > parseQuantity(status.capacity.storage);
 
 const isReleased = ({ metadata, spec, status }: Volume): boolean =>
   status?.phase === "Released" &&

@@ -108,7 +108,9 @@ function assertCount(command: CommandName, names: readonly string[]): void {
 }
 
 function build(command: CommandName, names: readonly string[], values: Values): Invocation {
-  const given = Object.entries(values).flatMap(([name, value]) => (isFlagName(name) ? [{ name, value }] : []));
+  const given = Object.entries(values).flatMap(([name, value]) =>
+    isFlagName(name) ? [{ name, value: Array.isArray(value) ? value.join(",") : value }] : [],
+  );
   const texts = given.flatMap(({ name, value }) =>
     typeof value === "string" ? [{ name, value, type: FLAGS[name].value }] : [],
   );

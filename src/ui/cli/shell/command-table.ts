@@ -4,6 +4,7 @@
  * A flag means the same in every command that takes it. Only the defaults of --wait and --timeout differ (`waits`).
  */
 import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
+import { RESIZE_COMMAND, RESIZE_FLAGS } from "./resize-command.ts";
 import { parseDuration } from "../../../lib/duration.ts";
 import { POWER_COMMANDS } from "./power-commands.ts";
 
@@ -87,8 +88,8 @@ const flagTable = {
     value: "FORMAT",
     help: "the file format (default: import detects it, export uses the file extension)",
   },
-  memory: { value: "SIZE", help: "the VM's memory, such as 2Gi (default: that of the OVA)" },
-  cpus: { value: COUNT_VALUE, help: "the number of CPUs (default: that of the OVA, else 1)" },
+  memory: { value: "SIZE", help: "the VM's memory, such as 2Gi (default for import: that of the OVA)" },
+  cpus: { value: COUNT_VALUE, help: "the number of CPUs (default for import: that of the OVA, else 1)" },
   network: { value: "NAME,...", help: "the network of each NIC: a NetworkAttachmentDefinition, or pod" },
   firmware: { value: "KIND", help: "bios or efi (default: that of the OVA, else bios)" },
   configuration: { value: "NAME", help: "the OVF deployment option to use (default: the OVF's default)" },
@@ -115,7 +116,12 @@ const flagTable = {
     help: "where disks are converted to raw, with space for one disk (default: a directory in TMPDIR)",
     completes: "file",
   },
-  disk: { value: "NAME", help: "the disk's name in the VM's spec; required if there are several" },
+  disk: {
+    value: "DISK",
+    multiple: true,
+    help: "export: the disk's name, if there are several; resize: NAME=SIZE,... to grow",
+  },
+  ...RESIZE_FLAGS,
   live: { help: "export while the VM runs; it is paused for the last part of the copy" },
   at: {
     value: "POINT",
@@ -316,6 +322,7 @@ const commandTable = {
     ],
     examples: [{ line: "resync web", summary: "explain the consequences and ask for confirmation" }],
   },
+  resize: RESIZE_COMMAND,
   verify: {
     summary: "compare the standby with the primary while the VM runs",
     usage: "NAME",

@@ -1,0 +1,91 @@
+/** `resize`: edits `spec.hardware` of a ProtectedVM, and waits for the result. */
+import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
+import { parseDuration } from "../../../lib/duration.ts";
+import { offerResize, type ResizeRequest } from "../../core/resize-request.ts";
+import type { Invocation } from "../shell/command-line.ts";
+import type { FlagName } from "../shell/command-table.ts";
+import { confirm } from "../shell/confirm.ts";
+import { shouldWait, waitForVm } from "../shell/follow.ts";
+import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
+import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+
+export async function runResize(session: Session): Promise<number> {
+  const { cluster, terminal, call, invocation } = session;
+  const request = parseResizeFlags(invocation, Date.now());
+  const namespace = await readNamespace(session);
+  const vm = await readVm(session, namespace, invocation.names[0] ?? "");
+  const { name } = vm.metadata;
+  const { refused, confirmation, patch, evaluate } = offerResize(
+    vm,
+    request,
+    invocation.texts.get("restart") === "now",
+  );
+  if (refused !== undefined) {
+    throw new CliFailure("Refused", `${name} cannot be resized: ${refused}`);
+  }
+  if (request.restartAt !== undefined) {
+    await confirm(session, confirmation);
+  }
+  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, patch, {
+    ...call,
+    fieldManager: CLI_FIELD_MANAGER,
+  });
+  const timeoutHint = `it continues in the background; check with: kubectl twinrun describe ${name}`;
+  const deleted = { tag: "refused", message: `${name} was deleted` } as const;
+  terminal.print([
+    shouldWait(session)
+      ? await waitForVm(session, {
+          namespace,
+          name,
+          timeoutHint,
+          decide: (now) => (now === undefined ? deleted : evaluate(now)),
+        })
+      : `a resize of ${name} was requested`,
+  ]);
+  return 0;
+}
+
+export function parseResizeFlags({ texts, numbers, switches }: Invocation, nowMs: number): ResizeRequest {
+  const list = (flag: FlagName): readonly string[] | undefined => texts.get(flag)?.split(",");
+  const pairs = (flag: FlagName, example: string): Readonly<Record<string, string>> | undefined => {
+    const items = list(flag)?.map((item): [string, string] => {
+      const [, name, value] = /^([^=]+)=(.+)$/.exec(item) ?? [];
+      if (name === undefined || value === undefined) {
+        throw usageError(`--${flag} needs a name and a value, such as ${example}, not ${item}`);
+      }
+      return [name, value];
+    });
+    return items && Object.fromEntries(items);
+  };
+  const restart = texts.get("restart");
+  const request = {
+    cpus: numbers.get("cpus"),
+    memory: texts.get("memory"),
+    instancetype: texts.get("instancetype"),
+    growDisks: pairs("disk", "root=20Gi"),
+    addDisks: pairs("add-disk", "data=20Gi"),
+    removeDisks: list("remove-disk"),
+    nics: pairs("nic", "backup=vlan20"),
+    removeNics: list("remove-nic"),
+    restartAt: restart && parseRestartTime(restart, nowMs),
+  };
+  const cancel = switches.has("cancel");
+  if (Object.values(request).some((value) => value !== undefined) === cancel) {
+    throw usageError("resize needs either a change, such as --disk root=20Gi or --cpus 4, or --cancel");
+  }
+  return { ...request, cancel };
+}
+
+const YEAR_MS = 366 * 86_400_000;
+
+/** A time needs its zone, because the user's may not be the one in which the maintenance window was agreed. */
+function parseRestartTime(text: string, nowMs: number): string {
+  const isTime = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(text);
+  const delayMs = isTime ? Date.parse(text) - nowMs : text === "now" ? 0 : (parseDuration(text) ?? NaN);
+  if (!(delayMs >= 0 && delayMs <= YEAR_MS)) {
+    throw usageError(
+      `--restart must be now, a delay such as 8h, or a time with its zone within the next year, not ${text}`,
+    );
+  }
+  return new Date(nowMs + delayMs).toISOString();
+}

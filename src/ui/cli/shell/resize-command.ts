@@ -1,0 +1,32 @@
+/** The command `resize` of the command table, and the flags that only it takes. */
+export const RESIZE_FLAGS = {
+  instancetype: { value: "NAME", help: "the new instance type, for a VM that has one" },
+  "add-disk": { value: "NAME=SIZE,...", multiple: true, help: "add empty disks" },
+  "remove-disk": { value: "NAME,...", multiple: true, help: "detach disks; their volumes stay" },
+  nic: { value: "NAME=NETWORK,...", multiple: true, help: "add network interfaces, or move them to another network" },
+  "remove-nic": { value: "NAME,...", multiple: true, help: "remove network interfaces" },
+  restart: { value: "WHEN", help: "now, a delay such as 8h, or a time such as 2027-01-31T02:00:00Z" },
+  cancel: { help: "withdraw the pending changes and a planned restart" },
+} as const;
+
+export const RESIZE_COMMAND = {
+  summary: "grow a disk online, or change CPUs, memory, disks and network interfaces",
+  usage: "NAME",
+  arguments: { min: 1, max: 1, completes: "protectedVm" },
+  flags: [
+    ...(["disk", "cpus", "memory", "instancetype", "add-disk", "remove-disk", "nic", "remove-nic"] as const),
+    ...(["restart", "cancel", "yes", "wait", "timeout"] as const),
+  ],
+  waits: { isDefault: true, until: "the change is made, or waits for a later restart", timeoutMs: 1_800_000 },
+  details: [
+    "Edits spec.hardware of the ProtectedVM. --disk NAME=SIZE expands the claims of both replicas, and grows the disk while " +
+      "the VM runs. Extend the partition and file system in the guest OS afterwards.",
+    "All other changes take effect when the VM is next stopped or restarted, or at the time of --restart, which asks for " +
+      "confirmation. If the VM does not start with the new hardware, it starts with the previous one.",
+  ],
+  examples: [
+    { line: "resize db --disk root=200Gi", summary: "grow a disk without a restart" },
+    { line: "resize db --cpus 4 --memory 16Gi --restart 8h", summary: "restart the VM in eight hours with a new size" },
+    { line: "resize db --add-disk logs=50Gi --restart now", summary: "add a disk at once" },
+  ],
+} as const;
