@@ -119,6 +119,7 @@ const inCi: readonly Shard[] = [
 const dataSafety = "test/integration/long/safety-*";
 const boundaries = "test/integration/long/trust-*";
 const windowsOnHosts = "test/integration/long/windows-*";
+const diskGrowth = "test/integration/long/disk-growth";
 const s3Stores = "test/integration/long/s3-stores";
 const monitoringOnHosts = [
   "test/integration/long/{watchdog,slowdown-causes,lost-host-notification,noisy-neighbor,git-install}",
@@ -146,7 +147,7 @@ const long: readonly Shard[] = [
       {
         name: "VMs",
         files: ["test/integration/long/*"],
-        except: [dataSafety, windowsOnHosts, boundaries, s3Stores, ...monitoringOnHosts],
+        except: [diskGrowth, dataSafety, windowsOnHosts, boundaries, s3Stores, ...monitoringOnHosts],
         workers: 1,
       },
     ],
@@ -168,6 +169,12 @@ const long: readonly Shard[] = [
     setup: ["for-windows", "for-qemu10"],
     ignores: notOnHosts,
     steps: [{ name: "TPM and firmware state", files: [windowsOnHosts], workers: 1 }],
+  },
+  {
+    name: "hosts-growth",
+    setup: ["for-contract", "for-system", "for-windows"],
+    ignores: notOnHosts,
+    steps: [{ name: "disk growth", files: [diskGrowth] }],
   },
   {
     name: "hosts-trust",

@@ -38,7 +38,7 @@ beforeEach(() => {
       disks: [{ ...PLACE, path: pathOf() }],
       qmp: { execute: fakeQemu },
     },
-    standbyDisks: [{ bytes: BYTES }],
+    standbyDisks: [{ bytes: BYTES, plannedBytes: 0 }],
     waitUntilReady: async () => {},
   };
   recovery = new EngineRecovery({
