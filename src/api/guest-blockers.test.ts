@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { mergeJson, readPath } from "../lib/json-merge.ts";
-import { findPresetBlocker, type GuestBlocker, listGuestBlockers } from "./guest-blockers.ts";
+import { type GuestBlocker, listGuestBlockers } from "./guest-blockers.ts";
 
 type Json = Readonly<Record<string, unknown>>;
 
@@ -56,19 +56,6 @@ test("[kubevirt-defaults] KubeVirt's defaults are validated, too", () => {
   ]);
 });
 
-test.each([
-  { when: "an instance type", spec: { instancetype: { name: "u1.medium" } }, field: "spec.instancetype" },
-  {
-    when: "one that KubeVirt looks for",
-    spec: { instancetype: { inferFromVolume: "system" } },
-    field: "spec.instancetype",
-  },
-  { when: "a preference", spec: { preference: { name: "debian" } }, field: "spec.preference" },
-  { when: "neither", spec: { template: {} }, field: undefined },
-])("a VirtualMachine with $when", ({ spec, field }) => {
-  expect(findPresetBlocker(spec)?.field).toBe(field);
-});
-
 describe("a guest that is refused, or protected with limitations", () => {
   const devices = "spec.domain.devices";
   test.each<{
@@ -120,10 +107,10 @@ describe("a guest that is refused, or protected with limitations", () => {
       code: "DeviceIsOfTheHost",
     },
     {
-      when: "a TPM",
-      spec: withDevices({ tpm: { persistent: true } }),
-      field: `${devices}.tpm`,
-      code: "DeviceStateIsElsewhere",
+      when: "all Hyper-V features of the node",
+      spec: withDomain({ features: { hypervPassthrough: { enabled: true } } }),
+      field: "spec.domain.features.hypervPassthrough",
+      code: "StateCannotBeSaved",
     },
     {
       when: "vsock",
@@ -224,10 +211,10 @@ describe("a guest that is refused, or protected with limitations", () => {
       code: "MemoryEncrypted",
     },
     {
-      when: "UEFI that remembers",
-      spec: withDomain({ firmware: { bootloader: { efi: { persistent: true } } } }),
-      field: "spec.domain.firmware.bootloader.efi.persistent",
-      code: "FirmwareVariablesElsewhere",
+      when: "real-time CPUs",
+      spec: withDomain({ cpu: { realtime: {} } }),
+      field: "spec.domain.cpu.realtime",
+      code: "PausesBreakRealtime",
       severity: "limited",
     },
     {

@@ -16,7 +16,8 @@ export type GuestBlocker = {
   readonly code:
     | "DeviceWritesMemoryFromOutside"
     | "DeviceIsOfTheHost"
-    | "DeviceStateIsElsewhere"
+    | "StateCannotBeSaved"
+    | "ArchitectureUnsupported"
     | "DiskIsShared"
     | "HookHasNoWayIn"
     | "SidecarKeyUnknown"
@@ -39,8 +40,8 @@ export type GuestBlocker = {
     | "DiskIsPluggedIn"
     /** The guest can be protected, but a reboot does not end its instance. */
     | "RebootStaysInPlace"
-    /** The guest can be protected, but this combination is untested. */
-    | "FirmwareVariablesElsewhere";
+    /** The guest can be protected, but checkpoints interrupt it. */
+    | "PausesBreakRealtime";
   /** `refused` prevents protection; `limited` only warns that protection is incomplete. */
   readonly severity: "refused" | "limited";
   /** The path below the VirtualMachineInstance, such as `spec.domain.devices.gpus`. */
@@ -54,6 +55,7 @@ export function listGuestBlockers(vmiSpec: Json): readonly GuestBlocker[] {
   const spec = applyKubevirtDefaults(vmiSpec);
   const domain = objectAt(spec, "domain");
   return [
+    ...listArchitectureBlockers(spec),
     ...listMachineBlockers(domain),
     ...listDeviceBlockers(objectAt(domain, "devices")),
     ...listInterfaceBlockers(spec, listAt(vmiSpec, "networks").length === 0),
@@ -63,31 +65,7 @@ export function listGuestBlockers(vmiSpec: Json): readonly GuestBlocker[] {
   ];
 }
 
-/** A setting that is defined outside the VirtualMachine. `field` is relative to the VirtualMachine. */
-export type PresetBlocker = Pick<GuestBlocker, "field" | "message" | "remedy">;
-
-/** KubeVirt applies instance types and preferences only to the VMI that it creates itself, so the sides would differ. */
-export function findPresetBlocker(virtualMachineSpec: Json): PresetBlocker | undefined {
-  if (isSet(virtualMachineSpec["instancetype"])) {
-    return {
-      field: "spec.instancetype",
-      message: `its CPUs and memory are defined in ${formatPreset("instance type", virtualMachineSpec["instancetype"])}`,
-      remedy: "write them into the VirtualMachine itself",
-    };
-  }
-  return isSet(virtualMachineSpec["preference"])
-    ? {
-        field: "spec.preference",
-        message: `some of its settings are defined in ${formatPreset("preference", virtualMachineSpec["preference"])}`,
-        remedy: "write them into the VirtualMachine itself, without spec.preference",
-      }
-    : undefined;
-}
-
-/** The name is missing if KubeVirt infers it from a volume. */
-const formatPreset = (what: string, preset: unknown): string => `${what} ${readText(preset, "name") ?? "of a volume"}`;
-
-/** `enabled: false` counts as unset, as in `tpm`. */
+/** `enabled: false` counts as unset. */
 const isSet = (value: unknown): boolean =>
   value !== undefined &&
   value !== null &&
@@ -137,17 +115,37 @@ function listMachineBlockers(domain: Json): readonly GuestBlocker[] {
       remedy: "remove rebootPolicy; changes to the VM's spec take effect when its VMIs are recreated",
     });
   }
-  const efi = objectAt(objectAt(objectAt(domain, "firmware"), "bootloader"), "efi");
-  if (efi["persistent"] === true) {
+  if (objectAt(objectAt(domain, "features"), "hypervPassthrough")["enabled"] === true) {
     blockers.push({
-      code: "FirmwareVariablesElsewhere",
+      code: "StateCannotBeSaved",
+      severity: "refused",
+      field: "spec.domain.features.hypervPassthrough",
+      message: "QEMU cannot save a VM that has all Hyper-V features of its node",
+      remedy: "remove hypervPassthrough; name the features under hyperv, or use a Windows preference",
+    });
+  }
+  if (isSet(objectAt(domain, "cpu")["realtime"])) {
+    blockers.push({
+      code: "PausesBreakRealtime",
       severity: "limited",
-      field: "spec.domain.firmware.bootloader.efi.persistent",
-      message: "the firmware's variables are on a separate volume, which the other replica does not have",
-      remedy: "remove persistent; the variables then last as long as the VM runs, on either replica",
+      field: "spec.domain.cpu.realtime",
+      message: "in FaultTolerant mode every checkpoint pauses the VM, so it misses real-time deadlines",
+      remedy: "use mode HighAvailability",
     });
   }
   return blockers;
+}
+
+function listArchitectureBlockers(spec: Json): readonly GuestBlocker[] {
+  const architecture = readText(spec, "architecture") ?? "amd64";
+  const blocker: GuestBlocker = {
+    code: "ArchitectureUnsupported",
+    severity: "refused",
+    field: "spec.architecture",
+    message: `its architecture is ${architecture}, and Twinrun protects only amd64 VMs`,
+    remedy: "use an amd64 image and preference",
+  };
+  return architecture === "amd64" ? [] : [blocker];
 }
 
 type DeviceRule = Pick<GuestBlocker, "code" | "message" | "remedy"> & { readonly field: string };
@@ -170,12 +168,6 @@ export const DEVICE_RULES: readonly DeviceRule[] = [
     code: "DeviceIsOfTheHost",
     message: "a client's USB device cannot move to another host",
     remedy: "remove clientPassthrough",
-  },
-  {
-    field: "tpm",
-    code: "DeviceStateIsElsewhere",
-    message: "the state of a TPM is kept by a process outside of QEMU and is not copied",
-    remedy: "remove tpm",
   },
   {
     field: "autoattachVSOCK",

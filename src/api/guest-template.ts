@@ -6,7 +6,7 @@
  * protected; others are detected when the guest is created (StalledReason NotProtectable).
  */
 import type { z } from "zod";
-import { atomicList, struct, stringMap } from "./fields.ts";
+import { atomicList, objectName, struct, stringMap, text } from "./fields.ts";
 import { DEVICE_RULES, livenessProbe as livenessBlocker } from "./guest-blockers.ts";
 import { openObject, withRule } from "./structural.ts";
 
@@ -52,8 +52,22 @@ const instanceSpec = withRule(
   ({ livenessProbe }) => livenessProbe === undefined,
 );
 
+const presetRef = (kind: string, what: string) =>
+  struct({
+    name: objectName().describe(`The name of the ${what}.`),
+    kind: text(63)
+      .optional()
+      .describe(`VirtualMachine${kind} for one in the VM's namespace. Default: VirtualMachineCluster${kind}.`),
+  }).optional();
+
 export const guestTemplate = struct({
   spec: struct({
+    instancetype: presetRef("Instancetype", "instance type").describe(
+      "A KubeVirt instance type, which sets CPUs and memory. It is read again only when the template changes.",
+    ),
+    preference: presetRef("Preference", "preference").describe(
+      "A KubeVirt preference, which sets defaults for devices and firmware. It is read again only when the template changes.",
+    ),
     dataVolumeTemplates: atomicList(openObject({}), { max: 64 })
       .default([])
       .describe("Volumes to create for the VM. They are populated on the first replica; the other receives a copy."),

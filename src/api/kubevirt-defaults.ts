@@ -30,3 +30,14 @@ export function applyKubevirtDefaults(spec: Json): Json {
         ...(needsDefaultNetwork ? { networks: [{ name: "default", pod: {} }] } : {}),
       });
 }
+
+/** A tablet is the only type that KubeVirt has. */
+export const DEFAULT_INPUT = { name: "default-0", type: "tablet" };
+
+/** KubeVirt acts on `autoattachInputDevice` only for a VirtualMachine's own VMI, so the other replica would have no tablet. */
+export function attachInputDevice(spec: Json): Json {
+  const devices = readObject(spec, "domain", "devices");
+  return devices["autoattachInputDevice"] === true && readObjects(devices, "inputs").length === 0
+    ? mergeJson(spec, { domain: { devices: { inputs: [DEFAULT_INPUT] } } })
+    : spec;
+}

@@ -109,6 +109,7 @@ const DEVICES = rule("", {
   serial: backed(device("")),
   channel: backed(identifiedBy("target/@name", device("", { target: shared(rule("@type @name")) }))),
   redirdev: backed(device("@bus")),
+  tpm: backed(identifiedBy("@model", device("@model"))),
   rng: backed(device("@model", { driver })),
   input: identifiedBy("@type @bus", device("@type @bus @model", { driver })),
   video: device("", { model: rule("@type @ram @vram @vram64 @vgamem @heads @primary @edid"), driver }),

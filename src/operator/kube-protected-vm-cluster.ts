@@ -124,6 +124,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
       claims: caches.claims.listBy("guest", guest),
       dataVolumes: caches.dataVolumes.listBy("guest", guest),
       findClaim: (each) => caches.claims.get(find(each)),
+      listStateClaims: (each) => caches.claims.listBy("state", find(each)),
       findVolume: (each) => caches.volumes.get(each),
       findDataVolume: (each) => caches.dataVolumes.get(find(each)),
       hasDataVolumes: caches.hasDataVolumes,

@@ -35,6 +35,8 @@ import { GuestSides } from "./streams/guest-sides.ts";
 import type { CertificateWatch } from "../platform/net/certificate-watch.ts";
 import { OPERATOR_LEASE } from "../api/custom-resource.ts";
 import { omitUndefined } from "../lib/omit-undefined.ts";
+import { createSpecExpander } from "../cluster/informers/spec-expander.ts";
+import { EXPANSION_TIMEOUT_MS } from "./expansion-cache.ts";
 
 export type OperatorOptions = {
   readonly certificateWatch?: CertificateWatch | undefined;
@@ -144,6 +146,7 @@ export class Operator {
     });
     const reconciler = new ProtectedVmReconciler({
       cluster: view,
+      expand: createSpecExpander({ cluster, call: { timeoutMs: EXPANSION_TIMEOUT_MS } }),
       nowMs: Date.now,
       log,
       ...omitUndefined({ afterAction }),

@@ -12,6 +12,8 @@ import { decideStatusWrite, withoutMetrics } from "../cluster/core/objects/statu
 import { Failure } from "../lib/failure.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
+import type { SpecExpander } from "../cluster/informers/spec-expander.ts";
+import { type CachedExpansion, EXPANSION_RETRY_MS, refreshExpansion } from "./expansion-cache.ts";
 
 /** State of a ProtectedVM that is carried from one reconcile to the next. */
 export type ReconcileMemo = {
@@ -37,6 +39,7 @@ export interface ProtectedVmCluster {
 
 export type ReconcilerOptions = {
   readonly cluster: ProtectedVmCluster;
+  readonly expand: SpecExpander;
   /** Unix time in milliseconds. */
   readonly nowMs: () => number;
   readonly log: Log;
@@ -50,6 +53,7 @@ type ReconcileState = {
   status: ProtectedVmStatus | undefined;
   statusAtMs: number | undefined;
   refusal: string | undefined;
+  expansion?: CachedExpansion | undefined;
   readonly recordedEvents: Map<string, number>;
 };
 
@@ -77,7 +81,7 @@ export class ProtectedVmReconciler {
   /** Returns the requeue delay, if any. An error requeues with exponential backoff. */
   async reconcile(key: string): Promise<number | undefined> {
     const { cluster, log } = this.#options;
-    const observed = this.#observe(key);
+    const observed = await this.#observeExpanded(key);
     if (observed === undefined) {
       this.#state.delete(key);
       return undefined;
@@ -99,7 +103,8 @@ export class ProtectedVmReconciler {
       return await this.#refuse(key, state, error);
     }
     state.refusal = undefined;
-    const soonestMs = Math.min(plan.recheckAfterMs ?? Infinity, statusAfterMs ?? Infinity);
+    const delays = [plan.recheckAfterMs, statusAfterMs, state.expansion && EXPANSION_RETRY_MS];
+    const soonestMs = Math.min(...delays.map((ms) => ms ?? Infinity));
     return Number.isFinite(soonestMs) ? soonestMs : undefined;
   }
 
@@ -107,6 +112,19 @@ export class ProtectedVmReconciler {
     const state = this.#state.get(key) ?? emptyState();
     this.#state.set(key, state);
     return state;
+  }
+
+  async #observeExpanded(key: string): Promise<Observed | undefined> {
+    for (;;) {
+      const observed = this.#observe(key);
+      const state = this.#getState(key);
+      const cached = state.expansion;
+      state.expansion = observed && (await refreshExpansion(this.#options.expand, observed, cached));
+      // After a request to KubeVirt the cluster is observed again. A copy of `observed` would evaluate its lazy getters.
+      if (state.expansion === undefined || state.expansion === cached) {
+        return observed && Object.assign(observed, { expansion: state.expansion?.result });
+      }
+    }
   }
 
   #observe(key: string): Observed | undefined {
@@ -173,7 +191,7 @@ export class ProtectedVmReconciler {
     }
     this.#options.log.warn({ protectedVm: key, refusal }, "an action was refused");
     state.refusal = refusal;
-    const observed = this.#observe(key);
+    const observed = await this.#observeExpanded(key);
     const laterMs = observed && (await this.#report(observed, state, planProtectedVm(observed)));
     return Math.min(REFUSED_RECHECK_MS, laterMs ?? Infinity);
   }

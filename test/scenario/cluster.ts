@@ -43,6 +43,11 @@ import { isCreatedFor } from "../../src/cluster/core/objects/vm-identity.ts";
 import { chooseGuestName } from "../../src/cluster/core/guest/guest-choice.ts";
 import { type GuestNotes, NOTES_ANNOTATION, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 import { changesOnlyLocation, formatPower, runInstanceCommand, runStateChanges } from "./power.ts";
+import { stateKeysOf } from "../../src/cluster/informers/cache-indexes.ts";
+import { hasPersistentState } from "../../src/cluster/core/objects/persistent-state.ts";
+import { findStateClaim, planBackendClaim } from "../lab/kubernetes/kubevirt/backend-storage.ts";
+import type { Vmi as LabVmi } from "../lab/kubernetes/kubevirt/vmi.ts";
+import { SimulatedPresets } from "./presets.ts";
 
 export class RefusedBySimulation extends Error {}
 
@@ -63,6 +68,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly #objects = new Map<string, Stored>();
   readonly #poweredOff = new Set<string>();
   readonly recoverySite = new SimulatedRecoverySite(this);
+  readonly presets = new SimulatedPresets();
   #counter = 0;
   readonly #secondSuffixes = new Set<string>();
   /** Kinds whose creation is refused, with the server's words. */
@@ -330,6 +336,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       claims: claims.filter(isOfGuest),
       dataVolumes: dataVolumes.filter(isOfGuest),
       findClaim: (each) => this.#trim("PersistentVolumeClaim", each, trimClaim),
+      listStateClaims: (vmi) => claims.filter((claim) => stateKeysOf(claim).includes(`${vmi.namespace}/${vmi.name}`)),
       findVolume: (each) => this.#trim("PersistentVolume", { name: each }, trimVolume),
       findDataVolume: (each) => this.#trim("DataVolume", each, trimDataVolume),
       findAttachment: this.findAttachment,
@@ -699,7 +706,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   #createInstance({ metadata: machine }: ClusterObject, machineSpec: Json | undefined): void {
     const name = { namespace: machine.namespace ?? "", name: machine.name };
     if (this.get("VirtualMachineInstance", name) === undefined) {
-      const { metadata, spec } = readObject(machineSpec, "template");
+      const { metadata, spec } = this.presets.instantiate(machineSpec);
       this.put({
         apiVersion: "kubevirt.io/v1",
         kind: "VirtualMachineInstance",
@@ -800,6 +807,12 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   #createPod(vmi: Stored, name: string): void {
+    const instance = vmi as unknown as LabVmi;
+    const claims = this.listKind("PersistentVolumeClaim") as unknown as readonly Pick<LabVmi, "metadata">[];
+    if (hasPersistentState(vmi.spec ?? {}) && findStateClaim(instance, claims) === undefined) {
+      const ownerReferences = this.get("VirtualMachine", vmi.metadata) === undefined ? undefined : [];
+      this.put(mergeJson(planBackendClaim(instance) as Json, { metadata: { ownerReferences } }) as Stored);
+    }
     const isRefused = this.overQuota !== undefined && name.startsWith(this.overQuota);
     const conditions = [{ type: "Synchronized", status: "False", message: "exceeded quota" }];
     const activePods = { [podUidOf(vmi)]: readText(vmi.spec, "nodeSelector", "kubernetes.io/hostname") ?? "" };

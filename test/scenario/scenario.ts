@@ -243,6 +243,7 @@ export class OperatorScenario {
   #createReconciler(): ProtectedVmReconciler {
     return new ProtectedVmReconciler({
       cluster: this.#cluster,
+      expand: this.#cluster.presets.expand,
       nowMs: () => this.#cluster.nowMs,
       log: silentLog,
       afterAction: (step) => {

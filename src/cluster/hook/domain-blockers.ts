@@ -10,7 +10,7 @@ export type DomainBlocker = {
   readonly code:
     | "DeviceWritesMemoryFromOutside"
     | "DeviceIsOfTheHost"
-    | "DeviceStateIsElsewhere"
+    | "StateCannotBeSaved"
     | "DiskNotRaw"
     | "DiskIsShared"
     | "OutputCannotBeHeld"
@@ -26,14 +26,18 @@ const CONTAINER_DISKS = "/var/run/kubevirt/container-disks/";
 
 export function listDomainBlockers(domain: XmlElement): readonly DomainBlocker[] {
   const devices = findChild(domain, "devices")?.children ?? [];
-  return [...listMemoryBlockers(domain), ...devices.flatMap((device) => listDeviceBlockers(device))];
+  return [...listMachineBlockers(domain), ...devices.flatMap((device) => listDeviceBlockers(device))];
 }
 
-function listMemoryBlockers(domain: XmlElement): readonly DomainBlocker[] {
+function listMachineBlockers(domain: XmlElement): readonly DomainBlocker[] {
   const blockers: DomainBlocker[] = [];
   if (findChild(domain, "launchSecurity") !== undefined) {
     const message = "the memory is encrypted (launchSecurity) and cannot be copied; remove it";
     blockers.push({ code: "MemoryEncrypted", message });
+  }
+  if (readAttribute(findChild(findChild(domain, "features"), "hyperv"), "mode") === "passthrough") {
+    const message = "QEMU cannot save a VM that has all Hyper-V features of its node; remove hypervPassthrough";
+    blockers.push({ code: "StateCannotBeSaved", message });
   }
   return blockers;
 }
@@ -45,6 +49,8 @@ function listDeviceBlockers(device: XmlElement): readonly DomainBlocker[] {
       return listInterfaceBlockers(readAttribute(device, "type") ?? "no type", name);
     case "disk":
       return listDiskBlockers(device, name);
+    case "tpm":
+      return readAttribute(findChild(device, "backend"), "type") === "emulator" ? [] : [hostDeviceBlocker(name)];
     case "video":
       return listVideoBlockers(device, name);
     default: {
@@ -134,13 +140,6 @@ const REFUSED_DEVICES: ReadonlyMap<string, (name: string) => DomainBlocker> = ne
   ["vsock", (name) => externalWriterBlocker(`${name} is served by the host's kernel`, "remove it")],
   ["shmem", (name) => externalWriterBlocker(`${name} is memory shared with other processes`, "remove it")],
   ["hostdev", hostDeviceBlocker],
-  [
-    "tpm",
-    (name) => ({
-      code: "DeviceStateIsElsewhere",
-      message: `${name} keeps its state outside of QEMU, where it cannot be checkpointed; remove the TPM`,
-    }),
-  ],
   [
     "memory",
     (name) => ({

@@ -167,7 +167,8 @@ describe("refusals", () => {
     [domain("", "<hostdev mode='subsystem'/>"), "DeviceIsOfTheHost", []],
     [domain("", "<vsock/>"), "DeviceWritesMemoryFromOutside", "vsock"],
     [domain("", "<shmem name='a'/>"), "DeviceWritesMemoryFromOutside", "shmem"],
-    [domain("", "<tpm model='tpm-crb'/>"), "DeviceStateIsElsewhere", "TPM"],
+    [domain("", "<tpm><backend type='passthrough'/></tpm>"), "DeviceIsOfTheHost", "tpm"],
+    [domain("<features><hyperv mode='passthrough'/></features>"), "StateCannotBeSaved", "hypervPassthrough"],
     [domain("", "<memory model='virtio-mem'/>"), "MemoryHotplug", "maxGuest"],
     [domain("", "<video><driver name='vhostuser'/></video>"), "DeviceWritesMemoryFromOutside", "video"],
     [domain("", disk("type='vhostuser'")), "DeviceWritesMemoryFromOutside", "data"],
@@ -204,4 +205,19 @@ describe("refusals", () => {
   test("a document that is not a domain is refused", () => {
     expect(() => edit("<network/>")).toThrow(failureWith("NoDomain", "<network>"));
   });
+});
+
+test("an emulated TPM is left as it is", () => {
+  const tpm = "<tpm model='tpm-crb'><backend type='emulator' version='2.0' persistent_state='yes'/></tpm>";
+  expect(edit(domain("", tpm))).toContain(tpm);
+});
+
+test.each([
+  "<disk><driver type='raw' iothread='2'/></disk>",
+  "<disk><driver type='raw'><iothreads><iothread id='1'/></iothreads></driver></disk>",
+  "<controller type='scsi'><driver iothread='1' queues='2'/></controller>",
+])("%s loses its I/O thread", (device) => {
+  const edited = edit(domain("", device));
+  expect(edited).not.toContain("iothread");
+  expect(edit(edited)).toBe(edited);
 });

@@ -7,6 +7,7 @@
  *   memballoon freePageReporting off             no tracker sees discarded pages, so the shim would have to retain them
  *   interface driver qemu                        vhost would bypass the shim for writes and packets; queues are unchanged
  *   disk driver error_policy stop                an I/O error pauses the guest, which resumes on the healthy side
+ *   disk and controller without iothread         QEMU can abort when the mirror of such a disk starts or stops
  *   pm suspend-to-mem, suspend-to-disk off       a guest that sleeps when idle is unreachable; explicit settings are preserved
  *   clock timer tsc frequency                    that of the running VM: QEMU rejects a state with another one
  *   -chardev, -mon twinrun                       a second monitor, for the engine
@@ -68,6 +69,7 @@ export function planDomainEdit(originalXml: string, request: DomainEditRequest):
     editTsc(domain, request, edits);
   }
   editDevices(domain, edits);
+  editIoThreads(domain, edits);
   editSleep(domain, edits);
   const hasStartScript = editEmulator(xml, domain, request, edits);
   editCommandLine(domain, request, hasStartScript, edits);
@@ -131,6 +133,17 @@ function editDevices(domain: XmlElement, edits: XmlEdits): void {
   for (const disk of listChildren(devices, "disk")) {
     if ((readAttribute(disk, "device") ?? "disk") === "disk") {
       setErrorPolicy(disk, edits);
+    }
+  }
+}
+
+/** The guest does not see I/O threads, so a standby without them works for a primary that has them. */
+function editIoThreads(domain: XmlElement, edits: XmlEdits): void {
+  const devices = ["disk", "controller"].flatMap((name) => listChildren(findChild(domain, "devices"), name));
+  for (const driver of devices.flatMap((device) => listChildren(device, "driver"))) {
+    edits.removeAttribute(driver, "iothread");
+    for (const pool of listChildren(driver, "iothreads")) {
+      edits.remove(pool);
     }
   }
 }

@@ -4,6 +4,7 @@ import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
 import type { ClusterObject } from "../core/objects/cluster-objects.ts";
 import { keyOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { STATE_CLAIM_LABEL } from "../core/objects/persistent-state.ts";
 
 type IndexedVm = KubeObject & Pick<ProtectedVm, "spec" | "status">;
 export type WithMetadata = Pick<ClusterObject, "metadata">;
@@ -20,6 +21,12 @@ export const ownerKeyOf = (object: WithMetadata | undefined): string | undefined
   object?.metadata.annotations?.[vmiAnnotations.protectedVm];
 
 export const ownerKeysOf = (object: WithMetadata): readonly string[] => [ownerKeyOf(object) ?? []].flat();
+
+/** Indexes a claim by the VMI whose persistent state it holds. */
+export function stateKeysOf({ metadata: { namespace, labels } }: WithMetadata): readonly string[] {
+  const name = labels?.[STATE_CLAIM_LABEL];
+  return name === undefined ? [] : [inNamespace({ namespace, name })];
+}
 
 export function virtualMachineKeysOf(object: IndexedVm | undefined): readonly string[] {
   const name = object && virtualMachineNameOf(object);

@@ -30,6 +30,7 @@ import { PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
+import { STATE_CLAIM_LABEL } from "../core/objects/persistent-state.ts";
 
 /** An object as the API server returns it. */
 export type RawObject = KubeObject & ClusterObject;
@@ -58,6 +59,8 @@ export function trimVirtualMachine(object: RawObject): VirtualMachine {
     desiredGeneration,
     runStrategy,
     stateChangeRequests,
+    instancetypeRef,
+    preferenceRef,
     conditions = [],
   } = (object as VirtualMachine).status ?? {};
   const trimmed = conditions
@@ -67,6 +70,8 @@ export function trimVirtualMachine(object: RawObject): VirtualMachine {
     desiredGeneration,
     runStrategy,
     stateChangeRequests,
+    instancetypeRef,
+    preferenceRef,
     conditions: trimmed,
   };
   return { apiVersion, kind, metadata, spec, status };
@@ -184,7 +189,9 @@ function trimContainer({ name, state }: ContainerStatus): AllFields<ContainerSta
 }
 
 const trimOwners = ({ metadata: { ownerReferences } }: RawObject): Pick<RawObject["metadata"], "ownerReferences"> =>
-  ownerReferences?.some(({ kind }) => kind === "ProtectedVM") === true ? { ownerReferences } : {};
+  ownerReferences?.some(({ kind }) => kind === "ProtectedVM" || kind === "VirtualMachineInstance") === true
+    ? { ownerReferences }
+    : {};
 
 export function trimClaim(object: RawObject): Trimmed<Claim> {
   const { volumeMode, storageClassName, resources, volumeName } = (object as Claim).spec ?? {};
@@ -193,7 +200,10 @@ export function trimClaim(object: RawObject): Trimmed<Claim> {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: {
-      ...trimToTwinrunKeys(object, { annotations: [PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION] }),
+      ...trimToTwinrunKeys(object, {
+        labels: [STATE_CLAIM_LABEL],
+        annotations: [PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION],
+      }),
       ...trimOwners(object),
     },
     spec: { volumeMode, storageClassName, resources, volumeName },

@@ -51,6 +51,7 @@ import {
   groupKeysOf,
   VM_INDEXES,
   sitePairKeysOf,
+  stateKeysOf,
   policyKeysOf,
 } from "./cache-indexes.ts";
 
@@ -171,7 +172,7 @@ export class ObjectCaches {
     this.claims = this.#open<RawObject, Claim>({
       kind: cachedKinds.claim,
       transform: trimClaim,
-      ...perGuest,
+      indexes: { ...perGuest.indexes, state: stateKeysOf },
       onChange: this.#claimChanged,
     });
     // Volume changes are observed through their claims.

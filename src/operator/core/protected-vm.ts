@@ -50,6 +50,7 @@ import { planRestore } from "./restore.ts";
 import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
 import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
 import { planDeletedVmInstance } from "../../cluster/core/power/kubevirt-requests.ts";
+import { findExpansionProblem } from "../../cluster/core/guest/guest-presets.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
@@ -116,7 +117,7 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   }
   const context = contextOf(choice.source);
   const plan = view === undefined ? planCreation(context) : planPaired(context, view);
-  const warning = findNetworkProblem(observed, choice.source.spec);
+  const warning = findNetworkProblem(observed, choice.source.spec) ?? findExpansionProblem(observed);
   const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings, warning }];
   return buildPlanWithFailback(observed, { actions, findings, events: plan.events }, failback);
 }

@@ -418,10 +418,14 @@ describe("refused", () => {
       given: {
         flags: named,
         template: {
-          spec: { virtualMachineTemplate: { spec: { template: { spec: { domain: { devices: { tpm: {} } } } } } } },
+          spec: {
+            virtualMachineTemplate: {
+              spec: { template: { spec: { domain: { devices: { autoattachVSOCK: true } } } } },
+            },
+          },
         },
       },
-      message: ["Refused", "TPM"],
+      message: ["Refused", "vsock"],
     },
   ])("$what", ({ given, message }) => {
     expect(reported(given)).toEqual(textWith(message));

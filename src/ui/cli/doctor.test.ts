@@ -653,15 +653,15 @@ describe("of a ProtectedVM", () => {
       remedy: /hook.mode=Sidecar/,
     },
     {
-      when: "[doctor-instance-type] an instance type",
+      when: "[doctor-instance-type] an instance type that KubeVirt cannot expand",
       guest: {
         ...withSpec({ domain: {} }, { instancetype: { name: "u1.medium" } }),
-        vm: { ...buildVmView(), status: {} },
+        expansion: { tag: "refused", message: "u1.medium not found" },
       },
       level: "failure",
       check: "GuestSpec",
-      message: ["spec.instancetype", "u1.medium"],
-      remedy: "VirtualMachine",
+      message: "u1.medium",
+      remedy: "virtualmachineclusterinstancetypes",
     },
     {
       when: "the pod network",

@@ -30,6 +30,7 @@ import { tryReadPair } from "../../cluster/informers/guest-reading.ts";
 import type { DoctorContext } from "./doctor-context.ts";
 import { readMonitoringFacts } from "./monitoring-facts.ts";
 import { readIncidents } from "./watchdog-pod.ts";
+import { expandGuestFacts } from "./expanded-facts.ts";
 
 /** The label of everything that belongs to the chart. */
 export const TWINRUN_SELECTOR = "app.kubernetes.io/name=twinrun";
@@ -176,7 +177,16 @@ export async function readGuestFacts(
     (items) => new Set([...items, ...valueOr(dataVolumes, [])].map(({ metadata }) => metadata.name)),
   );
   const networks = known(new Map<string, object>());
-  const guest: GuestFacts = { vm, virtualMachine, vmis, account, pair, volumes, networks, monitoring };
+  const guest = await expandGuestFacts(context, {
+    vm,
+    virtualMachine,
+    vmis,
+    account,
+    pair,
+    volumes,
+    networks,
+    monitoring,
+  });
   return {
     ...guest,
     namespace: await readNamespace(context, namespace, claims),

@@ -49,6 +49,10 @@ rules:
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [list, watch]
+  # To resolve instance types and preferences. It changes nothing.
+  - apiGroups: [subresources.kubevirt.io]
+    resources: [expand-vm-spec]
+    verbs: [update]
   # Adopted VirtualMachines are modified, but never created or deleted.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]

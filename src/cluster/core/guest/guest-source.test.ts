@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import type { Json } from "../../../lib/json-merge.ts";
-import { findAnySource, findSource, listReplicatedDisks } from "./guest-source.ts";
+import { findSource, listReplicatedDisks, readGuestSource } from "./guest-source.ts";
 
 const source = (disk: Json, volume: Json): Parameters<typeof listReplicatedDisks>[0] => ({
   labels: {},
@@ -33,24 +33,12 @@ test.each([
   expect(listReplicatedDisks(source(disk, volume))).toEqual(copied);
 });
 
-test.each([
-  { when: "none", preset: {}, message: undefined },
-  { when: "an instance type", preset: { instancetype: { name: "u1.small" } }, message: [] },
-  {
-    when: "a preference",
-    preset: { preference: { name: "fedora" } },
-    message: "fedora",
-  },
-])("defaults that KubeVirt applies only to a VirtualMachine's own VMI: $when", ({ preset, message }) => {
-  const virtualMachine = { metadata: { name: "web" }, spec: { ...preset, template: { spec: { domain: {} } } } };
-  const protectedVm = { metadata: {}, spec: { virtualMachineRef: { name: "web" } } };
-  const observed = { protectedVm, virtualMachine, conflictingVms: [], settings: { hookMode: "Sidecar" } };
-  const given = observed as unknown as Parameters<typeof findSource>[0];
-  expect(findSource(given)).toMatchObject(
-    message === undefined ? { tag: "found" } : { tag: "stalled", reason: "NotProtectable", message: textWith(message) },
-  );
-  // An existing protection can still be removed.
-  expect(findAnySource(given).tag).toBe("found");
+test("both replicas of an adopted VM get the tablet that KubeVirt attaches only to its own VMI", () => {
+  const spec = { template: { spec: { domain: { devices: { autoattachInputDevice: true } } } } };
+  const virtualMachine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "web" }, spec };
+  expect(readGuestSource(spec, virtualMachine).spec).toHaveProperty("domain.devices.inputs", [
+    { name: "default-0", type: "tablet" },
+  ]);
 });
 
 const withNic = (nic: Json): Json => ({ spec: { domain: { devices: { interfaces: [{ name: "lan", ...nic }] } } } });

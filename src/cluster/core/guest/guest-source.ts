@@ -1,7 +1,6 @@
 /** Source template of a guest's VMIs, from the ProtectedVM or from an adopted VirtualMachine. */
 import type { StalledReason } from "../../../api/conditions.ts";
-import { findPresetBlocker } from "../../../api/guest-blockers.ts";
-import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
+import { applyKubevirtDefaults, attachInputDevice } from "../../../api/kubevirt-defaults.ts";
 import { isWritableDisk } from "../../../api/writable-disk.ts";
 import { present } from "../../../lib/assert.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
@@ -10,6 +9,8 @@ import { listTemplateBlockers, formatBlockers } from "../objects/template-blocke
 import { isVmReplaced, formatVmReplaced } from "./replaced-vm.ts";
 import type { Observed } from "./plan-types.ts";
 import { findNetworkRefusal } from "./guest-networks.ts";
+import { findExpansion, findExpansionProblem } from "./guest-presets.ts";
+import { expandSpec, type SpecExpansion } from "../objects/spec-expansion.ts";
 
 export type GuestSource = {
   readonly labels: Readonly<Record<string, string>>;
@@ -19,6 +20,8 @@ export type GuestSource = {
   readonly dataVolumeTemplates: readonly Json[];
   /** The VirtualMachine that is adopted. */
   readonly virtualMachine: VirtualMachine | undefined;
+  /** What an instance type and a preference have added to the above. */
+  readonly expansion?: SpecExpansion | undefined;
 };
 
 export type SourceChoice =
@@ -30,10 +33,8 @@ export function findSource(observed: Observed): SourceChoice {
   if (choice.tag === "stalled") {
     return choice;
   }
-  const { spec, annotations, virtualMachine } = choice.source;
-  // Only a guest that is not protected yet is refused for this; a guest that was protected by an earlier version stays protected.
-  const preset = observed.pair === undefined ? findPresetBlocker(virtualMachine?.spec ?? {}) : undefined;
-  const presetBlocker = preset === undefined ? undefined : `${preset.message}; ${preset.remedy}`;
+  const { spec, annotations, expansion } = choice.source;
+  const presetBlocker = expansion === undefined ? findExpansionProblem(observed) : undefined;
   // The hook and the engine also validate the domain that KubeVirt generates.
   const blockers = listTemplateBlockers({ metadata: { annotations }, spec }, observed.settings.hookMode);
   const blocker = presetBlocker ?? formatBlockers(blockers) ?? findNetworkRefusal(observed, spec);
@@ -45,22 +46,27 @@ export function findSource(observed: Observed): SourceChoice {
 /** Finds the source even if it cannot be protected, which is enough to end a protection. */
 export function findAnySource(observed: Observed): SourceChoice {
   const { virtualMachineTemplate: template, virtualMachineRef: ref } = observed.protectedVm.spec;
-  return template === undefined ? findVirtualMachine(observed, ref?.name ?? "") : found(template.spec, undefined);
+  return template === undefined
+    ? findVirtualMachine(observed, ref?.name ?? "")
+    : found(observed, template.spec, undefined);
 }
 
-const found = (spec: unknown, virtualMachine: VirtualMachine | undefined): SourceChoice => ({
-  tag: "found",
-  source: readGuestSource(spec, virtualMachine),
-});
+function found(observed: Observed, spec: Json, virtualMachine: VirtualMachine | undefined): SourceChoice {
+  const expansion = findExpansion(observed);
+  return { tag: "found", source: { ...readGuestSource(expandSpec(spec, expansion), virtualMachine), expansion } };
+}
 
-/** `spec` is that of the VirtualMachine, or of the ProtectedVM's template of one. */
-export const readGuestSource = (spec: unknown, virtualMachine: VirtualMachine | undefined): GuestSource => ({
-  labels: readStringMap(spec, "template", "metadata", "labels"),
-  annotations: readStringMap(spec, "template", "metadata", "annotations"),
-  spec: disableHotplug(applyKubevirtDefaults(readObject(spec, "template", "spec"))),
-  dataVolumeTemplates: readObjects(spec, "dataVolumeTemplates"),
-  virtualMachine,
-});
+/** `spec` is that of the VirtualMachine, or of the ProtectedVM's template of one, with its presets expanded. */
+export function readGuestSource(spec: unknown, virtualMachine: VirtualMachine | undefined): GuestSource {
+  const instance = disableHotplug(applyKubevirtDefaults(readObject(spec, "template", "spec")));
+  return {
+    labels: readStringMap(spec, "template", "metadata", "labels"),
+    annotations: readStringMap(spec, "template", "metadata", "annotations"),
+    spec: virtualMachine === undefined ? instance : attachInputDevice(instance),
+    dataVolumeTemplates: readObjects(spec, "dataVolumeTemplates"),
+    virtualMachine,
+  };
+}
 
 /** KubeVirt plugs a hotpluggable volume in after the start. A standby's QEMU needs all of its disks from the start. */
 function disableHotplug(spec: Json): Json {
@@ -92,7 +98,7 @@ function findVirtualMachine(observed: Observed, name: string): SourceChoice {
     const message = `${name} is already protected by ProtectedVM ${earlier.metadata.name}; delete one of the two`;
     return { tag: "stalled", reason: "VirtualMachineTaken", message };
   }
-  return found(virtualMachine.spec, virtualMachine);
+  return found(observed, virtualMachine.spec ?? {}, virtualMachine);
 }
 
 type Age = { readonly uid?: string | undefined; readonly creationTimestamp?: string | undefined };

@@ -23,6 +23,7 @@ import type { Neighbour } from "../objects/neighbours.ts";
 import type { PairSummary } from "../objects/pair-summary.ts";
 import type { ObservedRecovery, RecoveryStep } from "./recovery-types.ts";
 import type { FindAttachment } from "../../../api/network-blockers.ts";
+import type { ExpansionResult } from "../objects/spec-expansion.ts";
 
 export type HookMode = "Sidecar" | "NetworkBinding" | "Plugin";
 
@@ -59,6 +60,8 @@ export type Observed = {
   readonly settings: OperatorSettings;
   /** The VirtualMachine that virtualMachineRef names. */
   readonly virtualMachine: VirtualMachine | undefined;
+  /** KubeVirt's expansion of the VM's instance type and preference, while the pair does not have it. */
+  readonly expansion?: ExpansionResult | undefined;
   /** Other ProtectedVMs that name the same VirtualMachine. */
   readonly conflictingVms: readonly ProtectedVm[];
   /** The SplitSitePair that placement.splitSitePairRef names. */
@@ -78,6 +81,8 @@ export type Observed = {
   readonly claims: readonly Claim[];
   readonly dataVolumes: readonly DataVolume[];
   readonly findClaim: (name: ObjectName) => Claim | undefined;
+  /** The claims that are labelled as the persistent state of this VMI. */
+  readonly listStateClaims: (vmi: ObjectName) => readonly Claim[];
   /** A PersistentVolume, which is in no namespace. */
   readonly findVolume: (name: string) => Volume | undefined;
   readonly findDataVolume: (name: ObjectName) => DataVolume | undefined;

@@ -18,6 +18,7 @@ import { readOriginalSpec } from "./original-spec.ts";
 import { encodeFirmware, type GuestIdentity, macAddressOf } from "./replica-template.ts";
 import { SOURCE_PROTECTION_ANNOTATION } from "../../../api/vault-vms.ts";
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
+import { expandSpec } from "../objects/spec-expansion.ts";
 
 type GuestDescription = NonNullable<GuestPair["spec"]["recovery"]>["guest"];
 type Machine = GuestDescription["machine"];
@@ -97,7 +98,7 @@ function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
           dataVolumeTemplates: source.dataVolumeTemplates,
           template: { metadata: { labels: source.labels, annotations: source.annotations }, spec: source.spec },
         }
-      : readOriginalSpec(virtualMachine);
+      : expandSpec(readOriginalSpec(virtualMachine), source.expansion);
   const volumes = readObjects(original, "dataVolumeTemplates").map(encodeEmptyVolume);
   const { labels = {} } = virtualMachine?.metadata ?? {};
   return {

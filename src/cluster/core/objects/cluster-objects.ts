@@ -90,6 +90,9 @@ export type VirtualMachine = ClusterObject & {
     /** Pending requests of virtctl. */
     readonly stateChangeRequests?:
       readonly { readonly action: string; readonly uid?: string | undefined }[] | undefined;
+    /** The revisions of its instance type and preference. */
+    readonly instancetypeRef?: Json | undefined;
+    readonly preferenceRef?: Json | undefined;
     /** Only RestartRequired and Failure are kept. */
     readonly conditions?:
       readonly { readonly type: string; readonly status: string; readonly message?: string | undefined }[] | undefined;

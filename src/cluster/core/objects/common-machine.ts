@@ -10,7 +10,7 @@ import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
 import type { ClusterNode } from "./cluster-objects.ts";
 import type { InstanceSummary } from "./instance-summary.ts";
-import { canProvideTsc, findTscConflict } from "./node-tsc.ts";
+import { canProvideTsc, findMissingTsc, findTscConflict } from "./node-tsc.ts";
 
 /** The machine that both sides get. A field that is absent is left to KubeVirt, because no node has labels for it. */
 export type MachineModel = {
@@ -53,6 +53,7 @@ export function chooseMachine(instanceSpec: Json, first: ClusterNode, second: Cl
   const conflict =
     findMissingFeature(instanceSpec, first) ??
     findMissingFeature(instanceSpec, second) ??
+    findMissingTsc(instanceSpec, [first, second]) ??
     findTscConflict(instanceSpec, first, second);
   if (conflict !== undefined) {
     return { tag: "none", message: conflict };

@@ -8,6 +8,7 @@ import type { MachineModel } from "./common-machine.ts";
 import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningNote } from "./migration-notes.ts";
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
+import { parseExpansion, type SpecExpansion } from "./spec-expansion.ts";
 
 /** The node on which a failover group was last co-located, and its members at that time. */
 export type GroupNote = { readonly node: string; readonly guests: readonly string[] };
@@ -33,6 +34,8 @@ export type GuestNotes = {
   readonly port?: number | undefined;
   /** The machine type and CPU model of both sides, fixed for the guest's lifetime. */
   readonly machine: MachineModel;
+  /** The settings of the VM's instance type and preference. */
+  readonly expansion?: SpecExpansion | undefined;
   /** The last term in which both sides were in sync: a standby that is missing in it was lost. */
   readonly inSyncTerm?: number | undefined;
   /** Time of the last role request. */
@@ -101,6 +104,7 @@ export function parseNotes({ metadata }: Annotated): GuestNotes | undefined {
       cpuFeatures: readStrings(machine["cpuFeatures"]),
       tscFrequency: parseTscFrequency(machine["tscFrequency"]),
     },
+    expansion: parseExpansion(readPath(parsed, "expansion")),
     inSyncTerm: typeof term === "number" ? term : undefined,
     rolesAt: readText(parsed, "rolesAt"),
     quorumAt: readText(parsed, "quorumAt"),

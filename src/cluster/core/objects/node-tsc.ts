@@ -29,11 +29,25 @@ export function findTscConflict(instanceSpec: Json, first: ClusterNode, second: 
   return unable && `the TSC frequency is ${frequencies}, and ${unable.metadata.name} has no TSC scaling`;
 }
 
+/** Without a configured frequency, QEMU rejects the state of a guest that uses re-enlightenment, as Windows does for VBS. */
+export function findMissingTsc(instanceSpec: Json, nodes: readonly ClusterNode[]): string | undefined {
+  const node = hasReenlightenment(instanceSpec) ? nodes.find((each) => readFrequency(each) === undefined) : undefined;
+  return (
+    node &&
+    `Hyper-V re-enlightenment needs a fixed TSC frequency, and KubeVirt reports none for ${node.metadata.name} ` +
+      "(to do without, set domain.features.hyperv.reenlightenment.enabled to false)"
+  );
+}
+
+function hasReenlightenment(spec: Json): boolean {
+  const reenlightenment = readPath(spec, "domain", "features", "hyperv", "reenlightenment");
+  return isJson(reenlightenment) && reenlightenment["enabled"] !== false;
+}
+
 /** KubeVirt configures the cluster's lowest frequency for these VMs. */
 function needsTscHint(spec: Json): boolean {
-  const reenlightenment = readPath(spec, "domain", "features", "hyperv", "reenlightenment");
   return (
-    (isJson(reenlightenment) && reenlightenment["enabled"] !== false) ||
+    hasReenlightenment(spec) ||
     readObjects(spec, "domain", "cpu", "features").some(
       ({ name, policy }) => name === "invtsc" && (policy === "require" || policy === "force"),
     )

@@ -8,6 +8,7 @@ import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import type { Claim, ClusterNode } from "../objects/cluster-objects.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import type { Observed } from "../guest/plan-types.ts";
+import { hasPersistentState } from "../objects/persistent-state.ts";
 
 /** The scheduler writes this annotation on a claim whose volume is provisioned on the node of its first pod. */
 export const SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node";
@@ -19,10 +20,12 @@ export function listOriginalClaims(
   volumes = listClaimVolumes(source),
 ): readonly Claim[] {
   const { namespace = "" } = observed.protectedVm.metadata;
-  return volumes
+  const disks = volumes
     .map(claimNameOf)
     .filter((name) => source.virtualMachine !== undefined || !isFromTemplate(source, name))
     .flatMap((name = "") => observed.findClaim({ namespace, name }) ?? []);
+  const machine = hasPersistentState(source.spec) ? source.virtualMachine?.metadata.name : undefined;
+  return machine === undefined ? disks : [...disks, ...observed.listStateClaims({ namespace, name: machine })];
 }
 
 const isFromTemplate = ({ dataVolumeTemplates }: GuestSource, name: string | undefined): boolean =>

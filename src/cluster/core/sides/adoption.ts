@@ -21,6 +21,7 @@ import { type Action, deleteInstance, type Observed } from "../guest/plan-types.
 import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/replica-template.ts";
 import { decideIdleStrategy, restartsAutomatically } from "./run-strategy.ts";
+import { collapseSpec } from "../objects/spec-expansion.ts";
 
 /** On a VirtualMachine that is not adopted yet: the time since which only the operator starts it. */
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
@@ -172,7 +173,8 @@ function encodeAdopted(context: GuestContext, view: PairView, adopted: { side: P
   const template = readObject(spec, "template");
   // These maps replace the template's, so that removed keys stay removed.
   const metadata = { ...readObject(template, "metadata"), labels, annotations };
-  return { ...omitRunning(spec), template: { ...template, metadata, spec: instance } };
+  const desired = { ...omitRunning(spec), template: { ...template, metadata, spec: instance } };
+  return collapseSpec(desired, spec, context.source.expansion);
 }
 
 /** The deprecated field `running` and runStrategy are mutually exclusive. */

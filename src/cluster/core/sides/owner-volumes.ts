@@ -10,22 +10,23 @@ import { isCold, isCurrentStandbyInSync, type PairSide, type PairView, peerOf } 
 import { readText } from "../../../lib/json-merge.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listSideVolumes } from "./volumes.ts";
+import { listSideState, STATE_VOLUME } from "./state-claims.ts";
 
 /** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
 type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
 
-export function listWritableClaims(
-  { observed, source, identity }: GuestContext,
-  side: PairSide,
-): readonly WritableClaim[] {
+/** Includes the firmware state: a boot with an empty TPM would overwrite the keys on the other side. */
+export function listWritableClaims(context: GuestContext, side: PairSide): readonly WritableClaim[] {
+  const { observed, source, identity } = context;
   const written = listWritableVolumes(source).map((volume) => readText(volume, "name"));
-  return listSideVolumes(source, side, identity.namespace)
+  const disks = listSideVolumes(source, side, identity.namespace)
     .filter(({ volume }) => written.includes(volume))
-    .map(({ volume, claim: name }) => {
-      const claim = observed.findClaim(name);
-      const exists = claim !== undefined && !isTerminating(claim) && claim.status?.phase !== "Lost";
-      return { volume, name: `${name.namespace}/${name.name}`, uid: exists ? claim.metadata.uid : undefined };
-    });
+    .map(({ volume, claim: name }) => ({ volume, name, claim: observed.findClaim(name) }));
+  const state = listSideState(context, side).map((each) => ({ volume: STATE_VOLUME, ...each }));
+  return [...disks, ...state].map(({ volume, name, claim }) => {
+    const exists = claim !== undefined && !isTerminating(claim) && claim.status?.phase !== "Lost";
+    return { volume, name: `${name.namespace}/${name.name}`, uid: exists ? claim.metadata.uid : undefined };
+  });
 }
 
 /** Records the claims of each side that is known to hold the guest's data, starting with the first sync or migration. */

@@ -33,6 +33,7 @@ import { SWITCHOVER_CAUSE } from "../faults/takeover-tracker.ts";
 import { encodeGuestMetadata, encodeVmi } from "../guest/replica-template.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 import { describeMisplacedVolume } from "./rebound-volume.ts";
+import { withStateClaim } from "./state-claims.ts";
 import { planVolumes } from "./volumes.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { findAdmissionBlocker } from "../pair/pair-admission.ts";
@@ -183,7 +184,8 @@ function planMissing(context: GuestContext, view: PairView, missing: MissingVmi)
   }
   const { source, identity } = context;
   const input = { source, identity, side, peer: peerOf(view, side), unfetched: view.notes.unfetched };
-  const { actions, waitsFor, problem, sources } = planVolumes(context.observed, input);
+  const disks = planVolumes(context.observed, input);
+  const { actions, waitsFor, problem, sources } = withStateClaim(context.observed, input, disks);
   if (waitsFor !== undefined || problem !== undefined) {
     return { actions, waitsFor, problem: storageUnusable(problem) };
   }

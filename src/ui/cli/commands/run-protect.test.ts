@@ -104,14 +104,6 @@ function refuse(more: Json = {}): void {
   report({ phase: "Refused", reason: "MemoryTooBusy", ...more }, { conditions, observedGeneration: 1 });
 }
 
-test("[protect-instance-type] a VM with an instance type is refused at once, and nothing is made", async () => {
-  changeSample(api, "VirtualMachine", "billing", { spec: { instancetype: { name: "u1.medium" } } });
-  const before = api.objects.length;
-  const { status, output } = await twinrun(`${PROTECT} --allow-restart`);
-  expect([status, api.objects.length]).toEqual([3, before]);
-  expect(output).toEqual(textWith("u1.medium"));
-});
-
 describe("protect of a VM that runs", () => {
   test("does not accept a Ready that no operator keeps current", async () => {
     const { ended, see } = start(`${PROTECT} --wait`);

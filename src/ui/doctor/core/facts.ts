@@ -14,6 +14,7 @@ import type {
 import type { Volume } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { PodView, Workload } from "../../../cluster/core/objects/pod-views.ts";
 import type { GuestPairView, ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import type { ExpansionResult } from "../../../cluster/core/objects/spec-expansion.ts";
 
 export type CertificateFact = {
   /** The Secret it is in, and the entry: `twinrun-ca/ca.crt`. */
@@ -71,6 +72,8 @@ export type GuestFacts = {
   readonly namespace?: VmNamespaceFacts;
   /** absent: the guest comes from a template, or there is no such VirtualMachine. */
   readonly virtualMachine: Known<VirtualMachineView>;
+  /** Undefined without an instance type or preference. If they were expanded, the specs above include their settings. */
+  readonly expansion?: ExpansionResult | undefined;
   /** The VirtualMachineInstance of a VM that is not protected yet, or those of both sides. */
   readonly vmis: Known<readonly VmiView[]>;
   /** The default service account of its namespace. */

@@ -4,7 +4,7 @@
  */
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import { type Json, readText } from "../../../lib/json-merge.ts";
-import { findPresetBlocker, type GuestBlocker } from "../../../api/guest-blockers.ts";
+import type { GuestBlocker } from "../../../api/guest-blockers.ts";
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
@@ -228,11 +228,15 @@ function checkGuestSpec({ workloads }: ClusterFacts, guest: GuestFacts): readonl
   if (template?.spec === undefined) {
     return [];
   }
-  // Only a guest that is not protected yet is refused for a preset.
-  const own = guest.vm.status?.guest === undefined ? valueOr(guest.virtualMachine, undefined)?.spec : undefined;
-  const preset = findPresetBlocker(own ?? {});
-  if (preset !== undefined) {
-    return [failure("GuestSpec", `${preset.field} of the VM: ${preset.message}`, preset.remedy)];
+  const { expansion } = guest;
+  if (expansion?.tag === "refused") {
+    const remedy =
+      "name ones that exist (kubectl get virtualmachineclusterinstancetypes,virtualmachineclusterpreferences), " +
+      "and leave CPUs and memory to the instance type";
+    return [failure("GuestSpec", expansion.message, remedy)];
+  }
+  if (expansion?.tag === "unavailable") {
+    return [{ level: "unknown", check: "GuestSpec", message: expansion.message }];
   }
   const [hookMode] = listFlagValues(valueOr(workloads, []), "operator", "hook-mode");
   const blockers = evaluateReadOnlyDisks(guest, listTemplateBlockers(template, hookMode));

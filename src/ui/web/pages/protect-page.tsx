@@ -1,6 +1,5 @@
 /** Page that protects an existing VM, like `kubectl twinrun protect`. */
 import type { ReactNode } from "react";
-import { findPresetBlocker } from "../../../api/guest-blockers.ts";
 import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
@@ -146,10 +145,9 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
 
 /** Lists blockers right away, before the user fills in the rest of the form. Doctor reports mere limitations later. */
 function listRefusals({ spec = {} }: ClusterObject): readonly string[] {
-  const preset = findPresetBlocker(spec);
   const networkBlockers = listNetworkBlockers(readObject(spec, "template", "spec"), "", () => undefined);
   const refused = [...listTemplateBlockers(readObject(spec, "template"), undefined), ...networkBlockers].filter(
     ({ severity }) => severity === "refused",
   );
-  return [...(preset === undefined ? [] : [preset]), ...refused].map(({ message, remedy }) => `${message}: ${remedy}`);
+  return refused.map(({ message, remedy }) => `${message}: ${remedy}`);
 }

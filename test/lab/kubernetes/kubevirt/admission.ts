@@ -3,6 +3,7 @@
  *
  * Not covered: full VMI validation, and reverting status written by others (the next reconcile overwrites it).
  */
+import { sizeFields } from "./presets.ts";
 
 /** KubeVirt's service account, which is exempt from the policies. */
 export const controllerUserIn = (namespace: string): string => `system:serviceaccount:${namespace}:kubevirt-controller`;
@@ -28,6 +29,15 @@ const gates =
   "params.spec.configuration.developerConfiguration.featureGates : [])";
 
 const policies: readonly Policy[] = [
+  {
+    name: "virtualmachines-instancetype.kubevirt.io",
+    operations: ["CREATE", "UPDATE"],
+    resources: ["virtualmachines"],
+    rules: sizeFields.map((field) => ({
+      expression: `!object.?spec.?instancetype.hasValue() || !object.spec.?template.?spec.?${field.replaceAll(".", ".?")}.hasValue()`,
+      message: `VM field(s) spec.template.spec.${field} conflicts with selected instance type`,
+    })),
+  },
   {
     name: "virtualmachineinstances-update.kubevirt.io",
     operations: ["UPDATE"],

@@ -51,6 +51,14 @@ export const customResourceDefinitions: readonly object[] = [
       },
     ],
   ),
+  ...define(
+    "instancetype.kubevirt.io",
+    ["v1beta1"],
+    ["Instancetype", "Preference"].flatMap((name): Definition[] => [
+      { kind: `VirtualMachine${name}`, plural: `virtualmachine${name.toLowerCase()}s` },
+      { kind: `VirtualMachineCluster${name}`, plural: `virtualmachinecluster${name.toLowerCase()}s`, scope: "Cluster" },
+    ]),
+  ),
   ...define("plugin.kubevirt.io", ["v1alpha1"], [{ kind: "Plugin", plural: "plugins", scope: "Cluster" }]),
   ...define(
     "cdi.kubevirt.io",

@@ -32,25 +32,28 @@ export type ImageFormats = ReadonlyMap<string, string>;
 
 export function encodeDomain(vmi: Vmi, formats: ImageFormats = new Map()): string {
   const { uid } = vmi.metadata;
+  const { clock, features } = vmi.spec.domain;
   const content = [
     element("name", {}, [escapeText(domainNameOf(vmi))]),
     element("memory", { unit: "b" }, [String(readMemoryBytes(vmi.spec))]),
     ...encodeFirmware(vmi),
     element("devices", {}, encodeDevices(vmi, formats)),
-    element(
-      "clock",
-      { offset: "utc", adjustment: "reset" },
-      hintOf(vmi) === 0 ? [] : [element("timer", { name: "tsc", frequency: hintOf(vmi) })],
-    ),
+    element("clock", { offset: "utc", adjustment: "reset" }, [
+      ...(clock?.timer?.hpet?.present === false ? [element("timer", { name: "hpet", present: "no" })] : []),
+      ...(hintOf(vmi) === 0 ? [] : [element("timer", { name: "tsc", frequency: hintOf(vmi) })]),
+    ]),
     `<metadata><kubevirt xmlns="http://kubevirt.io"><uid>${uid}</uid><graceperiod><deletionGracePeriodSeconds>${
       vmi.spec.terminationGracePeriodSeconds ?? 30
     }</deletionGracePeriodSeconds></graceperiod></kubevirt></metadata>`,
-    element("features", {}, [element("acpi"), element("apic")]),
+    element("features", {}, [element("acpi"), element("apic"), ...(isEnabled(features?.smm) ? [element("smm")] : [])]),
     ...encodeCpu(vmi),
     element("iothreads", {}, ["1"]),
   ];
   return element("domain", { type: "qemu", "xmlns:qemu": "http://libvirt.org/schemas/domain/qemu/1.0" }, content);
 }
+
+const isEnabled = (feature: { readonly enabled?: boolean } | undefined): boolean =>
+  feature !== undefined && feature.enabled !== false;
 
 function encodeFirmware({ metadata, spec: { domain } }: Vmi): string[] {
   const { uuid, serial, kernelBoot, bootloader } = domain.firmware ?? {};
@@ -77,13 +80,16 @@ function encodeFirmware({ metadata, spec: { domain } }: Vmi): string[] {
   ];
 }
 
-function encodeEfi(name: string, efi: object | undefined): string[] {
+function encodeEfi(name: string, efi: { readonly secureBoot?: boolean } | undefined): string[] {
+  const isSecure = efi?.secureBoot !== false;
   const variables = `${podPaths.private}/libvirt/qemu/nvram/${name}_VARS.fd`;
   return efi === undefined
     ? []
     : [
-        element("loader", { readonly: "yes", secure: "no", type: "pflash" }, [podPaths.efiCode]),
-        element("nvram", { template: podPaths.efiVariables }, [variables]),
+        element("loader", { readonly: "yes", secure: isSecure ? "yes" : "no", type: "pflash" }, [
+          isSecure ? podPaths.secureEfiCode : podPaths.efiCode,
+        ]),
+        element("nvram", { template: isSecure ? podPaths.secureEfiVariables : podPaths.efiVariables }, [variables]),
       ];
 }
 
@@ -107,11 +113,16 @@ const isNamedModel = (model: string | undefined): model is string =>
 function encodeDevices(vmi: Vmi, formats: ImageFormats): string[] {
   const { spec, metadata } = vmi;
   const { devices } = spec.domain;
+  const { inputs = [], tpm } = devices;
   const ownDirectory = `${podPaths.private}/${metadata.uid}`;
   return [
     ...(devices.interfaces ?? []).filter(({ state }) => state !== "absent").map((nic) => encodeInterface(vmi, nic)),
     element("channel", { type: "unix" }, [element("target", { name: "org.qemu.guest_agent.0", type: "virtio" })]),
-    element("controller", { type: "usb", index: 0, model: "none" }),
+    element("controller", {
+      type: "usb",
+      index: 0,
+      model: inputs.some(({ bus = "usb" }) => bus === "usb") ? "qemu-xhci" : "none",
+    }),
     element("controller", { type: "scsi", index: 0, model: "virtio-non-transitional" }),
     element("controller", { type: "virtio-serial", index: 0, model: "virtio-non-transitional" }),
     ...(devices.autoattachGraphicsDevice === false ? [] : encodeGraphics(ownDirectory)),
@@ -119,8 +130,17 @@ function encodeDevices(vmi: Vmi, formats: ImageFormats): string[] {
     ...encodeDisks(vmi, formats).values(),
     ...(devices.autoattachSerialConsole === false ? [] : encodeSerial(ownDirectory)),
     ...(devices.rng === undefined ? [] : encodeRandom()),
+    ...inputs.map(({ name, bus = "usb" }) =>
+      element("input", { type: "tablet", bus }, [element("alias", { name: `ua-${name}` })]),
+    ),
+    ...(isEnabled(tpm) ? [encodeTpm(tpm?.persistent === true)] : []),
   ];
 }
+
+const encodeTpm = (isPersistent: boolean): string =>
+  element("tpm", { model: isPersistent ? "tpm-crb" : "tpm-tis" }, [
+    element("backend", { type: "emulator", version: "2.0", persistent_state: isPersistent ? "yes" : undefined }),
+  ]);
 
 function encodeGraphics(ownDirectory: string): string[] {
   return [
@@ -216,7 +236,12 @@ function nextDevice(bus: string, letters: Map<string, number>): string {
 function driverOf(volume: VmiVolume | undefined, disk: VmiDisk): Attributes {
   const error_policy = disk.errorPolicy ?? "stop";
   return volume?.cloudInitNoCloud === undefined
-    ? { cache: disk.cache ?? "none", error_policy, discard: "unmap" }
+    ? {
+        cache: disk.cache ?? "none",
+        error_policy,
+        discard: "unmap",
+        iothread: disk.dedicatedIOThread === true ? 1 : undefined,
+      }
     : { cache: disk.cache, error_policy };
 }
 

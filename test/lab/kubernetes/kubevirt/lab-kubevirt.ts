@@ -17,6 +17,7 @@ import { Controller } from "./controller.ts";
 import { customResourceDefinitions } from "./custom-resources.ts";
 import { launcherImageName, type LauncherImage } from "./launcher-image.ts";
 import { serverNameIn, SubresourceServer } from "./subresource-server.ts";
+import { commonPresetObjects } from "./preset-store.ts";
 
 export type KubevirtOptions = {
   readonly plane: ControlPlane;
@@ -111,6 +112,7 @@ async function install(cluster: Cluster, namespace: string, featureGates: readon
   ]) {
     await createOnce(cluster, object);
   }
+  await Promise.all(commonPresetObjects.map((object) => createOnce(cluster, object)));
   const ref = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace, name: "kubevirt" };
   await cluster.patch(ref, { status }, { subresource: "status" });
 }

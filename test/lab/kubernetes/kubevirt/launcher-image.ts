@@ -92,12 +92,14 @@ export async function provideLauncherImage(
 function listEfiFiles(): ReadonlyMap<string, string> {
   const pathOf = (part: string, size: string): string => `/usr/share/OVMF/OVMF_${part}${size}.fd`;
   const size = ["_4M", ""].find((each) => existsSync(pathOf("CODE", each)));
-  return size === undefined
-    ? new Map()
-    : new Map([
-        [podPaths.efiCode, pathOf("CODE", size)],
-        [podPaths.efiVariables, pathOf("VARS", size)],
-      ]);
+  const files: readonly (readonly [string, string])[] = [
+    [podPaths.efiCode, pathOf("CODE", size ?? "")],
+    [podPaths.efiVariables, pathOf("VARS", size ?? "")],
+    [podPaths.secureEfiCode, pathOf("CODE", "_4M.secboot")],
+    // The lab's guest is signed with OVMF's test key, and not with Microsoft's.
+    [podPaths.secureEfiVariables, pathOf("VARS", "_4M.snakeoil")],
+  ];
+  return new Map(files.filter(([, source]) => existsSync(source)));
 }
 
 /** The docker-archive of {@link kernelImageOf}. */

@@ -16,6 +16,7 @@ import {
 } from "./vmi.ts";
 import { encodeTscLabels, hintOf } from "./topology-hints.ts";
 import { listNetworkSelections } from "./interfaces.ts";
+import { planStateMounts, planStateVolumes } from "./backend-storage.ts";
 
 export const schedulableLabel = "kubevirt.io/schedulable";
 export const unpausedGate = "kubevirt.io/virtual-machine-unpaused";
@@ -32,6 +33,8 @@ export type PodOptions = {
   readonly bindingSidecars: ReadonlyMap<string, string>;
   /** Plugin sockets that the launcher calls; undefined without the Plugins feature gate. */
   readonly pluginSockets?: readonly string[] | undefined;
+  /** The claim for the TPM and the UEFI variables, if they are persistent. */
+  readonly stateClaim?: string | undefined;
   /** Claims by VMI volume name. */
   readonly claims: ReadonlyMap<string, { readonly volumeMode: string }>;
 };
@@ -97,6 +100,7 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
       ],
       volumes: [
         ...planVolumes(vmi),
+        ...planStateVolumes(options.stateClaim),
         ...(options.pluginSockets === undefined ? [] : [{ name: pluginMount.name, emptyDir: {} }]),
       ],
     },
@@ -175,6 +179,7 @@ function planCompute(vmi: Vmi, { launcherImage, claims }: PodOptions, { sidecarC
     securityContext: { ...dropAll, privileged: false, capabilities: { add: ["NET_BIND_SERVICE"], drop: ["ALL"] } },
     volumeMounts: [
       ...planBaseMounts(),
+      ...planStateMounts(vmi),
       ...(sidecarCount === 0 ? [] : [{ name: "hook-sidecar-sockets", mountPath: podPaths.hooks }]),
       ...(hasKernelBoot(vmi) ? [{ name: "kernel-boot", mountPath: podPaths.kernelBoot }] : []),
       ...volumes.filter((volume) => !isBlock(volume)).flatMap(planDiskMounts),

@@ -5,7 +5,7 @@ import type { Caches } from "./controller.ts";
 import type { LauncherImage } from "./launcher-image.ts";
 import { schedulableLabel } from "./launcher-pod.ts";
 import { planMergePatch } from "./merge-patch.ts";
-import { planTscLabels } from "./topology-hints.ts";
+import { planTscLabels, tscFrequencyLabel } from "./topology-hints.ts";
 import type { Condition, ObjectMeta } from "./vmi.ts";
 
 export type LabNodeObject = {
@@ -16,6 +16,8 @@ export type LabNodeObject = {
 };
 
 const heartbeatAnnotation = "kubevirt.io/heartbeat";
+/** An emulated node has no frequency of its own. A test may set another. */
+const tscFrequency = "2100000000";
 const heartbeatMs = 60_000;
 /** virt-controller's timeout for a virt-handler heartbeat. */
 const heartbeatTimeoutMs = 300_000;
@@ -57,6 +59,10 @@ export class NodeReconciler {
     const now = new Date().toISOString();
     const annotations =
       ageMs > heartbeatMs ? { ...metadata.annotations, [heartbeatAnnotation]: now } : (metadata.annotations ?? {});
-    return { ...metadata, annotations, labels: { ...metadata.labels, ...this.#labels, [schedulableLabel]: "true" } };
+    return {
+      ...metadata,
+      annotations,
+      labels: { [tscFrequencyLabel]: tscFrequency, ...metadata.labels, ...this.#labels, [schedulableLabel]: "true" },
+    };
   }
 }

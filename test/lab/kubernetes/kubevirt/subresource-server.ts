@@ -3,6 +3,7 @@
  *
  *   PUT virtualmachineinstances/NAME/{pause,unpause,reset}    virtualmachines/NAME/{start,stop,restart}
  *   GET virtualmachineinstances/NAME/{vnc,console}, with a WebSocket: instance-streams.ts
+ *   PUT expand-vm-spec, GET virtualmachines/NAME/expand-spec: presets.ts
  *   eviction of a pod whose VMI has evictionStrategy External: sets status.evacuationNodeName and refuses with 429
  *
  * Clients are not authenticated, because only the lab's API server connects.
@@ -20,6 +21,8 @@ import { InstanceStreams } from "./instance-streams.ts";
 import { planVmCommand, type Vm } from "./vm-plan.ts";
 import { isPodFinished } from "./vmi-status.ts";
 import type { Vmi } from "./vmi.ts";
+import { readPresets } from "./preset-store.ts";
+import { expandVmSpec, PresetError } from "./presets.ts";
 
 export type ServerOptions = {
   readonly cluster: Cluster;
@@ -98,6 +101,11 @@ export class SubresourceServer {
     if (path === "/evictions") {
       return { status: 200, body: await this.#reviewEviction(JSON.parse(body) as Review) };
     }
+    const expansion = new RegExp(`^/apis/${group}/[^/]+/namespaces/([^/]+)/expand-vm-spec$`).exec(path);
+    if (expansion !== null && request.method === "PUT") {
+      const vm = JSON.parse(body) as Vm;
+      return this.#expand({ ...vm, metadata: { ...vm.metadata, namespace: expansion[1] ?? "" } }, 400);
+    }
     const match = new RegExp(`^/apis/${group}/(v1|v1alpha3)/namespaces/([^/]+)/([^/]+)/([^/]+)/([^/]+)$`).exec(path);
     if (match === null) {
       const discovery = discover(path);
@@ -108,6 +116,20 @@ export class SubresourceServer {
       return this.#commandVmi(`${namespace}/${name}`, verb);
     }
     return this.#commandVm(namespace, name, verb);
+  }
+
+  async #expand(vm: Vm, failureStatus: number): Promise<ApiReply> {
+    try {
+      return {
+        status: 200,
+        body: { ...vm, spec: expandVmSpec(vm.spec, await readPresets(this.#options.cluster, vm)) },
+      };
+    } catch (cause) {
+      if (cause instanceof PresetError) {
+        return refuse(failureStatus, cause.message);
+      }
+      throw cause;
+    }
   }
 
   async #commandVmi(key: string, verb: string): Promise<ApiReply> {
@@ -132,6 +154,9 @@ export class SubresourceServer {
     const vm = await cluster.read<Vm & KubeObject>(ref);
     if (vm === undefined) {
       return refuse(404, `virtualmachine.kubevirt.io "${name}" not found`);
+    }
+    if (verb === "expand-spec") {
+      return this.#expand(vm, 500);
     }
     const vmi = controller.findVmi(`${namespace}/${name}`);
     const change = planVmCommand(verb, vm, vmi);
@@ -216,7 +241,7 @@ const deny = ({ uid }: Review["request"], message: string): object =>
   review(uid, { allowed: false, status: { code: 429, message } });
 
 function refuse(code: number, message: string): ApiReply {
-  const reason = { 404: "NotFound", 409: "Conflict", 500: "InternalError" }[code] ?? "";
+  const reason = { 400: "BadRequest", 404: "NotFound", 409: "Conflict", 500: "InternalError" }[code] ?? "";
   return { status: code, body: { apiVersion: "v1", kind: "Status", status: "Failure", code, reason, message } };
 }
 

@@ -1,7 +1,4 @@
-/**
- * TSC frequencies as virt-controller's package `topology` handles them; pure. An emulated node has no frequency of its own, so a test
- * sets the node labeller's labels itself.
- */
+/** TSC frequencies as virt-controller's package `topology` handles them; pure. */
 import type { ObjectMeta, Vmi } from "./vmi.ts";
 
 type Node = { readonly metadata: ObjectMeta };

@@ -6,6 +6,8 @@ import { planMergePatch } from "./merge-patch.ts";
 import { planHotplug, planInstance, planVm, planVmStatus, type Vm } from "./vm-plan.ts";
 import type { Vmi } from "./vmi.ts";
 import { hasKubeCode } from "../../../../src/platform/kube/kube-failure.ts";
+import { readPresets, storeRevisions } from "./preset-store.ts";
+import { instantiateTemplate, PresetError } from "./presets.ts";
 
 export class VmReconciler {
   readonly #cluster: Cluster;
@@ -19,18 +21,31 @@ export class VmReconciler {
   async reconcile(): Promise<void> {
     for (const vm of this.#caches.vms.list()) {
       if (vm.metadata.deletionTimestamp === undefined) {
-        await this.#reconcileOne(vm);
+        await this.#reconcileOne(vm).catch((cause: unknown) => this.#reportPresetError(vm, cause));
       }
     }
+  }
+
+  async #reportPresetError({ metadata: { namespace, name } }: Vm, cause: unknown): Promise<void> {
+    if (!(cause instanceof PresetError)) {
+      throw cause;
+    }
+    const ref = { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), namespace, name };
+    const conditions = [{ type: "Failure", status: "True", message: cause.message }];
+    await this.#cluster.patch(ref, { status: { conditions } }, { subresource: "status" });
   }
 
   async #reconcileOne(vm: Vm): Promise<void> {
     const { namespace, name, uid } = vm.metadata;
     const found = this.#caches.vmis.get(`${namespace}/${name}`);
     const vmi = found?.metadata.ownerReferences?.some((owner) => owner.uid === uid) === true ? found : undefined;
+    const revisions = await storeRevisions(this.#cluster, vm);
     await this.#createVolumes(vm);
     const { action, requests } = planVm(vm, vmi);
-    const patch = planMergePatch({ status: vm.status }, { status: planVmStatus(vm, vmi, requests) });
+    const patch = planMergePatch(
+      { status: vm.status },
+      { status: { ...planVmStatus(vm, vmi, requests), ...revisions } },
+    );
     if (patch !== undefined) {
       const ref = { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), namespace, name };
       await this.#cluster.patch(ref, patch, { subresource: "status" });
@@ -50,7 +65,8 @@ export class VmReconciler {
 
   async #act(action: ReturnType<typeof planVm>["action"], vm: Vm, vmi: Vmi | undefined): Promise<void> {
     if (action === "createVmi") {
-      await this.#cluster.create(planInstance(vm) as KubeObject);
+      const template = instantiateTemplate(vm.spec.template, await readPresets(this.#cluster, vm));
+      await this.#cluster.create(planInstance({ ...vm, spec: { ...vm.spec, template } } as Vm) as KubeObject);
     } else if (action === "removeVmi" && vmi !== undefined && vmi.metadata.deletionTimestamp === undefined) {
       const { namespace, name, uid } = vmi.metadata;
       await this.#cluster

@@ -22,6 +22,7 @@ import {
 } from "./vmi-status.ts";
 import { claimNameOf, type Vmi, type VmiVolume } from "./vmi.ts";
 import { listNetworkSelections } from "./interfaces.ts";
+import { findStateClaim, needsStateClaim, planBackendClaim } from "./backend-storage.ts";
 
 export type VmiReconcilerOptions = {
   readonly cluster: Cluster;
@@ -118,13 +119,30 @@ export class VmiReconciler {
       await cluster.patch(refOf(vmi), { status: { topologyHints: { tscFrequency } } });
       return;
     }
+    const stateClaim = findStateClaim(vmi, caches.claims.list());
+    if (stateClaim === undefined && needsStateClaim(vmi)) {
+      await cluster.create(planBackendClaim(vmi) as KubeObject);
+      return;
+    }
+    if (stateClaim !== undefined && !needsStateClaim(vmi)) {
+      await cluster.remove({ ...refOf(vmi), kind: kindOf("v1", "PersistentVolumeClaim"), name: stateClaim });
+      return;
+    }
     try {
       await this.#requireAttachments(vmi);
       const bindingSidecars = await this.#readBindingSidecars();
       const claims = this.#findClaims(vmi);
       const suffix = createHash("sha256").update(vmi.metadata.uid).digest("hex").slice(0, 5);
       const pluginSockets = await readPluginSockets(cluster, vmi);
-      const pod = planLauncherPod(vmi, { launcherImage, hasSeccomp, suffix, bindingSidecars, pluginSockets, claims });
+      const pod = planLauncherPod(vmi, {
+        launcherImage,
+        hasSeccomp,
+        suffix,
+        bindingSidecars,
+        pluginSockets,
+        claims,
+        stateClaim,
+      });
       await cluster.create(pod as KubeObject);
       this.#errors.delete(vmi.metadata.uid);
     } catch (cause) {

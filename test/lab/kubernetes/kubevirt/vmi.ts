@@ -33,6 +33,7 @@ export type VmiDisk = {
   readonly disk?: { readonly bus?: string; readonly readonly?: boolean };
   readonly cdrom?: { readonly bus?: string };
   readonly serial?: string;
+  readonly dedicatedIOThread?: boolean;
   readonly cache?: string;
   readonly errorPolicy?: string;
 };
@@ -101,7 +102,11 @@ export type VmiSpec = {
       /** These and Hyper-V's features only decide about the TSC hint: an emulated CPU has neither. */
       readonly features?: readonly { readonly name: string; readonly policy?: string }[];
     };
-    readonly features?: { readonly hyperv?: { readonly reenlightenment?: { readonly enabled?: boolean } } };
+    readonly clock?: { readonly timer?: { readonly hpet?: { readonly present?: boolean } } };
+    readonly features?: {
+      readonly smm?: { readonly enabled?: boolean };
+      readonly hyperv?: { readonly reenlightenment?: { readonly enabled?: boolean } };
+    };
     readonly memory?: { readonly guest?: string; readonly maxGuest?: string };
     readonly resources?: Resources;
     readonly machine?: { readonly type?: string };
@@ -109,12 +114,13 @@ export type VmiSpec = {
       readonly uuid?: string;
       readonly serial?: string;
       readonly kernelBoot?: KernelBoot;
-      /** The lab has no Secure Boot, and keeps no variables beyond an instance. */
-      readonly bootloader?: { readonly efi?: object };
+      readonly bootloader?: { readonly efi?: { readonly secureBoot?: boolean; readonly persistent?: boolean } };
     };
     readonly devices: {
       readonly disks?: readonly VmiDisk[];
       readonly interfaces?: readonly VmiInterface[];
+      readonly inputs?: readonly { readonly name: string; readonly bus?: string }[];
+      readonly tpm?: { readonly enabled?: boolean; readonly persistent?: boolean };
       readonly rng?: object;
       readonly autoattachGraphicsDevice?: boolean;
       readonly autoattachMemBalloon?: boolean;
@@ -181,6 +187,8 @@ export const podPaths = {
   hotplugDisks: "/var/run/kubevirt/hotplug-disks",
   efiCode: "/usr/share/OVMF/OVMF_CODE.fd",
   efiVariables: "/usr/share/OVMF/OVMF_VARS.fd",
+  secureEfiCode: "/usr/share/OVMF/OVMF_CODE.secboot.fd",
+  secureEfiVariables: "/usr/share/OVMF/OVMF_VARS.secboot.fd",
 } as const;
 
 export const diskPathOf = (volume: string): string => `${podPaths.disks}/${volume}/disk.img`;

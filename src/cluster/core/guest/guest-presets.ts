@@ -1,0 +1,28 @@
+/** Selection of the expansion that applies to a guest with an instance type or a preference. See spec-expansion.ts. */
+import type { Json } from "../../../lib/json-merge.ts";
+import { parseNotes } from "../objects/guest-notes.ts";
+import { hasPresets, pinPresets, type SpecExpansion } from "../objects/spec-expansion.ts";
+import type { Observed } from "./plan-types.ts";
+
+const readStored = ({ pair }: Observed): SpecExpansion | undefined => pair && parseNotes(pair)?.expansion;
+
+/** Undefined for a guest that needs no expansion. */
+export function findSpecToExpand(observed: Observed): Json | undefined {
+  const { protectedVm, virtualMachine } = observed;
+  const spec = protectedVm.spec.virtualMachineTemplate?.spec ?? virtualMachine?.spec ?? {};
+  return hasPresets(spec) && !predatesExpansion(observed) ? pinPresets(spec, virtualMachine?.status) : undefined;
+}
+
+/** An earlier release ignored a VirtualMachine's preference, and a new standby has to match the replica that it created. */
+const predatesExpansion = (observed: Observed): boolean =>
+  observed.pair !== undefined &&
+  observed.virtualMachine !== undefined &&
+  observed.virtualMachine.spec?.["instancetype"] === undefined &&
+  readStored(observed) === undefined;
+
+/** If KubeVirt cannot expand a changed spec, the guest stays protected with the settings that it has. */
+export const findExpansion = (observed: Observed): SpecExpansion | undefined =>
+  observed.expansion?.tag === "expanded" ? observed.expansion.expansion : readStored(observed);
+
+export const findExpansionProblem = ({ expansion }: Observed): string | undefined =>
+  expansion?.tag === "expanded" ? undefined : expansion?.message;

@@ -1,0 +1,13 @@
+/** KubeVirt's conventions for persistent state: the PVC on which a VMI keeps its TPM and its UEFI variables. */
+import { type Json, readObject, readPath } from "../../../lib/json-merge.ts";
+
+/** KubeVirt uses any claim of the namespace that has this label with the VMI's name, and otherwise creates one. */
+export const STATE_CLAIM_LABEL = "persistent-state-for";
+
+export function hasPersistentState(instanceSpec: Json): boolean {
+  const { persistent, enabled } = readObject(instanceSpec, "domain", "devices", "tpm");
+  return (
+    (persistent === true && enabled !== false) ||
+    readPath(instanceSpec, "domain", "firmware", "bootloader", "efi", "persistent") === true
+  );
+}
