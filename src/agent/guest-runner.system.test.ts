@@ -1,4 +1,6 @@
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,10 +10,11 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { silentListener } from "../../test/fixtures/silent-listener.ts";
 import { present } from "../lib/assert.ts";
-import type { AgentMessage, EngineMessage } from "../replication/core/assignment.ts";
+import type { AgentMessage, EngineMessage, FoundGuest } from "../replication/core/assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import type { GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestRunner } from "./guest-runner.ts";
+import { readIdentity } from "../platform/linux/linux-process.ts";
 
 const ENGINE = fileURLToPath(new URL("../../test/fixtures/replication/fake-engine.ts", import.meta.url));
 let directory = "";
@@ -149,3 +152,23 @@ test.each([
   await until("the engine has received all messages", () => listReceived("health")[0]);
   expect(listReceived("superseded")).toMatchObject(sent);
 });
+
+test.each([
+  { role: "standby", state: "holding", signal: "SIGKILL" },
+  { role: "standby", state: "activating", signal: "SIGTERM" },
+  { role: "primary", state: "alone", signal: "SIGTERM" },
+] as const)(
+  "only an idle standby's QEMU is killed when its pod is withdrawn: $state",
+  async ({ signal, ...report }) => {
+    const qemu = spawn("sleep", ["60"]);
+    const exited = once(qemu, "exit");
+    const found = { ...readIdentity(qemu.pid ?? 0), startedAs: "standby", qmpPath: pathOf("qmp") } as FoundGuest;
+    const runner = await startRunner({ adopt: (assignment) => Promise.resolve({ ...assignment, found }) });
+    await sendFromEngine({ tag: "report", report: buildReport(report) });
+    await until("it has reported", () => runner.readStatus().report?.state === report.state || undefined);
+    runner.reconfigure(buildAssignment({ launcherPods: [] }));
+    await until("the engine has the assignment", () => listReceived("retuned")[0]);
+    qemu.kill("SIGTERM");
+    expect(await exited).toEqual([null, signal]);
+  },
+);

@@ -232,6 +232,9 @@ export class GuestRunner {
     const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes } = assignment;
     this.#send({ tag: "retuned", mode, checkpoint, failover, fullResync, verify, recovery, diskSizes });
     this.#supervisor.reconcilePower();
+    if (assignment.launcherPods?.length === 0 && isIdleStandby(this.#supervisor.report)) {
+      this.#supply.fail(); // Its VMI was deleted; see launcher-pods.ts.
+    }
     this.#reconcileMigration();
   }
 
@@ -320,9 +323,8 @@ export class GuestRunner {
     this.#supervisor.removeEndedFile();
     removeStateFile(join(this.#runDirectory, DISK_FAULTS_FILE));
     removeStateFile(join(this.#runDirectory, VERIFICATION_FILE));
-    if (ownsGuests) {
-      await this.#supply.kill();
-    } else if (this.#supply.found !== undefined && !isOutputOpen && role !== "standby") {
+    await (ownsGuests ? this.#supply.kill() : this.#supply.discardStandby());
+    if (this.#supply.found !== undefined && !isOutputOpen && role !== "standby") {
       this.#log.error({ pid: this.#supply.found.pid }, ORPHANED_MESSAGE);
     }
   }
@@ -484,3 +486,6 @@ export class GuestRunner {
     }
   }
 }
+
+const isIdleStandby = (report: EngineSupervisor["report"]): boolean =>
+  report?.role === "standby" && !isInTransientState(report);

@@ -7,6 +7,7 @@ import { type Json, mergeJson, readObject, readText } from "../../src/lib/json-m
 import { commonInstancetypes, commonPreferences } from "../lab/kubernetes/kubevirt/common-presets.ts";
 import { SimulatedPresets } from "./presets.ts";
 import { PresetScenario, protectVm } from "./preset-scenario.ts";
+import { parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 
 const windows = {
   memory: { guest: "4Gi" },
@@ -119,6 +120,21 @@ test("re-enlightenment is refused on nodes without a TSC frequency", async () =>
   expect(scenario.readCondition("Stalled")).toMatchObject({
     message: expect.stringContaining("hyperv.reenlightenment"),
   });
+});
+
+test("a deleted standby loses its pod long before the grace period of Windows is over", async () => {
+  const scenario = await PresetScenario.withVm("u1.medium", "windows.2k22");
+  const countPods = (): readonly number[] =>
+    scenario.cluster
+      .listPairs()
+      .flatMap((pair) => Object.values(parseNotes(pair)?.launcherPods ?? {}))
+      .map(({ length }) => length);
+  await scenario.play(`${protectVm}; wait 20; grace 3600; delete-vmi second/web; wait 30`);
+  expect(countPods()).toEqual([1, 1]);
+  await scenario.play("wait 10");
+  expect(countPods()).toEqual([1, 0]);
+  await scenario.play("kill node-b; wait 15");
+  expectProtected(scenario, windows);
 });
 
 test("a revision counts only while the VM names its preset", () => {

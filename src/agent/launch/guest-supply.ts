@@ -137,16 +137,27 @@ export class GuestSupply {
    */
   discardOutdatedStandby(): Promise<void> {
     return this.#enqueue(async () => {
-      const { found } = this;
-      if (found?.startedAs !== "standby" || !this.hasPendingChange) {
-        return;
-      }
-      if ((await readRunState(found.qmpPath, MONITOR_TIMEOUT_MS)) === WAITING_STATE) {
-        this.#options.log.info({ pid: found.pid }, "replacing a waiting QEMU because the assignment has changed");
-        this.#launched = undefined;
-        await this.#options.launcher.kill(this.#options.assignment().guest);
+      if (this.hasPendingChange) {
+        await this.#killIfWaiting("the assignment has changed");
       }
     });
+  }
+
+  /**
+   * Kills a standby QEMU that has never run. It cannot respond to the power button, so its pod would otherwise stay for the VM's
+   * whole grace period, which is an hour for Windows. Call when no engine uses its monitor.
+   */
+  discardStandby(): Promise<void> {
+    return this.#enqueue(() => this.#killIfWaiting("the VM has left this node"));
+  }
+
+  async #killIfWaiting(reason: string): Promise<void> {
+    const { found } = this;
+    if (found?.startedAs === "standby" && (await readRunState(found.qmpPath, MONITOR_TIMEOUT_MS)) === WAITING_STATE) {
+      this.#options.log.info({ pid: found.pid, reason }, "killing a waiting QEMU");
+      this.#launched = undefined;
+      await this.#options.launcher.kill(this.#options.assignment().guest);
+    }
   }
 
   /** Provides a QEMU for an engine, and cancels any start in progress. */

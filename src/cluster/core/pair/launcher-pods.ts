@@ -6,7 +6,7 @@
  * leave a field of the spec outdated, and newer agents would refuse every new standby.
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
-import type { PairView } from "../guest/pair-view.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 
@@ -20,13 +20,29 @@ export const listActivePods = ({ status }: Vmi, node: string): readonly string[]
     .slice(0, PODS_MAX);
 
 /** A replica without a pod keeps its last uids: a QEMU can outlive its instance, and no other pod ever gets them. */
-export function planLauncherPods(view: PairView): NonNullable<GuestNotes["launcherPods"]> {
-  const entries = view.sides.flatMap(({ node, vmi }) => {
+export function planLauncherPods(view: PairView, nowMs: number): NonNullable<GuestNotes["launcherPods"]> {
+  const entries = view.sides.flatMap((side): readonly (readonly [string, readonly string[]])[] => {
+    const { node, vmi } = side;
+    if (isOverdueStandby(view, side, nowMs)) {
+      return [[node, []]];
+    }
     const active = vmi !== undefined && isReplica(vmi, view) ? listActivePods(vmi, node) : [];
     const uids = active.length > 0 ? active : view.notes.launcherPods?.[node];
-    return uids === undefined ? [] : [[node, uids] as const];
+    return uids === undefined ? [] : [[node, uids]];
   });
   return Object.fromEntries(entries);
+}
+
+/** KubeVirt's default grace period, and some time for it to act. */
+const STANDBY_GRACE_MS = 35_000;
+
+/**
+ * A deleted standby cannot respond to the power button, so it would block a drain and its own successor for the VM's grace period,
+ * which is an hour for Windows. An agent kills a standby's QEMU when it has no pod any more.
+ */
+function isOverdueStandby({ primary }: PairView, { vmi, report }: PairSide, nowMs: number): boolean {
+  const deletedForMs = nowMs - Date.parse(vmi?.metadata.deletionTimestamp ?? "");
+  return primary !== undefined && report?.role === "standby" && deletedForMs > STANDBY_GRACE_MS;
 }
 
 /** A user can create an instance with a replica's name, but not with these annotations. */

@@ -15,7 +15,7 @@ export function findAdmissionBlocker(observed: Observed, view: PairView): Admiss
   if (view.notes.isPending !== true || !view.isNew) {
     return undefined;
   }
-  if (planLauncherPods(view)[view.pair.spec.roles.primary] === undefined) {
+  if (planLauncherPods(view, observed.nowMs)[view.pair.spec.roles.primary] === undefined) {
     return { tag: "noPod" };
   }
   const full = listFullNodes(observed);

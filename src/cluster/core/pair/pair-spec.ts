@@ -257,7 +257,7 @@ function planLauncherNotes(
   // A restored VM gets no pod before an engine has carried out the override that confirms the restore.
   const isConfirmed = override !== undefined && awaitsResume(view.pair, observed.protectedVm.metadata);
   const isPending = !isConfirmed && findAdmissionBlocker(observed, view) !== undefined;
-  return { launcherPods: planLauncherPods(view), isPending: isPending || undefined };
+  return { launcherPods: planLauncherPods(view, observed.nowMs), isPending: isPending || undefined };
 }
 
 /** Plans the notes that a restore needs. */

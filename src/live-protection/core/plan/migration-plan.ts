@@ -99,7 +99,7 @@ function planAttempt(
     ...view.notes,
     ...(callOff === undefined ? described.notes : {}),
     rolesAt,
-    launcherPods: planLauncherPods(view),
+    launcherPods: planLauncherPods(view, observed.nowMs),
     migration: { ...note, callOff },
   };
   return {
