@@ -33,6 +33,7 @@ $(error unknown CHAPTER $(CHAPTER), use one of: $(CHAPTERS))
 endif
 NEEDS_hosts := for-debian-guest
 NEEDS_disaster := for-debian-guest
+NEEDS_windows := for-demo for-windows
 NEEDS_existing := modules
 NETWORK ?= replication
 

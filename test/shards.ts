@@ -208,6 +208,7 @@ const long: readonly Shard[] = [
   onCluster("cluster-hardware", ["long/{disk-faults,block-volumes,pod-disks,rare-faults}"]),
   onCluster("cluster-users", ["long/{users,import-export,smoke-test,standby-replacement,lease-store}"], ["for-system"]),
   onCluster("cluster-live", ["long/live-protection{,-faults}"]),
+  onCluster("cluster-windows", ["long/windows"], ["for-windows"]),
   onCluster("cluster-monitoring", ["long/{monitoring,watchdog}"], ["for-prometheus"]),
   onCluster("cluster-recovery", ["long/{disaster-recovery,chart-vault}"], ["for-images"]),
   onCluster("cluster-restore", ["long/backup-restore"]),

@@ -13,6 +13,7 @@ import type { KubernetesLab } from "./lab.ts";
 import { type LabResponse, LabRefusal, labDirectory, type LabFacts, socketName, webImageName } from "./lab-socket.ts";
 import { type NetworkName, networkNames } from "./network.ts";
 import { requirePrograms } from "./programs.ts";
+import { windowsImageName } from "../../e2e/windows-machine.ts";
 
 const checkout = join(import.meta.dirname, "../../..");
 const inDirectory = (name: string): string => join(labDirectory, name);
@@ -247,7 +248,8 @@ async function serve(): Promise<void> {
       process.stdout.write(`${line}\n`);
     }
   };
-  const webImages = { [webImageName]: inDirectory(webImageName) };
+  // The chapter `windows` writes its own image.
+  const webImages = Object.fromEntries([webImageName, windowsImageName].map((name) => [name, inDirectory(name)]));
   const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", log).then(() =>
     startPlatform({ store, kinds: ["busybox", "debian"], webImages, log }),
   );

@@ -1,0 +1,139 @@
+/** VMs as KubeVirt's tools create them. One has the hardware of Windows, and a secret in its TPM from before it was protected. */
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { present } from "../../../src/lib/assert.ts";
+import { readObject } from "../../../src/lib/json-merge.ts";
+import { queryGuest } from "../../lab/guest-commands.ts";
+import { provideContainerDisk } from "../../lab/kubernetes/kubevirt/launcher-image.ts";
+import { kubectl, spawnTwinrun } from "../kubectl.ts";
+import { isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { savePodLogs } from "../pod-logs.ts";
+import { waitUntil } from "../wait-until.ts";
+import { buildWindowsMachine, windowsImageName, writeWindowsDisk } from "../windows-machine.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
+
+const name = "records";
+const address = "10.77.0.61";
+const waitTimeoutMs = 300_000;
+const protectFlags = "--selector kubernetes.io/os=linux --detection-timeout 5s --wait --timeout 5m";
+
+describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
+  let platform: Platform;
+  let directory: string;
+  const machine = buildWindowsMachine(name, "Always");
+
+  const runKubectl = (line: string): Promise<string> => kubectl(platform, ...line.split(" "), "-n", tenantNamespace);
+  const runInGuest = (line: string): Promise<string> => queryGuest(platform.lab, { address }, line, waitTimeoutMs);
+  const applyManifest = (): Promise<string> => runKubectl(`apply -f ${join(directory, "vm.json")}`);
+  const readSpec = async (vm: string): Promise<unknown> =>
+    JSON.parse(await runKubectl(`get vm ${vm} -o jsonpath={.spec}`));
+
+  /** The error has all output, because failed checks go to stdout. */
+  async function runTwinrun(line: string): Promise<string> {
+    const child = spawnTwinrun(platform, [...line.split(" "), "-n", tenantNamespace]);
+    const [output, errors] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "close")]);
+    if (child.exitCode !== 0) {
+      throw new Error(`${line}: ${output}${errors}`);
+    }
+    return output;
+  }
+
+  async function expectFirmware(secret: string, variable: string): Promise<void> {
+    const responses = [await runInGuest("secure-boot"), await runInGuest("unseal"), await runInGuest("variable")];
+    log(`the guest has ${responses.join(", ")}`);
+    expect(responses).toEqual(["1", secret, variable]);
+  }
+
+  async function writeFirmware(secret: string, variable: string): Promise<void> {
+    expect([await runInGuest(`seal ${secret}`), await runInGuest(`set-variable ${variable}`)]).toEqual([
+      "done",
+      "done",
+    ]);
+  }
+
+  beforeAll(async () => {
+    directory = mkdtempSync(join(tmpdir(), "twinrun-windows-"));
+    const disk = join(directory, windowsImageName);
+    await writeWindowsDisk(disk, address, log);
+    writeFileSync(join(directory, "vm.json"), JSON.stringify(machine));
+    platform = await startPlatform({ store: "lease", kinds: [], webImages: { [windowsImageName]: disk }, log });
+  }, setUpMsMax);
+
+  afterAll(async () => {
+    savePodLogs(platform, "windows");
+    await platform.stop();
+    rmSync(directory, { recursive: true });
+  }, faultMsMax);
+
+  test(
+    "u1.medium with windows.2k22 has its secret after live protection, a replaced replica and unprotect",
+    async () => {
+      await applyManifest();
+      await writeFirmware("first", "one");
+      log(await runTwinrun(`protect ${name} ${protectFlags} --max-pause 5s`));
+      const { status } = await platform.waitUntilReady(name);
+      expect(status?.liveProtection?.phase).toBe("Moved");
+      await expectFirmware("first", "one");
+      await applyManifest();
+
+      const lost = present(status?.primary?.node, "the node of the second replica");
+      await platform.lab.powerOff(lost);
+      await expectFirmware("first", "one");
+      await platform.waitForProtectedVm(
+        name,
+        (vm) => isReady(vm) && vm.status?.primary?.node !== lost && vm.status?.standby?.node !== lost,
+        waitTimeoutMs,
+      );
+      await platform.lab.powerOn(lost);
+      log(await runTwinrun(`switchover ${name}`));
+      await expectFirmware("first", "one");
+      await writeFirmware("second", "two");
+
+      // The preference's grace period is an hour, which a standby must not use.
+      log(await runTwinrun(`unprotect ${name} --yes --timeout 5m`));
+      expect(await readSpec(name)).toEqual(readObject(machine, "spec"));
+      await runKubectl(`delete vmi ${name} --timeout 2m`);
+      await expectFirmware("second", "two");
+      const claims = await runKubectl("get pvc -l persistent-state-for -o name");
+      expect(claims.trim().split("\n")).toEqual([expect.stringContaining(`persistent-state-for-${name}`)]);
+      await runKubectl(`delete vm ${name}`);
+    },
+    2 * faultMsMax,
+  );
+
+  test(
+    "a first VM is protected by one command, which otherwise names the change",
+    async () => {
+      const archive = await provideContainerDisk("busybox");
+      await Promise.all(platform.lab.nodeNames.map((node) => platform.lab.importImage(node, archive)));
+      await runKubectl(`apply -f ${join(import.meta.dirname, "../first-vms.yaml")}`);
+      await waitUntil(
+        "testvm runs",
+        async () => (await runKubectl("get vmi testvm -o jsonpath={.status.phase}")) === "Running",
+      );
+      await expect(runTwinrun(`protect testvm ${protectFlags}`)).rejects.toThrow("--allow-restart");
+      const path = `/apis/subresources.kubevirt.io/v1/namespaces/${tenantNamespace}/virtualmachines/typed/expand-spec`;
+      expect(JSON.parse(await runKubectl(`get --raw ${path}`))).toHaveProperty(
+        "spec.template.spec.domain.memory.guest",
+        "512Mi",
+      );
+      await Promise.all(
+        ["testvm --allow-restart", "bare", "typed"].map(async (vm) =>
+          log(await runTwinrun(`protect ${vm} ${protectFlags}`)),
+        ),
+      );
+      expect(await runKubectl("get pvm testvm bare typed -o jsonpath={..conditions[?(@.type=='Ready')].reason}")).toBe(
+        "Protected Protected Protected",
+      );
+      expect(await readSpec("typed")).toMatchObject({
+        instancetype: { name: "u1.nano" },
+        preference: { name: "alpine" },
+      });
+    },
+    faultMsMax,
+  );
+});
