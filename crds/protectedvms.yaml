@@ -115,6 +115,44 @@ spec:
                     spec:
                       type: object
                       properties:
+                        instancetype:
+                          description: A KubeVirt instance type, which sets CPUs and memory. It is read again only when the
+                            template changes.
+                          type: object
+                          properties:
+                            name:
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              description: The name of the instance type.
+                            kind:
+                              description: "VirtualMachineInstancetype for one in the VM's namespace. Default:
+                                VirtualMachineClusterInstancetype."
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                          required:
+                            - name
+                        preference:
+                          description: A KubeVirt preference, which sets defaults for devices and firmware. It is read again
+                            only when the template changes.
+                          type: object
+                          properties:
+                            name:
+                              type: string
+                              minLength: 1
+                              maxLength: 253
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              description: The name of the preference.
+                            kind:
+                              description: "VirtualMachinePreference for one in the VM's namespace. Default:
+                                VirtualMachineClusterPreference."
+                              type: string
+                              minLength: 1
+                              maxLength: 63
+                          required:
+                            - name
                         dataVolumeTemplates:
                           default: []
                           description: Volumes to create for the VM. They are populated on the first replica; the other
