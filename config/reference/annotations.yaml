@@ -40,7 +40,19 @@ ProtectedVM requests:
       - Kills QEMU on this node, so that the VM fails over to the standby.
     start:
       - "true"
-      - Boots a VM that has shut itself down.
+      - Boots a VM that was shut down from inside or through its VirtualMachine. Refused while `spec.runState` is `Stopped`.
+    restart:
+      - "true"
+      - Shuts the VM down, and boots it in new pods.
+    force-stop:
+      - "true"
+      - Powers off a VM that is being stopped or restarted, without waiting for its guest OS.
+    reset:
+      - "true"
+      - Reboots the VM at once, like a reset button.
+    resume:
+      - "true"
+      - Resumes a VM that was paused through KubeVirt.
     force-owner:
       - JSON
       - >-
@@ -153,6 +165,15 @@ Managed annotations:
     settled-for:
       - TEXT
       - On a GuestPair. The node maintenance for which this VM needs no further move.
+    power-error:
+      - TEXT
+      - On a ProtectedVM. Why a start, restart or reset was refused.
+    primary-node:
+      - NODE
+      - On an adopted VirtualMachine. The node that runs the VM; absent while none does.
+    primary-vmi:
+      - NAMESPACE/NAME
+      - On an adopted VirtualMachine. The VMI that runs the VM.
     original:
       - JSON
       - On an adopted VirtualMachine. The merge patch that undoes the adoption.

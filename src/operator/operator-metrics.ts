@@ -75,7 +75,7 @@ export class OperatorMetrics {
   readonly #running = this.#registry.gauge({
     name: "twinrun_protected_vm_running",
     help:
-      "1 while a node runs the VM, 0 while none does; absent before its first start, after it shut itself down, and " +
+      "1 while a node runs the VM, 0 while none does; absent before its first start, while it is stopped, and " +
       "while its node is not Ready but not yet considered lost. The node is where the VM runs, or ran last.",
     labelNames: ["namespace", "name", "guest", "node"],
   });
