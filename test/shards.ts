@@ -204,6 +204,7 @@ const long: readonly Shard[] = [
   },
   onCluster("cluster-operations", ["long/{high-availability,maintenance,groups}"]),
   onCluster("cluster-power", ["long/power"]),
+  onCluster("cluster-lifecycle", ["long/lifecycle"], ["for-demo"]),
   onCluster("cluster-operator", ["long/dying-operator"]),
   onCluster("cluster-hardware", ["long/{disk-faults,block-volumes,pod-disks,rare-faults}"]),
   onCluster("cluster-users", ["long/{users,import-export,smoke-test,standby-replacement,lease-store}"], ["for-system"]),

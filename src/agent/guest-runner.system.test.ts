@@ -10,7 +10,7 @@ import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../test/fixtures/replication/guest-assignment.ts";
 import { silentListener } from "../../test/fixtures/silent-listener.ts";
 import { present } from "../lib/assert.ts";
-import type { AgentMessage, EngineMessage, FoundGuest } from "../replication/core/assignment.ts";
+import type { AgentMessage, EngineMessage, FoundGuest, GuestAssignment } from "../replication/core/assignment.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import type { GuestLauncher } from "./launch/guest-launcher.ts";
 import { GuestRunner } from "./guest-runner.ts";
@@ -33,9 +33,9 @@ afterEach(async () => {
 
 const ignore = (): void => undefined;
 
-function createRunner(launcher: Partial<GuestLauncher>): GuestRunner {
+function createRunner(launcher: Partial<GuestLauncher>, assignment = buildAssignment()): GuestRunner {
   const tls = { certPath: "", keyPath: "", caPath: "" };
-  return new GuestRunner(buildAssignment(), {
+  return new GuestRunner(assignment, {
     settings: { node: "host-a", runDirectory: directory, stateDirectory: directory, quorum: [], tls },
     program: { path: ENGINE, cacheDirectory: join(directory, "cache"), logLevel: "silent" },
     launcher: { ownsGuests: false, kill: () => Promise.resolve(), ...launcher } as GuestLauncher,
@@ -64,8 +64,8 @@ test("no engine starts while it is unknown whether the guest runs: it would have
 const pathOf = (file: string): string => join(directory, "web", file);
 
 /** A runner whose guest has no QEMU. */
-async function startRunner(launcher: Partial<GuestLauncher> = {}): Promise<GuestRunner> {
-  const runner = createRunner({ adopt: () => Promise.resolve(undefined), ...launcher });
+async function startRunner(launcher: Partial<GuestLauncher> = {}, assignment?: GuestAssignment): Promise<GuestRunner> {
+  const runner = createRunner({ adopt: () => Promise.resolve(undefined), ...launcher }, assignment);
   runners.push(runner);
   await runner.start();
   return runner;
@@ -170,5 +170,40 @@ test.each([
     await until("the engine has the assignment", () => listReceived("retuned")[0]);
     qemu.kill("SIGTERM");
     expect(await exited).toEqual([null, signal]);
+  },
+);
+
+const powered = (state: "Running" | "Off", cycle: number): GuestAssignment =>
+  buildAssignment({ power: { state, cycle } });
+
+test("a stopped VM gets no engine on a node that has rebooted, until its next cycle", async () => {
+  const runner = await startRunner({}, powered("Off", 4));
+  runner.startEnded();
+  expect(runner.readStatus()).toMatchObject({ supervision: "ended", enginePid: null });
+  runner.reconfigure(powered("Running", 5));
+  expect(runner.readStatus().supervision).toBe("running");
+});
+
+test("an engine that dies during a power-off is not replaced, and its last term is reported", async () => {
+  const kill = jest.fn<GuestLauncher["kill"]>().mockResolvedValue();
+  const runner = await startRunner({ kill });
+  const endedIn = { term: 3, primaryNode: "host-a" };
+  await sendFromEngine({ tag: "report", report: buildReport(endedIn) });
+  await until("it has reported", () => runner.readStatus().report?.term === 3 || undefined);
+  runner.reconfigure(powered("Off", 0));
+  await until("the engine has the request", () => listReceived("power")[0]);
+  process.kill(present(runner.readStatus().enginePid, "the engine's pid"), "SIGKILL");
+  await until("its QEMU is killed", () => kill.mock.calls[0]);
+  expect(runner.readStatus()).toMatchObject({ supervision: "ended", endedIn });
+});
+
+test.each([
+  { cycle: 4, supervision: "ended" },
+  { cycle: 5, supervision: "running" },
+])(
+  "a VM that ended in cycle 4 is $supervision under an agent that starts in cycle $cycle",
+  async ({ cycle, supervision }) => {
+    await startRunner({}, powered("Off", 4));
+    expect((await startRunner({}, powered("Running", cycle))).readStatus().supervision).toBe(supervision);
   },
 );

@@ -27,6 +27,7 @@ export type ManifestOptions = {
   readonly role?: string;
   /** The default depends on the kind of guest. */
   readonly memoryMiB?: number;
+  readonly diskBytes?: number;
   /** UEFI needs 256 MiB of memory. */
   readonly firmware?: "BIOS" | "UEFI";
   /** `domain.cpu` */
@@ -108,7 +109,7 @@ function buildMachineSpec(options: Omit<ManifestOptions, "placement">): object {
   const { name, kind, graceSeconds = 0, disks = "volume", volumeMode } = options;
   const volumes = disks === "pod" ? podVolumes : [{ name: "disk", dataVolume: { name: `${name}-disk` } }];
   const source = kind === "debian" ? { http: { url: "lab://debian" } } : { blank: {} };
-  const request = { requests: { storage: String(defaultDiskBytes[kind]) } };
+  const request = { requests: { storage: String(options.diskBytes ?? defaultDiskBytes[kind]) } };
   return {
     dataVolumeTemplates: [
       {

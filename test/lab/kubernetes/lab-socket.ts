@@ -27,6 +27,8 @@ export type LabFacts = {
   readonly nodeNames: readonly string[];
   /** Network namespace of the client host, attached only to the guest network. */
   readonly clientNamespace: string;
+  /** The address at which nodes reach the lab's host. */
+  readonly machineAddress: string;
 };
 
 /** Sends a command and returns its output. Throws if no lab is running or the command fails. */

@@ -166,6 +166,7 @@ const commands: Readonly<Record<string, Command>> = {
         authorityPath,
         nodeNames,
         clientNamespace: lab.network.clientNamespace,
+        machineAddress: lab.network.machineAddress,
       };
       return JSON.stringify(facts);
     },
