@@ -326,6 +326,27 @@ spec:
                     minLength: 1
                     maxLength: 253
                   x-kubernetes-list-type: set
+                diskSizes:
+                  maxItems: 64
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      id:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        description: The ID of the disk.
+                      bytes:
+                        type: integer
+                        minimum: 1
+                        maximum: 70368744177664
+                        description: The minimum size. It is rounded up to whole MiB.
+                    required:
+                      - id
+                      - bytes
+                  x-kubernetes-list-type: atomic
+                  description: Disks to grow while the VM runs. Both replicas need the same sizes.
                 port:
                   type: integer
                   minimum: 1
@@ -914,6 +935,15 @@ spec:
                               type: integer
                               minimum: 0
                               description: The amount of data that remains to be copied.
+                            bytes:
+                              description: The size of the disk; absent without a QEMU whose disks can grow.
+                              type: integer
+                              minimum: 0
+                            growth:
+                              description: Why the disk is still smaller than spec.diskSizes requests.
+                              type: string
+                              minLength: 1
+                              maxLength: 1024
                           required:
                             - id
                             - syncPercent

@@ -109,7 +109,7 @@ spec:
                 virtualMachineTemplate:
                   description: A VM that exists only under protection, described like a VirtualMachine. After the
                     first start of the VM the template can change only while the VM is shut down,
-                    and its volumes cannot change.
+                    and its volumes cannot change. Use hardware to resize it.
                   type: object
                   properties:
                     spec:
@@ -337,6 +337,98 @@ spec:
                     its memory and its protection, but does not execute. A VM that was shut down
                     from inside or through its VirtualMachine stays off until it is started, even
                     with Running."
+                hardware:
+                  type: object
+                  properties:
+                    cpus:
+                      description: The number of virtual CPUs.
+                      type: integer
+                      minimum: 1
+                      maximum: 256
+                    memory:
+                      description: The VM's memory.
+                      type: string
+                      minLength: 1
+                      maxLength: 16
+                      pattern: ^[1-9][0-9]{0,7}[MGT]i$
+                    instancetype:
+                      description: Another instance type of the same kind, for a VM that has one.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    disks:
+                      description: Disks to grow, add or detach.
+                      maxItems: 64
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            description: The name of the disk in the VM's spec. A new name adds an empty disk.
+                          size:
+                            description: The minimum size, as the guest OS sees it. A smaller disk grows without a restart.
+                            type: string
+                            minLength: 1
+                            maxLength: 16
+                            pattern: ^[1-9][0-9]{0,7}[MGT]i$
+                          state:
+                            description: "Absent detaches the disk, and leaves its volumes. Default: Present."
+                            type: string
+                            enum:
+                              - Present
+                              - Absent
+                        required:
+                          - name
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys:
+                        - name
+                    interfaces:
+                      description: Network interfaces to add, move or remove.
+                      maxItems: 32
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 63
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                            description: The name of the interface in the VM's spec. A new name adds an interface.
+                          network:
+                            description: The NetworkAttachmentDefinition, or pod for the pod network.
+                            type: string
+                            minLength: 1
+                            maxLength: 317
+                            pattern: ^([a-z0-9][-a-z0-9]*[/])?[a-z0-9][-a-z0-9.]*$
+                          state:
+                            description: "Absent removes the interface. Default: Present."
+                            type: string
+                            enum:
+                              - Present
+                              - Absent
+                        required:
+                          - name
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys:
+                        - name
+                    restartAt:
+                      description: "When to restart the VM for the pending changes. Each value allows one restart, within
+                        an hour of that time. Default: the changes wait until the VM is stopped or
+                        restarted."
+                      type: string
+                      format: date-time
+                  x-kubernetes-validations:
+                    - rule: "!has(self.instancetype) || (!has(self.cpus) && !has(self.memory))"
+                      message: must not have cpus or memory together with instancetype, which sets both
+                  description: Overrides of the hardware in the template or VirtualMachine. Disks grow online. Other
+                    changes need one restart, and are rolled back if the VM does not start with
+                    them.
                 placement:
                   type: object
                   properties:
@@ -1483,6 +1575,83 @@ spec:
                   required:
                     - name
                     - members
+                hardware:
+                  type: object
+                  properties:
+                    phase:
+                      type: string
+                      enum:
+                        - Applied
+                        - Growing
+                        - RestartRequired
+                        - Restarting
+                        - RollingBack
+                        - RolledBack
+                        - Refused
+                      description: The progress of spec.hardware.
+                    message:
+                      description: What is pending or has failed; absent in the phase Applied.
+                      type: string
+                      minLength: 1
+                      maxLength: 2048
+                    cpus:
+                      type: integer
+                      minimum: 0
+                      description: The number of virtual CPUs.
+                    memory:
+                      description: The VM's memory.
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                    instancetype:
+                      description: The VM's instance type.
+                      type: string
+                      minLength: 1
+                      maxLength: 253
+                    disks:
+                      description: The VM's disks.
+                      maxItems: 256
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            description: The name of the disk.
+                          bytes:
+                            description: The size as last reported; absent for a disk that cannot grow.
+                            type: integer
+                            minimum: 0
+                        required:
+                          - name
+                      x-kubernetes-list-type: atomic
+                    interfaces:
+                      description: The VM's network interfaces.
+                      maxItems: 256
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            description: The name of the interface.
+                          network:
+                            type: string
+                            minLength: 1
+                            maxLength: 317
+                            description: The NetworkAttachmentDefinition, or pod.
+                        required:
+                          - name
+                          - network
+                      x-kubernetes-list-type: atomic
+                  required:
+                    - phase
+                    - cpus
+                  description: The hardware that the VM has now, and the progress of a change.
                 liveProtection:
                   type: object
                   properties:

@@ -54,6 +54,11 @@ test.each<[string, Partial<OperatorView>, readonly string[]]>([
   ["has lost both nodes", buildGuest({ runsOn }, "Stalled"), ["shop web web-0a1b2c3d node-a 0"]],
   ["is not restarted yet", buildGuest({ runsOn }, "NotRunning", { primary }), ["shop web web-0a1b2c3d node-a 0"]],
   ["shut itself down", buildGuest({ isShutDown: true }, "NotRunning"), []],
+  [
+    "starts after a stop",
+    buildGuest({ runsOn }, "NotRunning", { power: { phase: "Starting", message: "starting" } }),
+    [],
+  ],
   ["was never started", buildGuest({ isNew: true }, "Creating", { term: undefined }), []],
   ["is copied while it runs", buildMigrating("Memory"), []],
   ["is paused in its cutover", buildMigrating("Switch"), ["shop web web-0a1b2c3d node-a 0"]],

@@ -166,6 +166,15 @@ test("a guest that has shut itself down is not reported", () => {
   expect(parseWatchdogReport(report)?.services).toEqual({ troubled: [], unclear: [], leftOutCount: 0 });
 });
 
+test.each([{ guestState: "Paused" }, { power: { phase: "Stopping", message: "stopping" } }] as const)(
+  "failed probes are not reported with %j",
+  (status) => {
+    const vm = buildVm("db", "Failing");
+    const report = encode([{ ...vm, status: { ...vm.status, ...status } }], []);
+    expect(parseWatchdogReport(report)?.services).toEqual({ troubled: [], unclear: [], leftOutCount: 0 });
+  },
+);
+
 describe("dependencies", () => {
   const ledger = buildVm("ledger", "Slow", { dependsOn: ["db"], slowdown: waitsFor("db: volume data on node-a") });
   const web = buildVm("web", "Slow", { dependsOn: ["ledger"], slowdown: waitsFor("ledger -> db: volume data") });
