@@ -212,6 +212,7 @@ const long: readonly Shard[] = [
   onCluster("cluster-windows", ["long/windows"], ["for-windows"]),
   onCluster("cluster-monitoring", ["long/{monitoring,watchdog}"], ["for-prometheus"]),
   onCluster("cluster-recovery", ["long/{disaster-recovery,chart-vault}"], ["for-images"]),
+  onCluster("cluster-resize", ["long/resize"]),
   onCluster("cluster-restore", ["long/backup-restore"]),
   onCluster("cluster-tenants", ["long/tenant-*"]),
   onCluster("cluster-sites", ["long/split-site", "../lab/kubernetes/lab-command"], ["for-demo", "for-prometheus"]),

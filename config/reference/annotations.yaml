@@ -177,6 +177,12 @@ Managed annotations:
     original:
       - JSON
       - On an adopted VirtualMachine. The merge patch that undoes the adoption.
+    resized:
+      - JSON
+      - On an adopted VirtualMachine. The overrides from `spec.hardware` that it has, and how to undo them.
+    added-for:
+      - TEXT
+      - On a claim. The GuestPair of the VM to which a resize added this disk.
     held-at:
       - TIMESTAMP
       - On a VirtualMachine before its adoption. From this time, only the operator starts it.

@@ -18,9 +18,10 @@ export async function refreshExpansion(
   expand: SpecExpander,
   observed: Observed,
   cached: CachedExpansion | undefined,
+  findSpec = findSpecToExpand,
 ): Promise<CachedExpansion | undefined> {
   const { pair, protectedVm, nowMs } = observed;
-  const spec = findSpecToExpand(observed);
+  const spec = findSpec(observed);
   if (spec === undefined) {
     return undefined;
   }

@@ -14,6 +14,7 @@ import type { Log } from "../platform/telemetry/log.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 import type { SpecExpander } from "../cluster/informers/spec-expander.ts";
 import { type CachedExpansion, EXPANSION_RETRY_MS, refreshExpansion } from "./expansion-cache.ts";
+import { findPendingPresets } from "../cluster/core/resize/pending-change.ts";
 
 /** State of a ProtectedVM that is carried from one reconcile to the next. */
 export type ReconcileMemo = {
@@ -54,6 +55,7 @@ type ReconcileState = {
   statusAtMs: number | undefined;
   refusal: string | undefined;
   expansion?: CachedExpansion | undefined;
+  pendingExpansion?: CachedExpansion | undefined;
   readonly recordedEvents: Map<string, number>;
 };
 
@@ -117,12 +119,19 @@ export class ProtectedVmReconciler {
   async #observeExpanded(key: string): Promise<Observed | undefined> {
     for (;;) {
       const observed = this.#observe(key);
-      const state = this.#getState(key);
-      const cached = state.expansion;
-      state.expansion = observed && (await refreshExpansion(this.#options.expand, observed, cached));
+      if (observed === undefined) {
+        return undefined;
+      }
+      const [state, { expand }] = [this.#getState(key), this.#options];
+      const cached = [undefined, state.expansion, state.pendingExpansion];
+      state.expansion = await refreshExpansion(expand, observed, state.expansion);
+      state.pendingExpansion = await refreshExpansion(expand, observed, state.pendingExpansion, findPendingPresets);
       // After a request to KubeVirt the cluster is observed again. A copy of `observed` would evaluate its lazy getters.
-      if (state.expansion === undefined || state.expansion === cached) {
-        return observed && Object.assign(observed, { expansion: state.expansion?.result });
+      if (cached.includes(state.expansion) && cached.includes(state.pendingExpansion)) {
+        return Object.assign(observed, {
+          expansion: state.expansion?.result,
+          pendingExpansion: state.pendingExpansion?.result,
+        });
       }
     }
   }

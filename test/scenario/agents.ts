@@ -1,6 +1,6 @@
 /** The agents and engines of a simulated cluster, and the quorum's records they work by. */
 import type { GuestPair } from "../../src/api/guest-pair.ts";
-import { qemuDeviceOf, vmiAnnotations } from "../../src/api/vmi-contract.ts";
+import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
 import type { Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import type { HardwareFault } from "../../src/api/hardware-fault.ts";
@@ -493,7 +493,8 @@ export class SimulatedAgents {
       outputMode: outputModeOf(record),
       tracker: "userfaultfd",
       disks: pair.spec.disks.map((disk) => ({
-        id: qemuDeviceOf(disk),
+        id: disk,
+        ...(["primary", "standby"].includes(side.role) ? this.#cluster.storage.report(pair, disk, record) : {}),
         syncPercent: record?.isInSync === true ? 100 : 50,
         dirtyBytes: 0,
       })),

@@ -48,6 +48,7 @@ import { hasPersistentState } from "../../src/cluster/core/objects/persistent-st
 import { findStateClaim, planBackendClaim } from "../lab/kubernetes/kubevirt/backend-storage.ts";
 import type { Vmi as LabVmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import { SimulatedPresets } from "./presets.ts";
+import { SimulatedStorage } from "./storage.ts";
 
 export class RefusedBySimulation extends Error {}
 
@@ -67,11 +68,12 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly lines: string[] = [];
   readonly #objects = new Map<string, Stored>();
   readonly #poweredOff = new Set<string>();
+  readonly storage = new SimulatedStorage(this);
   readonly recoverySite = new SimulatedRecoverySite(this);
   readonly presets = new SimulatedPresets();
   #counter = 0;
   readonly #secondSuffixes = new Set<string>();
-  /** Kinds whose creation is refused, with the server's words. */
+  /** Kinds whose creation is refused, or patch-KIND for a patch, with the server's words. */
   readonly refusals = new Map<string, string>();
   /** An earlier release creates second replicas in the shared namespace. */
   release: "earlier" | "current" = "current";
@@ -524,6 +526,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         this.put({ apiVersion: "v1", kind: action.kind, metadata: { ...action.target, ...action.metadata } });
         return;
       case "patchObject":
+        this.#refuse(`patch-${action.kind}`);
         this.patch(action.kind, action.name, action.patch);
         return;
       case "deleteObject":
@@ -594,11 +597,15 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return runStrategy === undefined ? "" : `to runStrategy ${runStrategy}`;
   }
 
-  #create(object: ClusterObject): void {
-    const refusal = this.refusals.get(object.kind);
+  #refuse(request: string): void {
+    const refusal = this.refusals.get(request);
     if (refusal !== undefined) {
       throw new RefusedBySimulation(refusal);
     }
+  }
+
+  #create(object: ClusterObject): void {
+    this.#refuse(object.kind);
     if (this.get(object.kind, object.metadata) === undefined) {
       this.put({ ...object });
     }
@@ -645,6 +652,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   runKubeVirt(): void {
     this.recoverySite.run();
+    this.storage.run();
     this.listKind("DataVolume").forEach((volume) => {
       this.#fillVolume(volume);
     });

@@ -59,6 +59,7 @@ import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.t
 import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
 import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
+import { addResizeActions, planResize, type ResizePlan } from "../../cluster/core/resize/resize-plan.ts";
 
 export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const teardown = planPairTeardown(context, view);
@@ -79,15 +80,20 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
 export function planSteadyState(context: GuestContext, view: PairView, handBackTo?: string): PartialPlan {
   const { observed } = context;
   const { power, isStopping, status, ...own } = planPower(observed, view, { hold: findStopHold(context, view) });
-  const { actions, findings, events } = planReplicas(context, view, { handBackTo, power, isStopping });
+  const resize = planResize(context, view);
+  const { actions, findings, events } = planReplicas(context, view, { resize, handBackTo, power, isStopping });
   // The requests come right after the pair, because a quota may refuse a later action.
   const afterPair = actions.findIndex(({ tag }) => tag === "applyPair") + 1;
   return {
-    actions: [...actions.toSpliced(afterPair, 0, ...own.actions), ...planVmUpkeep(observed, view, actions)],
+    actions: addResizeActions(
+      [...actions.toSpliced(afterPair, 0, ...own.actions), ...planVmUpkeep(observed, view, actions)],
+      resize,
+    ),
     findings: {
       ...findings,
       waitsFor: findings.waitsFor ?? own.waitsFor,
       power: hasStartFailed(status, findings) ? undefined : status,
+      hardware: resize.status,
     },
     events: [...own.events, ...events],
   };
@@ -115,7 +121,10 @@ export function planPowerOnly(
   return { actions: [...update, ...actions], findings: { stalled, power: status }, events };
 }
 
-type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping"> & { readonly handBackTo: string | undefined };
+type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping"> & {
+  readonly handBackTo: string | undefined;
+  readonly resize: ResizePlan;
+};
 
 function planRoleChanges(
   context: GuestContext,
@@ -144,6 +153,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     replacement,
     moved: move.moved,
     power: goal.power,
+    resize: goal.resize,
     work,
     claims,
   });

@@ -28,6 +28,8 @@ export type Findings = {
   readonly deleting?: string | undefined;
   /** Omitted if no recovery is in progress. */
   readonly recovery?: RecoveryStatus | undefined;
+  /** Omitted to retain the previous hardware status. */
+  readonly hardware?: ProtectedVmStatus["hardware"];
   /** Omitted to retain the previous migration status. */
   readonly liveProtection?: ProtectedVmStatus["liveProtection"];
   /** The condition Ready of a guest that is not meant to be protected. */

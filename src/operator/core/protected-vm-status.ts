@@ -32,6 +32,7 @@ import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
 import type { Findings } from "./plan-findings.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
+import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
 
 type Verdicts = {
   readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh" | "ObjectiveMet" | "Running">]: Verdict<
@@ -74,6 +75,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...omitUndefined({ group: groupStatus, power: findings.power }),
     ...encodeInventory(observed, findPrimaryVmi(view)),
     ...encodeLiveProtection(observed, findings),
+    ...encodeHardwareStatus(observed, findings),
     ...encodeRecovery(observed, findings),
     ...encodeFaultLists(faults, hardwareFaults),
     ...encodeRecoveryStatus(recovery),
@@ -83,6 +85,9 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
 }
 
 const findPrimaryVmi = (view: PairView | undefined): PairSide["vmi"] => view?.primary?.vmi;
+
+const encodeHardwareStatus = ({ previous }: Observed, findings: Findings): Pick<ProtectedVmStatus, "hardware"> =>
+  omitUndefined({ hardware: findings.hardware ?? previous?.hardware });
 
 const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
 
@@ -298,6 +303,7 @@ export function planStatusEvents(
   return [
     ...listFaultEvents(previous?.faults ?? [], status.faults ?? []),
     ...listHardwareEvents(previous?.hardwareFaults, status.hardwareFaults),
+    ...listResizeEvents(previous?.hardware, status.hardware),
     ...listLiveEvents(previous?.liveProtection, status.liveProtection),
     ...listSideEvents(previous, status, protectedVm.spec.mode),
     ...listAvailabilityEvents(previous, status),

@@ -198,12 +198,16 @@ function buildPlan(
     status,
     events: [...clear.events, ...events],
     changes: planStatusEvents(observed, status),
-    recheckAfterMs: minDelay(decideRecheck(findings), recovery?.settlesInMs),
+    recheckAfterMs: minDelay(minDelay(decideRecheck(findings), decideResizeRecheck(findings)), recovery?.settlesInMs),
   };
 }
 
 const minDelay = (left: number | undefined, right: number | undefined): number | undefined =>
   left === undefined || right === undefined ? (left ?? right) : Math.min(left, right);
+
+/** A resize waits for a time, or for claims whose changes do not requeue the VM. */
+const decideResizeRecheck = ({ hardware }: Findings): number | undefined =>
+  hardware === undefined || ["Applied", "RolledBack"].includes(hardware.phase) ? undefined : RECHECK_MS;
 
 function decideRecheck({ settlesInMs, ...findings }: Findings): number | undefined {
   const isPowerChanging = findings.power !== undefined && findings.power.phase !== "Stopped";

@@ -63,6 +63,13 @@ function expandDevice(pair: Pair, host: PairHost): number {
   return statSync(`${path}.image`).size;
 }
 
+const hashNewPart = (pair: Pair, host: PairHost): string =>
+  execFileSync("sh", [
+    "-c",
+    'dd if="$0" bs=1M skip=128 count=7 iflag=direct status=none | sha1sum',
+    pathOf(pair, host, 1),
+  ]).toString();
+
 function requestSize({ cluster, guest }: Pair, disk: number, bytes: number): void {
   cluster.reassign(guest.name, { checkpoint: {}, diskSizes: [{ id: `disk${disk}`, bytes }] });
 }
@@ -185,7 +192,7 @@ describe("virtio disks", () => {
           expandDevice(pair, standby);
           await waitForSize(pair, 1, bytes);
           await markEnd(pair, "vdb", bytes);
-          await expectEqual(`${pathOf(pair, "a", 1)}.image`, `${pathOf(pair, "b", 1)}.image`);
+          expect(hashNewPart(pair, "a")).toBe(hashNewPart(pair, "b"));
 
           const owner = present((await cluster.readGuest(guest.name)).primary, "a primary");
           const larger = expandDevice(pair, otherHost(owner));

@@ -67,17 +67,17 @@ spec:
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
         volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:
-        end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
+        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.cardsAfter == variables.cardsBefore
       message: >-
         network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas must match:
-        end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
+        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.sizeAfter == variables.sizeBefore
       message: >-
         CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
-        end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
+        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -47,13 +47,13 @@ spec:
         && variables.after.?dataVolumeTemplates.orValue([]) == variables.before.?dataVolumeTemplates.orValue([])
       message: >-
         spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
-        export them (kubectl twinrun export), delete the ProtectedVM, which deletes the volumes created for it, and
-        apply the new manifest
+        to grow, add or detach a disk, use spec.hardware or kubectl twinrun resize
       reason: Forbidden
     - expression: variables.isDown || variables.after == variables.before
       message: >-
         spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match: shut it
         down from inside, change the template, then start it again (kubectl annotate pvm NAME twinrun.dev/start=true)
+        (for CPUs, memory, disks and interfaces, use spec.hardware or kubectl twinrun resize instead)
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -4,14 +4,16 @@ import type { Json } from "../../../lib/json-merge.ts";
 import { formatBlockers } from "../objects/template-blockers.ts";
 import type { Observed } from "./plan-types.ts";
 
+type NetworkInput = Pick<Observed, "protectedVm" | "pair" | "findAttachment">;
+
 /** The problems with their fixes; undefined if there are none. `spec` is that of the VM's VMIs. */
-export function findNetworkProblem({ protectedVm, findAttachment }: Observed, spec: Json): string | undefined {
+export function findNetworkProblem({ protectedVm, findAttachment }: NetworkInput, spec: Json): string | undefined {
   const { namespace = "" } = protectedVm.metadata;
   return formatBlockers(listNetworkBlockers(spec, namespace, (key) => findAttachment?.(key)));
 }
 
 /** A VM that has a pair is never refused, because it would get no new standby. */
-export function findNetworkRefusal(observed: Observed, spec: Json): string | undefined {
+export function findNetworkRefusal(observed: NetworkInput, spec: Json): string | undefined {
   const { protectedVm, pair, findAttachment } = observed;
   if (pair !== undefined || allowsNetworkLoss(protectedVm)) {
     return undefined;

@@ -3,13 +3,14 @@ import type { Json } from "../../../lib/json-merge.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import { hasPresets, pinPresets, type SpecExpansion } from "../objects/spec-expansion.ts";
 import type { Observed } from "./plan-types.ts";
+import { readTemplateSpec } from "./resized-spec.ts";
 
 const readStored = ({ pair }: Observed): SpecExpansion | undefined => pair && parseNotes(pair)?.expansion;
 
 /** Undefined for a guest that needs no expansion. */
 export function findSpecToExpand(observed: Observed): Json | undefined {
-  const { protectedVm, virtualMachine } = observed;
-  const spec = protectedVm.spec.virtualMachineTemplate?.spec ?? virtualMachine?.spec ?? {};
+  const { virtualMachine } = observed;
+  const spec = readTemplateSpec(observed) ?? virtualMachine?.spec ?? {};
   return hasPresets(spec) && !predatesExpansion(observed) ? pinPresets(spec, virtualMachine?.status) : undefined;
 }
 

@@ -11,6 +11,7 @@ import type { Observed } from "./plan-types.ts";
 import { findNetworkRefusal } from "./guest-networks.ts";
 import { findExpansion, findExpansionProblem } from "./guest-presets.ts";
 import { expandSpec, type SpecExpansion } from "../objects/spec-expansion.ts";
+import { readTemplateSpec } from "./resized-spec.ts";
 
 export type GuestSource = {
   readonly labels: Readonly<Record<string, string>>;
@@ -45,10 +46,8 @@ export function findSource(observed: Observed): SourceChoice {
 
 /** Finds the source even if it cannot be protected, which is enough to end a protection. */
 export function findAnySource(observed: Observed): SourceChoice {
-  const { virtualMachineTemplate: template, virtualMachineRef: ref } = observed.protectedVm.spec;
-  return template === undefined
-    ? findVirtualMachine(observed, ref?.name ?? "")
-    : found(observed, template.spec, undefined);
+  const [template, ref] = [readTemplateSpec(observed), observed.protectedVm.spec.virtualMachineRef];
+  return template === undefined ? findVirtualMachine(observed, ref?.name ?? "") : found(observed, template, undefined);
 }
 
 function found(observed: Observed, spec: Json, virtualMachine: VirtualMachine | undefined): SourceChoice {

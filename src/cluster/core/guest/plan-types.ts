@@ -62,6 +62,8 @@ export type Observed = {
   readonly virtualMachine: VirtualMachine | undefined;
   /** KubeVirt's expansion of the VM's instance type and preference, while the pair does not have it. */
   readonly expansion?: ExpansionResult | undefined;
+  /** The same for the spec that a pending resize would give the VM. */
+  readonly pendingExpansion?: ExpansionResult | undefined;
   /** Other ProtectedVMs that name the same VirtualMachine. */
   readonly conflictingVms: readonly ProtectedVm[];
   /** The SplitSitePair that placement.splitSitePairRef names. */
@@ -212,6 +214,9 @@ export type EventReason =
   | "Evacuating"
   | "Following"
   | "Renewing"
+  | "Resizing"
+  | "Resized"
+  | "ResizeFailed"
   | "Thawed"
   | "Released"
   | "SwitchedOver"

@@ -9,6 +9,7 @@ import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningN
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { parseExpansion, type SpecExpansion } from "./spec-expansion.ts";
+import { parseResizeNote, type ResizeNote } from "./resize-notes.ts";
 
 /** The node on which a failover group was last co-located, and its members at that time. */
 export type GroupNote = { readonly node: string; readonly guests: readonly string[] };
@@ -70,6 +71,7 @@ export type GuestNotes = {
   readonly blank?: readonly string[] | undefined;
   /** Set while the guest migrates out of its original VMI; see live-protection/core/plan/migration-plan.ts. */
   readonly migration?: MigrationNote | undefined;
+  readonly resize?: ResizeNote | undefined;
   /** Set after live protection; see cluster/core/guest/machine-pinning.ts. */
   readonly running?: RunningNote | undefined;
 };
@@ -121,6 +123,7 @@ export function parseNotes({ metadata }: Annotated): GuestNotes | undefined {
     unfetched: readStrings(readPath(parsed, "unfetched")),
     blank: readStrings(readPath(parsed, "blank")),
     migration: parseMigrationNote(readPath(parsed, "migration")),
+    resize: parseResizeNote(readPath(parsed, "resize")),
     running: parseRunningNote(readPath(parsed, "running")),
   };
 }

@@ -10,3 +10,16 @@ const SMALL_VOLUME_EXTRA_BYTES = 20 * MIB;
 /** Returns the volume size needed for a disk image of `bytes`. */
 export const addFileSystemOverhead = (bytes: number): number =>
   Math.ceil((bytes * (1 + FILE_SYSTEM_SHARE) + (bytes < SMALL_BYTES ? SMALL_VOLUME_EXTRA_BYTES : 0)) / MIB) * MIB;
+
+/** KubeVirt enlarges an image to about this share of its claim. Less space than that may be left after a file system has grown. */
+const IMAGE_SHARE = 0.9;
+
+/** The request of a claim on which a disk can grow to `bytes`. */
+export const claimBytesFor = (bytes: number, volumeMode: string | undefined): number =>
+  volumeMode === "Block" ? bytes : Math.max(addFileSystemOverhead(bytes), Math.ceil(bytes / IMAGE_SHARE / MIB) * MIB);
+
+/** The size of the disk that fits on a claim of `bytes`. */
+export const diskBytesFor = (bytes: number, volumeMode: string | undefined): number =>
+  Math.floor((bytes * (volumeMode === "Block" ? 1 : IMAGE_SHARE)) / MIB) * MIB;
+
+export const encodeMebibytes = (bytes: number): string => `${Math.ceil(bytes / MIB)}Mi`;

@@ -39,6 +39,8 @@ import { awaitsResume } from "../objects/vm-identity.ts";
 import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
 import { isBridged } from "../../../api/guest-blockers.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { readAppliedOverrides } from "../guest/resized-spec.ts";
+import { parseResizeNote } from "../objects/resize-notes.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];
@@ -61,6 +63,7 @@ type PairFields = {
   readonly quorum: PairSpec["quorum"];
   readonly override?: OverrideRequest | undefined;
   readonly settledFor?: string | undefined;
+  readonly diskSizes?: PairSpec["diskSizes"];
   readonly power?: PairSpec["power"];
 };
 
@@ -98,7 +101,7 @@ function buildPair({ observed, source, identity }: GuestContext, fields: PairFie
       disks: disks.map(({ name }) => name),
       ...(podDisks.length === 0 ? {} : { podDisks }),
       port: fields.port,
-      ...omitUndefined({ quorum: fields.quorum, power: fields.power }),
+      ...omitUndefined({ quorum: fields.quorum, power: fields.power, diskSizes: fields.diskSizes }),
       checkpoint: spec.checkpoint,
       failover: { detectionTimeoutMs: decideDetectionMs(spec) },
       ...encodeRequests(metadata.annotations ?? {}),
@@ -152,6 +155,7 @@ export function encodeNewPair(context: GuestContext, { first, second, machine }:
       machine,
       expansion: context.source.expansion,
       virtualMachineUid: readVirtualMachineUid(context),
+      resize: parseResizeNote({ applied: readAppliedOverrides(observed) }),
       launcherPods: {},
       isPending: true,
     },
@@ -188,7 +192,14 @@ export type Replacement = {
   readonly namespace: string;
 };
 
+export type PairResize = { readonly note: GuestNotes["resize"]; readonly diskSizes: PairSpec["diskSizes"] };
+
+const decidePairResize = ({ notes, pair }: PairView, { resize }: PairChange): PairResize =>
+  resize ?? { note: notes.resize, diskSizes: pair.spec.diskSizes };
+
 export type PairChange = {
+  /** Default: unchanged. */
+  readonly resize?: PairResize;
   readonly rolePlan: RolePlan;
   readonly intent: Intent;
   readonly replacement: Replacement | undefined;
@@ -206,6 +217,7 @@ export function encodePair(context: GuestContext, view: PairView, change: PairCh
   const { notes } = view;
   const sides = encodeSides(context, view, change);
   const port = replacement?.port ?? ownPort(view);
+  const { note: resize, diskSizes } = decidePairResize(view, change);
   const { quorum, quorumAt } = planQuorum(context.observed, view);
   return buildPair(context, {
     roles: moveRoles(rolePlan.roles, view, sides),
@@ -228,6 +240,7 @@ export function encodePair(context: GuestContext, view: PairView, change: PairCh
       group: planGroupNote(viewGroup(context.observed), view.pair.metadata.name),
       virtualMachineUid: readVirtualMachineUid(context),
       claims,
+      resize,
       ...planLauncherNotes(context, view, rolePlan),
       takeover: planTakeoverNote(view, context.observed.nowMs),
       fled: planEvacuationNote(context.observed, view, rolePlan, replacement?.lost),
@@ -238,6 +251,7 @@ export function encodePair(context: GuestContext, view: PairView, change: PairCh
     quorum,
     override: rolePlan.override,
     settledFor: work.settledFor,
+    diskSizes,
     power: decidePairPower(view, change),
   });
 }
@@ -341,6 +355,7 @@ export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
     hasJson(pair.spec, desired.spec) &&
     isSameJson(pair.spec.recovery, desired.spec.recovery) && // A limit or the entire section may be removed.
     isSameJson(pair.spec.power, desired.spec.power) &&
+    isSameJson(pair.spec.diskSizes, desired.spec.diskSizes) &&
     isSameJson(pair.spec.liveProtection, desired.spec.liveProtection) &&
     hasJson(pair.metadata.labels ?? {}, desired.metadata.labels) &&
     hasJson(pair.metadata.annotations ?? {}, desired.metadata.annotations)

@@ -22,6 +22,7 @@ import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledP
 import { encodeInstance } from "../guest/replica-template.ts";
 import { decideIdleStrategy, restartsAutomatically } from "./run-strategy.ts";
 import { collapseSpec } from "../objects/spec-expansion.ts";
+import { RESIZED_ANNOTATION } from "../guest/resized-spec.ts";
 
 /** On a VirtualMachine that is not adopted yet: the time since which only the operator starts it. */
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
@@ -284,6 +285,7 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
               annotations: {
                 [ORIGINAL_ANNOTATION]: null,
                 [RESERVED_ANNOTATION]: null,
+                [RESIZED_ANNOTATION]: null,
                 [HALTED_ANNOTATION]: null,
                 [locationAnnotations.node]: null,
                 [locationAnnotations.instance]: null,

@@ -37,6 +37,7 @@ import { withStateClaim } from "./state-claims.ts";
 import { planVolumes } from "./volumes.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { findAdmissionBlocker } from "../pair/pair-admission.ts";
+import { findResizedStartBlocker } from "../pair/resized-start.ts";
 
 const emptyPlan: SidePlan = { actions: [] };
 
@@ -229,7 +230,11 @@ function findRefusedSidecar({ observed, source, identity }: GuestContext, { vmiN
 
 function findBootBlocker(context: GuestContext, view: PairView, side: PairSide): SidePlan | undefined {
   const message = findLostVolume(context, view, side);
-  return message === undefined ? undefined : { actions: [], problem: { reason: "VolumeLost", message } };
+  if (message !== undefined) {
+    return { actions: [], problem: { reason: "VolumeLost", message } };
+  }
+  const waitsFor = findResizedStartBlocker(context.observed, view, side);
+  return waitsFor === undefined ? undefined : { actions: [], waitsFor };
 }
 
 function findStandbyBlocker(context: GuestContext, view: PairView, side: PairSide): SidePlan | undefined {

@@ -1,0 +1,81 @@
+/**
+ * The spec of a guest with hardware overrides. A template gets them whenever it is read. An adopted VirtualMachine is rewritten,
+ * because KubeVirt starts its VMI and it keeps the hardware when protection ends; an annotation records how to undo that.
+ */
+import type { HardwareSpec } from "../../../api/hardware-spec.ts";
+import { diffJson, isSameJson, type Json, mergeJson, readObject, readObjects } from "../../../lib/json-merge.ts";
+import type { VirtualMachine } from "../objects/cluster-objects.ts";
+import { parseNotes } from "../objects/guest-notes.ts";
+import { overrideHardware } from "../objects/hardware-overrides.ts";
+import { readInstanceSpec } from "../objects/vm-hardware.ts";
+import { ORIGINAL_ANNOTATION, parseOriginal, readOriginalSpec } from "./original-spec.ts";
+import type { Action, Observed } from "./plan-types.ts";
+
+/** On a VirtualMachine, as JSON: its `overrides`, the patch `undo` of its original spec, and the `macs` of its interfaces. */
+export const RESIZED_ANNOTATION = "twinrun.dev/resized";
+
+const readRecord = ({ metadata }: VirtualMachine): Json => parseOriginal(metadata.annotations?.[RESIZED_ANNOTATION]);
+
+/** A new VM from a template starts with its overrides. A VirtualMachine may be running already. */
+export function readAppliedOverrides({ pair, protectedVm: { spec } }: Observed): HardwareSpec | undefined {
+  return pair === undefined ? spec.virtualMachineTemplate && spec.hardware : parseNotes(pair)?.resize?.applied;
+}
+
+/** The template from which replicas are created; undefined for an adopted VirtualMachine. */
+export function readTemplateSpec(observed: Observed): Json | undefined {
+  const template = observed.protectedVm.spec.virtualMachineTemplate?.spec;
+  const applied = template && readAppliedOverrides(observed);
+  return applied === undefined ? template : buildResizedSpec(observed, applied);
+}
+
+/** The spec as its owner wrote it, with these overrides only. */
+export function buildResizedSpec({ protectedVm, virtualMachine }: Observed, overrides: HardwareSpec = {}): Json {
+  const template = protectedVm.spec.virtualMachineTemplate?.spec;
+  if (template !== undefined || virtualMachine === undefined) {
+    return overrideHardware(template ?? {}, overrides, { name: protectedVm.metadata.name, isTemplate: true });
+  }
+  const base = mergeJson(readOriginalSpec(virtualMachine), readObject(readRecord(virtualMachine), "undo"));
+  return overrideHardware(base, overrides, { name: virtualMachine.metadata.name, isTemplate: false });
+}
+
+/**
+ * Writes the overrides into a stopped VirtualMachine; empty once it has them. The settings of a replica that derive from the
+ * hardware are dropped, and adoption.ts adds them again with the next start.
+ */
+export function planVmRewrite(observed: Observed, overrides: HardwareSpec = {}): readonly Action[] {
+  const { virtualMachine: vm } = observed;
+  if (vm === undefined || isSameJson(readObject(readRecord(vm), "overrides"), overrides)) {
+    return [];
+  }
+  const { spec = {}, metadata } = vm;
+  const original = buildResizedSpec(observed, overrides);
+  // After live protection, only the adopted spec has the identity that the guest knows.
+  const current = Object.fromEntries(listInterfaces(spec).map(({ name, macAddress }) => [String(name), macAddress]));
+  const macs = mergeJson(readObject(readRecord(vm), "macs"), current);
+  const interfaces = listInterfaces(original).map((nic) => mergeJson(nic, { macAddress: macs[String(nic["name"])] }));
+  const { firmware } = readObject(spec, "template", "spec", "domain");
+  // A VMI that `virtctl start` creates in the meantime must not boot.
+  const instance = mergeJson(readInstanceSpec(original), {
+    startStrategy: "Paused",
+    domain: { firmware, devices: { interfaces } },
+  });
+  const template = { ...readObject(spec, "template"), spec: instance };
+  const adopted = { ...original, template, running: spec["running"], runStrategy: spec["runStrategy"] };
+  const { runStrategy } = parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]);
+  const annotations = {
+    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...diffJson(adopted, original), runStrategy }),
+    [RESIZED_ANNOTATION]: JSON.stringify({ overrides, undo: diffJson(original, buildResizedSpec(observed)), macs }),
+  };
+  const patch = { metadata: { annotations, resourceVersion: metadata.resourceVersion }, spec: diffJson(spec, adopted) };
+  return [
+    {
+      tag: "patchObject",
+      kind: "VirtualMachine",
+      name: { namespace: metadata.namespace ?? "", name: metadata.name },
+      patch,
+    },
+  ];
+}
+
+const listInterfaces = (vmSpec: Json): readonly Json[] =>
+  readObjects(readInstanceSpec(vmSpec), "domain", "devices", "interfaces");

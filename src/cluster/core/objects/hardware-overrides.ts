@@ -1,0 +1,144 @@
+/** Applies `spec.hardware` of a ProtectedVM to the spec of a VirtualMachine, or of a template of one. */
+import type { HardwareSpec } from "../../../api/hardware-spec.ts";
+import { type Json, mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
+import { parseQuantity } from "../../../lib/quantity.ts";
+import {
+  encodeDataVolume,
+  encodeGuestSize,
+  encodeNic,
+  readHardware,
+  readInstanceSpec,
+  readItemName,
+} from "./vm-hardware.ts";
+import { claimBytesFor, encodeMebibytes } from "./volume-overhead.ts";
+
+/** A disk that is added to a VirtualMachine gets a claim of its own, which stays when protection ends. */
+export type DiskOwner = { readonly name: string; readonly isTemplate: boolean };
+
+/** Overrides that the spec meets already leave it as it is. The size of an existing disk is not part of the spec. */
+export function overrideHardware(vmSpec: Json, overrides: HardwareSpec, owner: DiskOwner): Json {
+  const withNics = (overrides.interfaces ?? []).reduce(overrideNic, overrideSize(vmSpec, overrides));
+  return (overrides.disks ?? []).reduce((spec, disk) => overrideDisk(spec, disk, owner), withNics);
+}
+
+const patchInstance = (vmSpec: Json, spec: Json): Json => mergeJson(vmSpec, { template: { spec } });
+
+function overrideSize(vmSpec: Json, { cpus, memory, instancetype }: HardwareSpec): Json {
+  if (vmSpec["instancetype"] !== undefined) {
+    const reference = {
+      name: instancetype,
+      revisionName: null,
+      inferFromVolume: null,
+      inferFromVolumeFailurePolicy: null,
+    };
+    const isSame = instancetype === undefined || instancetype === readText(vmSpec, "instancetype", "name");
+    return isSame ? vmSpec : mergeJson(vmSpec, { instancetype: reference });
+  }
+  const before = readHardware(vmSpec);
+  const isSameMemory = memory === undefined || parseQuantity(memory) === parseQuantity(before.memory);
+  const size = { cpus: cpus ?? before.cpus, memory: isSameMemory ? before.memory : normalizeSize(memory) };
+  return patchInstance(vmSpec, { domain: encodeGuestSize(vmSpec, size) });
+}
+
+/** KubeVirt stores 2048Mi as 2Gi. */
+function normalizeSize(size: string): string {
+  const countOf = (unit: string): number => (parseQuantity(size) ?? 0) / (parseQuantity(`1${unit}`) ?? 1);
+  const unit = ["Ti", "Gi"].find((each) => Number.isInteger(countOf(each))) ?? "Mi";
+  return `${countOf(unit)}${unit}`;
+}
+
+/** Replaces, appends or removes the item of this name. The others keep their order, on which their PCI addresses depend. */
+function setItem(items: readonly Json[], name: string, item: Json | undefined): readonly Json[] {
+  const index = items.findIndex((each) => readItemName(each) === name);
+  return items.toSpliced(index < 0 ? items.length : index, 1, ...(item === undefined ? [] : [item]));
+}
+
+function overrideNic(vmSpec: Json, { name, network, state }: NonNullable<HardwareSpec["interfaces"]>[number]): Json {
+  const current = readHardware(vmSpec).nics.find((nic) => nic.name === name)?.network;
+  const desired = state === "Absent" ? undefined : (network ?? current);
+  if (desired === current) {
+    return vmSpec;
+  }
+  const instance = readInstanceSpec(vmSpec);
+  const before = readObjects(instance, "domain", "devices", "interfaces");
+  const items = desired === undefined ? undefined : encodeNic(name, desired, inheritNic(before, name));
+  const interfaces = setItem(before, name, items?.nic);
+  return patchInstance(vmSpec, {
+    domain: { devices: { interfaces, autoattachPodInterface: interfaces.length === 0 ? false : undefined } },
+    networks: setItem(readObjects(instance, "networks"), name, items?.network),
+  });
+}
+
+/** A NIC that moves stays the same device. A new one has the model of the first, for which the guest has a driver. */
+function inheritNic(interfaces: readonly Json[], name: string): Json {
+  const own = interfaces.find((each) => readItemName(each) === name);
+  return own === undefined
+    ? mergeJson({}, { model: readText(interfaces[0], "model") })
+    : mergeJson(own, { bridge: null, masquerade: null, binding: null, ports: null });
+}
+
+function overrideDisk(vmSpec: Json, override: NonNullable<HardwareSpec["disks"]>[number], owner: DiskOwner): Json {
+  const { name, size, state } = override;
+  const existing = readHardware(vmSpec).disks.find((disk) => disk.name === name);
+  if (state === "Absent") {
+    return existing === undefined ? vmSpec : detachDisk(vmSpec, name, existing.claim);
+  }
+  return existing !== undefined || size === undefined ? vmSpec : addDisk(vmSpec, { name, size }, owner);
+}
+
+function setDisk(vmSpec: Json, name: string, items?: { readonly disk: Json; readonly volume: Json }): Json {
+  const instance = readInstanceSpec(vmSpec);
+  return patchInstance(vmSpec, {
+    domain: { devices: { disks: setItem(readObjects(instance, "domain", "devices", "disks"), name, items?.disk) } },
+    volumes: setItem(readObjects(instance, "volumes"), name, items?.volume),
+  });
+}
+
+/** KubeVirt rejects a template that no volume refers to. Its DataVolume stays. */
+function detachDisk(vmSpec: Json, name: string, claim: string | undefined): Json {
+  const templates = readObjects(vmSpec, "dataVolumeTemplates").filter(
+    (each) => readText(each, "metadata", "name") !== claim,
+  );
+  return mergeJson(setDisk(vmSpec, name), { dataVolumeTemplates: templates.length === 0 ? null : templates });
+}
+
+function addDisk(
+  vmSpec: Json,
+  { name, size }: { readonly name: string; readonly size: string },
+  owner: DiskOwner,
+): Json {
+  const claim = `${owner.name}-${name}`;
+  // The guest has a driver for the bus of its first disk. If that names none, the same default applies.
+  const first = readObjects(readInstanceSpec(vmSpec), "domain", "devices", "disks").find(
+    ({ cdrom }) => cdrom === undefined,
+  );
+  const disk = mergeJson({ name }, { disk: { bus: readText(first, "disk", "bus") } });
+  if (!owner.isTemplate) {
+    return setDisk(vmSpec, name, { disk, volume: { name, persistentVolumeClaim: { claimName: claim } } });
+  }
+  const request = encodeMebibytes(claimBytesFor(parseQuantity(size) ?? 0, undefined));
+  const template = encodeDataVolume({ claim, size: request, storageClass: "", source: { blank: {} } });
+  return {
+    ...setDisk(vmSpec, name, { disk, volume: { name, dataVolume: { name: claim } } }),
+    dataVolumeTemplates: [...readObjects(vmSpec, "dataVolumeTemplates"), template],
+  };
+}
+
+/** Describes each difference that needs a restart, such as `CPUs: 2 -> 4`. */
+export function listHardwareChanges(from: Json, to: Json): readonly string[] {
+  const [before, after] = [describeParts(from), describeParts(to)];
+  return [...new Set([...before.keys(), ...after.keys()])]
+    .filter((part) => before.get(part) !== after.get(part))
+    .map((part) => `${part}: ${before.get(part) ?? "absent"} -> ${after.get(part) ?? "absent"}`);
+}
+
+function describeParts(vmSpec: Json): ReadonlyMap<string, string | undefined> {
+  const { cpus, memory, disks, nics } = readHardware(vmSpec);
+  return new Map([
+    ["instance type", readText(vmSpec, "instancetype", "name")],
+    ["CPUs", String(cpus)],
+    ["memory", memory],
+    ...disks.map(({ name }) => [`disk ${name}`, "attached"] as const),
+    ...nics.map(({ name, network }) => [`interface ${name}`, network] as const),
+  ]);
+}

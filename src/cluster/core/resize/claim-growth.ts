@@ -1,0 +1,130 @@
+/**
+ * Online disk growth, in the operator: expands the standby's claim, then the primary's, and then gives the engines the size
+ * (replication/engine/growth/disk-growth.ts). In that order, a refusal never leaves the VM with a disk that its standby cannot hold.
+ */
+import { DISK_BYTES_MAX } from "../../../api/hardware-limits.ts";
+import { readPath, readText } from "../../../lib/json-merge.ts";
+import { parseQuantity } from "../../../lib/quantity.ts";
+import { formatSize } from "../../../lib/size.ts";
+import type { DiskSize } from "../../../replication/core/assignment.ts";
+import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import type { Action } from "../guest/plan-types.ts";
+import type { PairReport } from "../objects/cluster-objects.ts";
+import type { ResizeNote } from "../objects/resize-notes.ts";
+import { claimBytesFor, diskBytesFor, encodeMebibytes } from "../objects/volume-overhead.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { findOwnerSide } from "../power/power-view.ts";
+import { type DiskClaim, listDiskClaims } from "./added-claims.ts";
+
+export type GrowthPlan = {
+  readonly diskSizes: readonly DiskSize[];
+  readonly expanded: ResizeNote["expanded"];
+  readonly actions: readonly Action[];
+  /** One for each disk that is smaller than requested. */
+  readonly messages: readonly string[];
+};
+
+type Disk = {
+  readonly id: string;
+  /** The standby's claim comes first. */
+  readonly claims: readonly DiskClaim[];
+  /** As last reported by a primary; 0 if unknown. */
+  readonly bytes: number;
+};
+
+type DiskPlan = { readonly isReady?: true; readonly action?: Action; readonly waitsFor?: string };
+
+const findReport = ({ report }: PairSide, id: string): PairReport["disks"][number] | undefined =>
+  report?.disks.find((disk) => disk.id === id);
+
+/** A stopped VM reports no sizes. */
+export const readDiskBytes = (
+  { observed: { previous } }: GuestContext,
+  { primary }: PairView,
+  id: string,
+): number | undefined =>
+  (primary && findReport(primary, id)?.bytes) ?? previous?.hardware?.disks?.find(({ name }) => name === id)?.bytes;
+
+const requestOf = ({ object }: DiskClaim): number =>
+  parseQuantity(readText(object, "spec", "resources", "requests", "storage") ?? "") ?? 0;
+const capacityOf = ({ object }: DiskClaim): number =>
+  parseQuantity(readText(object, "status", "capacity", "storage") ?? "") ?? 0;
+const modeOf = ({ object }: DiskClaim): string | undefined => object?.spec?.volumeMode;
+
+export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
+  const owner = findOwnerSide(view);
+  const claims = [peerOf(view, owner), owner].flatMap((side) => listDiskClaims(context, side));
+  const plans = [...new Set(claims.map(({ volume }) => volume))].map((id) => {
+    const disk = {
+      id,
+      claims: claims.filter(({ volume }) => volume === id),
+      bytes: readDiskBytes(context, view, id) ?? 0,
+    };
+    const specified = readSpecifiedBytes(context, id);
+    const expanded = Math.max(
+      Number(readPath(view.notes.resize, "expanded", id) ?? 0),
+      findExpandedBytes(disk, specified),
+    );
+    const requested = Math.max(specified, expanded);
+    const plan = planDisk(disk, requested);
+    const given = view.pair.spec.diskSizes?.find((each) => each.id === id)?.bytes ?? 0;
+    return { ...plan, id, expanded, requested, bytes: plan.isReady === true ? requested : Math.min(given, requested) };
+  });
+  const expanded = plans.filter((plan) => plan.expanded > 0).map((plan) => [plan.id, plan.expanded] as const);
+  return {
+    diskSizes: plans.filter(({ bytes }) => bytes > 0).map(({ id, bytes }) => ({ id, bytes })),
+    expanded: expanded.length === 0 ? undefined : Object.fromEntries(expanded),
+    actions: plans.flatMap(({ action }) => action ?? []),
+    messages: plans.flatMap(({ id, requested, waitsFor }) =>
+      waitsFor === undefined ? [] : `disk ${id} grows to ${formatSize(requested)}: ${waitsFor}`,
+    ),
+  };
+}
+
+function readSpecifiedBytes({ observed }: GuestContext, id: string): number {
+  const disk = observed.protectedVm.spec.hardware?.disks?.find(({ name, state }) => name === id && state !== "Absent");
+  const bytes = parseQuantity(disk?.size ?? "") ?? 0;
+  return bytes > DISK_BYTES_MAX ? 0 : bytes;
+}
+
+/**
+ * KubeVirt's way to grow a disk is to expand its claim. That shows as an original claim that requests more than its copy has.
+ * Returns 0 if it does not.
+ */
+function findExpandedBytes({ claims, bytes }: Disk, specified: number): number {
+  const [original, copy] = [true, false].map((isOrigin) => claims.find(({ side }) => side.isOrigin === isOrigin));
+  if (original === undefined || copy === undefined || capacityOf(copy) === 0 || bytes === 0) {
+    return 0;
+  }
+  const isExpanded =
+    requestOf(original) > Math.max(requestOf(copy), capacityOf(copy), claimBytesFor(specified, modeOf(original)));
+  return isExpanded ? Math.min(diskBytesFor(requestOf(original), modeOf(original)), DISK_BYTES_MAX) : 0;
+}
+
+function planDisk({ id, claims, bytes }: Disk, requested: number): DiskPlan {
+  const reports = claims.map(({ side }) => findReport(side, id));
+  if (reports.every((report) => (report?.bytes ?? bytes) >= requested)) {
+    return { isReady: true };
+  }
+  // KubeVirt would resize the disk of a QEMU with an older shim as soon as its claim is expanded.
+  const unable = claims.find(({ side }, index) => side.isUnresponsive || reports[index]?.bytes === undefined);
+  if (unable !== undefined) {
+    return { waitsFor: explainUnable(unable.side) };
+  }
+  const neededFor = (claim: DiskClaim): number => claimBytesFor(requested, modeOf(claim));
+  const short = claims.find((claim) => capacityOf(claim) < neededFor(claim));
+  if (short === undefined) {
+    return { isReady: true, waitsFor: reports.at(-1)?.growth ?? "waiting for both replicas, which have to be in sync" };
+  }
+  const storage = encodeMebibytes(neededFor(short));
+  const waitsFor = `waiting for the storage to expand claim ${short.claim.name} to ${storage}`;
+  const patch = { spec: { resources: { requests: { storage } } } };
+  return requestOf(short) >= neededFor(short) || capacityOf(short) === 0
+    ? { waitsFor }
+    : { waitsFor, action: { tag: "patchObject", kind: "PersistentVolumeClaim", name: short.claim, patch } };
+}
+
+const explainUnable = ({ node, report, isUnresponsive }: PairSide): string =>
+  !isUnresponsive && ["protected", "holding"].includes(report?.state ?? "")
+    ? `the replica on ${node} was started by an earlier release; switch over twice, or restart the VM`
+    : `waiting for the replica on ${node} to run`;

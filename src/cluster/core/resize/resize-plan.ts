@@ -1,0 +1,134 @@
+/** Resize planning: carries out `spec.hardware` by online growth (claim-growth.ts) and a restart (restart-state.ts). */
+import type { HardwareStatus } from "../../../api/hardware-spec.ts";
+import { readText } from "../../../lib/json-merge.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { listWritableVolumes } from "../guest/guest-source.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { Action, PlannedEvent } from "../guest/plan-types.ts";
+import { buildResizedSpec, planVmRewrite } from "../guest/resized-spec.ts";
+import { parseResizeNote, type ResizeNote } from "../objects/resize-notes.ts";
+import { readHardware, readItemName } from "../objects/vm-hardware.ts";
+import type { GuestContext, PairResize } from "../pair/pair-spec.ts";
+import { isPoweredOff, isStopRequested } from "../power/power-view.ts";
+import { type GrowthPlan, planGrowth, readDiskBytes } from "./claim-growth.ts";
+import { findPendingChange } from "./pending-change.ts";
+import { findRestartDelayMs, type RestartInput, stepRestart } from "./restart-state.ts";
+
+export type ResizePlan = PairResize & {
+  readonly actions: readonly Action[];
+  readonly status: HardwareStatus;
+};
+
+type Progress = Pick<HardwareStatus, "phase" | "message">;
+
+const readInput = (context: GuestContext, view: PairView): RestartInput => ({
+  observed: context.observed,
+  view,
+  note: view.notes.resize ?? {},
+  pending: findPendingChange(context, view),
+});
+
+/** The purpose for which the VM has to be stopped, if any. */
+export function findResizeHold(context: GuestContext, view: PairView): string | undefined {
+  const { step } = stepRestart(readInput(context, view));
+  if (step === "Stopping" || step === "Applying") {
+    return "to change its hardware";
+  }
+  return step === "Aborting" || step === "Reverting" ? "to restore its previous hardware" : undefined;
+}
+
+export function planResize(context: GuestContext, view: PairView): ResizePlan {
+  const input = readInput(context, view);
+  const growth = planGrowth(context, view);
+  const note = { ...stepRestart(input), expanded: growth.expanded };
+  const { phase, message } = reportRestart(view, note) ?? reportRequest({ ...input, note }, growth);
+  return {
+    note: parseResizeNote(note),
+    diskSizes: growth.diskSizes.length === 0 ? undefined : [...growth.diskSizes],
+    actions: listActions(input, growth),
+    status: { phase, ...omitUndefined({ message: message?.slice(0, 2_048) }), ...describeHardware(context, view) },
+  };
+}
+
+const patchesVm = (action: Action): boolean => action.tag === "patchObject" && action.kind === "VirtualMachine";
+
+/**
+ * A refusal ends a pass, so a resize waits for one without other actions. The exception is a patch of the VirtualMachine,
+ * which may itself be refused because of the hardware that is being rolled back.
+ */
+export function addResizeActions(other: readonly Action[], { actions }: ResizePlan): readonly Action[] {
+  const remaining = actions.some(patchesVm) ? other.filter((action) => !patchesVm(action)) : other;
+  return remaining.length === 0 ? actions : remaining;
+}
+
+function listActions({ observed, view, note, pending }: RestartInput, growth: GrowthPlan): readonly Action[] {
+  if (note.step === "Applying" || note.step === "Reverting") {
+    return planVmRewrite(observed, note.applied);
+  }
+  return note.step === undefined || isPoweredOff(view) ? [...growth.actions, ...pending.actions] : [];
+}
+
+function reportRestart(view: PairView, { step, since, failed }: ResizeNote): Progress | undefined {
+  if (failed !== undefined) {
+    const phase = step === undefined ? "RolledBack" : "RollingBack";
+    return {
+      phase,
+      message: `the VM did not start with the new hardware, and keeps the previous one: ${failed.message}`,
+    };
+  }
+  const staysStopped = step === "Starting" && since === undefined && isStopRequested(view);
+  if (step === undefined || staysStopped) {
+    return undefined;
+  }
+  const message = step === "Stopping" ? "the VM is shutting down" : "the VM is starting with its new hardware";
+  return { phase: "Restarting", message };
+}
+
+function reportRequest(input: RestartInput, growth: GrowthPlan): Progress {
+  const { observed, pending } = input;
+  const problem = pending.problem ?? (listActions(input, growth).length > 0 ? observed.refusal : undefined);
+  if (problem !== undefined) {
+    return { phase: "Refused", message: problem };
+  }
+  const restart = pending.changes.length === 0 ? [] : [`${pending.changes.join(", ")}; ${formatRestartTime(input)}`];
+  const message = [...growth.messages, ...restart].join("; ");
+  return message === ""
+    ? { phase: "Applied" }
+    : { phase: growth.messages.length > 0 ? "Growing" : "RestartRequired", message };
+}
+
+function formatRestartTime({ observed, note }: RestartInput): string {
+  const delayMs = findRestartDelayMs(observed, note);
+  if (delayMs === undefined) {
+    return "this takes effect when the VM is next stopped or restarted (kubectl twinrun restart)";
+  }
+  return delayMs > 0
+    ? `the VM restarts at ${observed.protectedVm.spec.hardware?.restartAt ?? ""}`
+    : "the VM restarts as soon as both replicas are ready";
+}
+
+function describeHardware(context: GuestContext, view: PairView): Omit<HardwareStatus, keyof Progress> {
+  const { observed, source } = context;
+  const { cpus, memory, disks, nics } = readHardware({ template: { spec: source.spec } });
+  const growable = listWritableVolumes(source).map(readItemName);
+  const instancetype =
+    source.expansion && readText(buildResizedSpec(observed, view.notes.resize?.applied), "instancetype", "name");
+  const bytesOf = (name: string): number | undefined =>
+    growable.includes(name) ? readDiskBytes(context, view, name) : undefined;
+  return {
+    cpus,
+    ...omitUndefined({ memory: memory === "" ? undefined : memory, instancetype }),
+    disks: disks.map(({ name }) => ({ name, ...omitUndefined({ bytes: bytesOf(name) }) })),
+    interfaces: [...nics],
+  };
+}
+
+export function listResizeEvents(before: Progress | undefined, now: Progress | undefined): readonly PlannedEvent[] {
+  if (now === undefined || now.phase === (before?.phase ?? "Applied") || now.phase === "RolledBack") {
+    return [];
+  }
+  const { phase, message = "the VM has the requested hardware" } = now;
+  return ["Refused", "RollingBack"].includes(phase)
+    ? [{ type: "Warning", reason: "ResizeFailed", message }]
+    : [{ type: "Normal", reason: phase === "Applied" ? "Resized" : "Resizing", message }];
+}

@@ -1,0 +1,154 @@
+/**
+ * State machine of a hardware change that needs a restart. Its state is in the GuestPair's notes, and each step is recorded before
+ * it has any effect.
+ *
+ *   (none) --restartAt, or any stop--> Stopping --powered off--> Applying --> Starting --the guest runs--> (none)
+ *                                                                    |            |
+ *                                                                    +--failure---+--> Aborting --powered off--> Reverting --> (none)
+ *
+ * The VM is held stopped in every step but Starting. A guest that has run with the new hardware is never rolled back.
+ */
+import { isRestoring } from "../../../api/snapshot-request.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import { isSameJson } from "../../../lib/json-merge.ts";
+import { findExpansionProblem } from "../guest/guest-presets.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { planVmRewrite } from "../guest/resized-spec.ts";
+import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
+import type { ResizeNote } from "../objects/resize-notes.ts";
+import { findRunningSide, isPoweredOff, isSideDown, isStopRequested } from "../power/power-view.ts";
+import { findStartFailure } from "../sides/start-failure.ts";
+import type { PendingChange } from "./pending-change.ts";
+
+/** A restart that was planned for the night must not happen at noon. */
+const RESTART_WINDOW_MS = 3_600_000;
+/** An error may be transient, such as a quota that still counts the previous pods. */
+const ERROR_TIMEOUT_MS = 60_000;
+const START_TIMEOUT_MS = 300_000;
+
+export type RestartInput = {
+  readonly observed: Observed;
+  readonly view: PairView;
+  readonly note: ResizeNote;
+  readonly pending: PendingChange;
+};
+
+export function stepRestart(input: RestartInput): ResizeNote {
+  const { observed, view, note } = input;
+  const isRewritten = (): boolean => planVmRewrite(observed, note.applied).length === 0;
+  switch (note.step) {
+    case undefined:
+      return stepIdle(input);
+    case "Stopping":
+      return stepStopping(input);
+    case "Applying": {
+      const error = findExpansionProblem(observed);
+      return isRewritten() && error === undefined ? enter(input, "Starting") : checkTimeout(input, error);
+    }
+    case "Starting":
+      return stepStarting(input);
+    case "Aborting":
+      return isPoweredOff(view) ? { ...enter(input, "Reverting"), applied: note.previous } : note;
+    case "Reverting":
+      return isRewritten() ? finish(note) : note;
+  }
+}
+
+const enter = ({ note, observed }: RestartInput, step: ResizeNote["step"]): ResizeNote => ({
+  ...note,
+  step,
+  since: new Date(observed.nowMs).toISOString(),
+});
+
+const finish = (note: ResizeNote): ResizeNote => ({ ...note, step: undefined, since: undefined, previous: undefined });
+
+/** The time until `restartAt`, negative within its window; undefined if it allows no restart. */
+export function findRestartDelayMs({ protectedVm, nowMs }: Observed, note: ResizeNote): number | undefined {
+  const { restartAt } = protectedVm.spec.hardware ?? {};
+  const delayMs = Date.parse(restartAt ?? "") - nowMs;
+  return restartAt !== note.restartedAt && delayMs > -RESTART_WINDOW_MS ? delayMs : undefined;
+}
+
+/** A replica on an unavailable node could come back with the old hardware. */
+const canApply = ({ observed, view, pending }: RestartInput): boolean =>
+  pending.changes.length > 0 &&
+  pending.problem === undefined &&
+  pending.actions.length === 0 &&
+  !view.sides.some(isSideDown) &&
+  !isTerminating(observed.protectedVm) &&
+  !isRestoring(observed.previous);
+
+function stepIdle(input: RestartInput): ResizeNote {
+  const { observed, view, note, pending } = input;
+  const { hardware = {} } = observed.protectedVm.spec;
+  if (isSameJson(note.failed?.request, hardware)) {
+    return note;
+  }
+  const isDue = (findRestartDelayMs(observed, note) ?? Infinity) <= 0;
+  const used = { failed: undefined, restartedAt: isDue ? hardware.restartAt : note.restartedAt };
+  if (canApply(input) && mayStop(view, isDue)) {
+    return { ...enter(input, "Stopping"), ...used };
+  }
+  return pending.changes.length === 0 ? { ...note, ...used } : { ...note, failed: undefined };
+}
+
+/** A VM that has never started may be too large for that. */
+const mayStop = (view: PairView, isDue: boolean): boolean =>
+  isStopRequested(view) || (isDue && (view.isRedundant || view.isNew));
+
+function stepStopping(input: RestartInput): ResizeNote {
+  const { observed, view, note, pending } = input;
+  if (!isPoweredOff(view)) {
+    // An override of a lost owner needs the other side's engine.
+    return view.sides.some(({ isUnresponsive }) => isUnresponsive) ? finish(note) : note;
+  }
+  if (canApply(input)) {
+    const previous = note.previous ?? note.applied ?? {};
+    return { ...enter(input, "Applying"), applied: observed.protectedVm.spec.hardware, previous };
+  }
+  // The restart is not wasted because an agent is being replaced.
+  const isBrief = pending.changes.length > 0 && view.sides.some(isSideDown) && elapsedMs(input) < ERROR_TIMEOUT_MS;
+  return isBrief ? note : finish(note);
+}
+
+function stepStarting(input: RestartInput): ResizeNote {
+  const { observed, view, note } = input;
+  if (findRunningSide(view) !== undefined) {
+    return finish(note);
+  }
+  if (isPoweredOff(view) && canApply(input)) {
+    return stepStopping(input);
+  }
+  if (isStopRequested(view) || view.sides.some(isSideDown)) {
+    return { ...note, since: undefined };
+  }
+  const errors = view.sides.flatMap((side) => findInstanceError(observed, side) ?? []);
+  return note.since === undefined ? enter(input, "Starting") : checkTimeout(input, errors[0]);
+}
+
+/** Nothing starts without an operator, so that time does not count. */
+const elapsedMs = ({ observed: { nowMs, leadingSinceMs = 0 }, note }: RestartInput): number =>
+  elapsedSince(Math.max(Date.parse(note.since ?? ""), leadingSinceMs), nowMs);
+
+function checkTimeout(input: RestartInput, found: string | undefined): ResizeNote {
+  const { observed, note } = input;
+  const { order, waitSeconds } = observed.protectedVm.spec.start;
+  const error = found ?? observed.refusal;
+  const timeoutMs = error === undefined ? START_TIMEOUT_MS + (order > 0 ? waitSeconds * 1_000 : 0) : ERROR_TIMEOUT_MS;
+  const message = (error ?? `it did not run within ${timeoutMs / 1_000} s`).slice(0, 1_024);
+  return elapsedMs(input) < timeoutMs
+    ? note
+    : { ...enter(input, "Aborting"), failed: { request: note.applied ?? {}, message } };
+}
+
+function findInstanceError({ launchers }: Observed, { vmi, node }: PairSide): string | undefined {
+  if (vmi === undefined) {
+    return undefined;
+  }
+  const failed = [findCondition(vmi, "Synchronized"), findCondition(vmi, "PodScheduled")].find(
+    (each) => each?.status === "False",
+  );
+  const message = (failed ?? findStartFailure(launchers, vmi))?.message;
+  return message === undefined ? undefined : `the replica on ${node}: ${message}`;
+}

@@ -1,0 +1,103 @@
+/** `kubectl twinrun resize` on a cluster: a template VM on block volumes, and an adopted VM on images. */
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { queryGuest } from "../../lab/guest-commands.ts";
+import { guestPorts } from "../../lab/guests.ts";
+import { buildMachine, buildProtection } from "../guest-manifests.ts";
+import { kubectl, twinrun } from "../kubectl.ts";
+import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
+import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
+
+const placement = { nodes: ["node-a", "node-b"] };
+const common = { kind: "busybox", placement, detectionTimeoutMs: 5_000 } as const;
+const adopted = { ...common, name: "adopted", address: "10.77.0.81" };
+const block = { ...common, name: "block", address: "10.77.0.82", volumeMode: "Block" } as const;
+const MIB = 2 ** 20;
+
+type Guest = { readonly name: string; readonly address: string };
+
+describeOnCluster(import.meta.filename)("resize", () => {
+  let platform: Platform;
+
+  beforeAll(async () => {
+    platform = await sharePlatform({ store: "etcd", log });
+  }, setUpMsMax);
+
+  afterAll(async () => {
+    await platform.stop();
+  }, faultMsMax);
+
+  async function run(line: string): Promise<void> {
+    log(await twinrun(platform, ...line.split(" "), "--yes", "--timeout", "4m", "--namespace", tenantNamespace));
+  }
+
+  /** Has the guest read 16 sectors of its first disk, and pipes them into `filter`. */
+  async function readSectors({ address }: Guest, first: number, filter: string): Promise<string> {
+    const script = `exec 3<>/dev/tcp/${address}/${guestPorts.sectors}; echo vda ${first} 16 >&3; ${filter} <&3`;
+    return (await platform.lab.execute("c", ["timeout", "60", "bash", "-c", script])).trim();
+  }
+
+  async function growAndFailOver(guest: Guest, witness: ClusterWitness, mib: number): Promise<void> {
+    const readEnd = (): Promise<string> => readSectors(guest, (mib * MIB) / 512 - 1, "wc -c");
+    await run(`resize ${guest.name} --disk disk=${mib}Mi`);
+    expect(await readEnd()).toBe("512");
+    await witness.injectAndRecover({
+      what: "failover",
+      inject: () => run(`failover ${guest.name}`),
+      ends: "elsewhere",
+    });
+    expect(await readEnd()).toBe("512");
+    await witness.expectNothingLost();
+  }
+
+  async function readDevices(guest: Guest): Promise<string> {
+    await platform.waitUntilReady(guest.name, faultMsMax / 4);
+    return queryGuest(platform.lab, guest, "devices", faultMsMax / 4);
+  }
+
+  test(
+    "an image grows under a counting client, and the failover after it loses nothing",
+    async () => {
+      await platform.apply(buildMachine(adopted));
+      await platform.apply(buildProtection(adopted));
+      await platform.waitUntilReady(adopted.name, faultMsMax / 2);
+      await growAndFailOver(adopted, await ClusterWitness.watch(platform, adopted), 2_048);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "one restart adds a CPU, memory, a disk and an interface, and the VM keeps its data",
+    async () => {
+      const before = await readSectors(adopted, 0, "sha1sum");
+      await run("resize adopted --cpus 2 --memory 160Mi --add-disk data=64Mi --nic second=lan --restart now");
+      expect(await readDevices(adopted)).toBe("vda vdb eth0 eth1 2");
+      expect(await readSectors(adopted, 0, "sha1sum")).toBe(before);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "a VM that fits on no node comes back with its previous hardware",
+    async () => {
+      await expect(run("resize adopted --cpus 200 --remove-disk data --restart now")).rejects.toThrow(
+        /Insufficient cpu/,
+      );
+      expect(await readDevices(adopted)).toBe("vda vdb eth0 eth1 2");
+      await run("resize adopted --cancel");
+      const jsonPath = "jsonpath={.spec.template.spec.domain.cpu.cores}";
+      expect(await kubectl(platform, "get", "virtualmachine", "adopted", "-n", tenantNamespace, "-o", jsonPath)).toBe(
+        "2",
+      );
+      await run("stop adopted");
+    },
+    faultMsMax,
+  );
+
+  test(
+    "block volumes grow too",
+    async () => {
+      await growAndFailOver(block, await ClusterWitness.start(platform, block), 256);
+    },
+    faultMsMax,
+  );
+});

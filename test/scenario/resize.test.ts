@@ -1,0 +1,210 @@
+/** Resizes of template and adopted VMs, with a fault in every second of them. */
+import { describe, expect, test } from "@jest/globals";
+import type { HardwareSpec, HardwareStatus } from "../../src/api/hardware-spec.ts";
+import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
+import { readHardware, type VmHardware } from "../../src/cluster/core/objects/vm-hardware.ts";
+import { readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
+import { PresetScenario, protectVm } from "./preset-scenario.ts";
+
+const GIB = 2 ** 30;
+const SOURCES = { template: "apply web select=zone=red", adopted: `vm web stopped lan; ${protectVm}` };
+const growth = { disks: [{ name: "system", size: "18Gi" }] };
+const change = {
+  cpus: 4,
+  memory: "2048Mi",
+  disks: [...growth.disks, { name: "data", size: "9Gi" }],
+  interfaces: [{ name: "backup", network: "backup" }],
+};
+const original = { cpus: 1, memory: "1Gi", disks: [{ name: "system" }], nics: [{ name: "lan" }] };
+const changed = {
+  cpus: 4,
+  memory: "2Gi",
+  disks: [{ name: "system" }, { name: "data" }],
+  nics: [{ name: "lan" }, { name: "backup" }],
+};
+
+const readStatus = ({ cluster }: PresetScenario): Partial<HardwareStatus> =>
+  readObject(cluster.listKind("ProtectedVM")[0], "status", "hardware");
+const listUids = ({ cluster }: PresetScenario, kind: string): unknown[] =>
+  cluster.listKind(kind).map(({ metadata }) => metadata.uid);
+const listReplicas = ({ cluster }: PresetScenario): readonly VmHardware[] =>
+  cluster.listKind("VirtualMachineInstance").map(({ spec }) => readHardware({ template: { spec } }));
+const listRequests = ({ cluster }: PresetScenario): readonly unknown[] =>
+  cluster.listKind("PersistentVolumeClaim").map(({ spec }) => readText(spec, "resources", "requests", "storage"));
+const countStops = ({ cluster }: PresetScenario): unknown =>
+  readObject(cluster.listKind("GuestPair")[0], "spec", "power")["cycle"] ?? 0;
+
+/** Runs until the VM is in this phase, and protected unless it is rolling back. Returns the seconds that took. */
+async function reach(scenario: PresetScenario, phase: HardwareStatus["phase"]): Promise<number> {
+  for (let seconds = 1; seconds < 150; seconds += 1) {
+    await scenario.play("wait 1");
+    const isReady = phase === "RollingBack" || scenario.readCondition("Ready")?.["status"] === "True";
+    if (readStatus(scenario).phase === phase && isReady) {
+      return seconds;
+    }
+  }
+  throw new Error(`not ${phase}: ${JSON.stringify(readStatus(scenario))}\n${scenario.lines.slice(-30).join("\n")}`);
+}
+
+async function start(source: string): Promise<PresetScenario> {
+  const scenario = new PresetScenario();
+  await scenario.play(`node node-a zone=red; node node-b zone=red; ${source}`);
+  await reach(scenario, "Applied");
+  return scenario;
+}
+
+function resizeNow(scenario: PresetScenario, hardware: HardwareSpec): void {
+  scenario.edit("ProtectedVM", { hardware: { ...hardware, restartAt: scenario.cluster.iso() } });
+}
+
+describe.each(Object.entries(SOURCES))("%s", (_, source) => {
+  test.each([
+    "crash-always",
+    "agent node-a off; wait 3; agent node-a on",
+    "agent node-b off; wait 3; agent node-b on",
+    "power node-a off; wait 8; power node-a on",
+  ])(
+    "[resize-faults] one restart and no lost volume, with this at each step: %s",
+    async (fault) => {
+      const baseline = await start(source);
+      resizeNow(baseline, change);
+      const steps = fault === "crash-always" ? 1 : await reach(baseline, "Applied");
+      for (let step = 0; step < steps; step += 1) {
+        const scenario = await start(source);
+        const listKept = (): unknown[] =>
+          ["PersistentVolumeClaim", "GuestPair"].flatMap((kind) => listUids(scenario, kind));
+        const before = listKept();
+        resizeNow(scenario, change);
+        await scenario.play(`wait ${step}; ${fault}; wait 2`);
+        await reach(scenario, "Applied");
+        expect({ step, stops: countStops(scenario), replicas: listReplicas(scenario) }).toMatchObject({
+          step,
+          stops: 1,
+          replicas: [changed, changed],
+        });
+        expect(readStatus(scenario).disks?.[0]?.bytes).toBe(18 * GIB);
+        expect(listKept()).toEqual(expect.arrayContaining(before));
+      }
+    },
+    120_000,
+  );
+
+  test("a change waits for the user's restart: a failover and a missed time apply nothing", async () => {
+    const scenario = await start(source);
+    scenario.edit("ProtectedVM", { hardware: { ...change, restartAt: "2026-11-27T10:00:00Z" } });
+    await scenario.play("wait 8; kill node-a; wait 3");
+    await reach(scenario, "RestartRequired");
+    expect(listReplicas(scenario)).toMatchObject([original, original]);
+    await scenario.play("annotate web twinrun.dev/restart true");
+    await reach(scenario, "Applied");
+    expect(listReplicas(scenario)).toMatchObject([changed, changed]);
+    expect(countStops(scenario)).toBe(1);
+  });
+
+  test("a stopped VM takes a change and stays stopped; a detached disk keeps its claims", async () => {
+    const scenario = await start(source);
+    resizeNow(scenario, change);
+    await reach(scenario, "Applied");
+    scenario.edit("ProtectedVM", { runState: "Stopped" });
+    await scenario.play("wait 10");
+    scenario.edit("ProtectedVM", { hardware: null });
+    await scenario.play("wait 10; skip 600; wait 2");
+    expect([readStatus(scenario), listReplicas(scenario)]).toMatchObject([{ phase: "Applied", cpus: 1 }, []]);
+    scenario.edit("ProtectedVM", { runState: "Running" });
+    await reach(scenario, "Applied");
+    await scenario.play("wait 3");
+    expect(listReplicas(scenario)).toMatchObject([original, original]);
+    expect(listRequests(scenario)).toHaveLength(4);
+  });
+
+  test("if only the standby exceeds the quota, the VM is rolled back, once", async () => {
+    const scenario = await start(`${source}; crash-always`);
+    scenario.cluster.overQuota = `shop/${scenario.cluster.listPairs()[0]?.spec.sides[1]?.vmi.name ?? ""}`;
+    resizeNow(scenario, change);
+    await reach(scenario, "RollingBack");
+    scenario.cluster.overQuota = undefined;
+    await reach(scenario, "RolledBack");
+    await scenario.play("wait 10");
+    expect(listReplicas(scenario)).toMatchObject([original, original]);
+    expect([countStops(scenario), readStatus(scenario).message]).toEqual([
+      2,
+      expect.stringContaining("exceeded quota"),
+    ]);
+    resizeNow(scenario, change);
+    await reach(scenario, "Applied");
+    expect(listReplicas(scenario)).toMatchObject([changed, changed]);
+  });
+});
+
+test.each<[HardwareSpec, string, string]>([
+  [{ memory: "1Ti" }, "node-a", ""],
+  [{ instancetype: "u1.large" }, "instancetype", ""],
+  [{ disks: [{ name: "data" }] }, "data", ""],
+  [{ disks: [{ name: "disk", size: "1Gi" }] }, "web-disk", ""],
+  [{ disks: [{ name: "system", state: "Absent" }] }, "disks", ""],
+  [{ interfaces: [{ name: "wan", network: "wan" }] }, "shop/wan", ""],
+  [{ disks: [{ name: "data", size: "1Gi" }] }, "quota", "refuse PersistentVolumeClaim quota"],
+  [growth, "unexpandable", "refuse patch-PersistentVolumeClaim unexpandable"],
+])("%j is refused without a restart, and failovers still work", async (hardware, named, setUp) => {
+  const scenario = await start(SOURCES.adopted);
+  scenario.cluster.findAttachment = (key) =>
+    key === "shop/lan" ? { spec: { config: '{"type":"bridge"}' } } : undefined;
+  resizeNow(scenario, hardware);
+  await scenario.play(`${setUp}; wait 3; kill node-a; wait 3`);
+  await reach(scenario, "Refused");
+  expect([countStops(scenario), readStatus(scenario).message]).toEqual([0, expect.stringContaining(named)]);
+});
+
+test("expanding the VM's own claim grows the disk, and the other claim", async () => {
+  const scenario = await start(SOURCES.adopted);
+  const spec = { resources: { requests: { storage: "20Gi" } } };
+  scenario.cluster.patch("PersistentVolumeClaim", { namespace: "shop", name: "web-disk" }, { spec });
+  await scenario.play("crash-always; wait 10");
+  expect(listRequests(scenario)).toEqual(["20Gi", "20480Mi"]);
+  expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 18 * GIB }] });
+});
+
+test("no claim is expanded under a QEMU of an earlier release", async () => {
+  const scenario = await start(SOURCES.template);
+  scenario.cluster.storage.reportsSizes = false;
+  resizeNow(scenario, growth);
+  await scenario.play("wait 10");
+  expect([readStatus(scenario).phase, ...listRequests(scenario)]).toEqual(["Growing", "10Gi", "10Gi"]);
+});
+
+test("a VM that was protected live keeps its identity, and its new hardware when protection ends", async () => {
+  const scenario = await start(`vm web lan; wait 3; ${protectVm}`);
+  const listIdentities = (): readonly unknown[] =>
+    scenario.cluster
+      .listKind("VirtualMachineInstance")
+      .map(({ spec }) => [
+        readObjects(spec, "domain", "devices", "interfaces")[0],
+        readObject(spec, "domain", "firmware"),
+      ]);
+  const before = listIdentities();
+  resizeNow(scenario, change);
+  await reach(scenario, "Applied");
+  expect(listIdentities()).toEqual(before);
+  expect(JSON.stringify(scenario.cluster.listKind("VirtualMachineInstance"))).not.toContain(
+    vmiAnnotations.runningMachine,
+  );
+  await scenario.play("delete web; wait 30");
+  expect(readHardware(scenario.readVmSpec())).toMatchObject(changed);
+  expect(scenario.readVmSpec()["runStrategy"]).toBe("Always");
+  expect(JSON.stringify(scenario.cluster.listKind("VirtualMachine"))).not.toMatch(/twinrun|startStrategy/);
+  expect(scenario.names()).toContain("PersistentVolumeClaim shop/web-data");
+});
+
+test.each(["template", "adopted", "adopted on KubeVirt 1.5"])("another instance type: %s", async (source) => {
+  const scenario = await PresetScenario[source === "template" ? "withTemplate" : "withVm"]("u1.medium", "windows.2k19");
+  scenario.cluster.presets.isOld = source.endsWith("1.5");
+  await scenario.play(source === "template" ? "" : protectVm);
+  await reach(scenario, "Applied");
+  resizeNow(scenario, { instancetype: "u1.lage" });
+  await reach(scenario, "Refused");
+  resizeNow(scenario, { instancetype: "u1.large" });
+  await reach(scenario, "Applied");
+  const large = { cpus: 2, memory: "8Gi" };
+  expect(listReplicas(scenario)).toMatchObject([large, large]);
+  expect([countStops(scenario), readStatus(scenario).instancetype]).toEqual([1, "u1.large"]);
+});

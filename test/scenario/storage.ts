@@ -1,0 +1,37 @@
+/** Volume expansion in a simulated cluster, and the disk sizes that its engines report. Every disk starts with 9 GiB. */
+import type { GuestPair } from "../../src/api/guest-pair.ts";
+import { type Json, readText } from "../../src/lib/json-merge.ts";
+import { parseQuantity } from "../../src/lib/quantity.ts";
+
+type Store = { listKind(kind: string): readonly { spec?: Json | undefined; status?: Json }[] };
+
+export class SimulatedStorage {
+  /** False for QEMUs that an earlier release has started. */
+  reportsSizes = true;
+  readonly #store: Store;
+  readonly #bytes = new Map<string, number>();
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  run(): void {
+    for (const claim of this.#store.listKind("PersistentVolumeClaim")) {
+      const storage = readText(claim.spec, "resources", "requests", "storage") ?? "";
+      if (
+        (parseQuantity(storage) ?? 0) > (parseQuantity(readText(claim.status, "capacity", "storage") ?? "") ?? Infinity)
+      ) {
+        claim.status = { ...claim.status, capacity: { storage } };
+      }
+    }
+  }
+
+  /** A disk grows only while both sides are in sync. */
+  report({ spec }: GuestPair, disk: string, record: { readonly isInSync: boolean } | undefined): Json {
+    const key = `${spec.guest}/${disk}`;
+    const requested = record?.isInSync === true ? spec.diskSizes?.find(({ id }) => id === disk)?.bytes : undefined;
+    const bytes = Math.max(this.#bytes.get(key) ?? 9 * 2 ** 30, requested ?? 0);
+    this.#bytes.set(key, bytes);
+    return this.reportsSizes ? { bytes } : {};
+  }
+}
