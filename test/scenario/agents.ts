@@ -212,7 +212,7 @@ export class SimulatedAgents {
     const before = side.power?.cycle ?? 0;
     side.power = this.migrators.outdated.has(node) ? undefined : assign(pair, node).assignment.power;
     const isRequested = pair.metadata.annotations?.[requestAnnotations.start] === "true";
-    if ((isRequested || (side.power?.cycle ?? 0) !== before) && side.role === "ended") {
+    if ((isRequested || (side.power?.cycle ?? 0) !== before) && (side.ended || side.role === "ended")) {
       Object.assign(side, { ended: false, hasGuest: false, role: "starting", state: "starting" });
       Object.assign(this.#records.get(pair.spec.guest) ?? {}, { isInSync: false, syncSeconds: 0 });
       this.#kill(pair, node);

@@ -120,7 +120,7 @@ function stepStarting(input: RestartInput): ResizeNote {
   if (isPoweredOff(view) && canApply(input)) {
     return stepStopping(input);
   }
-  if (isStopRequested(view) || view.sides.some(isSideDown)) {
+  if (isStopRequested(view) || view.sides.some(isSideDown) || isRestoring(observed.previous)) {
     return { ...note, since: undefined };
   }
   const errors = view.sides.flatMap((side) => findInstanceError(observed, side) ?? []);
