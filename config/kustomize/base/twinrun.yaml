@@ -7835,17 +7835,17 @@ spec:
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
         volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:
-        end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
+        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.cardsAfter == variables.cardsBefore
       message: >-
         network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas must match:
-        end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
+        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.sizeAfter == variables.sizeBefore
       message: >-
         CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
-        end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
+        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-marks.yaml
@@ -8144,13 +8144,13 @@ spec:
         && variables.after.?dataVolumeTemplates.orValue([]) == variables.before.?dataVolumeTemplates.orValue([])
       message: >-
         spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
-        export them (kubectl twinrun export), delete the ProtectedVM, which deletes the volumes created for it, and
-        apply the new manifest
+        to grow, add or detach a disk, use spec.hardware or kubectl twinrun resize
       reason: Forbidden
     - expression: variables.isDown || variables.after == variables.before
       message: >-
         spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match: shut it
         down from inside, change the template, then start it again (kubectl annotate pvm NAME twinrun.dev/start=true)
+        (for CPUs, memory, disks and interfaces, use spec.hardware or kubectl twinrun resize instead)
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/machine-deletion.yaml
