@@ -16,7 +16,10 @@ export const restartsAutomatically = (spec: Json | undefined): boolean =>
  */
 export function decideIdleStrategy({ spec, metadata }: VirtualMachine, { sides, isInSync, pair }: PairView): string {
   const original = readText(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]), "runStrategy");
+  if (!restartsAutomatically(spec) || original !== readRunStrategy(spec)) {
+    return "Manual";
+  }
   const areRunning = sides.every(({ vmi }) => vmi?.status?.phase === "Running" && !isTerminating(vmi));
   const isStable = isInSync && areRunning && (pair.spec.power?.state ?? "Running") === "Running";
-  return isStable && restartsAutomatically(spec) && original === readRunStrategy(spec) ? original : "Manual";
+  return isStable ? original : "Manual";
 }

@@ -43,7 +43,7 @@ describe("an invalid command line gets an error that names the argument and the 
     { line: "statsu", message: ["statsu", "status"] },
     { line: "frobnicate", message: "status, describe, protect" },
     { line: "status --wacth", message: ["--wacth", "--watch"] },
-    { line: "status --yes", message: ["status", "--yes", "unprotect, failover"] },
+    { line: "status --yes", message: ["status", "--yes", "unprotect", "failover"] },
     { line: "describe", message: ["NAME", "kubectl twinrun describe web -n shop"] },
     { line: "describe a b", message: "NAME" },
     { line: "version a", message: [] },

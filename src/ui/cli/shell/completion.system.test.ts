@@ -12,7 +12,7 @@ const suggest = (line: string): readonly string[] => {
 describe("completion candidates", () => {
   test.each([
     { line: "sw", next: ["switchover"] },
-    { line: "-n shop st", next: ["status"] },
+    { line: "-n shop st", next: ["status", "start", "stop"] },
     { line: "status -o ", next: ["table", "wide", "json", "yaml", "name"] },
     { line: "status --output=j", next: ["json"] },
     { line: "status --output = j", next: ["json"] },
@@ -28,7 +28,7 @@ describe("completion candidates", () => {
     { line: "scr", next: [] },
     { line: "screen web --vie", next: ["--viewer"] },
     { line: "logs -f ", next: ["files"] },
-    { line: "recovery ", next: ["points", "report", "test", "start", "move", "failback", "credentials"] },
+    { line: "recovery ", next: ["points", "report", "list", "test", "start", "move", "failback", "credentials"] },
     { line: "switchover web --timeout ", next: [] },
   ])("$line", ({ line, next }) => {
     expect(suggest(line)).toEqual(next);
