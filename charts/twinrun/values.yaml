@@ -327,7 +327,7 @@ vault:
   timeZone: ""
   # Schedule and timeout of boot tests of each VM's latest point; `everyDays: 0` disables them. The pod needs memory for the
   # largest VM, and `devices.kubevirt.io/kvm: 1` in its limits. A test with a ProtectedVM's recoverFrom needs neither.
-  tests: { everyDays: 0, at: "03:00", patienceSeconds: 300 }
+  tests: { everyDays: 0, at: "03:00", patienceSeconds: 900 }
   # Schedule for reading all points to detect corruption; `everyDays: 0` disables it.
   verify: { everyDays: 7, at: "01:00" }
   # Secret whose `key` entry encrypts the recovery points. They cannot be read without it.

@@ -13,7 +13,7 @@ test("the sample file is valid, and durations are parsed into milliseconds", () 
     lockedFor: 129_600_000,
     retention: { recent: 1_800_000, recentMax: 30, hourly: 86_400_000 },
     sites: { hamburg: { guestsMax: 100, guests: { "shop/web": { proof: { port: 5432 }, isWatched: true } } } },
-    tests: { everyDays: 7, at: "03:00", patienceSeconds: 300 },
+    tests: { everyDays: 7, at: "03:00", patienceSeconds: 900 },
   });
 });
 

@@ -179,7 +179,7 @@ const tests = object("an object such as { everyDays: 7 }", {
     .default(7)
     .describe("The days between tests of a VM; 0 disables them."),
   at: timeOfDay.default("03:00").describe("The start time, as HH:MM."),
-  patienceSeconds: integer("the boot timeout in seconds", 10, 7_200).default(300).describe("The boot timeout."),
+  patienceSeconds: integer("the boot timeout in seconds", 10, 7_200).default(900).describe("The boot timeout."),
   proof: bootCheck
     .optional()
     .describe("The boot check: `port`, `text` or both. Default: a guest agent response or a serial login prompt."),
@@ -304,6 +304,9 @@ export const vaultConfig = object("an object", {
   sandbox: sandbox.prefault({}).describe("Runs QEMU in a chroot as an unprivileged user, if the vault runs as root."),
   firmware: object("an object with code and variables", {
     code: path("the UEFI firmware code").describe("The firmware code, such as /usr/share/OVMF/OVMF_CODE_4M.fd."),
+    secureBootCode: path("the UEFI firmware code for Secure Boot")
+      .optional()
+      .describe("The firmware code for VMs with Secure Boot, such as /usr/share/OVMF/OVMF_CODE_4M.secboot.fd."),
     variables: path("the template of the UEFI variable store").describe("The template of the UEFI variable store."),
   })
     .optional()

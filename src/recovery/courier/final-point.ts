@@ -12,6 +12,7 @@ import { DiskAddressSpace } from "./disk-space.ts";
 import { shipLog } from "./log-shipping.ts";
 import { shipDisks, openPointStream, type PointProducer } from "./point-producer.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
+import { FirmwareShipper } from "./firmware-shipping.ts";
 
 export type FinalPointOptions = Pick<PointProducer, "vault" | "disks" | "status"> & {
   readonly point: FinalPoint;
@@ -44,6 +45,7 @@ export async function sendFinalPoint(options: FinalPointOptions): Promise<void> 
     await shipDisks(options, "everything", stream);
     assertUnmodified(point);
   }
+  await new FirmwareShipper(vault, disks.length, point.firmware).ship(point.firmware, stream);
   const committed = await vault.commitPoint({
     tag: "pointEnd",
     id,

@@ -31,6 +31,7 @@ import { queryOtherSite, explainForgotten } from "./site-query.ts";
 import { type SourceHandshake, SourceLink } from "./source-link.ts";
 import { Throttle } from "../../platform/telemetry/throttle.ts";
 import { VaultLink } from "./vault-link.ts";
+import { FirmwareShipper, withFirmwareDisk } from "./firmware-shipping.ts";
 
 export type GuestCourierOptions = {
   readonly config: CourierConfig;
@@ -193,7 +194,7 @@ export class GuestCourier {
   async #sendFinal(point: FinalPoint, vault: VaultLink, spec: RecoverySpec): Promise<void> {
     const status = this.#status;
     const disks = roundUp(point.disks);
-    const welcome = await this.#handshake(vault, spec, disks, point.term);
+    const welcome = await this.#handshake(vault, spec, withFirmwareDisk(disks, point.firmware), point.term);
     status.onVaultUpdate(welcome, readNow());
     await sendFinalPoint({ point, welcome, vault, disks, status });
     this.#options.log.info({ point: point.id }, "the vault has the last writes before the shutdown");
@@ -213,7 +214,7 @@ export class GuestCourier {
     const disks = roundUp(first.disks);
     const sendHello = (link: VaultLink, sent: readonly VaultDisk[]): ReturnType<VaultLink["handshake"]> =>
       this.#handshake(link, spec, sent, first.term);
-    const welcome = await sendHello(vault, disks);
+    const welcome = await sendHello(vault, withFirmwareDisk(disks, first.firmware));
     this.#status.onVaultUpdate(welcome, readNow());
     this.#status.newestPoint = welcome.newestPoint;
     const source = await this.#openSource(welcome.newestPoint);
@@ -248,6 +249,7 @@ export class GuestCourier {
       source,
       vault,
       disks,
+      firmware: new FirmwareShipper(vault, disks.length, first.firmware),
       isKnown,
       status: this.#status,
       spec: () => this.#config.order,

@@ -27,6 +27,7 @@ import type { VaultLink } from "./vault-link.ts";
 import { watchClockStep } from "../../platform/telemetry/clock.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
+import type { FirmwareShipper } from "./firmware-shipping.ts";
 
 export type PointProducer = {
   readonly source: SourceLink;
@@ -34,6 +35,7 @@ export type PointProducer = {
   readonly vault: VaultLink;
   /** The disks as announced to the vault. */
   readonly disks: readonly LoggedDisk[];
+  readonly firmware: FirmwareShipper;
   /** Whether the engine has tracked every block that the vault is missing. */
   readonly isKnown: boolean;
   readonly status: CourierStatus;
@@ -90,6 +92,7 @@ export async function producePoints(producer: PointProducer): Promise<never> {
       mustCompare = false;
     } else {
       await sendLog(producer, segment, stream);
+      await producer.firmware.ship(segment.firmware, stream);
       await commitPoint(producer, segment, stream);
       if (clockStepMs() !== 0) {
         // The vault computes the age of points from the clock reading in the hello.

@@ -29,6 +29,7 @@ import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import type { FailbackProgress, ClusterFailbackRequest } from "../../../replication/core/journal/recovery-spec.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 
 /** With a larger backlog, the site gets another point while the guest runs. */
 const BACKLOG_BYTES_MAX = 32 * 1024 * 1024;
@@ -315,7 +316,7 @@ function formatDiskMismatch(
 ): string | undefined {
   const before = points.find(({ id }) => heldPoints.includes(id))?.disks;
   const mismatched = points[0]?.disks.find(
-    ({ id, bytes }) => bytes > (before?.find((disk) => disk.id === id)?.bytes ?? 0),
+    ({ id, bytes }) => !isFirmwareDisk(id) && bytes > (before?.find((disk) => disk.id === id)?.bytes ?? 0),
   );
   return before === undefined || mismatched === undefined
     ? undefined

@@ -8,6 +8,7 @@ import { isExplicitSelector, type PointSelector, selectPoint } from "./point-sel
 import { streamPart } from "./point-stream.ts";
 import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
+import { isFirmwareDisk, TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 
 type Request = {
   readonly point: PointSelector;
@@ -27,6 +28,12 @@ export async function openDiskExport(guest: VaultGuest, starts: GuestStarts, req
   const selector = run === undefined ? request.point : { ...request.point, number: run.record.point };
   const point = selectPoint(guest, selector, request.onProgress);
   const disk = chooseDisk(guest, point, request.disk);
+  if (run !== undefined && disk.id === TPM_FIRMWARE_DISK) {
+    throw new VaultRefusal(
+      "NotAllowed",
+      "the TPM state is exported only from a recovery point: select one with --point",
+    );
+  }
   const { store, release } = await guest.store.acquire();
   let unlock: (() => void) | undefined;
   try {
@@ -73,7 +80,8 @@ async function chooseRun(guest: VaultGuest, starts: GuestStarts, request: Reques
 }
 
 function chooseDisk({ name }: VaultGuest, { disks }: StoredPoint, requested: string | null): StoredDisk {
-  const disk = disks.find(({ id }) => (requested === null ? disks.length === 1 : id === requested));
+  const hasOneDisk = disks.filter(({ id }) => !isFirmwareDisk(id)).length === 1;
+  const disk = disks.find(({ id }) => (requested === null ? hasOneDisk : id === requested));
   if (disk === undefined) {
     const ids = disks.map(({ id }) => id).join(", ");
     throw new VaultRefusal("NotFound", `select one of the disks of ${name} with --disk: ${ids}`);

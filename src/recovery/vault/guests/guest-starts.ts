@@ -19,6 +19,7 @@ import { VaultRefusal } from "./vault-refusal.ts";
 import { runDirectoryOf } from "./guest-runs.ts";
 import { checkPoint } from "./point-check.ts";
 import { messageOf } from "../../../lib/failure.ts";
+import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 
 export type StartRequest = {
   /** The point on which a new run begins, or the run that continues. */
@@ -207,7 +208,9 @@ export class GuestStarts {
     // The record is changed first: a QEMU that is restarted from here on has all files, whether or not the
     // running one gets to write to the new ones.
     await guest.updateRecord((old) => changeRun(old, (known) => ({ ...known, disks, cuts })));
-    const ids = guest.machineAt(record.point).disks.map(({ id }) => id);
+    const machine = guest.machineAt(record.point);
+    const flash = disks.filter(({ id }) => machine.firmware === "UEFI" && isFirmwareDisk(id));
+    const ids = [...machine.disks, ...flash].map(({ id }) => id);
     const files = ids.map((id) => disks.find((disk) => disk.id === id)?.path ?? "");
     await run.snapshotDisks(files, this.#config().encryptionKeyPath !== undefined);
     return cuts;
@@ -368,7 +371,7 @@ export class GuestStarts {
         const current = known?.directory === run.directory ? known : run; // A snapshot may have replaced its disks since.
         const { plan, networks, launch } = await this.#planRun(guest, current);
         const args = listMachineArguments({ ...plan, consoleLog, network: { tag: "real", networks } });
-        return { ...launch, args, directory };
+        return { ...launch, args, directory, tpm: plan.tpm };
       },
     };
   }

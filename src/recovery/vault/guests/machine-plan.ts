@@ -1,14 +1,15 @@
 /** Launch plan for a guest on this host, from its description, the vault's configuration and the installed firmware. */
-import { accessSync, constants, existsSync } from "node:fs";
-import { copyFile } from "node:fs/promises";
+import { accessSync, constants } from "node:fs";
 import { join } from "node:path";
 import type { RecoveredGuestConfig, BootCheck, VaultConfig } from "../../api/vault-config.ts";
 import { assertMachine, type MachinePlan } from "../machine/machine-arguments.ts";
 import type { VaultGuest } from "./vault-guest.ts";
-import { VaultRefusal } from "./vault-refusal.ts";
-import { prepareSandbox } from "../machine/qemu-sandbox.ts";
+import { prepareSandbox, chooseSandboxUid } from "../machine/qemu-sandbox.ts";
 import { assertOwnBacking } from "../store/overlay-files.ts";
 import { storeOf } from "./guest-directory.ts";
+import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
+import { readStoredFirmware } from "./point-firmware.ts";
+import { planTpm, planUefi } from "./firmware-plan.ts";
 
 export type PlannedMachine = Omit<MachinePlan, "network" | "consoleLog">;
 
@@ -22,14 +23,6 @@ export type MachinePlanOptions = {
   /** The directory for the machine's sockets. */
   readonly directory: string;
 };
-
-/** Distribution paths of UEFI firmware without secure boot, and of its variable template. */
-const FIRMWARE = [
-  { code: "/usr/share/OVMF/OVMF_CODE_4M.fd", variables: "/usr/share/OVMF/OVMF_VARS_4M.fd" },
-  { code: "/usr/share/OVMF/OVMF_CODE.fd", variables: "/usr/share/OVMF/OVMF_VARS.fd" },
-  { code: "/usr/share/edk2/ovmf/OVMF_CODE.fd", variables: "/usr/share/edk2/ovmf/OVMF_VARS.fd" },
-  { code: "/usr/share/edk2/x64/OVMF_CODE.4m.fd", variables: "/usr/share/edk2/x64/OVMF_VARS.4m.fd" },
-] as const;
 
 /** An entry for `NAME@UID` replaces the one for the name. */
 export function configOf({ sites }: VaultConfig, guest: VaultGuest): RecoveredGuestConfig | undefined {
@@ -72,7 +65,14 @@ export async function planMachine({
   const { kernel, initrd, append } = configOf(config, guest) ?? {};
   const overlays = disks.map(({ path }) => path);
   await Promise.all(overlays.map((path) => assertOwnBacking(storeOf(guest.directory), path)));
-  const firmware = machine.firmware === "UEFI" ? await provideFirmware(config, overlayDirectory) : undefined;
+  const overlay = disks.find(({ id }) => isFirmwareDisk(id));
+  const stored = overlay && { ...overlay, ...(await guest.store.use((store) => readStoredFirmware(store, point))) };
+  const firmware = machine.firmware === "UEFI" ? await planUefi(config, overlayDirectory, stored) : undefined;
+  const sandbox = await prepareSandbox(
+    config,
+    overlayDirectory,
+    firmware === undefined ? overlays : [...overlays, firmware.variables],
+  );
   return {
     name: guest.name,
     machine,
@@ -81,11 +81,8 @@ export async function planMachine({
     keyFile: config.encryptionKeyPath,
     accelerator: config.accelerator ?? (hasKvm() ? "kvm" : "tcg"),
     firmware,
-    sandbox: await prepareSandbox(
-      config,
-      overlayDirectory,
-      firmware === undefined ? overlays : [...overlays, firmware.variables],
-    ),
+    sandbox,
+    tpm: await planTpm(overlayDirectory, stored, sandbox && chooseSandboxUid(config.sandbox)),
     ...(kernel === undefined ? {} : { boot: { kernel, initrd, append } }),
   };
 }
@@ -97,19 +94,4 @@ function hasKvm(): boolean {
   } catch {
     return false;
   }
-}
-
-/** A machine writes to its variables, so it gets a copy; one that ran before has it already. */
-async function provideFirmware({ firmware }: VaultConfig, overlayDirectory: string): Promise<MachinePlan["firmware"]> {
-  const found = firmware ?? FIRMWARE.find(({ code, variables }) => existsSync(code) && existsSync(variables));
-  if (found === undefined) {
-    const message =
-      "the VM needs UEFI firmware, and none was found on this host: install ovmf (Debian) or edk2-ovmf (Fedora), or set firmware in the vault's configuration";
-    throw new VaultRefusal("NotFound", message);
-  }
-  const variables = join(overlayDirectory, "variables.fd");
-  if (!existsSync(variables)) {
-    await copyFile(found.variables, variables);
-  }
-  return { code: found.code, variables };
 }

@@ -49,6 +49,9 @@ export async function resumeFromMemory(options: ResumeOptions): Promise<ResumeRe
   if (stored === undefined) {
     return { bootReason: "the point has no memory" };
   }
+  if (options.plan.tpm !== undefined) {
+    return { bootReason: "a VM with a TPM does not resume from saved memory" };
+  }
   try {
     const loaded = await guest.memory.store.use((store) => load(options, store, stored.number));
     return { loaded, bootReason: null };

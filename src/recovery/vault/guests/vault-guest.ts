@@ -45,6 +45,7 @@ import {
 } from "./guest-directory.ts";
 import { listValidPins, withPin } from "./point-pins.ts";
 import { isSnapshotPoint } from "./snapshot-records.ts";
+import { withRunTpm } from "./point-firmware.ts";
 
 export type VaultGuestOptions = {
   readonly directory: string;
@@ -431,7 +432,7 @@ export class VaultGuest implements PointSink {
         await this.setDisks(store, base.disks); // An intact run must not be laid over damaged layers.
       }
       await this.#describeNextPoint(written.base);
-      const stored = await store.commitOverlays(written, point);
+      const stored = await store.commitOverlays(await withRunTpm(store, written), point);
       const damage = findBase()?.damage; // The copy may have found some.
       if (damage !== undefined && markDamaged(this.#record, stored).damage === undefined) {
         await this.addDamage(

@@ -4,6 +4,7 @@ import type { VaultRefusalCode } from "../../core/wire/vault-wire.ts";
 import { MachineFailure } from "../machine/machine-arguments.ts";
 import { VaultStoreFailure, type VaultStoreFailureDetail } from "../store/vault-store-failure.ts";
 import { SandboxFailure } from "../machine/qemu-sandbox.ts";
+import { FirmwareImageFailure } from "../../../lib/firmware-image.ts";
 
 export class VaultRefusal extends Failure<{ readonly code: VaultRefusalCode }> {
   constructor(code: VaultRefusalCode, message: string, cause?: unknown) {
@@ -31,7 +32,7 @@ export function toRefusal(error: unknown): VaultRefusal | undefined {
   if (error instanceof VaultStoreFailure) {
     return new VaultRefusal(STORE_CODES[error.detail.code], error.message, error);
   }
-  if (error instanceof MachineFailure) {
+  if (error instanceof MachineFailure || error instanceof FirmwareImageFailure) {
     return new VaultRefusal("BadRequest", error.message, error);
   }
   if (error instanceof SandboxFailure) {

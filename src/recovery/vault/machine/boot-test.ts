@@ -82,7 +82,7 @@ function launch({ plan, binary, workDirectory }: BootTestOptions, socket: string
   const network = { tag: "isolated", socket } as const;
   const args = listMachineArguments({ ...plan, consoleLog: testConsoleOf(directory), network });
   // Without -S the VM would run before QEMU has dropped root.
-  return launchQemu({ binary, args: [...args, "-S"], directory, workDirectory, isNiced: true });
+  return launchQemu({ binary, args: [...args, "-S"], directory, workDirectory, isNiced: true, tpm: plan.tpm });
 }
 
 type WatchContext = {

@@ -10,6 +10,8 @@ import { Failure } from "../../../lib/failure.ts";
 import type { RecoveredMachine } from "../../../replication/core/journal/recovery-spec.ts";
 import { KEY_ID } from "../store/layer-file.ts";
 import type { QemuSandbox } from "./qemu-sandbox.ts";
+import { type RunTpm, TPM_CHANNEL_FD } from "./run-tpm.ts";
+import { IMAGE_VARIABLES_OFFSET } from "../../../lib/firmware-image.ts";
 
 export type MachineNetwork = { readonly bridge?: string | undefined; readonly tap?: string | undefined };
 
@@ -28,8 +30,16 @@ export type MachinePlan = {
     readonly initrd?: string | undefined;
     readonly append?: string | undefined;
   };
-  /** For a machine with UEFI; `variables` is this machine's own copy. */
-  readonly firmware?: { readonly code: string; readonly variables: string } | undefined;
+  /** For a machine with UEFI. */
+  readonly firmware?:
+    | {
+        readonly code: string;
+        /** This machine's own copy of a template, or with `image` the overlay of its point's firmware image. */
+        readonly variables: string;
+        readonly image?: { readonly variablesBytes: number; readonly needsSmm: boolean };
+      }
+    | undefined;
+  readonly tpm?: RunTpm | undefined;
   /** The directory for the sockets in {@link MACHINE_FILES}. */
   readonly directory: string;
   readonly consoleLog: string;
@@ -99,6 +109,7 @@ export function listMachineArguments(plan: MachinePlan): readonly string[] {
     ...["-vga", "std"],
     ...(isTest ? [] : ["-device", "qemu-xhci,id=usb", "-device", "usb-tablet,bus=usb.0"]),
     ...listDisks(plan),
+    ...listSecurityDevices(plan),
     ...(isTest ? listIsolation(network.socket) : []),
     ...machine.nics.flatMap(({ mac, model }, index) => [
       ...["-netdev", isTest ? `hubport,id=nic${index},hubid=0` : encodeNetwork(network.networks, index)],
@@ -117,7 +128,7 @@ type HostOptions = Omit<MachinePlan, "network" | "disks" | "accelerator"> & {
  * `console` and `agent` are created here, and the caller adds their devices.
  */
 export function listHostArguments(plan: HostOptions): readonly string[] {
-  const { name, machine, boot, firmware, directory, consoleLog, keyFile, isTest } = plan;
+  const { name, boot, directory, consoleLog, keyFile, isTest } = plan;
   const file = (which: keyof typeof MACHINE_FILES): string => escape(join(directory, MACHINE_FILES[which]));
   return [
     ...["-name", `guest=${escape(name)}`, "-nodefaults", "-no-user-config"],
@@ -131,7 +142,7 @@ export function listHostArguments(plan: HostOptions): readonly string[] {
     ...["-chardev", `socket,id=agent,path=${file("agent")},server=on,wait=off`],
     ...["-display", "none", ...(isTest ? [] : ["-vnc", `unix:${file("display")}`])],
     ...(keyFile === undefined ? [] : ["-object", `secret,id=${KEY_ID},file=${escape(keyFile)}`]),
-    ...listFirmware(machine, firmware),
+    ...listFirmware(plan),
     ...listBoot(boot),
   ];
 }
@@ -157,14 +168,32 @@ const hasBridge = ({ network }: MachinePlan): boolean => network.tag === "real" 
 export const joinsBridge = (networks: readonly MachineNetwork[]): boolean =>
   networks.some(({ bridge }) => bridge !== undefined);
 
-function listFirmware({ firmware: kind }: RecoveredMachine, firmware: MachinePlan["firmware"]): readonly string[] {
-  if (kind === "BIOS" || firmware === undefined) {
+function listSecurityDevices({ firmware, tpm }: MachinePlan): readonly string[] {
+  const smm = ["-machine", "smm=on", "-global", "driver=cfi.pflash01,property=secure,value=on"];
+  const backend = ["-chardev", `socket,id=swtpm,fd=${TPM_CHANNEL_FD}`, "-tpmdev", "emulator,id=tpm,chardev=swtpm"];
+  return [
+    ...(firmware?.image?.needsSmm === true ? smm : []),
+    ...(tpm === undefined ? [] : [...backend, "-device", `${tpm.isCrb ? "tpm-crb" : "tpm-tis"},tpmdev=tpm`]),
+  ];
+}
+
+function listFirmware({ machine, firmware, keyFile }: HostOptions): readonly string[] {
+  if (machine.firmware === "BIOS" || firmware === undefined) {
     return [];
   }
   const drive = "if=pflash,format=raw";
+  const code = ["-drive", `${drive},unit=0,readonly=on,file=${escape(firmware.code)}`];
+  if (firmware.image === undefined) {
+    return [...code, "-drive", `${drive},unit=1,file=${escape(firmware.variables)}`];
+  }
+  // The guest writes its variables into the overlay, where they are encrypted and reach the next point like a disk's data.
+  const file = diskNodeOf(machine.disks.length);
+  const range = { offset: IMAGE_VARIABLES_OFFSET, size: firmware.image.variablesBytes };
   return [
-    ...["-drive", `${drive},unit=0,readonly=on,file=${escape(firmware.code)}`],
-    ...["-drive", `${drive},unit=1,file=${escape(firmware.variables)}`],
+    ...code,
+    ...["-blockdev", JSON.stringify(encodeDiskNode(file, firmware.variables, keyFile !== undefined))],
+    ...["-blockdev", JSON.stringify({ driver: "raw", "node-name": "variables", file, ...range })],
+    ...["-machine", "pflash1=variables"],
   ];
 }
 

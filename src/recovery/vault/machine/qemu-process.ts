@@ -14,6 +14,7 @@ import { Failure } from "../../../lib/failure.ts";
 import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { MACHINE_FILES } from "./machine-arguments.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { type RunTpm, startRunTpm } from "./run-tpm.ts";
 
 /** QEMU failed to start; the message includes the tail of its log. */
 export class QemuStartFailure extends Failure<{ readonly code: "QemuNotStarted" }> {}
@@ -28,6 +29,7 @@ export type QemuLaunch = {
   readonly isNiced: boolean;
   /** The shim, for a guest that resumes from saved memory. */
   readonly preload?: string | undefined;
+  readonly tpm?: RunTpm | undefined;
 };
 
 const START_TIMEOUT_MS = 30_000;
@@ -43,10 +45,18 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   rmSync(monitorOf(directory), { force: true });
   const output = openSync(logOf(directory), "w", 0o600);
+  const tpm =
+    launch.tpm &&
+    (await startRunTpm(launch.tpm, output).catch((cause: unknown) => {
+      closeSync(output);
+      throw new QemuStartFailure({ code: "QemuNotStarted" }, "the VM has a TPM, and swtpm cannot be run: install it", {
+        cause,
+      });
+    }));
   const child = spawn(isNiced ? "nice" : binary, isNiced ? ["-n", "15", binary, ...args] : args, {
     detached: true,
     cwd: workDirectory,
-    stdio: ["ignore", output, output],
+    stdio: ["ignore", output, output, ...(tpm === undefined ? [] : [tpm.channel])],
     env: {
       PATH: process.env["PATH"] ?? "/usr/bin:/bin",
       LC_ALL: "C",
@@ -54,6 +64,7 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
     },
   });
   closeSync(output);
+  tpm?.channel.destroy();
   child.unref();
   const controller = new AbortController();
   const exited = new Promise<never>((_resolve, reject) => {
@@ -68,6 +79,7 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
   });
   exited.catch(() => {
     controller.abort();
+    tpm?.child.kill();
   });
   writeFileSync(pidOf(directory), String(child.pid ?? 0), { mode: 0o600 });
   const connected = connectWithRetry(monitorOf(directory), { withinMs: START_TIMEOUT_MS, signal: controller.signal });

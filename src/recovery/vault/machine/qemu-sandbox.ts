@@ -19,6 +19,9 @@ export class SandboxFailure extends Failure<{ readonly code: "SandboxFailed" }> 
 
 const isRoot = (): boolean => process.geteuid?.() === 0;
 
+export const chooseSandboxUid = ({ firstUid, uidsCount }: VaultConfig["sandbox"]): number =>
+  firstUid + randomInt(uidsCount);
+
 /** `files` are those in `root` that QEMU may reopen. Undefined if the sandbox is off, or the vault is not root. */
 export async function prepareSandbox(
   { sandbox, qemu }: Pick<VaultConfig, "sandbox" | "qemu">,
@@ -28,7 +31,7 @@ export async function prepareSandbox(
   if (!sandbox.enabled || !isRoot()) {
     return undefined;
   }
-  const uid = sandbox.firstUid + randomInt(sandbox.uidsCount);
+  const uid = chooseSandboxUid(sandbox);
   try {
     await chown(root, 0, uid);
     await chmod(root, 0o710);

@@ -20,6 +20,8 @@ export type WrittenOverlays = {
   readonly files: readonly (readonly DiskFile[])[];
   /** The id of a point that already holds all but the last set of files; undefined if there is none. */
   readonly committedAs?: string | undefined;
+  /** Data that replaces the start of one disk. */
+  readonly prefix?: { readonly id: string; readonly data: Buffer } | undefined;
 };
 
 /** Offsets in a qcow2 header. */

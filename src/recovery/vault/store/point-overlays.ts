@@ -77,7 +77,11 @@ export async function importOverlays(store: StoreContents, disk: OpenDisk, writt
     parts.push(...(await client.listAllocated(all).finally(end)));
   }
   const { client, end } = await store.layers.exportOverlays(paths, below);
-  return disk.copy(client, joinParts(parts)).finally(end);
+  const bytes = await disk.copy(client, joinParts(parts)).finally(end);
+  if (written.prefix?.id === disk.id) {
+    disk.write(0, written.prefix.data);
+  }
+  return bytes;
 }
 
 /** Reports damage before it is copied and gets new hashes. The copy continues, because it saves the guest's work. */

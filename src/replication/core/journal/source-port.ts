@@ -94,6 +94,8 @@ export type SourceSegment = {
   readonly log: SourceFile | null;
   /** The granules to copy from the disks; null: none, so the point is complete. */
   readonly marks: MarksFile | null;
+  /** The firmware image (lib/firmware-image.ts) at the cut. Absent for a guest with a BIOS and no TPM. */
+  readonly firmware?: LoggedDisk | undefined;
   /** Present only if the memory was requested and is available. */
   readonly memory?: SourceMemory | undefined;
   /** Absent unless a freeze was requested. */
@@ -149,10 +151,12 @@ export type FinalPoint = {
   readonly term: number;
   readonly disks: readonly LoggedDisk[];
   readonly stamps: DiskStamps;
+  readonly firmware?: LoggedDisk | undefined;
   /** All that was written since any of `points`, in the format of a segment's log; null if it could not be saved. */
   readonly log: SourceFile | null;
   readonly points: readonly string[];
 };
+export const FINAL_FIRMWARE_FILE = "recovery-final.firmware";
 export const FINAL_POINT_FILE = "recovery-final.json";
 
 /** Maximum granules in one `differing` message, which must fit on one line. */
@@ -174,6 +178,8 @@ export type FromSource =
       readonly tag: "begun";
       readonly isKnown: boolean;
       readonly disks: readonly LoggedDisk[];
+      /** The disk that follows them in the points. Each segment brings its content. */
+      readonly firmware?: Omit<LoggedDisk, "path"> | undefined;
       /** The term of the quorum's record: a vault accepts the courier with the highest term. */
       readonly term: number;
     }

@@ -13,6 +13,7 @@ import { type CourierConnection, SourceListener } from "./source-listener.ts";
 import type { ChangedBlocks } from "./changed-blocks.ts";
 import type { WriteLog } from "./write-log.ts";
 import type { SourceDisks } from "./source-disks.ts";
+import type { FirmwareReader } from "./firmware-disk.ts";
 
 export type SessionEpochs = {
   /** The first epoch of the session. */
@@ -29,6 +30,7 @@ export type CourierServerOptions = {
   /** Sends a freeze or thaw request to the side that runs the guest; false if that side is absent or too old. */
   readonly requestFreeze: (request: FreezeRequest) => boolean;
   readonly group: GroupCutsOptions;
+  readonly readFirmware?: FirmwareReader | undefined;
   /** The planned move for which the guest is paused, if any. The next point is then the final one. */
   readonly plannedMove?: (() => string | undefined) | undefined;
 };
@@ -234,7 +236,7 @@ export class CourierServer {
 
   #begin(connection: CourierConnection, newestPoint: string | null): void {
     this.disconnect("another DR sender has connected");
-    const { runDirectory, term } = this.#options;
+    const { runDirectory, term, readFirmware } = this.#options;
     const [changedBlocks, opened, log] = [this.#source.changedBlocks(), this.#source.disks(), this.#source.writeLog()];
     if (!this.#source.isSender() || changedBlocks === undefined || opened === undefined || log === undefined) {
       connection.end("this replica does not send the recovery points now");
@@ -246,7 +248,7 @@ export class CourierServer {
     }
     const { disks, settle } = opened;
     const { send, end } = connection;
-    const shared = { disks, settle, changedBlocks, log, runDirectory };
+    const shared = { disks, settle, changedBlocks, log, runDirectory, readFirmware };
     this.#source.resetMemoryFeed(); // The previous courier is disconnecting, and may not have sent its pages.
     const feed = new SegmentFeed({ ...shared, term: term(), send, end }, newestPoint, this.#afterEpoch);
     this.#current = { connection, feed };

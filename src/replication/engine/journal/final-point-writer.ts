@@ -2,7 +2,12 @@
 import { randomUUID } from "node:crypto";
 import { join } from "node:path";
 import type { RecoverySpec } from "../../core/journal/recovery-spec.ts";
-import { FINAL_POINT_FILE, type FinalPoint, type LoggedDisk } from "../../core/journal/source-port.ts";
+import {
+  FINAL_POINT_FILE,
+  type FinalPoint,
+  type LoggedDisk,
+  FINAL_FIRMWARE_FILE,
+} from "../../core/journal/source-port.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { encodeFileStamp } from "../../../platform/linux/file-stamp.ts";
 import { tryWriteStateFile } from "../../../platform/linux/state-file.ts";
@@ -10,6 +15,7 @@ import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { type ReadableDisk, writeFinalLog } from "./final-log.ts";
 import type { ChangedBlocksFile } from "./changed-blocks-file.ts";
 import type { ChangedBlocks } from "./changed-blocks.ts";
+import { captureFirmwareDisk, type FirmwareReader, writeFirmwareDisk } from "./firmware-disk.ts";
 
 /** Limits how long a shutdown waits for its final log. The agent kills an engine that is silent for 30 s. */
 const FINAL_LOG_TIMEOUT_MS = 20_000;
@@ -21,6 +27,7 @@ type FinalPointSource = {
   readonly log: Log;
   /** The term in the quorum's record of the pair. */
   readonly term: () => number;
+  readonly readFirmware?: FirmwareReader | undefined;
   readonly spec: RecoverySpec | undefined;
   readonly changedBlocks: ChangedBlocks | undefined;
   readonly disks: readonly LoggedDisk[] | undefined;
@@ -59,6 +66,7 @@ async function save(source: FinalPointSource, opened: readonly ReadableDisk[], i
   if (!source.maySend()) {
     return; // The other side may have taken over.
   }
+  const firmware = captureFirmwareDisk(source.readFirmware);
   const path = finalLogPath(spec, source.guest);
   const saved =
     isComplete && points.length > 0
@@ -75,6 +83,7 @@ async function save(source: FinalPointSource, opened: readonly ReadableDisk[], i
     term: term(),
     disks,
     stamps,
+    firmware: firmware && (await writeFirmwareDisk(firmware, join(runDirectory, FINAL_FIRMWARE_FILE))),
     log: saved,
     points,
   };

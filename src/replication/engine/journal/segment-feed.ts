@@ -21,6 +21,8 @@ import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import type { GranuleMap } from "./granule-map.ts";
 import type { WriteInterval, ChangedBlocks } from "./changed-blocks.ts";
 import type { SegmentLog, WriteLog } from "./write-log.ts";
+import { captureFirmwareDisk, type FirmwareDisk, type FirmwareReader, writeFirmwareDisk } from "./firmware-disk.ts";
+import { messageOf } from "../../../lib/failure.ts";
 
 export type SegmentFeedOptions = {
   readonly disks: readonly LoggedDisk[];
@@ -29,6 +31,7 @@ export type SegmentFeedOptions = {
   /** Directory for the bitmap files, which are not on the same disk as the logs; see {@link removeMarks}. */
   readonly runDirectory: string;
   readonly term: number;
+  readonly readFirmware?: FirmwareReader | undefined;
   /** Resolves when all writes that this side has received are on its disks. */
   readonly settle: () => Promise<void>;
   readonly send: (message: FromSource) => void;
@@ -116,7 +119,21 @@ export class SegmentFeed {
     }
     this.#interval = changedBlocks.begin(afterEpoch);
     this.#writes = log.begin();
-    send({ tag: "begun", isKnown, disks, term });
+    this.#withFirmware((disk) => {
+      send({ tag: "begun", isKnown, disks, term, firmware: disk && { id: disk.id, bytes: disk.content.length } });
+    });
+  }
+
+  /** Disconnects the courier if the state is unknown, because a point without it could not unlock an encrypted disk. */
+  #withFirmware(use: (disk: FirmwareDisk | undefined) => void): void {
+    let disk: FirmwareDisk | undefined;
+    try {
+      disk = captureFirmwareDisk(this.#options.readFirmware);
+    } catch (error) {
+      this.#options.end(`the VM's firmware state cannot be read: ${messageOf(error)}`);
+      return;
+    }
+    use(disk);
   }
 
   /** Must be called before the write is acknowledged to the guest. */
@@ -148,14 +165,16 @@ export class SegmentFeed {
     const segment = { ...cut, number, written, toCopy, writes, next: this.#interval, isComplete: false };
     this.#segments.push(segment);
     this.#discard(this.#segments.splice(0, Math.max(0, this.#segments.length - SEGMENTS_MAX)));
-    this.#sendQueue = this.#sendQueue
-      .then(() => this.#sendCut(segment))
-      .catch((error: unknown) => {
-        this.#options.end(error instanceof Error ? error.message : String(error));
-      });
+    this.#withFirmware((disk) => {
+      this.#sendQueue = this.#sendQueue
+        .then(() => this.#sendCut(segment, disk))
+        .catch((error: unknown) => {
+          this.#options.end(messageOf(error));
+        });
+    });
   }
 
-  async #sendCut(segment: Segment): Promise<void> {
+  async #sendCut(segment: Segment, firmwareDisk: FirmwareDisk | undefined): Promise<void> {
     const { number, atMs, epoch, toCopy, written, writes, lastOf } = segment;
     const memory = await segment.memory;
     const log = await writes.end();
@@ -169,9 +188,10 @@ export class SegmentFeed {
       await this.#options.settle();
     }
     const marks = toCopy.isEmpty ? null : await this.#writeMarks(number, toCopy);
+    const firmware = firmwareDisk && (await writeFirmwareDisk(firmwareDisk, this.#firmwarePath(number)));
     const [freeze, together] = await Promise.all([segment.freeze, segment.together]);
     if (!this.#isClosed) {
-      const description = { number, atMs, epoch, log: log ?? null, marks, freeze, together, lastOf, memory };
+      const description = { number, atMs, epoch, log: log ?? null, marks, freeze, together, lastOf, memory, firmware };
       this.#options.send({ tag: "cut", piece: description });
     }
   }
@@ -182,6 +202,10 @@ export class SegmentFeed {
       await writeFile(path, marks.encode(), { mode: 0o600 });
     }
     return { path, granuleCounts: marks.granuleCounts };
+  }
+
+  #firmwarePath(number: number): string {
+    return `${this.#marksPath(number)}.firmware`;
   }
 
   #marksPath(number: number): string {
@@ -265,6 +289,7 @@ export class SegmentFeed {
     for (const { number, writes } of segments) {
       writes.remove();
       rmSync(this.#marksPath(number), { force: true });
+      rmSync(this.#firmwarePath(number), { force: true });
     }
   }
 }
