@@ -34,7 +34,7 @@ modules_stamp=node_modules/.twinrun-lock-hash
 list_members() {
   case $1 in
     for-lint) echo modules shellcheck actionlint ;;
-    for-system) echo host-tools etcd-server lua5.4 nftables postgresql-contrib ;;
+    for-system) echo host-tools etcd-server lua5.4 nftables postgresql-contrib swtpm ;;
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
     for-oldest-api) echo for-api oldest_api ;;

@@ -261,9 +261,10 @@ const ephemeralDisk = (kind: string): Pick<GuestBlocker, "code" | "severity" | "
 const notCopied: Omit<GuestBlocker, "field"> = {
   code: "DiskIsNotCopied",
   severity: "limited",
-  message: "is read-only and on a volume, so it is not copied: on the second replica the VM reads zeros from it",
+  message:
+    "is read-only, and was not copied when the protection began: on the second replica the VM reads zeros from it",
   // A disk that became writable under protection could be copied from the side where it is empty, over the original.
-  remedy: "attach it as a containerDisk, or remove it when the VM no longer needs it",
+  remedy: "protect the VM again, or remove it when the VM no longer needs it",
 };
 
 function listDiskBlockers(spec: Json): readonly GuestBlocker[] {

@@ -83,6 +83,9 @@ export const recoveryStatus = struct({
   site: text(253).describe("The site that the VM comes from."),
   point: counter().describe("The number of the recovery point."),
   at: time().describe("The time of the recovery point."),
+  firmwareUuid: text(36)
+    .optional()
+    .describe("The firmware UUID under which the VM's TPM state and UEFI variables are restored."),
   copiedPoint: counter()
     .optional()
     .describe("The recovery point from which the disks were restored while the VM still ran at the source site."),

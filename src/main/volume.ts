@@ -11,16 +11,20 @@ import { TlsCredentials } from "../platform/net/tls.ts";
 import { VaultReader } from "../recovery/client/vault-reader.ts";
 import { updateToPoint } from "../recovery/client/point-change.ts";
 import { fillFromPoint } from "../recovery/client/point-fill.ts";
-import { serveVolume } from "../transfer/volume/volume-server.ts";
+import { serveVolume, type VolumeServerOptions } from "../transfer/volume/volume-server.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 import { formatProgramUsage } from "../lib/usage-text.ts";
 import { parseSubcommand } from "../platform/linux/flag-parser.ts";
 import { assert } from "../lib/assert.ts";
 import { VOLUME_PROGRAM } from "../transfer/volume/volume-flags.ts";
+import { unpackFirmwareVolume } from "../platform/linux/firmware-volume.ts";
+import { downloadFirmwareImage } from "../recovery/client/firmware-download.ts";
+import { serveFirmwareVolume } from "../transfer/volume/firmware-server.ts";
 
 /** This file is touched at every request; it is in the pod's own memory. */
 const LAST_USED_PATH = "/tmp/used";
+const FIRMWARE_IMAGE_PATH = "/tmp/firmware";
 /** The pod exits after this idle time. Until then, a repeated command resumes the transfer. */
 const IDLE_TIMEOUT_MS = 15 * 60_000;
 
@@ -39,11 +43,10 @@ async function waitUntilIdle(): Promise<void> {
   }
 }
 
-async function serve(access: string, path: string): Promise<boolean> {
+function onStandardStreams(path: string): Omit<VolumeServerOptions, "access"> {
   let touchedAtMs = 0;
-  return serveVolume({
+  return {
     path,
-    access: access === "read" ? "read" : "write",
     input: process.stdin,
     output: process.stdout,
     onRequest: () => {
@@ -53,7 +56,7 @@ async function serve(access: string, path: string): Promise<boolean> {
         void utimes(LAST_USED_PATH, new Date(), new Date()).catch(() => undefined);
       }
     },
-  });
+  };
 }
 
 /** Restores a recovery point into the volume. The operator reads the progress and errors (`trouble`) from the pod's log. */
@@ -73,7 +76,14 @@ async function fill(argv: readonly string[]): Promise<void> {
     onProgress: (filledBytes: number) => report({ filledBytes }),
     onError: ({ message }: Error) => report({ trouble: message }),
   };
-  await (since === undefined ? fillFromPoint(options) : updateToPoint(options, since));
+  const { instance, uuid = "" } = flags;
+  if (instance === undefined) {
+    await (since === undefined ? fillFromPoint(options) : updateToPoint(options, since));
+  } else {
+    const vault = await options.connect();
+    const image = await downloadFirmwareImage(vault, options.disk).finally(() => vault.close());
+    await unpackFirmwareVolume(options.path, image, { instance, uuid });
+  }
   credentials.close();
 }
 
@@ -82,8 +92,12 @@ exitIfHelpRequested(USAGE);
 const [subcommand, access = "", path = ""] = process.argv.slice(2);
 if (subcommand === "hold") {
   await waitUntilIdle();
-} else if (subcommand === "serve" && ["read", "write"].includes(access) && path !== "") {
-  process.exitCode = (await serve(access, path)) ? 0 : 1;
+} else if (subcommand === "serve" && (access === "read" || access === "write") && path !== "") {
+  process.exitCode = (await serveVolume({ ...onStandardStreams(path), access })) ? 0 : 1;
+} else if (subcommand === "serve-firmware" && [4, 6].includes(process.argv.length)) {
+  const [root = "", instance, uuid = ""] = process.argv.slice(3);
+  const owner = instance === undefined ? undefined : { instance, uuid };
+  process.exitCode = (await serveFirmwareVolume(root, owner, onStandardStreams(FIRMWARE_IMAGE_PATH))) ? 0 : 1;
 } else if (subcommand === "fill") {
   await fill(process.argv.slice(2)).catch(async (error: unknown) => {
     const message = messageOf(error);

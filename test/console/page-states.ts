@@ -400,6 +400,11 @@ const formStates = {
     act: (page) => page.getByLabel(/^An ISO/).check(),
     expectedText: "The second node fetches this CD, too.",
   },
+  "create-windows": {
+    path: "create",
+    act: (page) => page.getByLabel(/^A Windows ISO/).check(),
+    expectedText: "Drivers CD",
+  },
   "create-template": {
     path: "create",
     act: (page) => page.getByLabel(/^A template/).check(),

@@ -196,7 +196,7 @@ const importOthers: Scenario = async (bench, onState) => {
   await page.keyboard.press("Enter");
   await press(button(page, "Import setup"));
   await see(page, "The volume setup in namespace shop holds the image.");
-  await see(page, `${isoName}: raw`);
+  await see(page, `${isoName}: a CD or DVD image`);
   await onState("import-volume", page);
   assert.ok(readFileSync(cluster.pathOf("setup")).equals(iso), "the volume holds the ISO");
   await page.close();

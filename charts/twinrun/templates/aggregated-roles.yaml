@@ -62,7 +62,7 @@ rules:
     verbs: [get, create]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [get, create, patch]
+    verbs: [get, list, create, patch]
   - apiGroups: [cdi.kubevirt.io]
     resources: [datavolumes]
     verbs: [get, create]

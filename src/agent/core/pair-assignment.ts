@@ -101,6 +101,7 @@ export function planPair(
         id,
         device: qemuDeviceOf(id),
         ...(spec.podDisks?.includes(id) === true ? { isOfPod: true } : {}),
+        ...(notes?.origin === node && notes.copied?.includes(id) === true ? { isOriginal: true } : {}),
       })),
       diskSizes: spec.diskSizes,
       qemu: { tag: "pod", namespace: own.vmi.namespace },

@@ -70,7 +70,7 @@ export class TargetQemu {
   }
 
   /** Resizes the image to match the source, and returns any blocker. QEMU rereads the size when it activates the disk. */
-  #fitSize({ id, device, path, isResizable, bytesInQemu }: ResolvedDisk, offer: Offer): readonly string[] {
+  #fitSize({ id, device, path, isResizable, isReadOnly, bytesInQemu }: ResolvedDisk, offer: Offer): readonly string[] {
     const bytes = offer.disks.find((disk) => disk.device === id)?.bytes;
     if (bytes === bytesInQemu) {
       return [];
@@ -83,7 +83,9 @@ export class TargetQemu {
     if (blocker !== undefined) {
       return [`disk ${id}: ${blocker}; enlarge the new volume, or change spec.storage.second`];
     }
-    this.#resized.push({ node: device, bytes });
+    if (!isReadOnly) {
+      this.#resized.push({ node: device, bytes });
+    }
     return [];
   }
 

@@ -142,7 +142,7 @@ function formatBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
   const nodes = sides.filter(({ isOrigin }) => !isOrigin).map(({ node }) => node);
   return blank.length === 0
     ? ""
-    : `; but CDs and read-only disks are not copied: on ${nodes.join(" or ")} the VM reads zeros from ${blank.join(", ")}`;
+    : `; but not all CDs and read-only disks were copied: on ${nodes.join(" or ")} the VM reads zeros from ${blank.join(", ")}`;
 }
 
 /** Formats where the guest runs and, if it is paused, how to resume it. */

@@ -156,7 +156,7 @@ function findMismatch({ source }: GuestContext, { pair, notes, sides }: PairView
   if (pair.spec.liveProtection !== undefined) {
     return incomplete(`${name} was backed up while the VM migrated into its protection: restore another backup`);
   }
-  const disks = listReplicatedDisks(source).map((disk) => disk.name);
+  const disks = [...listReplicatedDisks(source).map((disk) => disk.name), ...(notes.copied ?? [])];
   const vmName = source.virtualMachine?.metadata.name;
   const isSameVm = vmName === undefined ? notes.virtualMachineUid === undefined : sides[0].vmiName.name === vmName;
   return isSameVm && pair.spec.disks.every((disk) => disks.includes(disk))

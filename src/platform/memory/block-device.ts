@@ -40,8 +40,8 @@ async function openUncached(path: string): Promise<OpenedDisk> {
  * device may be older than the device. Those of a file or a device may also be the only copy of a failed write, which
  * the kernel reports once and then treats as written.
  */
-export async function openForWriting(name: string): Promise<OpenedDisk> {
-  const file = await pinDisk(name).useUntilSettled((path) => open(path, "r+"));
+export async function openForWriting(name: string, flags: "r+" | "r" = "r+"): Promise<OpenedDisk> {
+  const file = await pinDisk(name).useUntilSettled((path) => open(path, flags));
   const stat = await file.stat();
   if (!stat.isBlockDevice()) {
     const DONT_NEED = 4;

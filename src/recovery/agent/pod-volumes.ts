@@ -32,6 +32,8 @@ const DISKS_QUERY = {
 export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAssignment[]): Promise<PodVolumes> {
   const entries = ((await queryMonitor(qemu.qmpPath, DISKS_QUERY)) ?? []) as readonly BlockEntry[];
   const podDisks = assigned.flatMap((disk) => ("device" in disk ? [disk] : []));
+  const isSkipped = ({ isOfPod, isOriginal }: (typeof podDisks)[number]): boolean =>
+    isOfPod === true || isOriginal === true;
   const fds: number[] = [];
   const close = (): void => {
     for (const fd of fds.splice(0)) {
@@ -40,7 +42,7 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
   };
   try {
     const disks = podDisks
-      .filter(({ isOfPod }) => isOfPod !== true)
+      .filter((disk) => !isSkipped(disk))
       .map(({ id, device }) => {
         const { fd } = walkInRoot(qemu.qemuRoot, findFile(entries, id, device));
         fds.push(fd);
@@ -49,7 +51,7 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
         }
         return { id, path: `/proc/${process.pid}/fd/${fd}` };
       });
-    return { disks, afresh: podDisks.filter(({ isOfPod }) => isOfPod === true).map(({ id }) => id), close };
+    return { disks, afresh: podDisks.filter(isSkipped).map(({ id }) => id), close };
   } catch (error) {
     close();
     throw error;

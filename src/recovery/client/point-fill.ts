@@ -140,7 +140,7 @@ export function assertTransient(
   }
 }
 
-export async function writeFrame(volume: RawVolume, frame: DiskFrame): Promise<void> {
+export async function writeFrame(volume: Pick<RawVolume, "write">, frame: DiskFrame): Promise<void> {
   if (frame.tag === "zeros") {
     return;
   }

@@ -80,11 +80,15 @@ export class CourierStatus {
   /** Records whether a requested freeze and group cut succeeded. */
   onCutResult(request: CutRequest, { freeze, together }: SourceSegment, { monotonicMs, wallMs }: Now): void {
     const at = new Date(wallMs).toISOString();
-    if (request.frozenWithinMs !== undefined) {
+    if (request.frozenWithinMs !== undefined && freeze?.isPending !== true) {
       const { isFrozen, why } = freeze ?? { isFrozen: false, why: TOO_SOON };
       this.#freezeTriedAtMs = monotonicMs;
       this.#notFrozen = isFrozen ? undefined : { at, message: why };
     }
+    this.#onGroupResult(request, together, at);
+  }
+
+  #onGroupResult(request: CutRequest, together: SourceSegment["together"], at: string): void {
     const isAlone = request.togetherWithinMs !== undefined && (together?.groupSize ?? null) === null;
     this.#notTogether = isAlone ? { at, message: together?.why ?? TOO_SOON } : undefined;
   }

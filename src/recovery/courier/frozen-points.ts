@@ -23,7 +23,7 @@ const RETRY_MS = 600_000;
 const TIMEOUT_MS_MAX = 10_000;
 const TIMEOUT_RPO_FRACTION = 1 / 3;
 /** A long RPO allows more, up to the time that the guest agent gives VSS on Windows. */
-const VSS_TIMEOUT_MS = 60_000;
+export const VSS_TIMEOUT_MS = 60_000;
 const VSS_RPO_FRACTION = 1 / 6;
 
 /** For how long the next point may wait for the guest to be frozen; undefined when it needs no frozen file systems. */

@@ -16,7 +16,7 @@ import type { CutAhead } from "./cut-ahead.ts";
 import { decideCutWaitMs, isCutUrgent } from "./cut-schedule.ts";
 import { shipDisk } from "./disk-shipping.ts";
 import { DiskAddressSpace } from "./disk-space.ts";
-import { decideFreezeTimeoutMs, decideGroupTimeoutMs } from "./frozen-points.ts";
+import { decideFreezeTimeoutMs, decideGroupTimeoutMs, VSS_TIMEOUT_MS } from "./frozen-points.ts";
 import { shipLog } from "./log-shipping.ts";
 import { countMarks, listRuns, type LoadedMarks, loadMarks, MARK_GRANULE_BYTES } from "./marked-runs.ts";
 import type { MemoryProducer } from "./memory-producer.ts";
@@ -177,6 +177,7 @@ function planCutRequest(producer: PointProducer): CutRequest {
   }
   return {
     frozenWithinMs: findFreezeTimeout(producer),
+    freezeTotalMs: VSS_TIMEOUT_MS,
     togetherWithinMs: group === undefined ? undefined : decideGroupTimeoutMs(objectiveSeconds),
   };
 }

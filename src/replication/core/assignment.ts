@@ -62,6 +62,8 @@ export type DiskAssignment =
        * An ephemeral disk without a volume: the engine may replace its file, and the standby's is resized to the primary's.
        */
       readonly isOfPod?: boolean | undefined;
+      /** The user's own CD image, which other VMs may share. It is copied from here, and never written. */
+      readonly isOriginal?: boolean | undefined;
     };
 
 export type DiskSize = { readonly id: string; readonly bytes: number };

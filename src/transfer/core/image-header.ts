@@ -7,7 +7,7 @@
 import { ImageFailure } from "./image-failure.ts";
 import { VIRTUAL_BYTES_MAX, formatImageBytes } from "./image-limits.ts";
 import { parseQcow2Header } from "./qcow2-header.ts";
-import { assertRawDisk, hasBytes } from "./raw-disk.ts";
+import { assertRawDisk, hasBytes, isCdImage } from "./raw-disk.ts";
 import { parseVmdkHeader } from "./vmdk-header.ts";
 
 export const IMAGE_FORMATS = ["qcow2", "vmdk", "raw"] as const;
@@ -16,7 +16,7 @@ export type ImageFormat = (typeof IMAGE_FORMATS)[number];
 const SECTOR_BYTES = 512;
 
 /** A raw disk is the first `virtualBytes` of its file; a fixed-size VHD has a footer after them. */
-export type ImageHeader = { readonly format: ImageFormat; readonly virtualBytes: number };
+export type ImageHeader = { readonly format: ImageFormat; readonly virtualBytes: number; readonly isIso?: true };
 
 export type ImageStart = {
   readonly name: string;
@@ -72,7 +72,11 @@ function parseSupportedHeader({ name, head, tail, fileBytes, expectedFormat, isN
   if (expectedFormat !== "raw" && isNamedByOvf !== true) {
     assertRawDisk(head, fileBytes, name);
   }
-  return { format: "raw", virtualBytes: fileBytes };
+  return {
+    format: "raw",
+    virtualBytes: fileBytes,
+    ...(isNamedByOvf !== true && isCdImage(head, fileBytes) ? { isIso: true } : {}),
+  };
 }
 
 /** Throws an {@link ImageFailure} for a disk without a size, or with more than `bytesMax`. */

@@ -20,7 +20,11 @@ export function listOvaParts<Content>(
   nowMs: number,
 ): readonly (Uint8Array | Content)[] {
   const { name } = machine;
-  const disks = sourceDisks.map((disk, index) => ({ ...disk, file: `${name}-disk${index + 1}.vmdk` }));
+  const firmwareIndex = machine.hasFirmwareState === true ? sourceDisks.length - 1 : -1;
+  const disks = sourceDisks.map((disk, index) => ({
+    ...disk,
+    file: `${name}-${index === firmwareIndex ? "firmware" : `disk${index + 1}`}.vmdk`,
+  }));
   const ovf = encodeOvf({ ...machine, disks });
   const manifest = [{ file: `${name}.ovf`, sum: sha256(ovf) }, ...disks]
     .map(({ file, sum }) => `SHA256(${file})= ${sum}\n`)

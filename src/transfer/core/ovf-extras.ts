@@ -1,9 +1,12 @@
 /** Detects OVF features beyond CPUs, memory, disks and NICs that the guest OS may depend on. */
 import type { OvfElement } from "./ovf-element.ts";
+import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 
 export type OvfExtra =
   | "tpm"
   | "secureBoot"
+  /** An export of Twinrun with UEFI variables or TPM state. They follow the disks, as a firmware image (lib/firmware-image.ts). */
+  | "firmwareState"
   /** A CD drive with an image of the package in it, which often has the settings of an appliance. */
   | "cdImage"
   /** Properties that the user is asked for when the appliance is deployed, such as its address and passwords. */
@@ -26,6 +29,7 @@ export function listExtras(
   const has: Readonly<Record<OvfExtra, boolean>> = {
     tpm: items.some((item) => item.readText("ResourceSubType") === "vmware.vtpm") || hasVirtualBoxTpm(machine),
     secureBoot: [...machine.listAll("Config"), ...machine.listAll("ExtraConfig")].some(enablesSecureBoot),
+    firmwareState: envelope.listAll("File").some((file) => file.attribute("id") === FIRMWARE_DISK),
     cdImage: hasItem(CD_DRIVES, "HostResource", /\/(file|disk)\//),
     properties: envelope.listAll("Property").some((property) => isTrue(property.attribute("userConfigurable"))),
     macAddresses: hasItem([ETHERNET], "Address", /^[0-9a-f]{2}([:-]?[0-9a-f]{2}){5}$/i),

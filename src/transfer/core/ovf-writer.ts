@@ -5,12 +5,17 @@
  * as other tools write it.
  */
 import { escapeXml } from "../../lib/xml-document.ts";
+import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 
 export type OvfSpec = {
   readonly name: string;
   readonly cores: number;
   readonly memoryBytes: number;
   readonly isEfi: boolean;
+  readonly hasSecureBoot?: boolean;
+  readonly hasTpm?: boolean;
+  /** The last of `disks` is a firmware image. No hardware refers to its file, so other tools do not attach it. */
+  readonly hasFirmwareState?: boolean;
   readonly networks: readonly string[];
   readonly disks: readonly { readonly file: string; readonly fileBytes: number; readonly virtualBytes: number }[];
 };
@@ -19,6 +24,7 @@ const VMDK_FORMAT = "http://www.vmware.com/interfaces/specifications/vmdk.html#s
 const MIB = 2 ** 20;
 /** ESXi 6.5 and later; older families have no UEFI or fewer CPUs. */
 const HARDWARE_FAMILY = "vmx-13";
+const TPM_HARDWARE_FAMILY = "vmx-14";
 const FIRST_ADAPTER_ID = 3;
 const ADAPTER_DISKS_MAX = 15;
 /** vSphere requires a VM's memory size to be a multiple of this. */
@@ -26,7 +32,9 @@ const MEMORY_STEP_MIB = 4;
 /** The SCSI address of the adapter itself. */
 const ADAPTER_ADDRESS = 7;
 
-export function encodeOvf({ name, cores, memoryBytes, isEfi, networks, disks }: OvfSpec): string {
+export function encodeOvf(spec: OvfSpec): string {
+  const { name, cores, memoryBytes, networks, disks: files } = spec;
+  const disks = spec.hasFirmwareState === true ? files.slice(0, -1) : files;
   const text = (value: string): string => escapeXml(value);
   const memoryMib = Math.ceil(memoryBytes / MIB / MEMORY_STEP_MIB) * MEMORY_STEP_MIB;
   const items = [
@@ -60,9 +68,9 @@ export function encodeOvf({ name, cores, memoryBytes, isEfi, networks, disks }: 
       " xmlns:vssd='http://schemas.dmtf.org/wbem/wscim/1/cim-schema/2/CIM_VirtualSystemSettingData'" +
       " xmlns:vmw='http://www.vmware.com/schema/ovf'>",
     "<References>",
-    ...disks.map(
+    ...files.map(
       ({ file, fileBytes }, index) =>
-        `<File ovf:id='file${index + 1}' ovf:href='${text(file)}' ovf:size='${fileBytes}'/>`,
+        `<File ovf:id='${index < disks.length ? `file${index + 1}` : FIRMWARE_DISK}' ovf:href='${text(file)}' ovf:size='${fileBytes}'/>`,
     ),
     "</References>",
     "<DiskSection><Info>The disks</Info>",
@@ -79,12 +87,23 @@ export function encodeOvf({ name, cores, memoryBytes, isEfi, networks, disks }: 
     "<VirtualHardwareSection><Info>What it needs</Info>",
     "<System><vssd:ElementName>Virtual Hardware Family</vssd:ElementName><vssd:InstanceID>0</vssd:InstanceID>" +
       `<vssd:VirtualSystemIdentifier>${text(name)}</vssd:VirtualSystemIdentifier>` +
-      `<vssd:VirtualSystemType>${HARDWARE_FAMILY}</vssd:VirtualSystemType></System>`,
+      `<vssd:VirtualSystemType>${spec.hasTpm === true ? TPM_HARDWARE_FAMILY : HARDWARE_FAMILY}</vssd:VirtualSystemType></System>`,
     ...items,
-    ...(isEfi ? ["<vmw:Config ovf:required='false' vmw:key='firmware' vmw:value='efi'/>"] : []),
+    ...listFirmwareLines(spec, items.length + 1),
     "</VirtualHardwareSection></VirtualSystem></Envelope>",
   ];
   return `${lines.join("\n")}\n`;
+}
+
+function listFirmwareLines({ isEfi, hasSecureBoot, hasTpm }: OvfSpec, tpmId: number): readonly string[] {
+  const config = (key: string, value: string): string =>
+    `<vmw:Config ovf:required='false' vmw:key='${key}' vmw:value='${value}'/>`;
+  const tpm = encodeItem(1, "Virtual TPM", "<rasd:ResourceSubType>vmware.vtpm</rasd:ResourceSubType>")(tpmId);
+  return [
+    ...(hasTpm === true ? [tpm.replace("<Item>", "<Item ovf:required='false'>")] : []),
+    ...(isEfi ? [config("firmware", "efi")] : []),
+    ...(hasSecureBoot === true ? [config("bootOptions.efiSecureBootEnabled", "true")] : []),
+  ];
 }
 
 function encodeDiskItem(index: number): (id: number) => string {

@@ -7,6 +7,7 @@ import { ImageFailure } from "./image-failure.ts";
 import { DISKS_MAX, OVF_BYTES_MAX, OVF_ELEMENTS_MAX, formatImageBytes } from "./image-limits.ts";
 import { OvfElement } from "./ovf-element.ts";
 import { listExtras, type OvfExtra } from "./ovf-extras.ts";
+import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 
 /** The disk controller. KubeVirt has SATA and virtio-scsi, but no IDE or other SCSI adapters. */
 export type DiskController = "sata" | "virtio-scsi" | "another";
@@ -48,6 +49,7 @@ export function parseOvf(text: string, configuration?: string): OvfMachine {
   const ofType = (type: string): readonly OvfElement[] =>
     items.filter((item) => item.readText("ResourceType") === type);
   const [cpu, memory, disks] = [ofType(RESOURCE.cpu)[0], ofType(RESOURCE.memory)[0], ofType(RESOURCE.disk)];
+  const extras = listExtras(envelope, machine, items);
   return {
     name: machine.readText("Name") ?? machine.attribute("id"),
     cores: cpu === undefined ? undefined : readCount(cpu.readText("VirtualQuantity")),
@@ -56,11 +58,14 @@ export function parseOvf(text: string, configuration?: string): OvfMachine {
     isWindows: isWindows(machine),
     diskController: findController(items, disks[0]),
     networks: ofType(RESOURCE.ethernet).map((nic) => nic.readText("Connection") ?? ""),
-    disks: listDisks(envelope, disks, chosen?.chosen),
-    extras: listExtras(envelope, machine, items),
+    disks: [...listDisks(envelope, disks, chosen?.chosen), ...listFirmwareFiles(envelope, extras)],
+    extras,
     configuration: chosen,
   };
 }
+
+const listFirmwareFiles = (envelope: OvfElement, extras: readonly OvfExtra[]): readonly OvfDisk[] =>
+  extras.includes("firmwareState") ? [findDiskFile(envelope, FIRMWARE_DISK, FIRMWARE_DISK)] : [];
 
 function parseEnvelope(text: string): OvfElement {
   if ((text.match(/<[^/!?]/g)?.length ?? 0) > OVF_ELEMENTS_MAX) {

@@ -5,8 +5,11 @@ import { ImageFailure } from "./image-failure.ts";
 import { formatImageBytes } from "./image-limits.ts";
 
 const SECTOR_BYTES = 512;
-/** The signature of the image of a CD or DVD. */
-export const ISO_SIGNATURE = { at: 32_769, magic: "CD001" } as const;
+/** Where the first volume descriptor of a CD or DVD begins. */
+const DESCRIPTOR_AT = 32_768;
+const CD_SECTOR_BYTES = 2_048;
+/** ISO 9660, and UDF without it. */
+const CD_SIGNATURES = ["CD001", "BEA01"].map((magic) => ({ at: DESCRIPTOR_AT + 1, magic }));
 const SIGNATURES: readonly { readonly at: number; readonly magic: string }[] = [
   { at: 510, magic: "\x55\xaa" }, // The boot sector of a PC, FAT or NTFS.
   ...[512, 4096].map((at) => ({ at, magic: "EFI PART" })),
@@ -19,7 +22,7 @@ const SIGNATURES: readonly { readonly at: number; readonly magic: string }[] = [
   { at: 1024, magic: "\xe2\xe1\xf5\xe0" }, // EROFS
   { at: 0, magic: "hsqs" }, // SquashFS
   { at: 512, magic: "\x57\x45\x56\x82" }, // The disk label of the BSDs.
-  ISO_SIGNATURE,
+  ...CD_SIGNATURES,
 ];
 /** A file with one of these extensions that begins with zeros is part of an image, not an empty disk. */
 const NON_RAW_EXTENSION = /[.](vmdk|qcow2?|vhdx?|vdi|ova|ovf)$/i;
@@ -29,6 +32,21 @@ export function hasBytes(bytes: Uint8Array, at: number, magic: string): boolean 
     bytes.length >= at + magic.length &&
     Array.from(magic).every((letter, index) => bytes[at + index] === letter.charCodeAt(0))
   );
+}
+
+/**
+ * Most Linux installers also have a partition table. A disk to which one was written retains the descriptor even after it is
+ * partitioned again, but is much larger than the volume that the descriptor states.
+ */
+export function isCdImage(head: Uint8Array, fileBytes: number): boolean {
+  if (
+    head.length < DESCRIPTOR_AT + CD_SECTOR_BYTES ||
+    !CD_SIGNATURES.some(({ at, magic }) => hasBytes(head, at, magic))
+  ) {
+    return false;
+  }
+  const volumeBytes = new DataView(head.buffer, head.byteOffset).getUint32(DESCRIPTOR_AT + 80, true) * CD_SECTOR_BYTES;
+  return !hasBytes(head, 510, "\x55\xaa") || fileBytes <= 2 * volumeBytes + 16 * 2 ** 20;
 }
 
 /** Throws an {@link ImageFailure} unless the file begins like a disk and is as long as its partitions. */

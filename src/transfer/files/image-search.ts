@@ -87,6 +87,12 @@ export async function searchImages(
   if (described === undefined && options.configuration !== undefined) {
     throw new CliFailure("UsageWrong", "--configuration chooses among the sizes of an OVF, and a disk has none");
   }
+  const iso = parts.flatMap(({ disks }) => disks).find(({ header }) => header.isIso === true);
+  if (iso !== undefined && parts.length > 1) {
+    throw new CliFailure("Refused", `${iso.name} is a CD or DVD image, not a disk: import it by itself`).withSubcode(
+      "Iso",
+    );
+  }
   return described ?? { disks: parts.flatMap(({ disks }) => disks), machine: undefined, ovfPackage: undefined };
 }
 
@@ -115,6 +121,9 @@ export async function checkImages(
 
 /** Formats a one-line summary of a disk. */
 export function describeDisk({ name, location, header, contentBytes }: SourceDisk): string {
+  if (header.isIso === true) {
+    return `${name}: a CD or DVD image of ${formatImageBytes(header.virtualBytes)}`;
+  }
   const format = location === undefined ? "blank" : header.format;
   return `${name}: ${format}, a disk of ${formatImageBytes(header.virtualBytes)} with ${formatImageBytes(contentBytes)} in it`;
 }

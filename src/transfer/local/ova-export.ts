@@ -33,7 +33,7 @@ export async function writeOva({ name, machine, path, directory, copies, convert
       const [{ size: fileBytes }, { size: virtualBytes }] = await Promise.all([stat(content), stat(copy.rawPath)]);
       disks.push({ content, fileBytes, virtualBytes, sum: await hashFile(content) });
     }
-    await writeArchive(path, listOvaParts(describeOvaMachine(name, machine), disks, Date.now()));
+    await writeArchive(path, listOvaParts(describeOvaMachine(name, machine, copies), disks, Date.now()));
   } finally {
     await Promise.all(disks.map(({ content }) => rm(content, { force: true })));
   }

@@ -7,7 +7,7 @@
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
-import { findObject, kinds } from "../../platform/kube/cluster-reader.ts";
+import { findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
@@ -27,6 +27,8 @@ import { tryReadPair, readVm } from "../../cluster/informers/guest-reading.ts";
 import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
+import { FIRMWARE_CLAIM_LABEL, readFirmwareSettings } from "../../api/firmware-settings.ts";
+import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 
 export type FoundExport = {
   readonly vm: ProtectedVmView;
@@ -49,7 +51,32 @@ export async function findExport(
   const side = decideCurrentSide(vm, pair, switches.has("live"));
   const machine = await readMachine(session, vm);
   const all = listGuestDisks({ vm, pair: valueOr(pair, undefined), side, machine });
-  return { vm, side, machine, disks: chooseDisks(all, texts.get("disk"), isOva) };
+  const disks = chooseDisks(all, texts.get("disk"), isOva);
+  const { isPersistent } = readFirmwareSettings(readObject(machine, "template", "spec", "domain"));
+  if (isPersistent) {
+    session.terminal.log(isOva ? OVA_HAS_KEYS : IMAGE_HAS_NO_KEYS);
+  }
+  return {
+    vm,
+    side,
+    machine,
+    disks: isPersistent && isOva ? [...disks, await findFirmwareVolume(session, side)] : disks,
+  };
+}
+
+const OVA_HAS_KEYS =
+  "the OVA includes the UEFI variables and TPM state, which can unlock encrypted disks: store it securely";
+const IMAGE_HAS_NO_KEYS = "a disk image has no UEFI variables or TPM state: export an OVA to include them";
+
+async function findFirmwareVolume(
+  session: TransferSession,
+  { vmi: { namespace, name } }: CurrentSide,
+): Promise<GuestDisk> {
+  const labelSelector = `${FIRMWARE_CLAIM_LABEL}=${name}`;
+  const claims = await listObjects<KubeObject>(session, kinds.claim, { namespace, labelSelector });
+  const found = claims.find(({ metadata }) => metadata.deletionTimestamp === undefined);
+  // Earlier releases of KubeVirt set no label, and used a fixed name.
+  return { disk: FIRMWARE_DISK, namespace, claim: found?.metadata.name ?? `${FIRMWARE_CLAIM_LABEL}-${name}` };
 }
 
 async function readMachine(session: TransferSession, { metadata, spec }: ProtectedVmView): Promise<Json> {
@@ -130,7 +157,8 @@ async function prepareCopy(
       `there is no claim ${namespace}/${claim}, on which ${disk} should be; see: kubectl twinrun doctor`,
     );
   }
-  const volume = { namespace, claim, isBlock: readPath(found, "spec", "volumeMode") === "Block" };
+  const firmware = disk === FIRMWARE_DISK ? "any" : undefined;
+  const volume = { namespace, claim, isBlock: readPath(found, "spec", "volumeMode") === "Block", firmware } as const;
   // While the guest runs, a volume that only one node can use is read on that node.
   return { disk, sink, pod: { volume, access: "read", image, node: side.isRunning ? side.node : undefined } };
 }

@@ -17,6 +17,8 @@ import {
 } from "../../cluster/core/objects/vm-views.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
+import { readFirmwareSettings } from "../../api/firmware-settings.ts";
+import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 
 export type CurrentSide = {
   readonly node: string;
@@ -113,6 +115,7 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly
   const disks = readObjects(instance, "domain", "devices", "disks").filter((disk) => disk["cdrom"] === undefined);
   const templates = readObjects(machine, "dataVolumeTemplates").map((each) => readText(each, "metadata", "name"));
   const isOrigin = isOriginSide(side, pair, vm);
+  const copied = (pair && parseNotes(pair)?.copied) ?? [];
   /** Whether the operator made the volume, under a name of its own. */
   const isOperatorCreated = (given: string): boolean => !isOrigin || (templates.includes(given) && !isAdopted(vm));
   const volumes = new Map(readObjects(instance, "volumes").map((volume) => [readText(volume, "name"), volume]));
@@ -122,7 +125,7 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly
     if (given === undefined) {
       return [];
     }
-    const warning = isOrigin || isWritableDisk(attached) ? {} : { mayBeEmptyOn: side.node };
+    const warning = isOrigin || isWritableDisk(attached) || copied.includes(disk) ? {} : { mayBeEmptyOn: side.node };
     return isOperatorCreated(given)
       ? [
           {
@@ -218,14 +221,21 @@ export function parseExportFormat(path: string, given: string | undefined): Expo
 }
 
 /** Describes a guest for an OVF. `machine` is the guest's spec, written as in a VirtualMachine. */
-export function describeOvaMachine(name: string, machine: Json): OvaMachine {
+export function describeOvaMachine(
+  name: string,
+  machine: Json,
+  disks: readonly Pick<GuestDisk, "disk">[] = [],
+): OvaMachine {
   const instance = applyKubevirtDefaults(readObject(machine, "template", "spec"));
-  const domain = readObject(instance, "domain");
+  const { isEfi, hasSecureBoot, hasTpm } = readFirmwareSettings(readObject(instance, "domain"));
   return {
     name,
     cores: countCores(instance),
     memoryBytes: parseQuantity(readMemorySize(instance) ?? "1Gi") ?? 2 ** 30,
-    isEfi: readPath(domain, "firmware", "bootloader", "efi") !== undefined,
+    isEfi,
+    hasSecureBoot,
+    hasTpm,
+    hasFirmwareState: disks.at(-1)?.disk === FIRMWARE_DISK,
     networks: listNetworks(instance),
   };
 }

@@ -20,9 +20,10 @@ type Hardware = {
 };
 
 /** A system that needs one of these fails only when it boots, after the copy, and does not say why. */
-const UNSUPPORTED_WARNINGS: Readonly<Record<OvfExtra, string>> = {
-  tpm: "the OVF's VM has a TPM, and a protected VM has none: a disk that the TPM unlocks (BitLocker) asks for its recovery key",
-  secureBoot: "the OVF's VM has Secure Boot, which is off here",
+const EXTRA_NOTES: Readonly<Record<OvfExtra, string>> = {
+  tpm: "the OVF does not include the content of its TPM, so the VM gets an empty one: BitLocker asks once for its recovery key",
+  secureBoot: "Secure Boot is on, with the default keys of KubeVirt: enroll any custom keys again",
+  firmwareState: "the UEFI variables and TPM state are imported, too",
   cdImage:
     "the CD in the drive of the OVF's VM is not imported: if the guest needs it, add it as a volume in a --template",
   properties:
@@ -45,10 +46,15 @@ export function chooseHardware(given: HardwareFlags, machine: OvfMachine | undef
       ...(given.nicModel === undefined && hasNics
         ? ["the NICs are e1000e, for which Windows has a driver (--nic-model virtio is faster, with virtio drivers)"]
         : []),
-      ...(machine?.extras ?? []).map((extra) => UNSUPPORTED_WARNINGS[extra]),
+      ...describeExtras(machine?.extras ?? []),
     ],
   };
 }
+
+const describeExtras = (extras: readonly OvfExtra[]): readonly string[] =>
+  extras
+    .filter((extra) => !extras.includes("firmwareState") || !["tpm", "secureBoot"].includes(extra))
+    .map((extra) => EXTRA_NOTES[extra]);
 
 type ChosenBus = { readonly bus: DiskBus; readonly note?: string };
 

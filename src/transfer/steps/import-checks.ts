@@ -21,7 +21,7 @@ export async function assertAcceptable(session: TransferSession, spec: ImportSpe
     ["first", "second"].flatMap((side) => readText(plan.vm, "spec", "storage", side, "storageClassName") ?? []),
   );
   validateImportedVm(plan.vm, await findHookMode(session));
-  for (const object of [plan.vm, ...plan.volumes.map((volume) => volume.object)]) {
+  for (const object of [...plan.objects, ...plan.volumes.map((volume) => volume.object)]) {
     await dryRunCreate(session, object);
   }
   await dryRunVmi(session, plan.vm);

@@ -13,6 +13,15 @@ import type { TransferFlags } from "./transfer-session.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
 import { chooseHardware, type DiskBus, type NicModel, parseChoice } from "./guest-hardware.ts";
+import {
+  asFirmwareClaim,
+  buildImportedFirmware,
+  type ImportedFirmware,
+  splitOffVirtualMachine,
+} from "./import-firmware.ts";
+import type { FirmwareOwner } from "../../platform/linux/firmware-volume.ts";
+import { FIRMWARE_IMAGE_BYTES_MAX } from "../../lib/firmware-image.ts";
+import { uuidOf } from "../../api/guest-names.ts";
 
 /** Names the image for which a volume was made, so that no import writes over the volume of another one. */
 export const IMPORT_ANNOTATION = "twinrun.dev/import-of";
@@ -24,7 +33,7 @@ const MIB = 2 ** 20;
 /** KubeVirt's own limit. */
 const MEMORY_BYTES_MIN = 1_000_000;
 
-export type ImportSpec = {
+export type ImportSpec = ImportedFirmware & {
   readonly name: string;
   readonly namespace: string;
   /** Both nodes. The volumes are created on the first. */
@@ -33,8 +42,6 @@ export type ImportSpec = {
   readonly memory: string | undefined;
   /** `pod`, or a NetworkAttachmentDefinition; undefined if not specified. */
   readonly networks: readonly string[] | undefined;
-  /** Undefined if the template sets it. */
-  readonly firmware: "bios" | "efi" | undefined;
   readonly diskBus: DiskBus;
   readonly nicModel: NicModel;
   /** Whether the command line names them, so that they replace those of the template. */
@@ -54,10 +61,15 @@ export type PlannedVolume = {
   readonly claim: string;
   readonly bytes: number;
   readonly object: KubeObject;
+  /** Set if the volume receives firmware state instead of a disk. */
+  readonly firmware?: FirmwareOwner;
 };
 export type ImportPlan = {
   readonly volumes: readonly PlannedVolume[];
+  /** The VM as a template, for validation. */
   readonly vm: KubeObject;
+  /** The objects to create once the volumes are filled. */
+  readonly objects: readonly KubeObject[];
   readonly notes: readonly string[];
 };
 
@@ -95,6 +107,7 @@ export function parseImportSpec({ texts, numbers }: TransferFlags, inputs: Impor
     ...parseVmSize({ cores: numbers.get("cpus"), memory: texts.get("memory") }, inputs),
     networks: parseNetworks(texts.get("network"), machine, template),
     firmware,
+    extras: machine?.extras ?? [],
     diskBus: hardware.diskBus,
     nicModel: hardware.nicModel,
     isBusGiven: diskBus !== undefined,
@@ -235,14 +248,34 @@ function parseNetworks(
 
 /** Pure and deterministic. */
 export function planImport(options: ImportSpec, disks: readonly PlannedDisk[]): ImportPlan {
-  const volumes = disks.map((planned, index) => {
+  const state = options.extras.includes("firmwareState") ? disks.at(-1) : undefined;
+  const volumes = disks.slice(0, state === undefined ? undefined : -1).map((planned, index) => {
     const disk = index === 0 ? "disk" : `disk${index + 1}`;
     return planVolume(options, planned, { disk, claim: `${options.name}-${disk}` });
   });
-  const vm = buildProtectedVm(options, volumes);
+  const stateVolume = state && planFirmwareVolume(options, state);
+  const vm = buildProtectedVm(options, volumes, stateVolume?.firmware?.uuid);
   const instance = readObject(vm["spec"], "virtualMachineTemplate", "spec", "template", "spec");
   assertMemory(instance);
-  return { volumes, vm, notes: [...options.notes, ...validateImportedVm(vm, undefined)] };
+  const notes = [...options.notes, ...validateImportedVm(vm, undefined)];
+  return stateVolume === undefined
+    ? { volumes, vm, objects: [vm], notes }
+    : { volumes: [...volumes, stateVolume], vm, objects: splitOffVirtualMachine(vm), notes };
+}
+
+function planFirmwareVolume(options: ImportSpec, state: PlannedDisk): PlannedVolume {
+  const { name, namespace, template } = options;
+  if (state.virtualBytes > FIRMWARE_IMAGE_BYTES_MAX) {
+    throw new CliFailure("Refused", `the OVF's firmware state has ${state.virtualBytes} bytes: export the VM again`);
+  }
+  const volume = planVolume({ ...options, sizeBytes: undefined }, state, {
+    disk: "firmware",
+    claim: `${name}-firmware`,
+  });
+  const uuid =
+    readText(template, ...INSTANCE_PATH, "domain", "firmware", "uuid") ??
+    uuidOf(`${namespace}/${name}/${state.identity}`);
+  return { ...volume, object: asFirmwareClaim(volume.object, name), firmware: { instance: name, uuid } };
 }
 
 /** Returns warnings about the planned guest's protection. Throws Refused for anything that the operator would refuse. */
@@ -252,7 +285,10 @@ export function validateImportedVm(vm: KubeObject, hookMode: string | undefined)
   if (refusal !== undefined) {
     throw new CliFailure("Refused", `the VM could not be protected: ${refusal}`);
   }
-  return blockers.map(({ message, remedy }) => `${message}; ${remedy}`);
+  // A new protection copies read-only disks.
+  return blockers
+    .filter(({ code }) => code !== "DiskIsNotCopied")
+    .map(({ message, remedy }) => `${message}; ${remedy}`);
 }
 
 /** Checked early, because KubeVirt would reject the guest only after its disks are copied. */
@@ -338,11 +374,18 @@ function planVolume(
   return { disk, claim, bytes, object };
 }
 
-function buildProtectedVm(options: ImportSpec, volumes: readonly PlannedVolume[]): KubeObject & Json {
+function buildProtectedVm(
+  options: ImportSpec,
+  volumes: readonly PlannedVolume[],
+  uuid: string | undefined,
+): KubeObject & Json {
   const { name, namespace, nodes, template, storageClass } = options;
   const fromTemplate = readObject(template, ...INSTANCE_PATH);
   const isNew = (item: Json): boolean => !volumes.some(({ disk }) => disk === item["name"]);
+  const firmware = buildImportedFirmware(options, readObject(fromTemplate, "domain"));
+  const identity = uuid === undefined ? {} : { firmware: { ...readObject(firmware, "firmware"), uuid } };
   const devices = {
+    ...readObject(firmware, "devices"),
     disks: [
       ...volumes.map(({ disk }, index) => buildDisk(options, disk, index === 0)),
       ...readObjects(fromTemplate, "domain", "devices", "disks").filter(isNew),
@@ -350,7 +393,7 @@ function buildProtectedVm(options: ImportSpec, volumes: readonly PlannedVolume[]
     ...buildInterfaces(options, readObjects(fromTemplate, "domain", "devices", "interfaces")),
   };
   const instance = {
-    domain: { ...buildDomainPatch(options), devices },
+    domain: { ...buildDomainPatch(options), ...firmware, ...identity, devices },
     volumes: [
       ...volumes.map(({ disk, claim }) => ({
         name: disk,
@@ -391,16 +434,7 @@ function buildDomainPatch(options: ImportSpec): Json {
   return {
     ...(cores === undefined ? {} : { cpu: { cores, sockets: null, threads: null } }),
     ...(memory === undefined ? {} : { memory: { guest: memory } }),
-    ...buildFirmware(options),
   };
-}
-
-function buildFirmware({ firmware, template }: ImportSpec): Json {
-  const hasEfi = readPath(template, ...INSTANCE_PATH, "domain", "firmware", "bootloader", "efi") !== undefined;
-  if (firmware === "efi") {
-    return { firmware: { bootloader: { bios: null, efi: { secureBoot: false } } } };
-  }
-  return firmware === "bios" && hasEfi ? { firmware: { bootloader: null } } : {};
 }
 
 const interfaceName = (index: number): string => `net${index + 1}`;

@@ -15,8 +15,15 @@ import type { PodView, Workload } from "../../cluster/core/objects/pod-views.ts"
 import { valueOr } from "../../lib/known.ts";
 import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import type { TransferSession } from "./transfer-session.ts";
+import type { FirmwareOwner } from "../../platform/linux/firmware-volume.ts";
 
-export type VolumeRef = { readonly namespace: string; readonly claim: string; readonly isBlock: boolean };
+export type VolumeRef = {
+  readonly namespace: string;
+  readonly claim: string;
+  readonly isBlock: boolean;
+  /** Set for a volume with firmware state, which is transferred as a firmware image. Writing needs its owner. */
+  readonly firmware?: FirmwareOwner | "any" | undefined;
+};
 
 export type TransferPod = {
   readonly volume: VolumeRef;
@@ -73,7 +80,7 @@ export function buildTransferPod({ volume, access, image, node }: TransferPod, p
       ],
       volumes: [
         { name: "volume", persistentVolumeClaim: { claimName: claim } },
-        { name: "scratch", emptyDir: { medium: "Memory", sizeLimit: "1Mi" } },
+        { name: "scratch", emptyDir: { medium: "Memory", sizeLimit: "8Mi" } },
       ],
     },
   };
@@ -156,11 +163,19 @@ function findWaitingReason({ status }: PodView, waiting: unknown): string | unde
   return readText(waiting, "message") ?? readText(waiting, "reason") ?? unscheduled?.message;
 }
 
+function listServeArguments(volume: VolumeRef, access: TransferPod["access"]): readonly string[] {
+  const { firmware } = volume;
+  if (firmware === undefined) {
+    return ["serve", access, pathInPod(volume)];
+  }
+  return ["serve-firmware", MOUNT_PATH, ...(firmware === "any" ? [] : [firmware.instance, firmware.uuid])];
+}
+
 export function openVolumeStream(
   { cluster, signal }: TransferSession,
   { volume, access }: Pick<TransferPod, "volume" | "access">,
 ): Promise<PodStream> {
-  const command = [...PROGRAM, "serve", access, pathInPod(volume)];
+  const command = [...PROGRAM, ...listServeArguments(volume, access)];
   const { namespace, claim } = volume;
   return cluster.openPodStream({ namespace, pod: podNameOf(claim), container: CONTAINER, command }, { signal });
 }

@@ -41,17 +41,19 @@ export type VolumeFillOptions = {
   readonly openDisk: (index: number) => Promise<SentDisk>;
 };
 
-/** Throws Refused if the ProtectedVM exists. */
-export async function assertNew(
-  session: TransferSession,
-  { metadata: { namespace, name } }: KubeObject,
-): Promise<void> {
-  const found = await findObject(session, { kind: kinds.protectedVm, namespace, name });
-  if (found !== undefined) {
-    throw new CliFailure(
-      "Refused",
-      `there is a ProtectedVM ${name} in namespace ${namespace ?? ""} already; give another --name`,
-    );
+/** Throws Refused if one of the VM's objects exists. */
+export async function assertNew(session: TransferSession, objects: readonly KubeObject[]): Promise<void> {
+  for (const {
+    kind,
+    metadata: { namespace, name },
+  } of objects) {
+    const ref = { kind: kind === "VirtualMachine" ? kinds.virtualMachine : kinds.protectedVm, namespace, name };
+    if ((await findObject(session, ref)) !== undefined) {
+      throw new CliFailure(
+        "Refused",
+        `there is a ${kind} ${name} in namespace ${namespace ?? ""} already; give another --name`,
+      );
+    }
   }
 }
 
@@ -94,7 +96,12 @@ async function fillVolume(
   const { metadata, ...claim } =
     (await findOwnVolume(session, volume)) ?? (await cluster.create(volume.object, { ...call, fieldManager }));
   const { namespace = "", name, uid } = metadata;
-  const ref = { namespace, claim: volume.claim, isBlock: readPath(claim, "spec", "volumeMode") === "Block" };
+  const ref = {
+    namespace,
+    claim: volume.claim,
+    isBlock: readPath(claim, "spec", "volumeMode") === "Block",
+    firmware: volume.firmware,
+  };
   const markImported = async (identity: string | null): Promise<void> => {
     const patch = { metadata: { uid, annotations: { [IMPORTED_ANNOTATION]: identity } } };
     await cluster.patch({ kind: kinds.claim, namespace, name }, patch, { ...call, fieldManager });

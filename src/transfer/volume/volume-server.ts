@@ -19,10 +19,19 @@ export type VolumeServerOptions = {
   readonly input: Readable;
   readonly output: Writable;
   readonly onRequest: () => void;
+  /** Completes before a flush is confirmed. */
+  readonly onFlush?: (() => Promise<void>) | undefined;
 };
 
 /** Resolves to true when the client closes the session, and to false after sending it an error. */
-export async function serveVolume({ path, access, input, output, onRequest }: VolumeServerOptions): Promise<boolean> {
+export async function serveVolume({
+  path,
+  access,
+  input,
+  output,
+  onRequest,
+  onFlush,
+}: VolumeServerOptions): Promise<boolean> {
   const decoder = new VolumeFrameDecoder();
   const server = new VolumeServer(path, access);
   try {
@@ -30,6 +39,9 @@ export async function serveVolume({ path, access, input, output, onRequest }: Vo
       for (const request of decoder.push(part as Buffer)) {
         onRequest();
         const payload = await server.respond(request);
+        if (request.type === "flush") {
+          await onFlush?.();
+        }
         await send(output, { ...request, payload });
       }
     }

@@ -53,7 +53,7 @@ const machine = z.strictObject({
   diskController: z.enum(["sata", "virtio-scsi", "another"], "sata, virtio-scsi or another").optional(),
   networks: z.array(text, "a list").max(64, "at most 64 networks"),
   extras: z
-    .array(z.enum(["tpm", "secureBoot", "cdImage", "properties", "macAddresses"]), "a list")
+    .array(z.enum(["tpm", "secureBoot", "firmwareState", "cdImage", "properties", "macAddresses"]), "a list")
     .max(16, "a short list"),
   configuration: z
     .strictObject({ chosen: text, all: z.array(text, "a list").max(256, "at most 256 sizes") })
@@ -82,7 +82,7 @@ const importRequest = z.strictObject({
   isVolumeOnly: booleanField,
   template: z.strictObject({ name: text, content: z.unknown() }).optional(),
   machine: machine.optional(),
-  disks: z.array(disk, "a list of disks").min(1, "at least one disk").max(8, "at most 8 disks"),
+  disks: z.array(disk, "a list of disks").min(1, "at least one disk").max(9, "at most 8 disks and the firmware state"),
 });
 
 const exportRequest = z.strictObject({
@@ -130,6 +130,9 @@ export type ExportResult = {
     readonly cores: number;
     readonly memoryBytes: number;
     readonly isEfi: boolean;
+    readonly hasSecureBoot?: boolean;
+    readonly hasTpm?: boolean;
+    readonly hasFirmwareState?: boolean;
     readonly networks: readonly string[];
   };
 };

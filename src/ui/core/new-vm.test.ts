@@ -19,6 +19,7 @@ const fields: NewVmFields = {
   firmware: "bios",
   devices: "virtio",
   userData: "",
+  drivers: "registry.example.org/drivers:1",
 };
 
 const template = {
@@ -92,4 +93,22 @@ test.each<[Partial<NewVmFields>, string]>([
 ])("error %# is reported only at its field", (given, field) => {
   const errors = Object.entries(validateNewVmFields({ ...fields, ...given }, undefined));
   expect(errors.filter(([, message]) => message !== undefined).map(([name]) => name)).toEqual([field]);
+});
+
+test("a Windows VM has Secure Boot, a persistent TPM, its uploaded installer and the drivers' CD", () => {
+  const windows = { ...fields, source: "windows", address: "server-2022" };
+  expect(Object.values(validateNewVmFields(windows, undefined)).filter(Boolean)).toEqual([]);
+  expect(listSources(windows)).toEqual([{ blank: {} }]);
+  expect(readObject(encodeNewVm(windows, undefined), "template", "spec")).toMatchObject({
+    domain: {
+      firmware: { bootloader: { efi: { secureBoot: true, persistent: true } } },
+      features: { smm: { enabled: true }, hyperv: { relaxed: {} } },
+      devices: { tpm: { persistent: true }, disks: [{ bootOrder: 1 }, { cdrom: {}, bootOrder: 2 }, { cdrom: {} }] },
+    },
+    volumes: [
+      { name: "disk" },
+      { persistentVolumeClaim: { claimName: "server-2022" } },
+      { containerDisk: { image: fields.drivers } },
+    ],
+  });
 });

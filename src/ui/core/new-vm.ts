@@ -15,13 +15,14 @@ import {
 } from "./form-fields.ts";
 import { encodeNic, encodeDataVolume, encodeGuestSize, VM_CPUS_MAX, readItemName } from "./vm-hardware.ts";
 import type { VirtualMachineView } from "../../cluster/core/objects/object-views.ts";
+import { encodePersistentFirmware } from "../../api/firmware-settings.ts";
 
 export type NewVmFields = {
   readonly namespace: string;
   readonly name: string;
-  /** `image`, `iso` or `template`. */
+  /** `image`, `iso`, `windows` (also an ISO) or `template`. */
   readonly source: string;
-  /** URL of the image or ISO. */
+  /** URL of the image or ISO, or the name of a claim that holds the ISO. */
   readonly address: string;
   readonly template: string;
   readonly processors: string;
@@ -35,6 +36,8 @@ export type NewVmFields = {
   /** `virtio`, or `plain` for a system without its drivers. */
   readonly devices: string;
   readonly userData: string;
+  /** The container image of the virtio drivers for Windows; empty for no such CD. */
+  readonly drivers: string;
 };
 
 const REGISTRY = "docker://";
@@ -46,8 +49,58 @@ export const canBeTemplate = ({ metadata, status }: VirtualMachineView): boolean
   status?.created !== true && metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined;
 
 /** True if the ISO is imported into a volume. An ISO from a registry is a containerDisk instead. */
-export const hasIsoVolume = ({ source, address }: NewVmFields): boolean =>
-  source === "iso" && !address.startsWith(REGISTRY);
+export const hasIsoVolume = (fields: NewVmFields): boolean =>
+  isFromIso(fields) && !fields.address.startsWith(REGISTRY) && !usesIsoClaim(fields);
+
+export const isFromIso = ({ source }: NewVmFields): boolean => source === "iso" || source === "windows";
+export const usesIsoClaim = (fields: NewVmFields): boolean =>
+  isFromIso(fields) && /^[a-z0-9][-a-z0-9.]*$/.test(fields.address);
+
+function validateAddress(fields: NewVmFields): string | undefined {
+  return usesIsoClaim(fields) || /^(https?|docker):\/\/[^\s/]\S*$/.test(fields.address)
+    ? undefined
+    : `must begin with https://, http:// or ${REGISTRY}${isFromIso(fields) ? ", or name a volume" : ""}`;
+}
+
+function validateDrivers({ source, drivers }: NewVmFields): string | undefined {
+  return source === "windows" && /\s|:\/\//.test(drivers)
+    ? "must be a container image, such as REGISTRY/NAME:TAG"
+    : undefined;
+}
+
+/**
+ * The Hyper-V features and timers of KubeVirt's Windows preferences, which not every cluster has. Those for nested Hyper-V are left
+ * out, because they require nodes with a stable TSC frequency.
+ */
+const WINDOWS_DOMAIN: Json = {
+  clock: {
+    utc: {},
+    timer: { hpet: { present: false }, hyperv: {}, pit: { tickPolicy: "delay" }, rtc: { tickPolicy: "catchup" } },
+  },
+  features: {
+    acpi: {},
+    apic: {},
+    hyperv: {
+      relaxed: {},
+      vapic: {},
+      vpindex: {},
+      runtime: {},
+      reset: {},
+      synic: {},
+      synictimer: { direct: {} },
+      spinlocks: { spinlocks: 8191 },
+      tlbflush: {},
+      ipi: {},
+    },
+  },
+  devices: { inputs: [{ name: "tablet", type: "tablet", bus: "usb" }] },
+};
+
+function addWindowsSettings(instance: Json): Json {
+  const firmware = encodePersistentFirmware({ isEfi: true, hasSecureBoot: true, hasTpm: true });
+  // Windows installs updates while it shuts down.
+  return mergeJson(instance, { terminationGracePeriodSeconds: 3_600, domain: mergeJson(WINDOWS_DOMAIN, firmware) });
+}
 
 /** `template` is the VM that `fields.template` names, if it exists. */
 export function validateNewVmFields(fields: NewVmFields, template: VirtualMachineView | undefined): FieldErrors {
@@ -65,9 +118,8 @@ export function validateNewVmFields(fields: NewVmFields, template: VirtualMachin
   const isLong = fields.source === "image" && new TextEncoder().encode(fields.userData).length > USER_DATA_BYTES_MAX;
   return {
     ...common,
-    address: /^(https?|docker):\/\/[^\s/]\S*$/.test(fields.address)
-      ? undefined
-      : `must begin with https://, http:// or ${REGISTRY}`,
+    address: validateAddress(fields),
+    drivers: validateDrivers(fields),
     diskSize: validateSize(fields.diskSize),
     isoSize: hasIsoVolume(fields) ? validateSize(fields.isoSize) : undefined,
     network: validateNetwork(fields.network),
@@ -92,9 +144,10 @@ function encodeFresh(fields: NewVmFields): Json {
     ...(fields.firmware === "efi" ? { firmware: { bootloader: { efi: { secureBoot: false } } } } : {}),
     devices: { disks: disks.map(({ disk }) => disk), interfaces: [nic] },
   };
+  const instance = { domain, networks: [network], volumes: disks.map(({ volume }) => volume) };
   return {
     dataVolumeTemplates: disks.flatMap(({ template }) => (template === undefined ? [] : [template])),
-    template: { spec: { domain, networks: [network], volumes: disks.map(({ volume }) => volume) } },
+    template: { spec: fields.source === "windows" ? addWindowsSettings(instance) : instance },
   };
 }
 
@@ -120,11 +173,20 @@ function listNewDisks(fields: NewVmFields): readonly NewDisk[] {
   }
   // The firmware skips the empty disk, and boots from it as soon as a system is installed there.
   const cdrom = { name: "iso", cdrom: { bus: "sata" }, bootOrder: 2 };
+  const existing = usesIsoClaim(fields)
+    ? { persistentVolumeClaim: { claimName: address } }
+    : { containerDisk: { image: address.slice(REGISTRY.length) } };
+  // Each replica's pod pulls a containerDisk, so both have the drivers.
+  const drivers = {
+    disk: { name: "drivers", cdrom: { bus: "sata" } },
+    volume: { name: "drivers", containerDisk: { image: fields.drivers } },
+  };
   return [
     onVolume(system, { blank: {} }, fields.diskSize),
     hasIsoVolume(fields)
       ? onVolume(cdrom, fetched, fields.isoSize)
-      : { disk: cdrom, volume: { name: "iso", containerDisk: { image: address.slice(REGISTRY.length) } } },
+      : { disk: cdrom, volume: { name: "iso", ...existing } },
+    ...(fields.source === "windows" && fields.drivers !== "" ? [drivers] : []),
   ];
 }
 

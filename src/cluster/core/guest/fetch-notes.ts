@@ -5,8 +5,10 @@
  *
  *   fails or hangs --> marked `unfetched` --> VMI and volume deleted --> empty volume created --> marked `blank`
  *
- * The failure is cleared once the empty volume exists, so deleting that volume retries the import. A disk without a
- * source URL is `blank` from the start.
+ * The failure is cleared once the empty volume exists, so deleting that volume retries the import.
+ *
+ * A disk without a source URL is `copied` by the engines, if the guest had it when its pair was created: the origin was the primary
+ * then. Any later primary may have an empty volume, so a disk that was added since is `blank`.
  */
 import { readText } from "../../../lib/json-merge.ts";
 import type { DataVolume } from "../objects/cluster-objects.ts";
@@ -41,7 +43,7 @@ export function planFetchNotes(
   observed: Observed,
   source: GuestSource,
   { sides, notes }: PairView,
-): Pick<GuestNotes, "unfetched" | "blank"> {
+): Pick<GuestNotes, "unfetched" | "blank" | "copied"> {
   const fetchable = [...listFetchedDisks(source).keys()];
   const fetches = fetchable.flatMap((disk) =>
     sides
@@ -63,14 +65,22 @@ export function planFetchNotes(
       dataVolume === undefined ? claim !== undefined && notes.blank?.includes(disk) === true : !isFetched(dataVolume),
     )
     .map(({ disk }) => disk);
-  const blank = [
-    ...new Set([...createdEmpty, ...listUncopiedDisks(source).filter((disk) => !fetchable.includes(disk))]),
-  ];
-  return { unfetched: unfetched.length === 0 ? undefined : unfetched, blank: blank.length === 0 ? undefined : blank };
+  const unfetchable = planCopiedNote(source) ?? [];
+  const copied = unfetchable.filter((disk) => notes.copied?.includes(disk) === true);
+  const blank = [...new Set([...createdEmpty, ...unfetchable.filter((disk) => !copied.includes(disk))])];
+  return { unfetched: toNote(unfetched), blank: toNote(blank), copied: toNote(copied) };
+}
+
+const toNote = (names: readonly string[]): readonly string[] | undefined => (names.length === 0 ? undefined : names);
+
+/** The `copied` note of a new pair. */
+export function planCopiedNote(source: GuestSource): GuestNotes["copied"] {
+  const fetched = listFetchedDisks(source);
+  return toNote(listReadOnlyClaims(source).filter((disk) => !fetched.has(disk)));
 }
 
 /** The names of CDs and read-only disks that are on claims. */
-function listUncopiedDisks(source: GuestSource): readonly string[] {
+function listReadOnlyClaims(source: GuestSource): readonly string[] {
   const written = listWritableVolumes(source);
   return listClaimVolumes(source)
     .filter((volume) => !written.includes(volume))

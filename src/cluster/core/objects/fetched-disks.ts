@@ -1,6 +1,6 @@
 /**
- * CD-ROMs and read-only disks that the other side imports itself. Engines replicate only writable disks; otherwise a
- * side with an empty disk could overwrite the user's image.
+ * CD-ROMs and read-only disks that the other side imports itself. That keeps them out of the
+ * replication link and the recovery points. The engines copy all others; see cluster/core/guest/fetch-notes.ts.
  *
  * Only plain URLs are imported. Replicas from earlier releases are in a shared namespace, where a Secret or claim name
  * could refer to another tenant's object, so only the URL is copied from the template. Claims are not cloned: CDI waits

@@ -67,6 +67,8 @@ export type GuestNotes = {
   readonly fled?: Readonly<Record<string, string>> | undefined;
   /** Claims of CDs and read-only disks that could not be fetched and are to be recreated empty; see fetch-notes.ts. */
   readonly unfetched?: readonly string[] | undefined;
+  /** CDs and read-only disks that the engines copy from the origin; see fetch-notes.ts. */
+  readonly copied?: readonly string[] | undefined;
   /** CDs and read-only disks that are empty on a side. The condition Ready and doctor report them. */
   readonly blank?: readonly string[] | undefined;
   /** Set while the guest migrates out of its original VMI; see live-protection/core/plan/migration-plan.ts. */
@@ -121,6 +123,7 @@ export function parseNotes({ metadata }: Annotated): GuestNotes | undefined {
     takeover: parseTakeover(parsed),
     fled: parseEvacuations(readObject(parsed, "fled")),
     unfetched: readStrings(readPath(parsed, "unfetched")),
+    copied: readStrings(readPath(parsed, "copied")),
     blank: readStrings(readPath(parsed, "blank")),
     migration: parseMigrationNote(readPath(parsed, "migration")),
     resize: parseResizeNote(readPath(parsed, "resize")),

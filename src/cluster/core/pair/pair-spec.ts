@@ -27,7 +27,7 @@ import { isHandingOver, listDrained, type PairView, peerOf, type PairSide } from
 import type { Placement } from "./placement.ts";
 import type { WorkPlan } from "./planned-work.ts";
 import type { DesiredPair, Observed } from "../guest/plan-types.ts";
-import { planFetchNotes } from "../guest/fetch-notes.ts";
+import { planFetchNotes, planCopiedNote } from "../guest/fetch-notes.ts";
 import { planMachineNotes } from "../guest/machine-pinning.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { planStartAt } from "./start-order.ts";
@@ -98,7 +98,7 @@ function buildPair({ observed, source, identity }: GuestContext, fields: PairFie
       roles: fields.roles,
       sides: fields.sides.map((side) => ({ ...side, ...encodeNodeSettings(observed, side) })),
       intent: fields.intent,
-      disks: disks.map(({ name }) => name),
+      disks: [...disks.map(({ name }) => name), ...(fields.notes.copied ?? [])],
       ...(podDisks.length === 0 ? {} : { podDisks }),
       port: fields.port,
       ...omitUndefined({ quorum: fields.quorum, power: fields.power, diskSizes: fields.diskSizes }),
@@ -156,6 +156,7 @@ export function encodeNewPair(context: GuestContext, { first, second, machine }:
       expansion: context.source.expansion,
       virtualMachineUid: readVirtualMachineUid(context),
       resize: parseResizeNote({ applied: readAppliedOverrides(observed) }),
+      copied: planCopiedNote(context.source),
       launcherPods: {},
       isPending: true,
     },

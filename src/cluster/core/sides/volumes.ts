@@ -1,7 +1,7 @@
 /**
  * Volume planning for a side. The origin has the guest's initial volumes, pre-existing or created from
  * dataVolumeTemplates. The other side gets empty volumes of the same size, which the initial sync fills. CD-ROMs and
- * read-only disks are not replicated, so that side imports them if it can (cluster/core/objects/fetched-disks.ts).
+ * read-only disks are imported by that side if it can (cluster/core/objects/fetched-disks.ts).
  */
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";

@@ -1,13 +1,10 @@
 /** Preflight checks for migrating a guest out of its unprotected VMI. A restart avoids all of these blockers. */
 import { isTrue } from "../../../api/conditions.ts";
 import { listGuestBlockers } from "../../../api/guest-blockers.ts";
-import { isWritableDisk } from "../../../api/writable-disk.ts";
-import { readObjects, readText } from "../../../lib/json-merge.ts";
 import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
-import { listFetchedDisks } from "../../../cluster/core/objects/fetched-disks.ts";
 import { type InstanceSummary, readPluggableParts } from "../../../cluster/core/objects/instance-summary.ts";
 import type { LiveProtectionBlocker } from "../../../cluster/core/objects/migration-notes.ts";
-import { type GuestSource, listClaimVolumes } from "../../../cluster/core/guest/guest-source.ts";
+import type { GuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { findFormerGuest } from "../../../cluster/core/sides/released-vmi.ts";
 
 /** Returns the first blocker in the guest's spec or its VMI, if any. */
@@ -22,21 +19,7 @@ export function findLiveBlocker(source: GuestSource, instance: Vmi): LiveProtect
 
 function findSpecBlocker(source: GuestSource): LiveProtectionBlocker | undefined {
   const onPod = listGuestBlockers(source.spec).find(({ code }) => code === "AddressBelongsToPod");
-  if (onPod !== undefined) {
-    return { reason: "PodNetwork", message: onPod.message };
-  }
-  const disk = findUncopiedDisk(source);
-  const message = `disk ${disk ?? ""} is read-only and on a volume, so it is not copied, and the VM would read zeros from it`;
-  return disk === undefined ? undefined : { reason: "DiskNotCopied", message };
-}
-
-function findUncopiedDisk(source: GuestSource): string | undefined {
-  const onClaims = listClaimVolumes(source).map((volume) => readText(volume, "name"));
-  const fetched = listFetchedDisks(source);
-  return readObjects(source.spec, "domain", "devices", "disks")
-    .filter((disk) => !isWritableDisk(disk))
-    .map((disk) => readText(disk, "name") ?? "")
-    .find((name) => onClaims.includes(name) && !fetched.has(name));
+  return onPod && { reason: "PodNetwork", message: onPod.message };
 }
 
 const SIZES = ["sockets", "threadsPerSocket", "memoryBytes"] as const;

@@ -25,6 +25,8 @@ import { encodeGuestMetadata, type GuestIdentity } from "../../../cluster/core/g
 import { fillerOf, belongsToRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } from "./recovery-names.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
+import { FIRMWARE_CLAIM_LABEL } from "../../../api/firmware-settings.ts";
 
 export type VolumeFillPlan = {
   readonly actions: readonly Action[];
@@ -52,6 +54,7 @@ export type FillSpec = {
   readonly isPrecopy: boolean;
   /** The point that was pre-copied, if any. */
   readonly copiedPoint: number | undefined;
+  readonly firmwareUuid?: string | undefined;
 };
 
 /** How long a failed pod stays, so that its log can be read, before the next attempt. */
@@ -205,14 +208,18 @@ type Target = FillSpec & { readonly volume: string; readonly target: ObjectName 
 
 /** A claim that must be retained omits the guest's label: labeled claims are deleted when no side uses them. */
 function encodeTarget({ protectedVm }: Observed, { spec }: Claim, options: Target): ClusterObject {
-  const { identity, origin, isOwned, target, volume } = options;
-  const { labels, annotations } = encodeGuestMetadata(identity);
+  const { identity, origin, isOwned, target, volume, disk } = options;
+  const { labels: guestLabels, annotations } = encodeGuestMetadata(identity);
+  const labels = {
+    ...(isOwned ? guestLabels : {}),
+    ...(isFirmwareDisk(disk.name) ? { [FIRMWARE_CLAIM_LABEL]: identity.name } : {}),
+  };
   return {
     apiVersion: "v1",
     kind: "PersistentVolumeClaim",
     metadata: {
       ...target,
-      ...(isOwned ? { labels } : {}),
+      ...(Object.keys(labels).length === 0 ? {} : { labels }),
       annotations: { ...annotations, [RECOVERED_ANNOTATION]: origin },
     },
     spec: {
@@ -226,8 +233,20 @@ function encodeTarget({ protectedVm }: Observed, { spec }: Claim, options: Targe
   };
 }
 
-const listFillCommand = ({ site, disk, index, uid, point, copiedPoint }: FillSpec): readonly string[] => [
-  ...["node", "src/main/volume.ts", "fill", "/volume/disk.img"],
+const listFillCommand = ({
+  site,
+  disk,
+  index,
+  uid,
+  point,
+  copiedPoint,
+  identity,
+  firmwareUuid = "",
+}: FillSpec): readonly string[] => [
+  ...["node", "src/main/volume.ts", "fill"],
+  ...(isFirmwareDisk(disk.name)
+    ? ["/volume", "--instance", identity.name, "--uuid", firmwareUuid]
+    : ["/volume/disk.img"]),
   ...["--vault-host", site.host, "--vault-port", String(site.port), "--tls", "/etc/twinrun/tls"],
   ...["--guest", uid, "--point", String(point), "--disk", String(index), "--bytes", String(disk.bytes)],
   ...(copiedPoint === undefined ? [] : ["--since", String(copiedPoint)]),

@@ -36,6 +36,7 @@ export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStat
   const vmSpec = buildRecoveredVmSpec({
     stored: viewAtPoint(stored, recovery.point),
     claims,
+    firmwareUuid: recovery.firmwareUuid,
     template: observedRecovery.template,
   });
   if (request.use === "Test") {

@@ -44,6 +44,8 @@ import {
 import { planRecoveredVm } from "./plan-recovered-vm.ts";
 import { planRecoveryCleanup, planRecoveryDeletion } from "./plan-recovery-cleanup.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
+import { chooseFirmwareUuid } from "./recovered-machine.ts";
 
 const PIN_RENEWAL_MS = 60_000;
 const NODES_MAX = 100;
@@ -229,9 +231,12 @@ function encodeChoice(
   request: RecoverFromSpec,
   { stored, point, generation }: Chosen,
 ): RecoveryStatus {
+  const firmwareUuid = chooseFirmwareUuid(stored);
+  // The firmware image is the last disk, so the others retain their indexes.
+  const disks = stored.disks.filter(({ id }) => firmwareUuid !== undefined || !isFirmwareDisk(id));
   const claims = toClaimNames(
     identity,
-    stored.disks.map(({ id }) => id),
+    disks.map(({ id }) => id),
   );
   return {
     request: encodeRequest(request),
@@ -241,8 +246,8 @@ function encodeChoice(
     site: stored.site,
     point: point.number,
     at: point.at,
-    ...omitUndefined({ generation }),
-    disks: stored.disks.map(({ id, bytes }, index) => ({
+    ...omitUndefined({ generation, firmwareUuid }),
+    disks: disks.map(({ id, bytes }, index) => ({
       name: id,
       claim: claims[index] ?? "",
       bytes,
@@ -263,10 +268,10 @@ function planVolumes(context: RecoveryContext, current: RecoveryStatus): Recover
     return { ...stall(reason, message), findings: { recovery: current, stalled: { reason, message } } };
   }
   const origin = encodeOrigin(identity, current);
-  const { uid, point, copiedPoint } = current;
+  const { uid, point, copiedPoint, firmwareUuid } = current;
   const isPrecopy = isMove(request) && current.generation === undefined;
   const isOwned = request.use === "Test";
-  const options = { identity, site, uid, point, origin, hostnames, isOwned, isPrecopy, copiedPoint };
+  const options = { identity, site, uid, point, origin, hostnames, isOwned, isPrecopy, copiedPoint, firmwareUuid };
   const fillPlans = current.disks.map((disk, index) => planVolumeFill(observed, { ...options, disk, index }));
   const disks = current.disks.map((disk, index) => ({ ...disk, filledBytes: fillPlans[index]?.filledBytes ?? 0 }));
   const recovery = { ...current, disks };
@@ -316,8 +321,9 @@ function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): Reco
     };
   }
   const { disks: lastDisks, ...point } = last;
+  const restored = lastDisks.filter(({ id }) => recovery.firmwareUuid !== undefined || !isFirmwareDisk(id));
   const isSame =
-    JSON.stringify(lastDisks.map(({ id, bytes }) => [id, bytes])) ===
+    JSON.stringify(restored.map(({ id, bytes }) => [id, bytes])) ===
     JSON.stringify(recovery.disks.map(({ name, bytes }) => [name, bytes]));
   if (!isSame) {
     // Changing the request makes the planner remove the volumes and choose the newest point.

@@ -1,7 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Json, readObject, readObjects } from "../../../lib/json-merge.ts";
-import { buildRecoveredVmSpec, type RecoveredVmSpec, toDiskNames } from "./recovered-machine.ts";
+import { buildRecoveredVmSpec, type RecoveredVmSpec, toDiskNames, chooseFirmwareUuid } from "./recovered-machine.ts";
 import type { StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import { TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 
 const machine: StoredGuest["guest"]["machine"] = {
   processors: 4,
@@ -185,4 +186,34 @@ test("each disk gets a unique, valid Kubernetes name", () => {
     "disk-2",
     "disk-2-2",
   ]);
+});
+
+describe("firmware state", () => {
+  const uuid = "5d307ca9-b3ef-428c-8861-06e72d69f223";
+  function store(given: string, tpm: Json): StoredGuest {
+    const domain = { firmware: { uuid: given, bootloader: { efi: {} } }, devices: { tpm } };
+    const manifest = JSON.stringify({ spec: { template: { spec: { domain } } } });
+    const disks = ["ua-system", TPM_FIRMWARE_DISK].map((id) => ({ id, bytes: 1 }));
+    return { guest: { uid: "1", name: "shop/web", machine, manifest }, site: "far", disks, generation: 0, points: [] };
+  }
+
+  test("is no disk of the VM, which has Secure Boot and its TPM under the UUID of the restored files", () => {
+    const stored = store(uuid, { persistent: true });
+    const claims = new Map(stored.disks.map(({ id }) => [id, id]));
+    const template = { spec: { template: { spec: { domain: { firmware: { uuid: "another" } } } } } };
+    expect(
+      buildRecoveredVmSpec({ stored, claims, template, firmwareUuid: chooseFirmwareUuid(stored) }).spec,
+    ).toMatchObject({
+      domain: {
+        firmware: { uuid, bootloader: { efi: { secureBoot: true, persistent: true } } },
+        features: { smm: { enabled: true } },
+        devices: { tpm: { persistent: true }, disks: [{ name: "system" }] },
+      },
+    });
+  });
+
+  test("is restored only if it was persistent, and never under a UUID that is a path", () => {
+    expect(chooseFirmwareUuid(store(uuid, {}))).toBeUndefined();
+    expect(chooseFirmwareUuid(store("../..", { persistent: true }))).toMatch(/^[-0-9a-f]{36}$/);
+  });
 });

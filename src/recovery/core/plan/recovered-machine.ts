@@ -8,6 +8,9 @@
  */
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import type { RecoveredMachine, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
+import { isFirmwareDisk, TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
+import { encodePersistentFirmware, readFirmwareSettings } from "../../../api/firmware-settings.ts";
+import { uuidOf } from "../../../api/guest-names.ts";
 
 export type RecoveredVmInput = {
   readonly stored: StoredGuest;
@@ -15,6 +18,8 @@ export type RecoveredVmInput = {
   readonly claims: ReadonlyMap<string, string>;
   /** The ProtectedVM's virtualMachineTemplate. */
   readonly template: Json | undefined;
+  /** Set if the firmware state was restored into a claim. */
+  readonly firmwareUuid?: string | undefined;
 };
 
 export type RecoveredVmSpec = {
@@ -48,7 +53,7 @@ export function toDiskNames(ids: readonly string[]): readonly string[] {
   });
 }
 
-export function buildRecoveredVmSpec({ stored, claims, template }: RecoveredVmInput): RecoveredVmSpec {
+export function buildRecoveredVmSpec({ stored, claims, template, firmwareUuid }: RecoveredVmInput): RecoveredVmSpec {
   const { machine } = stored.guest;
   const original = parseManifest(stored.guest.manifest);
   const overrides = readObject(template, "spec", "template");
@@ -62,7 +67,7 @@ export function buildRecoveredVmSpec({ stored, claims, template }: RecoveredVmIn
       ...pick(readObject(spec, "domain"), ["clock", "features"]),
       cpu: chooseCpuTopology(machine, readObject(spec, "domain", "cpu")),
       memory: { guest: readText(spec, "domain", "memory", "guest") ?? `${machine.memoryMiB}Mi` },
-      firmware: chooseFirmware(machine, readObject(spec, "domain", "firmware")),
+      firmware: chooseFirmware(machine, readObject(spec, "domain")),
       devices: {
         ...pick(readObject(spec, "domain", "devices"), DEVICE_SETTINGS),
         disks: disks.map(({ disk }) => disk),
@@ -73,7 +78,13 @@ export function buildRecoveredVmSpec({ stored, claims, template }: RecoveredVmIn
     networks: nics.map(({ network }) => network),
     volumes: disks.map(({ volume }) => volume),
   };
-  const merged = mergeJson(baseSpec, readObject(overrides, "spec"));
+  const withState = mergeJson(baseSpec, {
+    domain: planFirmwareState(stored, readObject(spec, "domain"), firmwareUuid),
+  });
+  // With another UUID, swtpm would not find the restored state.
+  const merged = mergeJson(mergeJson(withState, readObject(overrides, "spec")), {
+    domain: { firmware: { uuid: firmwareUuid } },
+  });
   return {
     labels: {
       ...sanitizeLabels(readObject(original, "metadata", "labels")),
@@ -143,12 +154,34 @@ function chooseCpuTopology({ processors }: RecoveredMachine, original: Json): Js
 }
 
 /** Licenses and cloud-init depend on the UUID. */
-function chooseFirmware({ firmware }: RecoveredMachine, original: Json): Json {
-  const isSecure = readObject(original, "bootloader", "efi")["secureBoot"] === true;
+function chooseFirmware({ firmware }: RecoveredMachine, domain: Json): Json {
+  const isSecure = readFirmwareSettings(domain).hasSecureBoot;
   return {
-    ...pick(original, ["uuid", "serial"]),
+    ...pick(readObject(domain, "firmware"), ["uuid", "serial"]),
     bootloader: firmware === "UEFI" ? { efi: { secureBoot: isSecure } } : { bios: {} },
   };
+}
+
+/** Undefined if the point has no firmware state, or the VM did not retain it across restarts at its own site either. */
+export function chooseFirmwareUuid({ guest, disks }: StoredGuest): string | undefined {
+  const domain = readObject(parseManifest(guest.manifest), "spec", "domain");
+  const id = disks.find((disk) => isFirmwareDisk(disk.id))?.id;
+  const isPersistent =
+    guest.manifest === undefined ? id === TPM_FIRMWARE_DISK : readFirmwareSettings(domain).isPersistent;
+  if (id === undefined || !isPersistent) {
+    return undefined;
+  }
+  const given = readText(domain, "firmware", "uuid") ?? "";
+  return /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(given) ? given : uuidOf(`${guest.uid}/firmware`);
+}
+
+function planFirmwareState({ guest, disks }: StoredGuest, domain: Json, restoredUuid: string | undefined): Json {
+  const original = readFirmwareSettings(domain);
+  const hasTpm = original.hasTpm || disks.some(({ id }) => id === TPM_FIRMWARE_DISK);
+  if (restoredUuid === undefined && !original.isPersistent) {
+    return hasTpm ? { devices: { tpm: {} } } : {};
+  }
+  return encodePersistentFirmware({ ...original, isEfi: guest.machine.firmware === "UEFI", hasTpm });
 }
 
 type Disk = { readonly disk: Json; readonly volume: Json };
@@ -159,7 +192,7 @@ function buildDisks({ guest, disks }: StoredGuest, spec: Json, claims: Recovered
   const boot = original.some((disk) => disk["bootOrder"] !== undefined) ? undefined : guest.machine.disks[0]?.id;
   return disks.flatMap(({ id }, index) => {
     const name = names[index] ?? id;
-    const claimName = claims.get(id);
+    const claimName = isFirmwareDisk(id) ? undefined : claims.get(id);
     const before = original.find((disk) => readText(disk, "name") === name) ?? {};
     const device = {
       name,
@@ -174,7 +207,12 @@ function buildDisks({ guest, disks }: StoredGuest, spec: Json, claims: Recovered
 const chooseBus = ({ disks }: RecoveredMachine, id: string, original: Json): Json =>
   isJson(original["cdrom"])
     ? { cdrom: { bus: "sata" } }
-    : { disk: { bus: disks.find((disk) => disk.id === id)?.bus ?? "virtio" } };
+    : {
+        disk: {
+          bus: disks.find((disk) => disk.id === id)?.bus ?? readText(original, "disk", "bus") ?? "virtio",
+          ...pick(readObject(original, "disk"), ["readonly"]),
+        },
+      };
 
 type Nic = { readonly nic: Json; readonly network: Json };
 

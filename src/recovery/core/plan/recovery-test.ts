@@ -87,13 +87,20 @@ function evaluateBoot(vmi: Vmi, { spec, hadAgent }: TestedMachine, ageMs: number
     return { result: "Passed", message: `${proof} ${after}` };
   }
   if (phase === "Running" && !hasProbe) {
-    return evaluateWithoutProbe(vmi, hadAgent, ageMs);
+    return evaluateWithoutProbe(vmi, { spec, hadAgent }, ageMs);
   }
   return ageMs >= BOOT_MS_MAX ? { result: "Failed", message: `${formatBootFailure(vmi)} ${after}` } : undefined;
 }
 
-function evaluateWithoutProbe({ metadata }: Vmi, hadAgent: boolean, ageMs: number): Outcome | undefined {
-  const timeoutMs = hadAgent ? BOOT_MS_MAX : WATCHED_MS;
+function evaluateWithoutProbe(
+  { metadata }: Vmi,
+  { spec, hadAgent }: TestedMachine,
+  ageMs: number,
+): Outcome | undefined {
+  // Windows starts its agent late, and may first check its disks or finish an update.
+  const mayBeWindows =
+    (readPath(spec, "domain", "features", "hyperv") ?? readPath(spec, "domain", "devices", "tpm")) !== undefined;
+  const timeoutMs = hadAgent || mayBeWindows ? BOOT_MS_MAX : WATCHED_MS;
   const message =
     `the VM runs, but has no readiness probe, and no guest agent has answered within ${timeoutMs / 60_000} minutes: ` +
     `run the test with --no-wait, which keeps the VM, and look at it with virtctl vnc ${metadata.name}`;

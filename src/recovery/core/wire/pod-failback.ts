@@ -2,6 +2,6 @@
 import type { FailbackTarget } from "../../../replication/core/journal/recovery-spec.ts";
 
 export type PodFailbackSpec = FailbackTarget & {
-  /** The ids of the pod's ephemeral disks. They are recreated at every boot, so they are not restored. */
+  /** The disks that are not restored: the pod's ephemeral disks, which every boot recreates, and the user's own CD images. */
   readonly afresh?: readonly string[] | undefined;
 };

@@ -110,11 +110,18 @@ export type SourceSegment = {
 export type GroupCutResult = { readonly groupSize: number | null; readonly why: string };
 
 /** The result of the file system freeze for a cut, with the reason if it failed. */
-export type FreezeResult = { readonly isFrozen: boolean; readonly why: string };
+export type FreezeResult = {
+  readonly isFrozen: boolean;
+  readonly why: string;
+  /** The guest is still freezing. The next cut that requests a freeze continues to wait for it. */
+  readonly isPending?: true;
+};
 
 export type CutRequest = {
   /** Requests a file system freeze for the cut, with this timeout. */
   readonly frozenWithinMs?: number | undefined;
+  /** If the freeze takes longer than that, it may continue over the next cuts until they have waited this long in total. */
+  readonly freezeTotalMs?: number | undefined;
   /** Requests a group cut (group-cut.ts), with this timeout for the other guests to become ready. */
   readonly togetherWithinMs?: number | undefined;
 };

@@ -12,6 +12,8 @@ export type ResolvedDisk = {
   readonly path: string;
   /** The guest only reads the disk, so its content is copied once and not mirrored. */
   readonly isReadOnly: boolean;
+  /** A standby must not write to it; see {@link DiskAssignment}. */
+  readonly isOriginal?: boolean | undefined;
   /** The disk has no fixed size: the standby's disk takes the size of the primary's. */
   readonly isResizable: boolean;
   /** The size that QEMU reported when the engine attached; undefined on a plain host. */
@@ -66,6 +68,7 @@ export function resolveDisks(
       device: found.node,
       path: ownPath,
       isReadOnly,
+      isOriginal: disk.isOriginal,
       isResizable: isOfPod || files.isFile(ownPath),
       bytesInQemu: bytes,
     });

@@ -67,6 +67,8 @@ const SYNC_REQUEST_BYTES = 256 * 1024;
 /** The count and total duration of completed requests. */
 export type DiskSample = { readonly count: number; readonly totalMs: number };
 
+type OpenOptions = Pick<ResolvedDisk, "id" | "path" | "isOriginal">;
+
 export class StandbyDisk {
   readonly id: string;
   readonly path: string;
@@ -76,6 +78,8 @@ export class StandbyDisk {
   guestBytes: number | undefined;
   /** The size that the disk is about to have; 0 if it is not growing. */
   plannedBytes = 0;
+  /** The primary's disk is a copy of this one, so its writes bring nothing new and are dropped. */
+  readonly #isOriginal: boolean;
   readonly #punchHole: PunchHole;
   readonly isDevice: boolean;
   /** False once the device has refused to write zeros by itself. */
@@ -99,8 +103,9 @@ export class StandbyDisk {
   /** Called on the first failed request. No later write is applied. */
   onFailed: (failure: StandbyDiskFailure) => void = () => undefined;
 
-  private constructor({ id, path }: Pick<ResolvedDisk, "id" | "path">, opened: OpenedDisk, punchHole: PunchHole) {
+  private constructor({ id, path, isOriginal = false }: OpenOptions, opened: OpenedDisk, punchHole: PunchHole) {
     this.id = id;
+    this.#isOriginal = isOriginal;
     this.path = path;
     this.file = opened.file;
     this.#bytes = opened.bytes;
@@ -108,8 +113,8 @@ export class StandbyDisk {
     this.#punchHole = punchHole;
   }
 
-  static async open(disk: Pick<ResolvedDisk, "id" | "path">, punchHole: PunchHole): Promise<StandbyDisk> {
-    return new StandbyDisk(disk, await openForWriting(disk.path), punchHole);
+  static async open(disk: OpenOptions, punchHole: PunchHole): Promise<StandbyDisk> {
+    return new StandbyDisk(disk, await openForWriting(disk.path, disk.isOriginal === true ? "r" : "r+"), punchHole);
   }
 
   get bytes(): number {
@@ -118,7 +123,8 @@ export class StandbyDisk {
 
   /** Gives a file the size of the primary's disk, or sets `failure`. Call it before the first write of a session. */
   resize(bytes: number): void {
-    if (bytes === this.#bytes) {
+    if (bytes === this.#bytes || this.#isOriginal) {
+      this.#bytes = bytes; // KubeVirt may have padded the copy of an original with zeros.
       return;
     }
     const shortage = findSpaceShortage(`/proc/self/fd/${this.file.fd}`, bytes);
@@ -180,6 +186,9 @@ export class StandbyDisk {
   async probe(): Promise<void> {
     const rewrite = async (): Promise<void> => {
       const { buffer, bytesRead } = await this.file.read(Buffer.alloc(PAGE_BYTES), 0, PAGE_BYTES, 0);
+      if (this.#isOriginal) {
+        return;
+      }
       const data = buffer.subarray(0, bytesRead);
       this.#backlogBytes += bytesRead;
       try {
@@ -386,7 +395,7 @@ export class StandbyDisk {
   }
 
   #enqueue(write: Write): void {
-    if (this.failure !== undefined) {
+    if (this.failure !== undefined || (this.#isOriginal && write.runInOrder === undefined)) {
       return;
     }
     this.#queue.push(write);

@@ -186,7 +186,7 @@ export class CourierServer {
       if (message.frozenWithinMs === undefined) {
         this.#cutWithGroup();
       } else {
-        this.#freezeCoordinator.requestCut(message.frozenWithinMs);
+        this.#freezeCoordinator.requestCut(message.frozenWithinMs, message.freezeTotalMs);
       }
     }
   }

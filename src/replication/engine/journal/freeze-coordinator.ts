@@ -19,18 +19,49 @@ export class FreezeCoordinator {
   #timer: NodeJS.Timeout | undefined;
   /** The reason why the next cut is made without the requested freeze. */
   #failureReason: string | undefined;
+  /** True between a cut that could not wait for the freeze and the next request. */
+  #isDeferred = false;
+  #waitedMs = 0;
   #resolveResult: (result: FreezeResult) => void = () => undefined;
 
   constructor(options: FreezeCoordinatorOptions) {
     this.#options = options;
   }
 
-  /** Requests a cut, which is made after `timeoutMs` at the latest. */
-  requestCut(timeoutMs: number): void {
-    this.abort("another recovery point was requested");
-    this.#failureReason = undefined;
-    this.#startTimer(timeoutMs, `they were not frozen within ${Math.round(timeoutMs / 100) / 10} s`);
-    this.#dispatch({ tag: "request" });
+  /**
+   * Requests a cut, which is made after `timeoutMs` at the latest. A slower freeze, as with VSS on Windows, continues for the next
+   * request, so that it gets `totalMs` without delaying any point beyond the RPO.
+   */
+  requestCut(timeoutMs: number, totalMs = timeoutMs): void {
+    const isContinued = this.#isDeferred;
+    if (!isContinued) {
+      this.abort("another recovery point was requested");
+      this.#failureReason = undefined;
+      this.#waitedMs = 0;
+    }
+    this.#isDeferred = false;
+    this.#waitedMs += timeoutMs;
+    if (!isContinued || this.isWaiting) {
+      const why = `they were not frozen within ${Math.round(this.#waitedMs / 100) / 10} s`;
+      this.#startTimer(timeoutMs, () => (this.#waitedMs < totalMs ? this.#defer() : this.abort(why)));
+    }
+    if (!isContinued) {
+      this.#dispatch({ tag: "request" });
+    } else if (this.#state.tag !== "freezing") {
+      this.#options.onReady();
+    }
+  }
+
+  /** If no request follows, the freezer's own time limits thaw the guest. */
+  #defer(): void {
+    this.#isDeferred = true;
+    this.#options.onReady();
+  }
+
+  #notifyReady(): void {
+    if (!this.#isDeferred) {
+      this.#options.onReady();
+    }
   }
 
   receive(message: Extract<FreezeMessage, { readonly tag: "frozen" | "thawed" }>): void {
@@ -39,35 +70,39 @@ export class FreezeCoordinator {
 
   /** True while a cut waits for the guest to be frozen, or for the epoch in which it was. */
   get isWaiting(): boolean {
-    return this.#state.tag === "freezing" || this.#state.tag === "frozen";
+    return !this.#isDeferred && (this.#state.tag === "freezing" || this.#state.tag === "frozen");
   }
 
   /** True if the guest is frozen, and everything that it wrote before is in epochs that have ended. */
   isDue(endedEpoch: number): boolean {
-    return this.#state.tag === "frozen" && endedEpoch >= this.#state.epoch;
+    return !this.#isDeferred && this.#state.tag === "frozen" && endedEpoch >= this.#state.epoch;
   }
 
   /** Stops waiting, because the courier or the side that runs the guest is gone. */
   abort(why: string): void {
     this.#dispatch({ tag: "aborted", why });
+    this.#isDeferred = false;
   }
 
   /** Call this with each cut. Resolves with whether the guest was frozen; undefined if no freeze was requested. */
   recordCut(): Promise<FreezeResult | undefined> {
+    if (this.#isDeferred) {
+      return Promise.resolve({ isFrozen: false, why: "", isPending: true });
+    }
     const why = this.#failureReason;
     this.#failureReason = undefined;
     if (this.#state.tag !== "frozen") {
       return Promise.resolve(why === undefined ? undefined : { isFrozen: false, why });
     }
     const result = new Promise<FreezeResult>((resolve) => (this.#resolveResult = resolve));
-    this.#startTimer(THAW_TIMEOUT_MS, "it is unknown whether they were still frozen");
+    this.#startTimer(THAW_TIMEOUT_MS, () => this.abort("it is unknown whether they were still frozen"));
     this.#dispatch({ tag: "cut" });
     return result;
   }
 
-  #startTimer(ms: number, why: string): void {
+  #startTimer(ms: number, onTimeout: () => void): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.abort(why), ms).unref();
+    this.#timer = setTimeout(onTimeout, ms).unref();
   }
 
   #dispatch(event: FrozenCutEvent): void {
@@ -86,7 +121,7 @@ export class FreezeCoordinator {
           break;
         case "cutAnyway":
           this.#failureReason = effect.why;
-          this.#options.onReady();
+          this.#notifyReady();
           break;
         case "reportResult":
           this.#resolveResult({ isFrozen: effect.why === "", why: effect.why });
@@ -94,7 +129,7 @@ export class FreezeCoordinator {
       }
     }
     if (isFrozen) {
-      this.#options.onReady();
+      this.#notifyReady();
     }
   }
 }

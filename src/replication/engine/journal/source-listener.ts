@@ -147,10 +147,14 @@ function parseDiffering({ tag, disk, granules, repair }: Readonly<Record<string,
 }
 
 function parsePointRequest(message: Readonly<Record<string, unknown>>): ToSource | undefined {
-  const { tag, frozenWithinMs, togetherWithinMs, memorySince } = message;
+  const { tag, frozenWithinMs, freezeTotalMs, togetherWithinMs, memorySince } = message;
   const isMemoryValid = memorySince === undefined || isPointOrNull(memorySince);
-  return tag === "cut" && isTimeout(frozenWithinMs) && isTimeout(togetherWithinMs) && isMemoryValid
-    ? { tag, frozenWithinMs, togetherWithinMs, memorySince }
+  return tag === "cut" &&
+    isTimeout(frozenWithinMs) &&
+    isTimeout(freezeTotalMs) &&
+    isTimeout(togetherWithinMs) &&
+    isMemoryValid
+    ? { tag, frozenWithinMs, freezeTotalMs, togetherWithinMs, memorySince }
     : undefined;
 }
 

@@ -15,8 +15,15 @@ import {
 import { findTemplate } from "../../../transfer/files/template-file.ts";
 import { present } from "../../../lib/assert.ts";
 import type { Json } from "../../../lib/json-merge.ts";
-import { assertAcceptable } from "../../../transfer/steps/import-checks.ts";
-import { type ImportPlan, parseImportSpec, parseTemplate, planImport } from "../../../transfer/steps/import-plan.ts";
+import { assertAcceptable, assertVolumeAcceptable } from "../../../transfer/steps/import-checks.ts";
+import {
+  type ImportPlan,
+  parseImportSpec,
+  parseTemplate,
+  planImport,
+  planStandaloneVolume,
+  type PlannedDisk,
+} from "../../../transfer/steps/import-plan.ts";
 import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import { assertFillable, assertNew, fillVolumes, type SentDisk } from "../../../transfer/steps/volume-filling.ts";
 import { shouldWait } from "../shell/follow.ts";
@@ -40,9 +47,11 @@ export async function runImport(session: Session): Promise<number> {
   const namespace = await readNamespace(session);
   const template = await readTemplate(invocation.texts.get("template"));
   const source = await findImages(invocation.names, parseInspectOptions(invocation.texts));
+  if (source.disks[0]?.header.isIso === true) {
+    return importIso(session, namespace, source);
+  }
   const options = parseImportSpec(invocation, { namespace, machine: source.machine, template });
-  const planned = source.disks.map(({ header, identity }) => ({ virtualBytes: header.virtualBytes, identity }));
-  const plan = planImport(options, planned);
+  const plan = planImport(options, listPlannedDisks(source));
   const isDryRun = invocation.switches.has("dry-run");
   // Validate first: reading and copying the disks may take hours.
   await assertAcceptable(session, options, plan);
@@ -52,7 +61,7 @@ export async function runImport(session: Session): Promise<number> {
     terminal.log(note);
   }
   if (isDryRun) {
-    const objects = [...plan.volumes.map(({ object }) => object), plan.vm];
+    const objects = [...plan.volumes.map(({ object }) => object), ...plan.objects];
     terminal.print([objects.map((object) => encodeOutput(object, "yaml")).join("\n---\n")]);
     terminal.log("dry run: nothing was created");
     return 0;
@@ -68,13 +77,51 @@ export async function runImport(session: Session): Promise<number> {
     terminal.log("the transferred data is kept: repeat the command to resume");
     throw error;
   });
-  await cluster.create(plan.vm, { ...call, fieldManager: CLI_FIELD_MANAGER });
+  for (const object of plan.objects) {
+    await cluster.create(object, { ...call, fieldManager: CLI_FIELD_MANAGER });
+  }
   terminal.print([`protectedvm.twinrun.dev/${options.name} created`]);
   if (shouldWait(session)) {
     terminal.print([await waitForReady(session, { namespace, name: options.name })]);
   } else {
     terminal.log(`follow it with: kubectl twinrun status -n ${namespace} ${options.name} --watch`);
   }
+  return 0;
+}
+
+const listPlannedDisks = ({ disks }: ImageSource): readonly PlannedDisk[] =>
+  disks.map(({ header, identity }) => ({ virtualBytes: header.virtualBytes, identity }));
+
+const VM_FLAGS = ["memory", "network", "firmware", "disk-bus", "nic-model", "template"] as const;
+
+/** An ISO becomes a volume, which VMs attach as a CD. */
+async function importIso(session: Session, namespace: string, source: ImageSource): Promise<number> {
+  const { invocation, terminal } = session;
+  const { texts, numbers, switches, names } = invocation;
+  if (!texts.has("name") || numbers.has("cpus") || VM_FLAGS.some((flag) => texts.has(flag))) {
+    throw new CliFailure(
+      "Refused",
+      `${names.join()} is a CD or DVD image, not the disk of a VM: upload it with only --name VOLUME and --nodes NODE, then create a VM with that volume as its CD`,
+    ).withSubcode("Iso");
+  }
+  const volume = planStandaloneVolume(invocation, { namespace, disks: listPlannedDisks(source) });
+  const node = texts.get("nodes")?.split(",")[0];
+  await assertVolumeAcceptable(session, volume, node);
+  const [disk] = await inspectSource(session, source);
+  if (switches.has("dry-run")) {
+    terminal.print([encodeOutput(volume.object, "yaml")]);
+    terminal.log("dry run: nothing was created");
+    return 0;
+  }
+  await fillVolumes(session, {
+    volumes: [volume],
+    image: await prepareTransfer(session, { volumes: [volume], objects: [] }),
+    node,
+    fieldManager: CLI_FIELD_MANAGER,
+    openDisk: () => openRawDisk(session, present(disk, "the ISO")),
+  });
+  terminal.print([`persistentvolumeclaim/${volume.claim} created`]);
+  terminal.log("attach it to a VM as a cdrom, or select it on the console's page Create a VM");
   return 0;
 }
 
@@ -100,8 +147,11 @@ async function readTemplate(path: string | undefined): Promise<Json> {
 }
 
 /** Checks the preconditions of the transfer, and returns the transfer pod's image. */
-async function prepareTransfer(session: Session, { volumes, vm }: ImportPlan): Promise<string> {
-  await assertNew(session, vm);
+async function prepareTransfer(
+  session: Session,
+  { volumes, objects }: Pick<ImportPlan, "volumes" | "objects">,
+): Promise<string> {
+  await assertNew(session, objects);
   await assertFillable(session, volumes);
   await openWorkDirectory(session.invocation.texts.get("work-dir"));
   return readTransferImage(session);

@@ -459,6 +459,7 @@ const commandTable = {
     ],
     waits: { isDefault: false, until: "the VM is protected", timeoutMs: 30 * MINUTE_MS },
     details: [
+      "An ISO is uploaded into the volume --name, for use as a CD; no VM is created.",
       "Each file becomes a volume, in the order given; the VM boots from the first. Image metadata " +
         "is not trusted: a file is rejected if it refers to other files, is truncated, is too large or has an excessive " +
         "compression ratio. Formats other than raw need space for one disk in --work-dir, and a local qemu-img, " +

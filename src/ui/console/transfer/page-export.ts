@@ -37,7 +37,7 @@ export async function exportToPage(session: PageSession, request: ExportRequest)
   }
   return {
     disks: disks.map(({ disk }) => ({ disk, bytes: sizes.get(disk) ?? 0 })),
-    machine: describeOvaMachine(request.name, machine),
+    machine: describeOvaMachine(request.name, machine, disks),
     ...(side.isRunning ? { question: buildPauseConfirmation(request.name, side) } : {}),
   };
 }

@@ -29,7 +29,7 @@ export type PageSession = TransferSession & {
 type ValidatedPlan = {
   readonly name: string;
   readonly volumes: readonly PlannedVolume[];
-  readonly vm: KubeObject | undefined;
+  readonly objects: readonly KubeObject[];
   readonly node: string | undefined;
   readonly notes: readonly string[];
 };
@@ -40,7 +40,7 @@ export async function importFromPage(session: PageSession, request: ImportReques
   const { step, namespace, disks } = request;
   await assertTransferPermissions(session, "fill", namespace);
   const plan = request.isVolumeOnly ? planVolumeOnly : planVm;
-  const { name, volumes, vm, node, notes } = await plan(session, request);
+  const { name, volumes, objects, node, notes } = await plan(session, request);
   await assertFillable(session, volumes);
   const image = await readTransferImage(session, session.ownImage);
   const { claim } = present(volumes[0], "a volume");
@@ -58,10 +58,10 @@ export async function importFromPage(session: PageSession, request: ImportReques
       },
     });
   }
-  if (step === "protect" && vm !== undefined) {
-    await cluster.create(vm, { ...call, fieldManager: FIELD_MANAGER });
+  for (const object of step === "protect" ? objects : []) {
+    await cluster.create(object, { ...call, fieldManager: FIELD_MANAGER });
   }
-  return { name, notes, objects: [...volumes.map(({ object }) => object), ...(vm === undefined ? [] : [vm])] };
+  return { name, notes, objects: [...volumes.map(({ object }) => object), ...objects] };
 }
 
 async function planVm(session: PageSession, request: ImportRequest): Promise<ValidatedPlan> {
@@ -71,7 +71,7 @@ async function planVm(session: PageSession, request: ImportRequest): Promise<Val
   const options = parseImportSpec(session.invocation, { namespace, template, machine: toOvfMachine(request) });
   const plan = planImport(options, disks);
   await assertAcceptable(session, options, plan);
-  await assertNew(session, plan.vm);
+  await assertNew(session, plan.objects);
   return { ...plan, name: options.name, node: options.nodes[0] };
 }
 
@@ -89,5 +89,5 @@ async function planVolumeOnly(
 ): Promise<ValidatedPlan> {
   const volume = planStandaloneVolume(session.invocation, { namespace, disks });
   await assertVolumeAcceptable(session, volume, texts.nodes);
-  return { name: volume.claim, volumes: [volume], vm: undefined, node: texts.nodes, notes: [] };
+  return { name: volume.claim, volumes: [volume], objects: [], node: texts.nodes, notes: [] };
 }

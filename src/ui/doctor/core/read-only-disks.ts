@@ -31,8 +31,11 @@ export function evaluateReadOnlyDisks(guest: GuestFacts, blockers: readonly Gues
   return blockers.flatMap((blocker) => {
     const name = names.find((_, index) => blocker.field.endsWith(`.disks[${index}]`)) ?? "";
     const source = fetched.get(name);
-    if (blocker.code !== "DiskIsNotCopied" || source === undefined) {
+    if (blocker.code !== "DiskIsNotCopied") {
       return [blocker];
+    }
+    if (source === undefined) {
+      return blank.includes(name) ? [blocker] : [];
     }
     if (isHidden) {
       const message = `disk ${name} is empty on the second replica unless it could be fetched there, which its GuestPair records`;

@@ -2,7 +2,15 @@
 import type { ReactNode } from "react";
 import { validateName } from "../../core/form-fields.ts";
 import { POD_NETWORK, readHardware } from "../../core/vm-hardware.ts";
-import { canBeTemplate, encodeNewVm, validateNewVmFields, hasIsoVolume, type NewVmFields } from "../../core/new-vm.ts";
+import {
+  canBeTemplate,
+  encodeNewVm,
+  validateNewVmFields,
+  hasIsoVolume,
+  type NewVmFields,
+  isFromIso,
+  usesIsoClaim,
+} from "../../core/new-vm.ts";
 import { encodeProtection } from "../../core/new-protection.ts";
 import {
   encodeOptions,
@@ -26,6 +34,7 @@ type Fields = ProtectionFields & NewVmFields;
 const SOURCES = [
   ["image", "A disk image", "with an OS on it, such as a cloud image."],
   ["iso", "An ISO", "from which you install an OS on an empty disk."],
+  ["windows", "A Windows ISO,", "with Secure Boot, a TPM and a second CD with the virtio drivers."],
   ["template", "A template:", "a stopped VM whose disks are cloned."],
 ] as const;
 
@@ -40,10 +49,16 @@ const DEFAULTS = {
   firmware: "bios",
   devices: "virtio",
   userData: "",
+  drivers: "quay.io/kubevirt/virtio-container-disk:v1.9.0",
 };
+
+/** The minimum sizes of Windows 11, and devices for which its installer has drivers. */
+const WINDOWS_DEFAULTS = { memory: "4Gi", diskSize: "64Gi", isoSize: "10Gi", devices: "plain" };
 
 const NO_CDI =
   "The volumes of a new VM are DataVolumes, which this cluster does not have: install CDI, or import a file.";
+
+const chooseSourceDefaults = (source: string | undefined): object => (source === "windows" ? WINDOWS_DEFAULTS : {});
 
 function useCreationForm() {
   const { namespace: currentNamespace } = useConsole();
@@ -62,7 +77,15 @@ function useCreationForm() {
       const { namespace = currentNamespace ?? namespaces[0] ?? "default", template = "" } = entered;
       const original = entered.source === "template" ? findTemplate({ namespace, template })?.spec : undefined;
       const { cpus, memory } = original === undefined ? { cpus: 2, memory: "2Gi" } : readHardware(original);
-      return { ...choices.getDefaults(entered), ...DEFAULTS, namespace, template, processors: String(cpus), memory };
+      return {
+        ...choices.getDefaults(entered),
+        ...DEFAULTS,
+        namespace,
+        template,
+        processors: String(cpus),
+        memory,
+        ...chooseSourceDefaults(entered.source),
+      };
     },
     (values) => ({ ...validateProtectionFields(values), ...validateNewVmFields(values, findTemplate(values)) }),
   );
@@ -155,11 +178,15 @@ function SourceControls({
   }
   return (
     <>
-      <TextField
-        label={source === "iso" ? "ISO URL" : "Image URL"}
-        hint="https://, or docker:// for a registry. The cluster fetches it from there."
-        {...form.bind("address")}
-      />
+      {isFromIso(form.values) ? (
+        <IsoControls form={form} />
+      ) : (
+        <TextField
+          label="Image URL"
+          hint="https://, or docker:// for a registry. The cluster fetches it from there."
+          {...form.bind("address")}
+        />
+      )}
       {source === "image" && (
         <details className="tw-fold">
           <summary>Users and keys, for cloud-init</summary>
@@ -178,7 +205,35 @@ function SourceControls({
           </AlertBox>
         </>
       )}
+      {source === "windows" && (
+        <TextField
+          label="Drivers CD"
+          hint="A container image, which both nodes pull. Leave empty for none."
+          {...form.bind("drivers")}
+        />
+      )}
     </>
+  );
+}
+
+function IsoControls({ form }: { readonly form: Form<Fields> }): ReactNode {
+  const { namespace, address } = form.values;
+  const { names, isLoading } = useListing(
+    "PersistentVolumeClaim",
+    validateName(namespace) === undefined ? namespace : "",
+  );
+  const isMissing = usesIsoClaim(form.values) && !isLoading && !names.includes(address);
+  return (
+    <TextField
+      label="ISO URL or volume"
+      hint={
+        isMissing
+          ? `No volume ${address} was found in ${namespace}.`
+          : "https://, docker://, or a volume, which is copied to the second node. Import an ISO file to create one."
+      }
+      suggestions={names}
+      {...form.bind("address")}
+    />
   );
 }
 
@@ -213,7 +268,9 @@ function NewHardwareControls({
       {form.values.source !== "template" && (
         <>
           <TextField label="Disk size" {...form.bind("diskSize")} />
-          <SelectField label="Firmware" options={FIRMWARES} {...form.bind("firmware")} />
+          {form.values.source !== "windows" && (
+            <SelectField label="Firmware" options={FIRMWARES} {...form.bind("firmware")} />
+          )}
           <SelectField label="Disk bus and NIC" options={DEVICES} {...form.bind("devices")} />
           <TextField
             label="Network"

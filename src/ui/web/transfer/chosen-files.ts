@@ -8,7 +8,6 @@ import {
   searchImages,
 } from "../../../transfer/files/image-search.ts";
 import { ImageFailure } from "../../../transfer/core/image-failure.ts";
-import { hasBytes, ISO_SIGNATURE } from "../../../transfer/core/raw-disk.ts";
 import { present } from "../../../lib/assert.ts";
 import { startHash } from "../../../lib/sha.ts";
 
@@ -29,10 +28,7 @@ export async function inspectChosenFiles(chosen: readonly File[], options: Inspe
   for (const disk of source.disks) {
     await explainFailure(disk.name, () => ImageDisk.open(files, disk));
   }
-  const [only = "", other] = names;
-  const { at, magic } = ISO_SIGNATURE;
-  const isRaw = other === undefined && source.machine === undefined && source.disks[0]?.header.format === "raw";
-  return { ...source, files, isIso: isRaw && hasBytes(await files.read(only, at, magic.length), 0, magic) };
+  return { ...source, files, isIso: source.disks[0]?.header.isIso === true };
 }
 
 function openChosen(chosen: readonly File[]): FileSource {

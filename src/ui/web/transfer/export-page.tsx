@@ -14,11 +14,12 @@ import { type FieldValues, pickNonEmpty, PodFields, TransferRadios, TransferFiel
 import { requestTransferCheck } from "./transfer-socket.ts";
 import { useRun } from "./transfer-run.ts";
 import { discardTransferRecord, UnfinishedList } from "./unfinished-list.tsx";
+import { FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 
 type ExportTarget = { readonly namespace: string; readonly name: string };
 
 const FORMATS = [
-  ["ova", "OVA", "The VM with all its disks, for vSphere, VirtualBox or another Twinrun."],
+  ["ova", "OVA", "The VM with all its disks and any TPM keys, for vSphere, VirtualBox or another Twinrun."],
   ["qcow2", "qcow2", "One disk, for KubeVirt, Proxmox or OpenStack."],
   ["vmdk", "VMDK", "One disk, compressed, for VMware."],
   ["raw", "raw", "One disk byte by byte. The file is as large as the disk."],
@@ -125,7 +126,7 @@ function ExportForm({
       abort.abort();
     };
   }, [cluster, namespace, name, checkedFields]);
-  const disks = result?.disks.map(({ disk }) => disk) ?? [];
+  const disks = result?.disks.map(({ disk }) => disk).filter((disk) => disk !== FIRMWARE_DISK) ?? [];
   const fileFormat = values["format"] as ExportFileFormat;
   const isOva = fileFormat === "ova";
   const needsDisk = !isOva && disks.length > 1;

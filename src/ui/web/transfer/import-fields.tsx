@@ -10,7 +10,7 @@ import { MODE_LABELS } from "../../core/guest-changes.ts";
 
 const TARGET_KINDS = [
   ["machine", "a protected VM", "Each disk becomes a volume, and the VM boots from the first."],
-  ["volume", "only a volume", "For an ISO, or a disk to attach to a VM later."],
+  ["volume", "only a volume", "For a disk to attach to a VM later."],
 ] as const;
 
 const MODES = [
@@ -24,7 +24,7 @@ type MainFieldsProps = {
   readonly nodes: readonly string[];
 };
 
-export function MainFields({ form, images: { disks, machine }, nodes }: MainFieldsProps): ReactNode {
+export function MainFields({ form, images: { disks, machine, isIso }, nodes }: MainFieldsProps): ReactNode {
   return (
     <>
       <ul className="tw-transfer__disks" aria-label="Disks">
@@ -32,12 +32,13 @@ export function MainFields({ form, images: { disks, machine }, nodes }: MainFiel
           <li key={index}>
             <b>{name}</b>
             <span>
-              {location === undefined ? "blank" : header.format}, a disk of {formatImageBytes(header.virtualBytes)}
+              {isIso ? "a CD or DVD image" : `${location === undefined ? "blank" : header.format}, a disk`} of{" "}
+              {formatImageBytes(header.virtualBytes)}
             </span>
           </li>
         ))}
       </ul>
-      {machine === undefined && disks.length === 1 && (
+      {machine === undefined && disks.length === 1 && !isIso && (
         <TransferRadios form={form} name="makes" legend="Import as" options={TARGET_KINDS} />
       )}
       <div className="tw-form__pair">

@@ -87,7 +87,7 @@ function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
     <>
       <p>
         {isVolumeOnly
-          ? `The volume ${name} in namespace ${namespace} holds the image. A VM can attach it as a CD or as a disk.`
+          ? `The volume ${name} in namespace ${namespace} holds the image. A VM can attach it as a ${job.images.isIso ? "CD" : "disk"}.`
           : `The disks are imported. Protecting ${name} starts it, and creates its standby on the second node.`}
       </p>
       {problem !== "" && <AlertBox tone="danger" title={toPageSentence(problem)} />}
@@ -100,6 +100,11 @@ function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
           >
             Protect {name}
           </Button>
+        )}
+        {job.images.isIso && (
+          <PageLink to={{ tag: "create" }} className="pf-v6-c-button pf-m-primary">
+            Create a VM
+          </PageLink>
         )}
         <Button variant={isVolumeOnly ? "secondary" : "link"} onPress={onEnd}>
           {isVolumeOnly ? "Import something else" : "Not now"}

@@ -48,7 +48,7 @@ export function buildImportRequest({ cluster, values, images, template }: Import
       isBlank: location === undefined,
     })),
   } as const;
-  if (values["makes"] === "volume") {
+  if (images.isIso || values["makes"] === "volume") {
     return {
       ...shared,
       isVolumeOnly: true,

@@ -1,0 +1,26 @@
+/** Reads and writes the Secure Boot and TPM settings in the `domain` of a VirtualMachineInstance. */
+import { isJson, type Json, readPath } from "../lib/json-merge.ts";
+
+/** KubeVirt finds the claim with an instance's UEFI variables and TPM state by this label, whose value is the instance's name. */
+export const FIRMWARE_CLAIM_LABEL = "persistent-state-for";
+
+export type FirmwareSettings = { readonly isEfi: boolean; readonly hasSecureBoot: boolean; readonly hasTpm: boolean };
+
+/** KubeVirt enables Secure Boot unless `efi` disables it. */
+export function readFirmwareSettings(domain: Json): FirmwareSettings & { readonly isPersistent: boolean } {
+  const [efi, tpm] = [readPath(domain, "firmware", "bootloader", "efi"), readPath(domain, "devices", "tpm")];
+  const hasTpm = isJson(tpm) && tpm["enabled"] !== false;
+  return {
+    isEfi: isJson(efi),
+    hasSecureBoot: isJson(efi) && efi["secureBoot"] !== false,
+    hasTpm,
+    isPersistent: readPath(efi, "persistent") === true || (hasTpm && tpm["persistent"] === true),
+  };
+}
+
+/** A merge patch for the domain. */
+export const encodePersistentFirmware = ({ isEfi, hasSecureBoot, hasTpm }: FirmwareSettings): Json => ({
+  ...(isEfi ? { firmware: { bootloader: { bios: null, efi: { secureBoot: hasSecureBoot, persistent: true } } } } : {}),
+  ...(isEfi && hasSecureBoot ? { features: { smm: { enabled: true } } } : {}),
+  ...(hasTpm ? { devices: { tpm: { persistent: true } } } : {}),
+});
