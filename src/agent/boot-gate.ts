@@ -7,9 +7,11 @@ import type { AgentMessage, EngineMessage, GuestShape } from "../replication/cor
 import type { EngineProcess } from "./engine-process.ts";
 import type { GuestSupply } from "./launch/guest-supply.ts";
 import type { BootBlocker } from "../recovery/agent/courier-supervisor.ts";
+import { hasStaleFirmware } from "../recovery/client/firmware-restore.ts";
 
 export type BootGateOptions = {
   readonly supply: GuestSupply;
+  readonly runDirectory: string;
   /** Whether this is still the guest's engine. */
   readonly isCurrent: (engine: EngineProcess) => boolean;
   readonly hasRecovery: () => boolean;
@@ -101,10 +103,23 @@ export class BootGate {
         if (restoreDisks !== undefined && response.tag === "guestFound") {
           void this.#respondAfterFailback(engine, response, restoreDisks);
         } else {
-          engine.send(response);
+          this.#respond(engine, response);
         }
       },
     });
+  }
+
+  #respond(engine: EngineProcess, response: AgentMessage): void {
+    const { runDirectory, supply } = this.#options;
+    if (response.tag === "guestFound" && hasStaleFirmware(runDirectory, response)) {
+      void supply.kill();
+      engine.send({
+        tag: "guestFailed",
+        message: "the VM's firmware state was restored: recreating its pod to load it",
+      });
+    } else {
+      engine.send(response);
+    }
   }
 
   /** If the failback fails, the engine exits and QEMU is killed. */
@@ -122,7 +137,7 @@ export class BootGate {
       }
       this.#podFailback = undefined;
       this.#isBooting = false;
-      engine.send(found);
+      this.#respond(engine, found);
     } catch (error) {
       engine.send({ tag: "guestFailed", message: messageOf(error) });
     }

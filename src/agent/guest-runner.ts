@@ -83,6 +83,7 @@ export class GuestRunner {
       },
     });
     this.#gate = new BootGate({
+      runDirectory: this.#runDirectory,
       supply: this.#supply,
       isCurrent: (engine) => engine === this.#supervisor.engine,
       hasRecovery: () => this.#assignment.recovery !== undefined,

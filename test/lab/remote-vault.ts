@@ -33,7 +33,11 @@ export type RemoteVault = {
 };
 
 /** `guests` is the vault's per-guest configuration, by name. */
-export async function startRemoteVault(lab: Lab, guests: Readonly<Record<string, unknown>> = {}): Promise<RemoteVault> {
+export async function startRemoteVault(
+  lab: Lab,
+  guests: Readonly<Record<string, unknown>> = {},
+  settings: object = {},
+): Promise<RemoteVault> {
   const disk = lab.diskDirectory("q");
   const issue = (service: "vault" | "site" | "operator", name: string): Promise<TlsFiles> =>
     issueCertificate(join(disk, "pki"), { identity: { service, name } });
@@ -51,6 +55,7 @@ export async function startRemoteVault(lab: Lab, guests: Readonly<Record<string,
     tests: { everyDays: 0 },
     verify: { everyDays: 0 },
     accelerator: accelerator.name,
+    ...settings,
   };
   const [configPath, logPath] = [join(disk, "vault.json"), join(lab.logDirectory, "vault.log")];
   writeFileSync(configPath, JSON.stringify(config));
@@ -79,21 +84,27 @@ export async function startRemoteVault(lab: Lab, guests: Readonly<Record<string,
 }
 
 /** Starts a vault on host Q with its own client network, where the guest can be recovered. */
-export async function openSecondSite(lab: Lab, { name, kind, address, specs }: PlacedGuest): Promise<RemoteVault> {
+export async function openSecondSite(
+  lab: Lab,
+  { name, kind, address, specs }: PlacedGuest,
+  settings: object = {},
+): Promise<RemoteVault> {
   lab.run("q", ["ip", "tuntap", "add", remoteTap, "mode", "tap"]);
   lab.run("q", ["ip", "address", "add", "10.77.0.200/24", "dev", remoteTap]);
   lab.run("q", ["ip", "link", "set", remoteTap, "up"]);
   const { kernel, initrd } = specs.a.image;
   const args = listGuestArguments(specs.a);
-  return startRemoteVault(lab, {
-    [name]: {
-      kernel,
-      initrd,
-      append: args[args.indexOf("-append") + 1],
-      networks: [{ tap: remoteTap }],
-      ...(kind === "debian" ? { proof: { port: guestPorts.postgres, address } } : {}),
+  return startRemoteVault(
+    lab,
+    {
+      [name]: {
+        ...(args.includes("-append") ? { kernel, initrd, append: args[args.indexOf("-append") + 1] } : {}),
+        networks: [{ tap: remoteTap }],
+        ...(kind === "debian" ? { proof: { port: guestPorts.postgres, address } } : {}),
+      },
     },
-  });
+    settings,
+  );
 }
 
 export type RecoveryOptions = {

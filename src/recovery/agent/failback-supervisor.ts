@@ -18,6 +18,7 @@ import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
 import { openPodVolumes } from "./pod-volumes.ts";
 import { FailbackMarkers } from "./failback-markers.ts";
 import type { EngineProgram } from "../../platform/linux/helper-process.ts";
+import { listAssignedFirmwareFiles } from "../../platform/qemu/firmware-files.ts";
 
 export type CourierEnvironment = {
   readonly node: string;
@@ -62,6 +63,7 @@ export class FailbackSupervisor {
   readonly #options: Options;
   /** The disks of all guests of the node, with or without recovery points. */
   #disks = new Map<string, readonly DiskAssignment[]>();
+  #origins = new Map<string, GuestAssignment["qemu"]>();
   readonly #markers: FailbackMarkers;
   /** The guests whose disks were last seen to be marked. */
   readonly #marked = new Set<string>();
@@ -75,6 +77,7 @@ export class FailbackSupervisor {
 
   reconcile(assignments: readonly GuestAssignment[]): void {
     this.#disks = new Map(assignments.map(({ guest, disks }) => [guest, disks]));
+    this.#origins = new Map(assignments.map(({ guest, qemu }) => [guest, qemu]));
   }
 
   isMarked(guest: string): boolean {
@@ -147,7 +150,7 @@ export class FailbackSupervisor {
       let isRestored = !signal.aborted && entry.location === null;
       if (!signal.aborted && point !== undefined) {
         const hasRun = watchForRun(qemu, AbortSignal.any([signal, done.signal]));
-        const spec = { point, ...volumes, qmpPath: qemu.qmpPath };
+        const spec = { point, ...volumes, qmpPath: qemu.qmpPath, firmware: { qemu } };
         isRestored = await this.restoreDisks(guest, entry, { ...spec, aborted: hasRun });
         done.abort();
         await this.#refuseIfRun(guest, await hasRun);
@@ -182,7 +185,9 @@ export class FailbackSupervisor {
     if (this.#options.guests.get(guest) !== entry) {
       return false;
     }
-    const failback = (entry.failback ??= this.#startFailback(guest, entry, { ...spec, markPath }));
+    const origin = this.#origins.get(guest);
+    const local = origin?.tag === "local" ? { firmware: { files: listAssignedFirmwareFiles(origin) } } : {};
+    const failback = (entry.failback ??= this.#startFailback(guest, entry, { ...spec, ...local, markPath }));
     void aborted?.then(() => {
       if (entry.failback === failback) {
         failback.end(false);

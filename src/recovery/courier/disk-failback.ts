@@ -35,6 +35,10 @@ import { type DiskRun, HASH_BYTES, REQUESTED_RUNS_MAX } from "../core/wire/vault
 import { CourierFailure } from "./courier-failure.ts";
 import { listDiffering, readDiskExtents, roundUpToSectors } from "./disk-shipping.ts";
 import { MARK_GRANULE_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
+import { restoreFirmware } from "../client/firmware-restore.ts";
+import { downloadFirmwareImage } from "../client/firmware-download.ts";
+import { isFirmwareDisk } from "../../lib/firmware-image.ts";
+import { messageOf } from "../../lib/failure.ts";
 
 export type DiskFailbackOptions = {
   readonly config: CourierConfig;
@@ -93,7 +97,7 @@ export class DiskFailback {
       // A guest that keeps running in a cluster may have other disks in its newest point.
       const all = viewAtPoint(stored, point.number).disks;
       const { afresh = [] } = this.#options.failback;
-      const disks = all.filter(({ id }) => !afresh.includes(id));
+      const disks = all.filter(({ id }) => !afresh.includes(id) && !isFirmwareDisk(id));
       const localChanges = await (this.#localChanges ??= this.#readLocalChanges(disks));
       // These writes are not tracked. If they are interrupted, a failback to another point has to compare hashes.
       await rm(join(this.#runDirectory, CHANGED_BLOCKS_HEADER_FILE), { force: true });
@@ -103,6 +107,7 @@ export class DiskFailback {
         const diskRef = { guest: guest.uid, point: point.number, disk: all.indexOf(disk) };
         await this.#restoreDisk(vault, { diskRef, disk, disks, localChanges });
       }
+      await this.#restoreFirmware(vault, all, point.number);
       await this.#assertNotRun();
       await this.#resetLocalChanges(disks, point.id);
       await this.#writeMarker(FAILBACK_MARKER.consistent);
@@ -110,6 +115,22 @@ export class DiskFailback {
     } finally {
       vault.close();
     }
+  }
+
+  async #restoreFirmware(vault: VaultReader, disks: readonly StoredDisk[], point: number): Promise<void> {
+    const stored = disks.find(({ id }) => isFirmwareDisk(id));
+    if (stored === undefined) {
+      return;
+    }
+    const { config, failback } = this.#options;
+    const disk = { guest: config.order.guest.uid, point, disk: disks.indexOf(stored), bytes: stored.bytes };
+    const image = await downloadFirmwareImage(vault, disk);
+    await restoreFirmware(image, failback.firmware ?? { files: {} }, this.#runDirectory).catch((cause: unknown) => {
+      throw new CourierFailure(
+        { code: "DiskReadFailed" },
+        `the firmware state cannot be restored: ${messageOf(cause)}`,
+      );
+    });
   }
 
   async #writeMarker(text: string): Promise<void> {

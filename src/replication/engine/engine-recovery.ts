@@ -18,6 +18,8 @@ import type { GroupCutsOptions } from "./journal/group-cuts.ts";
 import { type UnmirroredWriteScan, qemuIdOf } from "./journal/source-disks.ts";
 import { RecoverySource } from "./journal/recovery-source.ts";
 import type { Links } from "./session/links.ts";
+import { type FirmwareFlags, readFirmwareFlags } from "../../platform/qemu/firmware-flags.ts";
+import type { FirmwareImage } from "../../lib/firmware-image.ts";
 
 export type EngineRecoveryOptions = {
   readonly config: Pick<EngineConfig, "guest" | "runDirectory">;
@@ -62,6 +64,8 @@ export class EngineRecovery {
   readonly #options: EngineRecoveryOptions;
   readonly #renewTimer: NodeJS.Timeout;
   #isEnabled = false;
+  /** Cached, because QEMU may be gone when the final point is saved. */
+  #firmwareFlags: { readonly guest: object; readonly flags: FirmwareFlags | undefined } | undefined;
 
   constructor(options: EngineRecoveryOptions) {
     const { config, log, side, onSenderRoleChanged, plannedMove } = options;
@@ -82,12 +86,31 @@ export class EngineRecovery {
       group: options.group,
       onSenderRoleChanged,
       plannedMove,
+      readFirmware: () => this.#readFirmware(),
     });
     this.#renewTimer = setInterval(() => {
       if (options.attached.primaryDisks !== undefined) {
         this.#updateBitmaps("renew");
       }
     }, BITMAP_RENEW_MS).unref();
+  }
+
+  #readFirmware(): FirmwareImage | undefined {
+    const { guest, firmwareState: state } = this.#options.attached;
+    const flags = this.#loadFirmwareFlags();
+    if (guest?.firmware?.files.tpm !== undefined && (state.tpm === undefined || flags === undefined)) {
+      throw new Error("the state of its TPM is not available on this replica");
+    }
+    // A primary of an earlier release sends no variables, and has no TPM.
+    return flags === undefined || (state.variables ?? state.tpm) === undefined ? undefined : { ...state, ...flags };
+  }
+
+  #loadFirmwareFlags(): FirmwareFlags | undefined {
+    const { guest } = this.#options.attached;
+    if (guest?.firmware !== undefined && this.#firmwareFlags?.guest !== guest) {
+      this.#firmwareFlags = { guest, flags: readFirmwareFlags(guest.found.pid) };
+    }
+    return this.#firmwareFlags?.flags;
   }
 
   /** Returns false if there is no peer, or it does not support the frame. */
@@ -146,6 +169,7 @@ export class EngineRecovery {
       return;
     }
     primaryDisks.watcher = this.source;
+    this.#loadFirmwareFlags();
     const writer = qemuIdOf(guest.found);
     const disks = {
       disks: primaryDisks.sizes.map((size, index) => ({ ...size, path: guest.disks[index]?.path ?? "" })),

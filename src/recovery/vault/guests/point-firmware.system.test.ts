@@ -13,12 +13,18 @@ import { encodeBlocks } from "../../core/wire/vault-wire.ts";
 import { readStoredFirmware } from "./point-firmware.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { once } from "node:events";
+import { readRunTpm } from "../machine/run-tpm.ts";
 
 let bench: VaultBench;
 beforeEach(async () => {
   bench = await VaultBench.create([{ service: "site", name: "hamburg" }]);
 });
-afterEach(() => bench.remove(), 120_000);
+afterEach(async () => {
+  for (const guest of bench.vault?.guests ?? []) {
+    await bench.vault?.starts.stop(guest, { by: "test", isForced: true, patienceMs: 0, givesBack: true });
+  }
+  await bench.remove();
+}, 120_000);
 
 function helloWithTpm(bytes: number): Hello {
   const { guest, disks, ...rest } = helloOf("sealed", 2 ** 20);
@@ -73,7 +79,7 @@ test("the TPM of a run is encrypted on the disk, and its changes reach the next 
     reason: "",
     isForced: true,
   });
-  while (!readFileSync(join(directory, "console.log"), "utf8").includes("system is up")) {
+  while (tpm.equals(await readRunTpm(directory, tpm))) {
     await sleep(100);
   }
   await vault.starts.stop(guest, { by: "test", isForced: true, patienceMs: 0, givesBack: false });

@@ -29,7 +29,8 @@ test.each([
   { when: "it is yet to be fetched", source: summed, pair: { tag: "absent" }, message: [] },
   { when: "it was made empty", source: http, pair: pairWith(["iso"]), message: ["iso"] },
   { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden" }, message: [[]] },
-  { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), message: [[]] },
+  { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), message: [] },
+  { when: "it was uploaded and attached later", source: { upload: {} }, pair: pairWith(["iso"]), message: ["iso"] },
 ])("a CD on a volume, when $when", ({ source, pair, message }) => {
   const instance = {
     domain: { devices: { autoattachPodInterface: false, disks: [{ name: "iso", cdrom: {} }] } },
