@@ -1788,6 +1788,11 @@ spec:
                       type: string
                       format: date-time
                       description: The time of the recovery point.
+                    firmwareUuid:
+                      description: The firmware UUID under which the VM's TPM state and UEFI variables are restored.
+                      type: string
+                      minLength: 1
+                      maxLength: 36
                     copiedPoint:
                       description: The recovery point from which the disks were restored while the VM still ran at the
                         source site.

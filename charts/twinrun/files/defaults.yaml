@@ -171,7 +171,7 @@ vault:
   tests:
     everyDays: 0
     at: "03:00"
-    patienceSeconds: 300
+    patienceSeconds: 900
   verify:
     everyDays: 7
     at: "01:00"
