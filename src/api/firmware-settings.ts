@@ -4,6 +4,9 @@ import { isJson, type Json, readPath } from "../lib/json-merge.ts";
 /** KubeVirt finds the claim with an instance's UEFI variables and TPM state by this label, whose value is the instance's name. */
 export const FIRMWARE_CLAIM_LABEL = "persistent-state-for";
 
+/** The state needs 1 MiB, but XFS needs 300. */
+export const FIRMWARE_CLAIM_BYTES = 512 * 2 ** 20;
+
 export type FirmwareSettings = { readonly isEfi: boolean; readonly hasSecureBoot: boolean; readonly hasTpm: boolean };
 
 /** KubeVirt enables Secure Boot unless `efi` disables it. */

@@ -56,9 +56,11 @@ export function encodeFirmwareImage({
   return image;
 }
 
+export const isFirmwareImage = (head: Uint8Array): boolean => new TextDecoder().decode(head.subarray(0, 8)) === MAGIC;
+
 /** Ignores padding after the image. Throws a {@link FirmwareImageFailure}. */
 export function parseFirmwareImage(image: Uint8Array): FirmwareImage {
-  if (image.length < IMAGE_VARIABLES_OFFSET || new TextDecoder().decode(image.subarray(0, 8)) !== MAGIC) {
+  if (image.length < IMAGE_VARIABLES_OFFSET || !isFirmwareImage(image)) {
     throw new FirmwareImageFailure("the firmware state is damaged, or was written by a newer version of Twinrun");
   }
   const view = new DataView(image.buffer, image.byteOffset, image.byteLength);

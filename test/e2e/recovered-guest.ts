@@ -5,9 +5,11 @@ import type { KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { type ClientLab, startClient } from "../lab/clients/client-process.ts";
 import { buildProtectedGuest } from "./guest-manifests.ts";
-import { tenantNamespace } from "./platform.ts";
+import { tenantNamespace, systemNamespace } from "./platform.ts";
 import { diskOf } from "./side-files.ts";
 import { faultMsMax } from "./witness.ts";
+import { readFileSync } from "node:fs";
+import type { TlsFiles } from "../../src/lib/endpoint.ts";
 
 export const nodes = ["node-a", "node-b"];
 /** Only injected faults may move the guest, however busy the host is. */
@@ -49,4 +51,10 @@ export async function writeFrom(site: ClientLab, connection: number): Promise<nu
   expect(faults).toEqual([]);
   expect(acknowledged[0]).toBeGreaterThan(0);
   return acknowledged[0] ?? 0;
+}
+
+export function encodeTlsSecret(name: string, { certPath, keyPath, caPath }: TlsFiles): KubeObject {
+  const entries = Object.entries({ "tls.crt": certPath, "tls.key": keyPath, "ca.crt": caPath });
+  const data = Object.fromEntries(entries.map(([entry, path]) => [entry, readFileSync(path, "base64")]));
+  return { apiVersion: "v1", kind: "Secret", metadata: { namespace: systemNamespace, name }, data } as KubeObject;
 }

@@ -15,7 +15,7 @@ import { DISKS_MAX, HEAD_BYTES, formatImageBytes } from "../core/image-limits.ts
 import { type OvfDisk, type OvfMachine, parseOvf } from "../core/ovf.ts";
 import { isTar } from "../core/tar-index.ts";
 import { CliFailure, usageError } from "../../lib/cli-failure.ts";
-import type { FileSource, ImageLocation } from "./file-source.ts";
+import type { FileSource, ImageLocation, FoundFile } from "./file-source.ts";
 import {
   verifyChecksums,
   type VerifyOptions,
@@ -27,6 +27,12 @@ import {
   readDescriptor,
   requireFile,
 } from "./ova-reader.ts";
+import {
+  FIRMWARE_IMAGE_BYTES_MAX,
+  FirmwareImageFailure,
+  isFirmwareImage,
+  parseFirmwareImage,
+} from "../../lib/firmware-image.ts";
 
 export type FoundDisk = {
   /** The name by which the user knows the disk. */
@@ -80,7 +86,7 @@ export async function searchImages(
     throw new CliFailure("UsageWrong", `a VM has at most ${DISKS_MAX} disks, and ${paths.length} files are given`);
   }
   const parts = await Promise.all(paths.map((path) => explainFailure(path, () => findOne(files, path, options))));
-  const [described] = parts.filter(({ machine }) => machine !== undefined);
+  const [described] = parts.filter(({ ovfPackage }) => ovfPackage !== undefined);
   if (described !== undefined && parts.length > 1) {
     throw new CliFailure("UsageWrong", "an OVA or OVF is a complete VM: import it by itself");
   }
@@ -93,7 +99,50 @@ export async function searchImages(
       "Iso",
     );
   }
-  return described ?? { disks: parts.flatMap(({ disks }) => disks), machine: undefined, ovfPackage: undefined };
+  return described ?? joinDisks(parts);
+}
+
+/** A firmware image goes last, as in an OVA. */
+function joinDisks(parts: readonly ImageSource[]): ImageSource {
+  const [disks, firmware] = [
+    parts.filter(({ machine }) => machine === undefined),
+    parts.filter(({ machine }) => machine !== undefined),
+  ];
+  if (firmware.length > Math.min(1, disks.length)) {
+    throw usageError("import one firmware image, together with the disks of the same recovery point");
+  }
+  return {
+    disks: [...disks, ...firmware].flatMap((part) => part.disks),
+    machine: firmware[0]?.machine,
+    ovfPackage: undefined,
+  };
+}
+
+/** The firmware image of a recovery point, from `twinrun vault export` or `restore`. */
+async function findFirmwareImage(files: FileSource, name: string, { path, bytes }: FoundFile): Promise<ImageSource> {
+  const disk = await probeDisk(
+    files,
+    { name, location: { path }, bytes },
+    { expectedFormat: "raw", virtualBytesMax: FIRMWARE_IMAGE_BYTES_MAX },
+  );
+  const { variables, tpm, needsSmm } = parseFirmwareImage(await files.read(path, 0, bytes));
+  const machine: OvfMachine = {
+    name: undefined,
+    cores: undefined,
+    memoryBytes: undefined,
+    diskController: undefined,
+    configuration: undefined,
+    isEfi: variables !== undefined,
+    isWindows: false,
+    networks: [],
+    disks: [],
+    extras: [
+      "firmwareState",
+      ...(tpm === undefined ? [] : ["tpm" as const]),
+      ...(needsSmm ? ["secureBoot" as const] : []),
+    ],
+  };
+  return { disks: [disk], machine, ovfPackage: undefined };
 }
 
 /**
@@ -131,6 +180,9 @@ export function describeDisk({ name, location, header, contentBytes }: SourceDis
 async function findOne(files: FileSource, path: string, options: InspectOptions): Promise<ImageSource> {
   const found = await files.find(path);
   const head = await files.read(found.path, 0, Math.min(HEAD_BYTES, found.bytes));
+  if (isFirmwareImage(head)) {
+    return findFirmwareImage(files, path, found);
+  }
   if (isTar(head)) {
     return findInPackage(await openArchive(files, path, found), options);
   }
@@ -146,7 +198,7 @@ export async function explainFailure<Result>(path: string, attempt: () => Promis
   try {
     return await attempt();
   } catch (cause) {
-    if (cause instanceof ImageFailure) {
+    if (cause instanceof ImageFailure || cause instanceof FirmwareImageFailure) {
       throw new CliFailure("Refused", `${path}: ${cause.message}`, { cause });
     }
     const code = (cause as { readonly code?: unknown }).code;

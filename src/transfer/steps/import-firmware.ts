@@ -1,5 +1,10 @@
 /** Carries an OVF's Secure Boot, TPM and firmware state over to the imported VM. */
-import { encodePersistentFirmware, FIRMWARE_CLAIM_LABEL, readFirmwareSettings } from "../../api/firmware-settings.ts";
+import {
+  encodePersistentFirmware,
+  FIRMWARE_CLAIM_LABEL,
+  readFirmwareSettings,
+  FIRMWARE_CLAIM_BYTES,
+} from "../../api/firmware-settings.ts";
 import { type Json, mergeJson, readObject, readPath } from "../../lib/json-merge.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import type { OvfExtra } from "../core/ovf-extras.ts";
@@ -21,9 +26,10 @@ export function buildImportedFirmware({ firmware, extras }: ImportedFirmware, do
   return { ...encodePersistentFirmware(settings), ...(dropsEfi ? { firmware: { bootloader: null } } : {}) };
 }
 
-export const asFirmwareClaim = (claim: KubeObject, instance: string): KubeObject => ({
+export const asFirmwareClaim = (claim: KubeObject, instance: string): KubeObject & Json => ({
   ...claim,
   metadata: { ...claim.metadata, labels: { [FIRMWARE_CLAIM_LABEL]: instance } },
+  spec: { ...readObject(claim, "spec"), resources: { requests: { storage: String(FIRMWARE_CLAIM_BYTES) } } },
 });
 
 /**

@@ -13,10 +13,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { killMarked } from "../../../src/platform/linux/linux-process.ts";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { FAILBACK_SECRET } from "../../../src/api/failback.ts";
-import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { type Json, mergeJson, readText } from "../../../src/lib/json-merge.ts";
-import type { TlsFiles } from "../../../src/lib/endpoint.ts";
 import { VAULT_PORT } from "../../../src/recovery/core/wire/vault-wire.ts";
 import { silentLog } from "../../../src/platform/telemetry/log.ts";
 import type { ControlResults } from "../../../src/recovery/vault/cli/control-messages.ts";
@@ -28,7 +26,7 @@ import { guestPorts } from "../../lab/guests.ts";
 import { provideImage } from "../../lab/images.ts";
 import { LabClient } from "../../lab/kubernetes/lab-client.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
-import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { chartValues, isReady, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import {
   encodeRecovery,
   findFreshness,
@@ -39,6 +37,7 @@ import {
   waitTimeoutMs,
   guestOptions,
   writeFrom,
+  encodeTlsSecret,
 } from "../recovered-guest.ts";
 import { qemuOf } from "../side-files.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
@@ -49,12 +48,6 @@ const ballast = { offset: 64 * MIB, bytes: 32 * MIB };
 const vaultProgram = join(import.meta.dirname, "../../../src/main/vault.ts");
 const VAULT_MARKER = "TWINRUN_PLAYED_VAULT";
 const vaultTap = "tap-far";
-
-function encodeSecret(name: string, { certPath, keyPath, caPath }: TlsFiles): KubeObject {
-  const entries = Object.entries({ "tls.crt": certPath, "tls.key": keyPath, "ca.crt": caPath });
-  const data = Object.fromEntries(entries.map(([entry, path]) => [entry, readFileSync(path, "base64")]));
-  return { apiVersion: "v1", kind: "Secret", metadata: { namespace: systemNamespace, name }, data } as KubeObject;
-}
 
 describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => {
   let platform: Platform;
@@ -85,9 +78,9 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     await vaultHost.execute("c", ["ip", "link", "set", vaultTap, "up"]);
     await startVault(address);
     await started.installChart({ ...chartValues("lease"), vault: { endpoint, tlsSecret: "reader" } }, log);
-    await started.apply(encodeSecret("reader", await issueShared("admin", "operator")));
-    await started.apply(encodeSecret("far-away", await issueShared("here", "site")));
-    await started.apply(encodeSecret(FAILBACK_SECRET, await issueShared("returns", "site")));
+    await started.apply(encodeTlsSecret("reader", await issueShared("admin", "operator")));
+    await started.apply(encodeTlsSecret("far-away", await issueShared("here", "site")));
+    await started.apply(encodeTlsSecret(FAILBACK_SECRET, await issueShared("returns", "site")));
   }
 
   async function startVault(host: string): Promise<void> {

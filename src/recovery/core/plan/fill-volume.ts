@@ -26,7 +26,7 @@ import { fillerOf, belongsToRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } 
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
-import { FIRMWARE_CLAIM_LABEL } from "../../../api/firmware-settings.ts";
+import { FIRMWARE_CLAIM_LABEL, FIRMWARE_CLAIM_BYTES } from "../../../api/firmware-settings.ts";
 
 export type VolumeFillPlan = {
   readonly actions: readonly Action[];
@@ -198,7 +198,11 @@ function encodeSource(observed: Observed, name: ObjectName, { identity, disk, or
     spec: {
       accessModes,
       volumeMode: "Filesystem",
-      resources: { requests: { storage: String(addFileSystemOverhead(disk.bytes)) } },
+      resources: {
+        requests: {
+          storage: String(isFirmwareDisk(disk.name) ? FIRMWARE_CLAIM_BYTES : addFileSystemOverhead(disk.bytes)),
+        },
+      },
       ...omitUndefined({ storageClassName }),
     },
   };

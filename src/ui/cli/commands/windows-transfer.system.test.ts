@@ -9,12 +9,13 @@ import { plainPalette } from "../../../lib/colors.ts";
 import { mergeJson, readObject, readText } from "../../../lib/json-merge.ts";
 import { run } from "../run.ts";
 import type { Terminal } from "../shell/terminal.ts";
+import { encodeFirmwareImage } from "../../../lib/firmware-image.ts";
 
 const MIB = 2 ** 20;
 const directory = mkdtempSync(join(tmpdir(), "twinrun-windows-"));
 let cluster: FakeVolumes;
 
-function write(path: string, content: string | Buffer): string {
+function write(path: string, content: string | Uint8Array): string {
   mkdirSync(dirname(path), { recursive: true });
   writeFileSync(path, content);
   return path;
@@ -93,6 +94,22 @@ test("an OVA carries Secure Boot, the TPM and their state to a VM of another nam
     true,
   );
   expect(readFileSync(cluster.pathOf("new-disk")).equals(disk)).toBe(true);
+}, 120_000);
+
+test("the images of a recovery point are imported with its firmware state, in any order", async () => {
+  const variables = randomBytes(131_072);
+  const image = write(
+    join(directory, "firmware.raw"),
+    encodeFirmwareImage({ variables, needsSmm: true, isCrb: false }),
+  );
+  const flags = ["--name", "copy", "--nodes", "node-a,node-b", "--memory", "1Gi"];
+  await expect(twinrun("import", image, ...flags)).rejects.toThrow("firmware");
+  await twinrun("import", image, write(join(directory, "root.raw"), Buffer.alloc(1024)), ...flags);
+  expect(readObject(cluster.objects.get("virtualmachines/shop/copy"), "spec", "template", "spec")).toMatchObject({
+    domain: { firmware: { bootloader: { efi: { secureBoot: true } } } },
+    volumes: [{ name: "disk" }],
+  });
+  expect(readFileSync(join(cluster.pathOf("copy-firmware"), "nvram/copy_VARS.fd")).equals(variables)).toBe(true);
 }, 120_000);
 
 test.each([
