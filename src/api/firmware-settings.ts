@@ -1,23 +1,19 @@
 /** Reads and writes the Secure Boot and TPM settings in the `domain` of a VirtualMachineInstance. */
 import { isJson, type Json, readPath } from "../lib/json-merge.ts";
 
-/** KubeVirt finds the claim with an instance's UEFI variables and TPM state by this label, whose value is the instance's name. */
-export const FIRMWARE_CLAIM_LABEL = "persistent-state-for";
-
-/** The state needs 1 MiB, but XFS needs 300. */
+/** The size of a claim for restored firmware state. That needs 1 MiB, but XFS needs 300. */
 export const FIRMWARE_CLAIM_BYTES = 512 * 2 ** 20;
 
 export type FirmwareSettings = { readonly isEfi: boolean; readonly hasSecureBoot: boolean; readonly hasTpm: boolean };
 
 /** KubeVirt enables Secure Boot unless `efi` disables it. */
-export function readFirmwareSettings(domain: Json): FirmwareSettings & { readonly isPersistent: boolean } {
+export function readFirmwareSettings(domain: Json): FirmwareSettings {
   const [efi, tpm] = [readPath(domain, "firmware", "bootloader", "efi"), readPath(domain, "devices", "tpm")];
   const hasTpm = isJson(tpm) && tpm["enabled"] !== false;
   return {
     isEfi: isJson(efi),
     hasSecureBoot: isJson(efi) && efi["secureBoot"] !== false,
     hasTpm,
-    isPersistent: readPath(efi, "persistent") === true || (hasTpm && tpm["persistent"] === true),
   };
 }
 

@@ -5,13 +5,13 @@
  * running guest is pre-copied until few changes remain, then paused, compared in full, and resumed.
  */
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
-import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ProtectedVmView, GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
 import { findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
-import { type Json, readObject, readPath } from "../../lib/json-merge.ts";
+import { type Json, readObject, readPath, mergeJson } from "../../lib/json-merge.ts";
 import { valueOr } from "../../lib/known.ts";
 import { type BlockTarget, copyBlocks, type CopyProgress } from "./block-copy.ts";
 import {
@@ -27,8 +27,11 @@ import { tryReadPair, readVm } from "../../cluster/informers/guest-reading.ts";
 import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
-import { FIRMWARE_CLAIM_LABEL, readFirmwareSettings } from "../../api/firmware-settings.ts";
 import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
+import { STATE_CLAIM_LABEL, hasPersistentState } from "../../cluster/core/objects/persistent-state.ts";
+import { expandSpec, hasPresets } from "../../cluster/core/objects/spec-expansion.ts";
+import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
+import { STATE_VOLUME } from "../../cluster/core/sides/state-claims.ts";
 
 export type FoundExport = {
   readonly vm: ProtectedVmView;
@@ -49,10 +52,10 @@ export async function findExport(
   const vm = await readVm(session, namespace, name);
   const pair = await tryReadPair(session, vm);
   const side = decideCurrentSide(vm, pair, switches.has("live"));
-  const machine = await readMachine(session, vm);
+  const machine = await applyPresets(session, await readMachine(session, vm), side, valueOr(pair, undefined));
   const all = listGuestDisks({ vm, pair: valueOr(pair, undefined), side, machine });
   const disks = chooseDisks(all, texts.get("disk"), isOva);
-  const { isPersistent } = readFirmwareSettings(readObject(machine, "template", "spec", "domain"));
+  const isPersistent = hasPersistentState(readObject(machine, "template", "spec"));
   if (isPersistent) {
     session.terminal.log(isOva ? OVA_HAS_KEYS : IMAGE_HAS_NO_KEYS);
   }
@@ -72,11 +75,28 @@ async function findFirmwareVolume(
   session: TransferSession,
   { vmi: { namespace, name } }: CurrentSide,
 ): Promise<GuestDisk> {
-  const labelSelector = `${FIRMWARE_CLAIM_LABEL}=${name}`;
+  const labelSelector = `${STATE_CLAIM_LABEL}=${name}`;
   const claims = await listObjects<KubeObject>(session, kinds.claim, { namespace, labelSelector });
-  const found = claims.find(({ metadata }) => metadata.deletionTimestamp === undefined);
+  const present = claims.filter(({ metadata }) => metadata.deletionTimestamp === undefined);
+  // If KubeVirt has created a claim next to the operator's, it uses its own.
+  const found = present.find(({ metadata }) => !metadata.name.startsWith(STATE_VOLUME)) ?? present[0];
   // Earlier releases of KubeVirt set no label, and used a fixed name.
-  return { disk: FIRMWARE_DISK, namespace, claim: found?.metadata.name ?? `${FIRMWARE_CLAIM_LABEL}-${name}` };
+  return { disk: FIRMWARE_DISK, namespace, claim: found?.metadata.name ?? `${STATE_CLAIM_LABEL}-${name}` };
+}
+
+/** A preference may be all that gives the VM its TPM. Tenants cannot read the pair's expansion, but their running VMI has it. */
+async function applyPresets(
+  session: TransferSession,
+  machine: Json,
+  side: CurrentSide,
+  pair: GuestPairView | undefined,
+): Promise<Json> {
+  const expansion = pair && parseNotes(pair)?.expansion;
+  if (expansion !== undefined || !hasPresets(machine)) {
+    return expandSpec(machine, expansion);
+  }
+  const instance = await findObject(session, { kind: kinds.vmi, ...side.vmi });
+  return mergeJson(machine, { template: { spec: { domain: readObject(instance, "spec", "domain") } } });
 }
 
 async function readMachine(session: TransferSession, { metadata, spec }: ProtectedVmView): Promise<Json> {

@@ -1,13 +1,9 @@
 /** Carries an OVF's Secure Boot, TPM and firmware state over to the imported VM. */
-import {
-  encodePersistentFirmware,
-  FIRMWARE_CLAIM_LABEL,
-  readFirmwareSettings,
-  FIRMWARE_CLAIM_BYTES,
-} from "../../api/firmware-settings.ts";
+import { encodePersistentFirmware, readFirmwareSettings, FIRMWARE_CLAIM_BYTES } from "../../api/firmware-settings.ts";
 import { type Json, mergeJson, readObject, readPath } from "../../lib/json-merge.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import type { OvfExtra } from "../core/ovf-extras.ts";
+import { STATE_CLAIM_LABEL } from "../../cluster/core/objects/persistent-state.ts";
 
 export type ImportedFirmware = {
   /** Undefined if the template sets it. */
@@ -28,7 +24,7 @@ export function buildImportedFirmware({ firmware, extras }: ImportedFirmware, do
 
 export const asFirmwareClaim = (claim: KubeObject, instance: string): KubeObject & Json => ({
   ...claim,
-  metadata: { ...claim.metadata, labels: { [FIRMWARE_CLAIM_LABEL]: instance } },
+  metadata: { ...claim.metadata, labels: { [STATE_CLAIM_LABEL]: instance } },
   spec: { ...readObject(claim, "spec"), resources: { requests: { storage: String(FIRMWARE_CLAIM_BYTES) } } },
 });
 

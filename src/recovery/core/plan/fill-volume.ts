@@ -26,7 +26,8 @@ import { fillerOf, belongsToRecovery, RECOVERED_ANNOTATION, type RecoveryDisk } 
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
-import { FIRMWARE_CLAIM_LABEL, FIRMWARE_CLAIM_BYTES } from "../../../api/firmware-settings.ts";
+import { FIRMWARE_CLAIM_BYTES } from "../../../api/firmware-settings.ts";
+import { STATE_CLAIM_LABEL } from "../../../cluster/core/objects/persistent-state.ts";
 
 export type VolumeFillPlan = {
   readonly actions: readonly Action[];
@@ -216,7 +217,7 @@ function encodeTarget({ protectedVm }: Observed, { spec }: Claim, options: Targe
   const { labels: guestLabels, annotations } = encodeGuestMetadata(identity);
   const labels = {
     ...(isOwned ? guestLabels : {}),
-    ...(isFirmwareDisk(disk.name) ? { [FIRMWARE_CLAIM_LABEL]: identity.name } : {}),
+    ...(isFirmwareDisk(disk.name) ? { [STATE_CLAIM_LABEL]: identity.name } : {}),
   };
   return {
     apiVersion: "v1",

@@ -11,6 +11,7 @@ import type { RecoveredMachine, StoredGuest } from "../../../replication/core/jo
 import { isFirmwareDisk, TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 import { encodePersistentFirmware, readFirmwareSettings } from "../../../api/firmware-settings.ts";
 import { uuidOf } from "../../../api/guest-names.ts";
+import { hasPersistentState } from "../../../cluster/core/objects/persistent-state.ts";
 
 export type RecoveredVmInput = {
   readonly stored: StoredGuest;
@@ -166,8 +167,7 @@ function chooseFirmware({ firmware }: RecoveredMachine, domain: Json): Json {
 export function chooseFirmwareUuid({ guest, disks }: StoredGuest): string | undefined {
   const domain = readObject(parseManifest(guest.manifest), "spec", "domain");
   const id = disks.find((disk) => isFirmwareDisk(disk.id))?.id;
-  const isPersistent =
-    guest.manifest === undefined ? id === TPM_FIRMWARE_DISK : readFirmwareSettings(domain).isPersistent;
+  const isPersistent = guest.manifest === undefined ? id === TPM_FIRMWARE_DISK : hasPersistentState({ domain });
   if (id === undefined || !isPersistent) {
     return undefined;
   }
@@ -178,7 +178,7 @@ export function chooseFirmwareUuid({ guest, disks }: StoredGuest): string | unde
 function planFirmwareState({ guest, disks }: StoredGuest, domain: Json, restoredUuid: string | undefined): Json {
   const original = readFirmwareSettings(domain);
   const hasTpm = original.hasTpm || disks.some(({ id }) => id === TPM_FIRMWARE_DISK);
-  if (restoredUuid === undefined && !original.isPersistent) {
+  if (restoredUuid === undefined && !hasPersistentState({ domain })) {
     return hasTpm ? { devices: { tpm: {} } } : {};
   }
   return encodePersistentFirmware({ ...original, isEfi: guest.machine.firmware === "UEFI", hasTpm });

@@ -12,6 +12,7 @@ test("a standby never modifies the user's own CD image, whatever its primary sen
   writeFileSync(path, content);
   const disk = await StandbyDisk.open({ id: "iso", path, isOriginal: true }, punchHole);
   try {
+    disk.extend(32_768);
     disk.resize(8_192);
     disk.write(0, Buffer.alloc(4_096));
     disk.zero(4_096, 4_096);

@@ -138,11 +138,15 @@ export class StandbyDisk {
 
   /** Reads the size again, because the volume may have been expanded. */
   refreshSize(): void {
-    this.#bytes = measureDisk(this);
+    this.#bytes = this.#isOriginal ? this.#bytes : measureDisk(this);
   }
 
   /** Makes a file at least this long, or throws. Free space is not checked, because the guest may have the size already. */
   extend(bytes: number): void {
+    if (this.#isOriginal) {
+      this.#bytes = Math.max(this.#bytes, bytes);
+      return;
+    }
     try {
       this.refreshSize();
       if (bytes > this.#bytes) {
