@@ -20,6 +20,7 @@ import { measureDisk, type OpenedDisk, openForWriting, tryZeroRange } from "../.
 import { formatDiskFault } from "./disk-faults.ts";
 import { findSpaceShortage } from "./image-space.ts";
 import type { ResolvedDisk } from "./resolved-disks.ts";
+import { writeAll } from "./write-all.ts";
 
 export type StandbyDiskFailureDetail = {
   readonly code: "StandbyDiskFailed";
@@ -253,9 +254,7 @@ export class StandbyDisk {
     await this.retry();
   }
 
-  /**
-   * Returns the pages that still have the written data. Zero writes are skipped: they never exist only in the page cache.
-   */
+  /** Returns the pages that still have the written data. Zero writes are skipped: they never exist only in the page cache. */
   async #listUntouched(writes: readonly Write[]): Promise<Write[]> {
     const untouched: Write[] = [];
     for (const { offset, data } of writes) {
@@ -497,11 +496,3 @@ export class StandbyDisk {
 }
 
 const sumBytes = (writes: readonly Write[]): number => writes.reduce((sum, { data }) => sum + (data?.length ?? 0), 0);
-
-async function writeAll(file: FileHandle, data: Buffer, offset: number): Promise<void> {
-  let written = 0;
-  while (written < data.length) {
-    const { bytesWritten } = await file.write(data, written, data.length - written, offset + written);
-    written += bytesWritten;
-  }
-}
