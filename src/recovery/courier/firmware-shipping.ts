@@ -1,4 +1,4 @@
-/** Sends the firmware image, the last disk of a point. No write log covers it, so it is compared with the vault whenever it has changed. */
+/** Sends the firmware image, the last disk of a point. No write log covers it, so it is compared with the vault on a change. */
 import type { LoggedDisk } from "../../replication/core/journal/source-port.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { shipRuns } from "./disk-shipping.ts";

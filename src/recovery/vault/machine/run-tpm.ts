@@ -1,8 +1,8 @@
 /**
  * The TPM of a guest that runs at the vault: one swtpm for each QEMU, with its state in the directory of the overlays.
  *
- * That state is encrypted with a key that is derived from the TPM state of the run's point. So only the vault's key opens it, no second
- * key is stored, and a key rotation need not rewrite it.
+ * That state is encrypted with a key that is derived from the TPM state of the run's point. So only the vault's key opens it,
+ * no second key is stored, and a key rotation need not rewrite it.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { createHmac } from "node:crypto";
