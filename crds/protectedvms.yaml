@@ -1246,26 +1246,6 @@ spec:
                   x-kubernetes-list-type: atomic
                   description: The VM's last known addresses. KubeVirt learns most addresses on secondary networks
                     from the guest agent.
-                size:
-                  type: object
-                  properties:
-                    cpus:
-                      type: integer
-                      minimum: 0
-                      description: The number of vCPUs.
-                    memoryBytes:
-                      type: integer
-                      minimum: 0
-                      description: The size of the guest memory.
-                    storageBytes:
-                      type: integer
-                      minimum: 0
-                      description: The total capacity of the primary's persistent volumes.
-                  required:
-                    - cpus
-                    - memoryBytes
-                    - storageBytes
-                  description: The size with which the VM runs, or last ran.
                 links:
                   description: The replication links between the two nodes, as the primary sees them.
                   maxItems: 8

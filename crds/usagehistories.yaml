@@ -82,7 +82,7 @@ spec:
                         type: number
                         minimum: 0
                       packets:
-                        description: Network packets sent per second. Only in FaultTolerant.
+                        description: Network packets sent per second.
                         type: number
                         minimum: 0
                       p50Ms:

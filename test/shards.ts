@@ -202,6 +202,12 @@ const long: readonly Shard[] = [
     ignores: [...notInProduct, ...engine],
     steps: [{ name: "every state of every page", files: ["test/e2e/long/console-{states,transfer-states}"] }],
   },
+  {
+    name: "console-actions",
+    setup: ["for-browser", "for-api"],
+    ignores: [...notInProduct, ...engine],
+    steps: [{ name: "actions and roles", files: ["test/e2e/long/console-{actions,lists}"] }],
+  },
   onCluster("cluster-operations", ["long/{high-availability,maintenance,groups}"]),
   onCluster("cluster-power", ["long/power"]),
   onCluster("cluster-lifecycle", ["long/lifecycle"], ["for-demo"]),

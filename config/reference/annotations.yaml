@@ -133,7 +133,7 @@ Managed labels:
       - On a VMI that gets its hook through KubeVirt's Plugin API.
     changing:
       - TEXT
-      - On a VirtualMachine whose protection is suspended for a hardware change.
+      - On a VirtualMachine whose protection an older console ended for a hardware change.
     recovery-test:
       - TEXT
       - On the pod of a recovery test. The NetworkPolicy that isolates the test selects it.
@@ -191,7 +191,7 @@ Managed annotations:
       - On a VirtualMachine that is stopped before it is released from protection.
     change:
       - JSON
-      - On a VirtualMachine. The hardware change that is in progress.
+      - On a VirtualMachine. The protection settings that an older console saved for a hardware change.
     protected-vm:
       - NAMESPACE/NAME
       - On a VMI. Its ProtectedVM.

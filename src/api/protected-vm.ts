@@ -38,7 +38,7 @@ import { monitoringStatus } from "./monitoring-status.ts";
 import { recoverFrom, recoveryStatus } from "./recover-from.ts";
 import { disasterRecovery, disasterRecoveryStatus } from "./recovery-schemas.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
-import { vmAddresses, vmSize } from "./vm-inventory.ts";
+import { vmAddresses } from "./vm-addresses.ts";
 import { verification } from "./verification.ts";
 import { snapshotsStatus } from "./snapshot-schemas.ts";
 import { powerStatus, runState } from "./power.ts";
@@ -274,7 +274,6 @@ const status = struct({
     .optional()
     .describe("The replica that can take over; absent while there is none."),
   addresses: vmAddresses.optional(),
-  size: vmSize.optional(),
   links: listByKey(link, "name", { max: 8 })
     .optional()
     .describe("The replication links between the two nodes, as the primary sees them."),

@@ -18,7 +18,7 @@ const sample = struct({
     .optional()
     .describe("The memory in use, without reclaimable caches. Absent unless the VM's balloon driver reports it."),
   iops: measurement().optional().describe("Disk requests per second."),
-  packets: measurement().optional().describe("Network packets sent per second. Only in FaultTolerant."),
+  packets: measurement().optional().describe("Network packets sent per second."),
   p50Ms: measurement().optional().describe("The median added latency, averaged over the interval."),
   p99Ms: measurement().optional().describe("The highest sampled 99th percentile of the added latency."),
 });

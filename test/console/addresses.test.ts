@@ -9,7 +9,8 @@ test("every route survives a round trip through its URL, with any cluster name",
         "machines",
         "services",
         "nodes",
-        "faults",
+        "overview",
+        "alerts",
         "activity",
         "protect",
         "sites",
@@ -17,7 +18,7 @@ test("every route survives a round trip through its URL, with any cluster name",
         "recover",
         "create",
         "doctor",
-        "incidents",
+        "vault",
       ] as const
     ).map((tag) => ({ cluster, page: { tag } })),
     ...(["machine", "yaml", "screen", "serial", "points", "change", "check"] as const).map((tag) => ({
@@ -26,6 +27,11 @@ test("every route survives a round trip through its URL, with any cluster name",
     })),
   ];
   expect(routes.map(formatRoutePath).map(parsePath)).toEqual(routes);
+  expect(["", "/faults", "/incidents"].map((path) => parsePath(`/berlin${path}`)?.page.tag)).toEqual([
+    "overview",
+    "alerts",
+    "alerts",
+  ]);
   expect(parsePath("/")).toBeUndefined();
   expect(parsePath("/berlin/nothing/%zz")).toEqual({ cluster: "berlin", page: { tag: "machines" } });
 });

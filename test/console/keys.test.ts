@@ -149,7 +149,7 @@ describePages("the console by keyboard", (browser) => {
 
   test("? and a button list the shortcuts, and / finds a VM from any page", async () => {
     const { page, errors } = await browser().openPage("nodes");
-    await see(page, "replication-1 to node-c");
+    await see(page, "Not ready: node-a.");
     const list = page.getByRole("dialog", { name: "Shortcuts" });
     await page.keyboard.press("?");
     await list.getByText("Leave the VNC or serial console").waitFor();

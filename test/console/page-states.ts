@@ -1,16 +1,16 @@
 /** Every state of every page: the cluster setup, the user's actions, and the expected text. */
 import type { Page } from "playwright-core";
-import { createChangeTask, encodeChangeTask } from "../../src/ui/core/change-steps.ts";
 import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { serveFakeVnc } from "../fixtures/ui/fake-vnc.ts";
 import { FAILED_REQUEST_LOG, type ConsoleBrowser, type Appearance, type OpenPage } from "./console-browser.ts";
 import { liveStates } from "./live-states.ts";
 import { endSession, clearSession, loseApiServer, loseConsoleServer, visitSignedOut } from "./fake-outages.ts";
-import { buildRecoveredVms, buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
+import { buildRecoveredVms, buildVaultVms, changeSample, findSample } from "./sample-clusters.ts";
 import { ago, buildSites, condition } from "./sample-installation.ts";
 import { serviceStates } from "./service-states.ts";
 import { viewStates } from "./view-states.ts";
 import { outageStates } from "./outage-states.ts";
+import { readObject } from "../../src/lib/json-merge.ts";
 
 export type PageState = {
   /** Relative to the cluster's URL. */
@@ -30,6 +30,8 @@ export const press = (page: Page, name: string | RegExp): Promise<void> =>
 export const fill = (page: Page, label: string, text: string): Promise<void> =>
   page.getByLabel(label, { exact: true }).fill(text);
 export const openMore = (page: Page): Promise<void> => page.getByText("More", { exact: true }).click();
+export const openPower = (page: Page): Promise<void> => page.getByText("Power", { exact: true }).click();
+export const selectAll = (page: Page): Promise<void> => page.getByLabel("Select all").check();
 
 const withNothing = (api: FakeApiServer): void => {
   api.clear();
@@ -47,21 +49,22 @@ const withWeb =
     changeSample(api, "ProtectedVM", "web", { status });
   };
 
-/** Sets up a started change of web's memory. With `isEnded` its ProtectedVM is already deleted. */
-const withChange =
-  ({ isEnded = true, isChanged = false }) =>
-  (api: FakeApiServer): void => {
-    const web = findSample(api, "ProtectedVM", "web");
-    changeSample(
-      api,
-      "VirtualMachine",
-      "web",
-      encodeChangeTask({ ...createChangeTask(web, { memory: "8Gi" }), isChanged }),
-    );
-    if (isEnded) {
-      api.remove(web);
-    }
+/** An older console has ended web's protection for a hardware change. */
+function withUnfinishedChange(api: FakeApiServer): void {
+  const web = findSample(api, "ProtectedVM", "web");
+  const protection = { name: "web", uid: "shop/web", labels: {}, annotations: {}, spec: readObject(web, "spec") };
+  const annotations = {
+    "twinrun.dev/change": JSON.stringify({ fields: { memory: "8Gi" }, isChanged: true, protection }),
   };
+  changeSample(api, "VirtualMachine", "web", { metadata: { annotations, labels: { "twinrun.dev/changing": "true" } } });
+  api.remove(web);
+}
+
+function withVault(api: FakeApiServer): void {
+  api.put(
+    ...buildVaultVms(now()).map((vm) => ({ ...vm, apiVersion: "", kind: "VaultVm", metadata: { name: vm.uid } })),
+  );
+}
 
 /** A form that is checked before the nodes have loaded fails validation. */
 export const awaitNodeChoice = (page: Page): Promise<void> =>
@@ -133,7 +136,28 @@ const machineStates = {
     arrange: withoutPermission("protectedvms"),
     expectedText: /^You cannot see the ProtectedVMs/,
   },
-  "machines-changing": { path: "machines", arrange: withChange({}), expectedText: "Continue changing web" },
+  overview: { path: "overview", expectedText: "critical incident" },
+  "overview-none": { path: "overview", arrange: withNothing, expectedText: "No alert is open." },
+  "overview-forbidden": {
+    path: "overview",
+    arrange: withoutPermission("protectedvms"),
+    expectedText: /^You cannot see the ProtectedVMs/,
+  },
+  "machines-menu": {
+    path: "machines",
+    act: (page) => page.getByLabel("Actions for bank/ledger").click(),
+    expectedText: "Force stop",
+  },
+  "machines-selected": { path: "machines", act: selectAll, expectedText: "5 selected" },
+  "machines-bulk": {
+    path: "machines",
+    act: async (page) => {
+      await selectAll(page);
+      await press(page, "Restart");
+    },
+    expectedText: "Restart 4 VMs?",
+  },
+  "machine-power": { path: "machines/shop/web", act: openPower, expectedText: "Force stop" },
   machine: { path: "machines/shop/web", expectedText: "If either node fails now, web keeps running on the other one." },
   "machine-menu": { path: "machines/shop/web", act: openMore, expectedText: "Change to HighAvailability" },
   "machine-question": {
@@ -247,7 +271,7 @@ const machineStates = {
 } satisfies Record<string, PageState>;
 
 const clusterStates = {
-  nodes: { path: "nodes", expectedText: "replication-1 to node-c" },
+  nodes: { path: "nodes", act: pressing("node-b"), expectedText: "replication-1 to node-c" },
   "nodes-question": {
     path: "nodes",
     act: pressing("Start maintenance"),
@@ -294,9 +318,8 @@ const clusterStates = {
     arrange: withoutPermission("splitsitepairs"),
     expectedText: /^You cannot see the SplitSitePairs/,
   },
-  faults: { path: "faults", expectedText: /need attention/ },
-  "faults-none": { path: "faults", arrange: withNothing, expectedText: "Nothing has failed." },
-  incidents: { path: "incidents", expectedText: "See why node-a is off, and switch it on again." },
+  alerts: { path: "alerts", expectedText: "critical incident" },
+  "alerts-none": { path: "alerts", arrange: withNothing, expectedText: "No alert is open." },
   "incidents-question": { path: "incidents", act: pressing("Acknowledge"), expectedText: "Acknowledge node/node-a?" },
   "incidents-no-watchdog": {
     path: "incidents",
@@ -336,6 +359,17 @@ const recoveryStates = {
     path: "recovery",
     arrange: withoutPermission("drpolicies"),
     expectedText: /^You cannot see the DRPolicies/,
+  },
+  vault: { path: "vault", arrange: withVault, act: selectAll, expectedText: "shop/stock-db" },
+  "vault-none": {
+    path: "vault",
+    arrange: (api) => void api.unknown.add("vaultvms"),
+    expectedText: /^This cluster lists no vault/,
+  },
+  "points-restore": {
+    path: "machines/shop/web/points",
+    act: pressing("Restore"),
+    expectedText: "Restore web to recovery point 1320?",
   },
   points: { path: "machines/shop/web/points", expectedText: "Test it at plant-hamburg" },
   "points-late": { path: "machines/bank/ledger/points", expectedText: /\(LinkTooSlow\), ongoing for/ },
@@ -446,31 +480,21 @@ const formStates = {
     path: "machines/shop/web/change",
     act: async (page) => {
       await fill(page, "Size of disk orders", "1Gi");
-      await press(page, "End protection");
+      await press(page, "Apply changes");
     },
     expectedText: /a disk cannot shrink/,
   },
-  "change-begun": {
+  "change-pending": {
     path: "machines/shop/web/change",
-    arrange: withChange({ isEnded: false }),
-    expectedText: "Discard this change",
+    arrange: withWeb({
+      hardware: { phase: "RestartRequired", message: "8Gi of memory takes effect at the next restart" },
+    }),
+    expectedText: "Restart now",
   },
   "change-unprotected": {
     path: "machines/shop/web/change",
-    arrange: withChange({}),
-    expectedText: "Leave it as it is",
-  },
-  "change-changed": {
-    path: "machines/shop/web/change",
-    arrange: withChange({ isChanged: true }),
+    arrange: withUnfinishedChange,
     expectedText: "Restart and protect",
-  },
-  "change-imported": {
-    path: "machines/office/archive/change",
-    arrange: (api) => {
-      api.put(buildImportedVm(now()));
-    },
-    expectedText: /its disks are fixed/,
   },
 } satisfies Record<string, PageState>;
 

@@ -4,35 +4,12 @@ import { expect, test } from "@jest/globals";
 import type { Locator, Page } from "playwright-core";
 import type { WebSocket } from "ws";
 import type { CallRequest } from "../../src/ui/api/console-protocol.ts";
-import { type Json, readText } from "../../src/lib/json-merge.ts";
-import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import type { Json } from "../../src/lib/json-merge.ts";
 import { serveFakeVnc, type FakeVncServer } from "../fixtures/ui/fake-vnc.ts";
 import { awaitNoDialog, waitForCondition, listDefects, waitUntil } from "./console-browser.ts";
-import { openState, press } from "./page-states.ts";
+import { openState } from "./page-states.ts";
 import { describePages, see, testStates } from "./page-suite.ts";
 import { buildXssCluster, buildManyVms, changeSample, findSample, XSS_PAYLOAD, LONG_NAME } from "./sample-clusters.ts";
-
-/**
- * Confirms the change of web's hardware while another client patches the VM just before each attempt. The fake API
- * server does not compare resource versions, so that is done here.
- */
-async function changeWithConflicts(page: Page, api: FakeApiServer, patches: Json[]): Promise<void> {
-  await page.route("**/api/call", (route) => {
-    const requested = route.request().postDataJSON() as CallRequest;
-    const version = requested.verb === "patch" ? readText(requested.patch, "metadata", "resourceVersion") : undefined;
-    if (version === undefined) {
-      return route.continue();
-    }
-    for (const patch of patches.splice(0, 1)) {
-      changeSample(api, "VirtualMachine", "web", patch);
-    }
-    return version === readText(findSample(api, "VirtualMachine", "web"), "metadata", "resourceVersion")
-      ? route.continue()
-      : route.fulfill({ status: 409, json: { code: "Conflict", says: "the object has been modified" } });
-  });
-  await press(page, "Change it");
-  await page.getByRole("dialog").getByRole("button", { name: "Change it" }).click();
-}
 
 /** Lets patches reach the API server, and holds back their responses until the returned function is called. */
 async function holdPatchResponses(page: Page): Promise<() => void> {
@@ -51,10 +28,7 @@ async function holdPatchResponses(page: Page): Promise<() => void> {
   return release;
 }
 
-const findNodeD = (page: Page): Locator =>
-  page.getByRole("listitem").filter({ has: page.getByRole("heading", { name: "node-d" }) });
-
-const withMemory = (guest: string) => ({ spec: { template: { spec: { domain: { memory: { guest } } } } } });
+const findNodeD = (page: Page): Locator => page.getByRole("rowgroup", { name: "node-d" });
 
 describePages("the console's pages", (browser) => {
   // One state of each sort of page; test/e2e/long/console-states.test.ts has all.
@@ -66,7 +40,7 @@ describePages("the console's pages", (browser) => {
     "sites-broken",
     "recovery",
     "create-wrong",
-    "change-unprotected",
+    "overview",
     "check",
     "serial",
   ]);
@@ -131,30 +105,20 @@ describePages("the console's pages", (browser) => {
     expect([await page.getByRole("dialog").count(), ...(await listDefects(page))]).toEqual([0]);
   });
 
+  test.each(["overview", "machines"] as const)("the first page, %s, loads at most 150 kB of script", async (name) => {
+    const { page } = await openState(browser(), name);
+    const bytes = await page.evaluate<number>(
+      'performance.getEntriesByType("resource").filter(({ name }) => name.endsWith(".js")).reduce((sum, each) => sum + each.encodedBodySize, 0)',
+    );
+    expect(bytes).toBeGreaterThan(50_000);
+    expect(bytes).toBeLessThanOrEqual(150_000);
+  });
+
   test("the layout shows the current user and the console's version", async () => {
     const { version } = JSON.parse(readFileSync(new URL("../../package.json", import.meta.url), "utf8")) as Json;
     const { page } = await browser().openPage("machines");
     await page.getByRole("banner").getByText("anna").waitFor();
     await see(page, `Console ${String(version)}`);
-  });
-
-  test("a hardware change is recomputed after a write conflict", async () => {
-    const { api } = browser();
-    const { page } = await openState(browser(), "change-unprotected");
-    const renamed = { spec: { template: { spec: { hostname: "www" } } } };
-    await changeWithConflicts(page, api, [{ status: { ready: true } }, renamed]);
-    await see(page, "Restart and protect");
-    expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("8Gi"));
-    expect(findSample(api, "VirtualMachine", "web")).toMatchObject(renamed);
-  });
-
-  test("a hardware change is not applied if it differs from the one that the user confirmed", async () => {
-    const { api } = browser();
-    const { page } = await openState(browser(), "change-unprotected");
-    await changeWithConflicts(page, api, [withMemory("16Gi")]);
-    await see(page, "Someone else has changed web in the meantime.");
-    await see(page, "Memory: 8Gi instead of 16Gi.");
-    expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("16Gi"));
   });
 
   test("a user who is limited to one namespace can open it", async () => {

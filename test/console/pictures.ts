@@ -10,7 +10,9 @@ import { openState, pageStates, type StateName } from "./page-states.ts";
 
 const MANUAL_STATES: readonly StateName[] = [
   ...([
+    "overview",
     "machines",
+    "machines-bulk",
     "machine",
     "screen",
     "serial",
@@ -18,15 +20,15 @@ const MANUAL_STATES: readonly StateName[] = [
     "protect",
     "create",
     "change",
-    "change-unprotected",
+    "vault",
   ] as const),
-  ...(["nodes", "sites", "recovery", "points", "recover", "faults", "incidents", "activity", "doctor"] as const),
+  ...(["nodes", "sites", "recovery", "points", "recover", "alerts", "activity", "doctor"] as const),
   ...(["check", "sign-in", "services", "machine-slow"] as const),
 ];
 /** The manual shows the top of a long page. */
 const HEIGHT_MAX = 1_150;
 /** The relevant content of these is far down the page. */
-const FULL_HEIGHT_STATES: readonly StateName[] = ["services", "machine-slow"];
+const FULL_HEIGHT_STATES: readonly StateName[] = ["services", "machine", "machine-slow"];
 const HIDDEN_HEIGHT = "(main => main.scrollHeight - main.clientHeight)(document.querySelector('main'))";
 
 const [directory = "docs/pictures", ...args] = process.argv.slice(2);

@@ -4,6 +4,7 @@ import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
 import type { FakeApiServer, FakeObject } from "../fixtures/cluster/fake-api-server.ts";
 import { ago, withPatch, buildInstallation, condition, type Moment } from "./sample-installation.ts";
+import type { VaultVm } from "../../src/api/vault-vms.ts";
 
 type VmOptions = {
   readonly name: string;
@@ -11,6 +12,17 @@ type VmOptions = {
   readonly status: Json;
   readonly mode?: string;
 };
+
+const buildHardware = (): Json => ({
+  phase: "Applied",
+  cpus: 2,
+  memory: "4Gi",
+  disks: [
+    { name: "system", bytes: 20 * 2 ** 30 },
+    { name: "orders", bytes: 100 * 2 ** 30 },
+  ],
+  interfaces: [{ name: "lan", network: "lan" }],
+});
 
 const buildVm = ({ name, namespace, status, mode = "FaultTolerant" }: VmOptions): FakeObject =>
   ({
@@ -24,7 +36,11 @@ const buildVm = ({ name, namespace, status, mode = "FaultTolerant" }: VmOptions)
       checkpoint: { maxAddedLatencyMs: 50 },
       storage: { first: {}, second: {} },
     },
-    status,
+    status: {
+      hardware: buildHardware(),
+      addresses: [{ network: "lan", address: `10.20.0.${3 * name.length}` }],
+      ...status,
+    },
   }) as FakeObject;
 
 const side = (node: string): Json => ({ node, vmi: { namespace: "twinrun-guests", name: `web-${node}` } });
@@ -67,6 +83,7 @@ function buildProtected({ nowMs }: Moment): Json {
       condition("Reconciling", "False", since, "Settled", "the cluster matches the spec"),
       condition("InSync", "True", since, "Protected", "the standby holds every acknowledged checkpoint"),
       condition("QuorumReachable", "True", since, "Reachable", "the quorum is reachable"),
+      condition("Running", "True", since, "Running", "the VM runs on node-b"),
     ],
     guest: "web-0a1b2c3d",
     term: 4,
@@ -112,6 +129,7 @@ function buildCopying({ nowMs }: Moment): Json {
       condition("Ready", "False", since, "Synchronising", "node-c receives a copy"),
       condition("Reconciling", "True", since, "Synchronising", "node-c receives a copy"),
       condition("InSync", "False", since, "Synchronising", "a full resync is in progress"),
+      condition("Running", "True", since, "Running", "the VM runs on node-b"),
     ],
     disks: [
       { name: "system", syncPercent: 100 },
@@ -130,6 +148,7 @@ function buildStalled({ nowMs }: Moment): Json {
     conditions: [
       condition("Ready", "False", since, "Stalled", "no standby can be created"),
       condition("Stalled", "True", since, "NodesMissing", remedy),
+      condition("Running", "True", since, "Running", "the VM runs on node-b"),
     ],
     primary: side("node-b"),
     faults: [lostNode(nowMs, 26), isolatedDisk(nowMs)],
@@ -138,6 +157,7 @@ function buildStalled({ nowMs }: Moment): Json {
 
 const buildOff = ({ nowMs }: Moment): Json => ({
   conditions: [condition("Ready", "False", ago(nowMs, 190), "NotRunning", "the guest has shut itself down")],
+  power: { phase: "Stopped", message: "the guest has shut itself down" },
 });
 
 const buildMachineSpec = (name: string, disks: readonly string[]): Json => ({
@@ -174,7 +194,10 @@ function buildMachine(key: string, disks: readonly string[], devices: Json = {})
     spec: { storageClassName: "local", resources: { requests: { storage: index === 0 ? "20Gi" : "100Gi" } } },
   }));
   return [
-    withPatch(machine, { spec: { runStrategy: "Manual", template: { spec: { domain: { devices } } } } }),
+    withPatch(machine, {
+      status: { printableStatus: "Running" },
+      spec: { runStrategy: "Manual", template: { spec: { domain: { devices } } } },
+    }),
     ...claims,
   ];
 }
@@ -213,6 +236,7 @@ function addPoints(vm: FakeObject, { nowMs }: Moment, minutes: number): FakeObje
     spec: { disasterRecovery: { policyRef: { name: "far-away" } } },
     status: {
       conditions: [...conditions, fresh],
+      snapshots: { items: [{ name: "before-patch", point: 1_100, at: ago(nowMs, 340), kind: "Application" }] },
       disasterRecovery: {
         policy: "far-away",
         objectiveSeconds: 60,
@@ -263,12 +287,6 @@ export function buildRunningInstance(key: string, nodeName: string): FakeObject 
 /** A ProtectedVM for billing, which is unprotected in the sample cluster. */
 export const buildLiveVm = (status: Json): FakeObject => buildVm({ name: "billing", namespace: "shop", status });
 
-/** A shut-down VM that is defined by its ProtectedVM's template. */
-export const buildImportedVm = (moment: Moment): FakeObject =>
-  withPatch(buildVm({ name: "archive", namespace: "office", status: buildOff(moment) }), {
-    spec: { virtualMachineRef: null, virtualMachineTemplate: { spec: buildMachineSpec("archive", ["disk"]) } },
-  });
-
 const buildEvent = ({ nowMs }: Moment, type: string, reason: string, note: string): FakeObject =>
   ({
     apiVersion: "events.k8s.io/v1",
@@ -315,6 +333,45 @@ export function buildPairOfWeb(moment: Moment): readonly FakeObject[] {
 /** A string that runs a script unless it is rendered as text. */
 export const XSS_PAYLOAD = `<img src=x onerror="document.title='harmed'"><script>document.title='harmed'</script>\u202Etxt`;
 
+/** An invented day with a busy afternoon and a nightly backup. */
+function buildUsageOfWeb({ nowMs }: Moment): FakeObject {
+  const samples = Array.from({ length: 288 }, (_none, index) => {
+    const load = Math.cos((index - 60) / 80) ** 4 + (index ** 3 % 17) / 120;
+    return {
+      at: ago(nowMs, 5 * (287 - index)),
+      seconds: 300,
+      cpuPercent: Math.round(6 + 55 * load),
+      memoryMiB: Math.round(2_000 + 600 * load),
+      iops: Math.round(20 + 180 * load + (Math.abs(index - 200) < 5 ? 600 : 0)),
+      packets: Math.round(40 + 700 * load),
+      p50Ms: Math.round(8 + 7 * load),
+      p99Ms: Math.round(15 + 16 * load),
+    };
+  });
+  const head = {
+    apiVersion: "twinrun.dev/v1alpha1",
+    kind: "UsageHistory",
+    metadata: { name: "web", namespace: "shop" },
+  };
+  return withPatch(head, { spec: { protectedVmUid: "shop/web" }, status: { samples } });
+}
+
+/** The vault's VMs, not in start order. */
+export function buildVaultVms({ nowMs }: Moment): readonly VaultVm[] {
+  const build = (guest: string, order: number): VaultVm => ({
+    guest,
+    uid: guest.replace("/", "-"),
+    site: "hamburg",
+    namespace: guest.split("/")[0],
+    isAllowed: guest.startsWith("shop/"),
+    mode: "FaultTolerant",
+    start: { order },
+    point: { number: 812, at: ago(nowMs, 14) },
+    bytes: 10 * guest.length * 2 ** 30,
+  });
+  return [build("shop/checkout", 20), build("shop/stock-db", 10), build("shop/directory", 0), build("lab/build", 20)];
+}
+
 /** A cluster with a VM in each state. */
 export const buildSampleCluster = (moment: Moment): readonly FakeObject[] => [
   addPoints(buildVm({ name: "ledger", namespace: "bank", status: buildStalled(moment) }), moment, 7),
@@ -322,6 +379,7 @@ export const buildSampleCluster = (moment: Moment): readonly FakeObject[] => [
   addPoints(buildVm({ name: "web", namespace: "shop", status: buildProtected(moment) }), moment, 0.4),
   buildVm({ name: "mail", namespace: "office", status: buildProtected(moment), mode: "HighAvailability" }),
   buildVm({ name: "test-old", namespace: "office", status: buildOff(moment) }),
+  buildUsageOfWeb(moment),
   ...buildInstallation(moment),
   ...buildMachine("shop/web", ["system", "orders"]),
   ...["shop/billing", "shop/orders-db", "bank/ledger", "office/mail", "office/test-old"].flatMap((key) =>

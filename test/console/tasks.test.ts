@@ -8,10 +8,10 @@ import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { FAILED_REQUEST_LOG, awaitNoDialog, waitForCondition } from "./console-browser.ts";
-import { chooseMachine, fill, fillNewMachine, openMore, openState, press } from "./page-states.ts";
+import { chooseMachine, fill, fillNewMachine, openMore, openPower, openState, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
-import { buildImportedVm, changeSample, findSample } from "./sample-clusters.ts";
-import { ago, condition, fakeWatchdog } from "./sample-installation.ts";
+import { changeSample, findSample } from "./sample-clusters.ts";
+import { ago, fakeWatchdog } from "./sample-installation.ts";
 
 /** Presses the button, and the one of its dialog. */
 async function confirm(page: Page, name: string): Promise<void> {
@@ -100,80 +100,16 @@ describePages("tasks in the console", (browser) => {
     expect(errors).toEqual([]);
   });
 
-  test("hardware is changed in four steps, and another tab can continue in between", async () => {
+  test("a VM that an older console left in a hardware change is protected again with its settings", async () => {
     const { api } = browser();
     const { spec } = parseProtectedVm(findSample(api, "ProtectedVM", "web"), "before");
-    const first = await browser().openPage("machines/shop/web/change");
-    await fill(first.page, "Memory", "8Gi");
-    await fill(first.page, "Size of disk orders", "200Gi");
-    await fill(first.page, "Network of new NIC 1", "backup");
-    await confirm(first.page, "End protection");
-    // The dialog unmounts with its form as soon as the task is saved, which may be before the protection is removed.
-    await waitForCondition(() => listChanges(api).includes("DELETE shop/protectedvms/web"));
-    await first.close();
-    const { page, errors } = await browser().openPage("machines");
-    await page.getByRole("link", { name: "Continue changing web" }).click();
-    await see(page, "web is unprotected. If its node fails, it stops.");
-    await confirm(page, "Change it");
+    const { page } = await openState(browser(), "change-unprotected");
+    await page.getByRole("link", { name: "Virtual machines" }).first().click();
+    await page.getByRole("link", { name: "Protect shop/web" }).click();
     await confirm(page, "Restart and protect");
-    await waitForCondition(() => listChanges(api).length === 7);
-    expect(listChanges(api)).toEqual([
-      "PATCH shop/persistentvolumeclaims/web-orders dry",
-      "PATCH shop/virtualmachines/web",
-      "DELETE shop/protectedvms/web",
-      "PATCH shop/persistentvolumeclaims/web-orders",
-      "PATCH shop/virtualmachines/web",
-      "POST shop/protectedvms",
-      "PATCH shop/virtualmachines/web",
-    ]);
-    const networks = [{ name: "lan" }, { multus: { networkName: "backup" } }];
-    const machine = findSample(api, "VirtualMachine", "web");
-    expect(machine).toMatchObject({ spec: { template: { spec: { domain: { memory: { guest: "8Gi" } }, networks } } } });
-    expect(JSON.stringify(machine.metadata)).not.toContain("twinrun.dev/chang");
-    expect(parseProtectedVm(findSample(api, "ProtectedVM", "web"), "after")).toMatchObject({
-      metadata: { annotations: { "twinrun.dev/allow-restart": "true" } },
-      spec,
-    });
-    changeSample(api, "ProtectedVM", "web", {
-      status: { conditions: [condition("Ready", "True", ago(Date.now(), 0), "Protected", "")] },
-    });
-    await see(page, "web is protected again.");
-    expect([...first.errors, ...errors]).toEqual([]);
-  });
-
-  test("the protection stays if a new network would be refused", async () => {
-    const { api } = browser();
-    changeSample(api, "NetworkAttachmentDefinition", "backup", { spec: { config: '{ "type": "kube-ovn" }' } });
-    const { page } = await browser().openPage("machines/shop/web/change");
-    await fill(page, "Network of new NIC 1", "backup");
-    await press(page, "End protection");
-    await page.getByRole("dialog").getByRole("button", { name: "End protection" }).click();
-    await see(page, /kube-ovn/);
-    expect(listChanges(api)).toEqual([]);
-  });
-
-  test("the protection stays if a volume cannot grow", async () => {
-    const { api } = browser();
-    api.admit = ({ method }) => (method === "PATCH" ? "the storage class does not support resize" : undefined);
-    const { page } = await browser().openPage("machines/shop/web/change");
-    await fill(page, "Size of disk orders", "200Gi");
-    await press(page, "End protection");
-    await page.getByRole("dialog").getByRole("button", { name: "End protection" }).click();
-    await see(page, "the storage class does not support resize");
-    expect(listChanges(api)).toEqual(["PATCH shop/persistentvolumeclaims/web-orders dry"]);
-  });
-
-  test("an imported guest is changed while it is shut down, and started", async () => {
-    const { api } = browser();
-    api.put(buildImportedVm({ nowMs: Date.now() }));
-    const { page } = await browser().openPage("machines/office/archive/change");
-    await fill(page, "CPUs", "6");
-    await confirm(page, "Change it");
-    await confirm(page, "Start");
-    expect(findSample(api, "ProtectedVM", "archive")).toMatchObject({
-      metadata: { annotations: { "twinrun.dev/start": "true" } },
-      spec: { virtualMachineTemplate: { spec: { template: { spec: { domain: { cpu: { cores: 6 } } } } } } },
-    });
+    await waitForCondition(() => listChanges(api).length === 2);
+    expect(JSON.stringify(findSample(api, "VirtualMachine", "web").metadata)).not.toContain("twinrun.dev/chang");
+    expect(parseProtectedVm(findSample(api, "ProtectedVM", "web"), "after").spec).toEqual(spec);
   });
 
   test("a failback starts after the VM's name is typed, and can be cancelled", async () => {
@@ -309,7 +245,7 @@ describePages("tasks in the console", (browser) => {
       .getByRole("alert")
       .getByText(/^DIFFERED: 4 KiB of 1 GiB compared/)
       .waitFor();
-    await openMore(page);
+    await openPower(page);
     await confirm(page, "Pause");
     changeSample(api, "ProtectedVM", "web", { status: { guestState: "Paused" } });
     await see(page, /web is paused/i);
@@ -317,9 +253,7 @@ describePages("tasks in the console", (browser) => {
     await openMore(page);
     await confirm(page, "Change to HighAvailability");
     await see(page, "If either node fails now, web boots on the other one with no disk writes lost.");
-    expect(listChanges(api).filter((each) => each.startsWith("PUT"))).toEqual(
-      ["pause", "unpause"].map((verb) => `PUT twinrun-guests/virtualmachineinstances/web-node-b/${verb}`),
-    );
+    expect(findSample(api, "ProtectedVM", "web")).toMatchObject({ spec: { runState: "Running" } });
     expect(errors).toEqual([]);
   });
 

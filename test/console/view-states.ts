@@ -38,7 +38,10 @@ export const viewStates = {
       api.put(...buildManyVms(12, { nowMs: Date.now() }));
       changeSample(api, "Pod", "twinrun-agent-node-d", { status: { conditions: [] } });
     },
-    act: clicking("Runs 16 VMs"),
+    act: async (page) => {
+      await clicking("node-b")(page);
+      await clicking("Runs 16 VMs")(page);
+    },
     expectedText: "load/vm-11",
   },
   "faults-forbidden": { path: "faults", arrange: withoutMachines, expectedText: /^You cannot see the ProtectedVMs/ },

@@ -16,8 +16,7 @@ const awaitNotKnown = (page: Page): Promise<void> =>
 const go = (page: Page, name: string): Promise<void> =>
   page.getByRole("navigation", { name: "Pages" }).getByRole("link", { name }).click();
 const findOthers = (page: Page) => page.getByRole("region", { name: "Other clusters" });
-const findNode = (page: Page, name: string) =>
-  page.getByRole("listitem").filter({ has: page.getByRole("heading", { name }) });
+const findNode = (page: Page, name: string) => page.getByRole("rowgroup", { name });
 
 async function visit(page: Page, name: string): Promise<void> {
   await go(page, name);
@@ -28,7 +27,7 @@ describePages("the console's views", (browser) => {
   test("a page that may not see the VMs gives no all-clear, and does not load for ever", async () => {
     browser().api.forbidden.add("protectedvms").add("events");
     const { page } = await browser().openPage("machines");
-    for (const name of ["Virtual machines", "Faults", "Recovery", "Activity"]) {
+    for (const name of ["Virtual machines", "Overview", "Alerts", "Recovery", "Activity"]) {
       await visit(page, name);
       await see(page, /^You cannot see the ProtectedVMs/);
       await awaitNotKnown(page);
@@ -39,15 +38,15 @@ describePages("the console's views", (browser) => {
     expect(await page.getByText("No VM would stop").count()).toBe(0);
   });
 
-  test("the last hour is drawn also on a page that was opened before the VM ran", async () => {
+  test("the timeline is drawn also on a page that was opened before the VM ran", async () => {
     const { api } = browser();
     const web = findSample(api, "ProtectedVM", "web");
     api.put({ ...web, status: {} } as typeof web);
     const { page } = await browser().openPage("machines/shop/web");
     await see(page, "It is not known whether web runs.");
-    expect(await page.locator(".tw-hour").count()).toBe(0);
+    expect(await page.locator(".tw-timeline").count()).toBe(0);
     api.put(web);
-    await page.locator(".tw-hour svg").first().waitFor();
+    await page.locator(".tw-timeline svg").first().waitFor();
   });
 
   test("an all-clear is withdrawn when the API server becomes unreachable", async () => {
@@ -56,10 +55,10 @@ describePages("the console's views", (browser) => {
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
     await visit(page, "Activity");
     await see(page, "Nothing is in progress.");
-    await visit(page, "Faults");
-    await see(page, "Nothing has failed.");
+    await visit(page, "Alerts");
+    await see(page, "No alert is open.");
     await second.close();
-    for (const name of ["Faults", "Activity", "Virtual machines"]) {
+    for (const name of ["Overview", "Alerts", "Activity", "Virtual machines"]) {
       await visit(page, name);
       await see(page, /^The API server is not responding/);
       await awaitNotKnown(page);
@@ -76,7 +75,7 @@ describePages("the console's views", (browser) => {
     await others.getByText("Not watched.").waitFor();
     expect(second.requests).toEqual([]);
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
-    await see(page, "All running VMs would survive the loss of any one node.");
+    await see(page, "All VMs running under Twinrun would survive the loss of any one node.");
     await others.getByText("1 needs attention, 1 not protected yet, 1 not running, 2 protected.").waitFor();
     await others.getByRole("link", { name: "plant-berlin" }).click();
     await others.getByText("plant-hamburg 3 protected.").waitFor();
@@ -106,16 +105,16 @@ describePages("the console's views", (browser) => {
 
   test("the added latency is plotted as metrics arrive, and their age is shown", async () => {
     const { page, errors } = await browser().openPage("machines/shop/web");
-    await see(page, "added latency since this page was opened");
+    await see(page, "added latency, median to p99");
     await see(page, "your limit, 50 ms");
     await see(page, /^Metrics unchanged since the page was opened \d+s ago/);
     const checkpoint = { epoch: 8_505_600, addedLatency: { p50Ms: 40, p99Ms: 80 } };
     changeSample(browser().api, "ProtectedVM", "web", { status: { checkpoint } });
     await see(page, /^Metrics updated \d+s ago/);
-    await page.locator(".tw-hour").getByText("80 ms").waitFor();
-    expect(await page.locator(".tw-hour .tw-curve__line").count()).toBeGreaterThan(0);
-    await page.locator(".tw-hour").focus();
-    while (!(await page.locator(".tw-hour__head").innerText()).includes("added latency 40 ms, p99 80 ms")) {
+    await page.locator(".tw-timeline").getByText("80 ms").waitFor();
+    expect(await page.locator(".tw-timeline .tw-curve__line").count()).toBeGreaterThan(0);
+    await page.locator(".tw-timeline").focus();
+    while (!(await page.locator(".tw-section__head").innerText()).includes("added latency 40 ms, p99 80 ms")) {
       await page.keyboard.press("ArrowRight", { delay: 250 });
     }
     expect(errors).toEqual([]);
@@ -203,13 +202,12 @@ describePages("the console's views", (browser) => {
     ]);
   });
 
-  test("a watchdog that has stopped writing gives no all-clear", async () => {
+  test("a watchdog that has stopped writing is reported", async () => {
     browser().api.onStream = (_kind, query) => (socket) => {
       fakeWatchdog(socket, query.getAll("command"), { nowMs: Date.now() - 3_600_000 });
     };
     const { page } = await browser().openPage("incidents");
-    await page.getByRole("alert").waitFor();
-    expect(await readSummary(page)).toBe(NOT_KNOWN);
+    expect(await page.getByRole("alert").innerText()).toMatch(/^The watchdog has not written/);
   });
 
   test("a node lists its VMs and the state of its agent", async () => {
@@ -217,6 +215,8 @@ describePages("the console's views", (browser) => {
     api.put(...buildPairOfWeb(now()));
     const { page, errors } = await browser().openPage("nodes");
     const node = findNode(page, "node-c");
+    await press(page, "node-c");
+    await press(page, "node-a");
     await node.getByText(/^Its agent is ready[.] It last reported \w+ ago[.]$/).waitFor();
     await node.getByText("Standby of office/mail, shop/orders-db, shop/web.").waitFor();
     await findNode(page, "node-a").getByText("unknown while the node is not ready").waitFor();

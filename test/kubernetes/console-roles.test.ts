@@ -118,17 +118,17 @@ const inNamespace = (namespace: string, may: readonly User[]): readonly Action[]
     console: calling({ verb: "create", kind: "VirtualMachine", namespace, name: "new", spec: {}, isDry: true }),
     may,
   },
-  ...["VirtualMachine", "PersistentVolumeClaim"].map((kind) => ({
-    what: `change a ${kind} in ${namespace}`,
-    kubectl: `patch ${kind} web --namespace ${namespace} --type merge --patch ${JSON.stringify(patch)}`,
-    console: calling({ verb: "patch", kind, namespace, name: "web", patch }),
-    may,
-  })),
   {
-    what: `pause in ${namespace}`,
-    kubectl: `replace --filename new.json --validate=false --raw /apis/subresources.kubevirt.io/v1/namespaces/${namespace}/virtualmachineinstances/web/pause`,
-    console: trying({ verb: "pause", kind: "VirtualMachineInstance", namespace, name: "web" }, /NotFound/),
+    what: `change a VirtualMachine in ${namespace}`,
+    kubectl: `patch virtualmachine web --namespace ${namespace} --type merge --patch ${JSON.stringify(patch)}`,
+    console: calling({ verb: "patch", kind: "VirtualMachine", namespace, name: "web", patch }),
     may,
+  },
+  {
+    what: `list the vault's VMs for ${namespace}`,
+    kubectl: `get --raw /apis/${STREAM_API_VERSION}/namespaces/${namespace}/vaultvms`,
+    console: trying({ verb: "vault", namespace }, /lists no vault/),
+    may: namespace === "shop" ? USERS : may,
   },
   {
     what: `import into ${namespace}`,
@@ -153,6 +153,8 @@ const actions: readonly Action[] = [
   seeing("ProtectedVM", "protectedvms", "shop", USERS),
   seeing("ProtectedVM", "protectedvms", "bank", ["administrator"]),
   seeing("ProtectedVM", "protectedvms", undefined, ["administrator"]),
+  seeing("UsageHistory", "usagehistories", "shop", USERS),
+  seeing("UsageHistory", "usagehistories", "bank", ["administrator"]),
   seeing("GuestPair", "guestpairs", "twinrun", ["administrator"]),
   seeing("Node", "nodes", undefined, ["administrator"]),
   seeing("VirtualMachine", "virtualmachines", "bank", ["administrator"]),
@@ -194,18 +196,10 @@ const kubevirtEdit = {
   apiVersion: `${rbac}/v1`,
   kind: "ClusterRole",
   metadata: { name: "kubevirt-edit", labels: { [`${rbac}/aggregate-to-edit`]: "true" } },
-  rules: [
-    { apiGroups: ["kubevirt.io"], resources: ["virtualmachines"], verbs: ["get", "create", "patch"] },
-    { apiGroups: ["subresources.kubevirt.io"], resources: ["virtualmachineinstances/pause"], verbs: ["update"] },
-  ],
+  rules: [{ apiGroups: ["kubevirt.io"], resources: ["virtualmachines"], verbs: ["get", "create", "patch"] }],
 };
 
 const machine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "new" }, spec: {} };
-const claim = {
-  apiVersion: "v1",
-  kind: "PersistentVolumeClaim",
-  spec: { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "1Gi" } } },
-};
 
 const watchdogLabels = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "watchdog" };
 const watchdogPod = {
@@ -278,7 +272,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     const roles = readObjects("config/kustomize/base/twinrun.yaml").filter(({ kind }) => kind === "ClusterRole");
     const plain = (kind: string, name: string): KubeObject => ({ apiVersion: "v1", kind, metadata: { name } });
     const objects = [
-      ...["protectedvms", "guestpairs", "drpolicies", "splitsitepairs"].flatMap((plural) =>
+      ...["protectedvms", "guestpairs", "drpolicies", "splitsitepairs", "usagehistories"].flatMap((plural) =>
         readObjects(`crds/${plural}.yaml`),
       ),
       ...readObjects("test/lab/kubernetes/kubevirt-crds.yaml"),
@@ -297,9 +291,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     await retry(() => admin.list(protectedVms));
     for (const namespace of ["shop", "bank"]) {
       await admin.create({ ...buildProtectedVm(), metadata: { name: "web", namespace } });
-      for (const object of [machine, claim]) {
-        await retry(() => admin.apply({ ...object, metadata: { name: "web", namespace } }, "test"));
-      }
+      await retry(() => admin.apply({ ...machine, metadata: { name: "web", namespace } }, "test"));
     }
     writeFileSync(join(directory, "new.json"), JSON.stringify({ ...buildProtectedVm(), metadata: { name: "new" } }));
     writeFileSync(join(directory, "machine.json"), JSON.stringify(machine));

@@ -139,7 +139,6 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
 }
 
 const trimVmiSpec = (spec: Json | undefined): Json => ({
-  domain: Object.fromEntries(["cpu", "memory", "resources"].map((part) => [part, readObject(spec, "domain", part)])),
   networks: readObjects(spec, "networks"),
   volumes: readObjects(spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined),
   tolerations: readObjects(spec, "tolerations"),

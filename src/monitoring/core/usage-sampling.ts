@@ -16,7 +16,8 @@ export type UsageReading = {
   readonly agentMs: number;
   readonly wallMs: number;
   readonly side: SideStats;
-  readonly status: Pick<ProtectedVmStatus, "size" | "checkpoint">;
+  readonly memoryBytes: number | undefined;
+  readonly checkpoint: ProtectedVmStatus["checkpoint"];
 };
 
 /** The readings since the last sample, starting with the one that ended it. */
@@ -54,13 +55,12 @@ function summarize([first, ...later]: readonly UsageReading[]): UsageSample | un
   // A counter that is absent gives NaN, and so no value.
   const rate = (read: (side: SideStats) => number | undefined): number =>
     ((read(last.side) ?? NaN) - (read(first.side) ?? NaN)) / seconds;
-  const latencies = later.flatMap(({ status }) => status.checkpoint?.addedLatency ?? []);
+  const latencies = later.flatMap(({ checkpoint }) => checkpoint?.addedLatency ?? []);
   const values = {
     cpuPercent: rounded(Math.min(100, rate(({ vcpus }) => vcpus && vcpus.runMs / vcpus.count) / 10)),
     memoryMiB: measureMemory(last),
     iops: rounded(rate(({ disks }) => disks?.reduce((sum, { count }) => sum + count, 0))),
-    // Only buffered packets are counted, so a VM without checkpoints would seem to send none.
-    packets: latencies.length < later.length ? undefined : rounded(rate(({ packetsCount }) => packetsCount)),
+    packets: rounded(rate(({ packetsCount }) => packetsCount)),
     p50Ms: rounded(latencies.reduce((sum, { p50Ms }) => sum + p50Ms, 0) / latencies.length),
     p99Ms: rounded(Math.max(...latencies.map(({ p99Ms }) => p99Ms))),
   };
@@ -68,8 +68,8 @@ function summarize([first, ...later]: readonly UsageReading[]): UsageSample | un
 }
 
 /** The guest can report any number as available. */
-function measureMemory({ side, status }: UsageReading): number | undefined {
-  const usedBytes = (status.size?.memoryBytes ?? NaN) - (side.memory?.availableBytes ?? NaN);
+function measureMemory({ side, memoryBytes = NaN }: UsageReading): number | undefined {
+  const usedBytes = memoryBytes - (side.memory?.availableBytes ?? NaN);
   return usedBytes >= 0 ? Math.round(usedBytes / 2 ** 20) : undefined;
 }
 

@@ -17,7 +17,7 @@ function setUp(count: number) {
       guest: `vm-${index}`,
       primary: { node: `node-${index % 4}` },
       standby: { node: "spare" },
-      size: { memoryBytes: 4 * GIB },
+      hardware: { cpus: 4, memory: "4Gi" },
       checkpoint: { addedLatency: { p50Ms: 12, p99Ms: state.minute === 3 ? 90 : 30 } },
     },
   });

@@ -20,6 +20,7 @@ import {
   type UsageReading,
 } from "../core/usage-sampling.ts";
 import type { MonitoringPeers } from "./round-collector.ts";
+import { readVmSize } from "../../cluster/core/objects/vm-views.ts";
 
 export type UsageRecorderOptions = {
   readonly cluster: Pick<Cluster, "read" | "apply" | "applyStatus">;
@@ -127,5 +128,5 @@ function findReading({ spec, status = {} }: StoredVm, stats: NodeStats, wallMs: 
   // The status can still have checkpoint metrics while no output waits for checkpoints.
   const isBuffering = spec.mode === "FaultTolerant" && status.standby !== undefined && status.resync === undefined;
   const checkpoint = isBuffering ? status.checkpoint : undefined;
-  return side && { agentMs: stats.atMs, wallMs, side, status: { size: status.size, checkpoint } };
+  return side && { agentMs: stats.atMs, wallMs, side, memoryBytes: readVmSize({ status })?.memoryBytes, checkpoint };
 }

@@ -21,7 +21,7 @@ import { evaluatePlacement } from "../../cluster/core/pair/misplacement.ts";
 import { listSideHardware, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import type { EventReason, Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { readCompletedRecovery } from "../../recovery/core/plan/plan-recovery.ts";
-import { encodeInventory } from "./inventory-status.ts";
+import { encodeVmAddresses } from "./address-status.ts";
 import { recordRoleChange } from "./role-history.ts";
 import { findRoundTrip, exceedsRoundTripBound } from "./split-sites.ts";
 import { SWITCHOVER_CAUSE } from "../../cluster/core/faults/takeover-tracker.ts";
@@ -73,7 +73,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...omitUndefined({ quorum }),
     ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
     ...omitUndefined({ group: groupStatus, power: findings.power }),
-    ...encodeInventory(observed, findPrimaryVmi(view)),
+    ...encodeVmAddresses(observed, findPrimaryVmi(view)),
     ...encodeLiveProtection(observed, findings),
     ...encodeHardwareStatus(observed, findings),
     ...encodeRecovery(observed, findings),

@@ -1,7 +1,6 @@
 /**
- * A hardware change in progress on a protected VirtualMachine. Protection is removed for the change, so an annotation
- * on the VirtualMachine stores the request and the previous protection settings: anyone can resume after a tab is
- * closed.
+ * An unfinished hardware change. Older consoles removed the protection for a change, and saved its settings in an annotation
+ * on the VirtualMachine. This console only reads it, to protect such a VM again.
  */
 import { z } from "zod";
 import type { ObjectMeta } from "../../api/object-meta.ts";
@@ -11,8 +10,6 @@ export const CHANGE_TASK_ANNOTATION = "twinrun.dev/change";
 const stringMap = z.record(z.string(), z.string());
 
 const changeTask = z.object({
-  /** The fields of the form, see ui/core/hardware-change.ts. */
-  fields: stringMap,
   /** True once the VirtualMachine has the new hardware, or the change was cancelled. */
   isChanged: z.boolean(),
   /** The ProtectedVM that is removed for the change. */

@@ -34,7 +34,7 @@ export const CONSOLE_HEARTBEAT_MS = 1_000;
 export const SIGNED_IN_PATH = "/_signed-in";
 
 /**
- * A ChangingMachine is a VirtualMachine with {@link CHANGING_LABEL}, and an AgentPod is a pod of an agent. OperatorHealth is one
+ * An AgentPod is a pod of an agent. OperatorHealth is one
  * object, whose field `health` the server derives from the operator's Lease in the given namespace.
  */
 export const WATCHED_KINDS = [
@@ -45,9 +45,9 @@ export const WATCHED_KINDS = [
   "Event",
   "SplitSitePair",
   "DRPolicy",
-  "ChangingMachine",
   "AgentPod",
   "OperatorHealth",
+  "UsageHistory",
 ] as const;
 export type WatchedKind = (typeof WATCHED_KINDS)[number];
 
@@ -116,7 +116,7 @@ const callRequest = z.discriminatedUnion("verb", [
   z.strictObject({
     verb: z.literal("patch"),
     cluster,
-    kind: z.enum(["ProtectedVM", "Node", "VirtualMachine", "PersistentVolumeClaim"]),
+    kind: z.enum(["ProtectedVM", "Node", "VirtualMachine"]),
     namespace: name.optional(),
     name,
     patch: json,
@@ -137,13 +137,8 @@ const callRequest = z.discriminatedUnion("verb", [
     kind: z.enum(["StorageClass", "NetworkAttachmentDefinition", "PersistentVolumeClaim", "DataVolume"]),
     namespace: name.optional(),
   }),
-  z.strictObject({
-    verb: z.enum(["pause", "unpause"]),
-    cluster,
-    kind: z.literal("VirtualMachineInstance"),
-    namespace: name,
-    name,
-  }),
+  /** Returns a Known list of the VaultVms that the namespace may recover, or else of all. */
+  z.strictObject({ verb: z.literal("vault"), cluster, namespace: name.optional() }),
   /** Returns doctor's findings as `{ groups }`: for a draft ProtectedVM, or else for the cluster and its protected VMs. */
   z.strictObject({
     verb: z.literal("examine"),

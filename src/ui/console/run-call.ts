@@ -8,6 +8,9 @@ import { tryLookup, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { refuse } from "./authenticator.ts";
 import type { AccessSource } from "../../platform/kube/access.ts";
+import { type Known, known } from "../../lib/known.ts";
+import { readIncidents } from "../doctor/watchdog-pod.ts";
+import { listVaultVms } from "../doctor/vault-vms.ts";
 
 const FIELD_MANAGER = "twinrun-console";
 const TIMEOUT_MS = 20_000;
@@ -18,7 +21,6 @@ const API_VERSIONS = {
   PersistentVolumeClaim: "v1",
   StorageClass: "storage.k8s.io/v1",
   VirtualMachine: "kubevirt.io/v1",
-  VirtualMachineInstance: "kubevirt.io/v1",
   DataVolume: "cdi.kubevirt.io/v1beta1",
   NetworkAttachmentDefinition: "k8s.cni.cncf.io/v1",
   SelfSubjectAccessReview: "authorization.k8s.io/v1",
@@ -32,6 +34,14 @@ export async function runCall(access: AccessSource, request: CallRequest, signal
     if ("kind" in request) {
       return await send(cluster, request);
     }
+    const reader = { cluster, call: { timeoutMs: TIMEOUT_MS, signal } };
+    if (request.verb === "vault") {
+      return await listVaultVms(reader, request.namespace).then(known, toUnknown);
+    }
+    if (request.verb === "incidents") {
+      const context = { ...reader, systemNamespace: request.systemNamespace };
+      return await readIncidents(context).then(known, toUnknown);
+    }
     // Loaded lazily to save memory on a server that never runs doctor.
     const options = { timeoutMs: TIMEOUT_MS, signal, fieldManager: FIELD_MANAGER };
     return await (await import("./run-diagnostics.ts")).runDiagnostics(cluster, request, options);
@@ -43,6 +53,14 @@ export async function runCall(access: AccessSource, request: CallRequest, signal
   } finally {
     cluster.close();
   }
+}
+
+/** A missing component is not a request error, and the message explains how to install it. */
+function toUnknown(error: unknown): Known<never> {
+  if (error instanceof CliFailure || hasKubeCode(error, "Forbidden")) {
+    return { tag: "unknown", why: error.message };
+  }
+  throw error;
 }
 
 async function send(cluster: Cluster, request: Extract<CallRequest, { kind: string }>): Promise<object> {
@@ -77,12 +95,6 @@ async function send(cluster: Cluster, request: Extract<CallRequest, { kind: stri
     }
     case "list":
       return tryLookup(listObjects({ cluster, call: { timeoutMs: TIMEOUT_MS } }, kind, { namespace }));
-    case "pause":
-    case "unpause": {
-      const ref = { kind: { ...kind, apiVersion: "subresources.kubevirt.io/v1" }, namespace, name: request.name };
-      await cluster.putSubresource(ref, request.verb, {}, { timeoutMs: TIMEOUT_MS });
-      return {};
-    }
   }
 }
 

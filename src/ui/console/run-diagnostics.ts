@@ -13,20 +13,18 @@ import { type DoctorContext, listVms } from "../doctor/doctor-context.ts";
 import { readClusterFacts } from "../doctor/read-facts.ts";
 import { findCredentials, requestSiteCredentials } from "../doctor/site-secret.ts";
 import { collectBundle } from "../doctor/support-bundle.ts";
-import { execWatchdogCommand, readIncidents } from "../doctor/watchdog-pod.ts";
+import { execWatchdogCommand } from "../doctor/watchdog-pod.ts";
 import type { CallOptions, Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { tryLookup } from "../../platform/kube/cluster-reader.ts";
 import { encodeOutput } from "../../platform/kube/object-text.ts";
-import { CliFailure } from "../../lib/cli-failure.ts";
-import { known } from "../../lib/known.ts";
 import { refuse } from "./authenticator.ts";
 
 const { version: ownVersion } = JSON.parse(readFileSync(new URL("../../../package.json", import.meta.url), "utf8")) as {
   readonly version: string;
 };
 
-type DiagnosticsRequest = Exclude<CallRequest, { kind: string }>;
+type DiagnosticsRequest = Exclude<CallRequest, { kind: string } | { verb: "incidents" | "vault" }>;
 
 /** Lower than the CLI's limit, because the server holds several copies of a bundle while creating it. */
 const LOGS_BYTES_MAX = 32 * 1024 * 1024;
@@ -49,14 +47,6 @@ export async function runDiagnostics(
       const secret = await findCredentials(context, request.site, request.secretName ?? EXPORTED_SECRET_NAME);
       return secret === undefined ? {} : { manifest: `${encodeOutput(secret, "yaml")}\n` };
     }
-    case "incidents":
-      // A missing watchdog is not a request error, and the message explains how to install one.
-      return readIncidents(context).then(known, (error: unknown) => {
-        if (error instanceof CliFailure || hasKubeCode(error, "Forbidden")) {
-          return { tag: "unknown", why: error.message };
-        }
-        throw error;
-      });
     case "acknowledge": {
       const args = ["ack", request.incident, `--for=${request.seconds}s`, "--by=twinrun-console"];
       return { says: await execWatchdogCommand(context, args) };

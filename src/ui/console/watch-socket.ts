@@ -5,7 +5,6 @@ import type { IncomingMessage } from "node:http";
 import type { WebSocket } from "ws";
 import {
   CONSOLE_HEARTBEAT_MS,
-  CHANGING_LABEL,
   consoleRequests,
   type FeedMessage,
   type WatchedKind,
@@ -32,10 +31,10 @@ const KINDS: Readonly<Record<ListedKind, { readonly kind: ResourceKind; readonly
   GuestPair: { kind: kindOf(API_VERSION, "GuestPair"), scope: {} },
   Node: { kind: kindOf("v1", "Node"), scope: {} },
   VirtualMachine: { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), scope: {} },
-  ChangingMachine: { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), scope: { labelSelector: CHANGING_LABEL } },
   AgentPod: { kind: kindOf("v1", "Pod"), scope: { labelSelector: AGENTS } },
   SplitSitePair: { kind: kindOf(API_VERSION, "SplitSitePair"), scope: {} },
   DRPolicy: { kind: kindOf(API_VERSION, "DRPolicy"), scope: {} },
+  UsageHistory: { kind: kindOf(API_VERSION, "UsageHistory"), scope: {} },
   Event: { kind: kindOf("events.k8s.io/v1", "Event"), scope: { fieldSelector: "regarding.kind=ProtectedVM" } },
 };
 

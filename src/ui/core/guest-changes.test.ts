@@ -1,16 +1,15 @@
 import { expect, test } from "@jest/globals";
 import { buildCondition, buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
-import { offerPolicy, offerRestart, offerStart } from "./guest-changes.ts";
+import { offerPolicy, offerRestart } from "./guest-changes.ts";
 
 const stalledFor = (reason: string) => ({
   ...buildVmView(),
   status: { conditions: [buildCondition("Stalled", "True", reason, "fix it")] },
 });
 
-test("only a guest that is shut down is started, and only one that waits for it is restarted", () => {
+test("only a guest that waits for it is restarted", () => {
   const off = buildVmView({ conditions: [buildCondition("Ready", "False", "NotRunning", "")] });
   const guests = [buildVmView(), off, stalledFor("RestartNeeded")];
-  expect(guests.map((vm) => offerStart(vm).refused === undefined)).toEqual([false, true, false]);
   expect(guests.map((vm) => offerRestart(vm).refused === undefined)).toEqual([false, false, true]);
 });
 

@@ -1,5 +1,5 @@
 /** Single-patch changes of a ProtectedVM: preconditions, confirmation prompts and progress. */
-import { ALLOW_RESTART_ANNOTATION, requestAnnotations } from "../../api/requests.ts";
+import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import { findLongerPauseMs } from "./live-progress.ts";
 import type { WaitStep } from "./requests.ts";
@@ -41,16 +41,6 @@ function evaluateRunning(current: ProtectedVmView): WaitStep {
     ? { tag: "refused", message: `action required: ${stalled.message ?? ""}` }
     : { tag: "waiting", message: "the VM is being started" };
 }
-
-export const offerStart = (vm: ProtectedVmView): GuestChange => ({
-  refused: isShutDown(vm) ? undefined : `${vm.metadata.name} is not shut down`,
-  confirmation: {
-    explains: ["The VM boots from its disks, and is protected again."],
-    asks: `Start ${vm.metadata.name}?`,
-  },
-  patch: encodeAnnotation(vm, requestAnnotations.start),
-  evaluate: evaluateRunning,
-});
 
 export const offerRestart = (vm: ProtectedVmView): GuestChange => ({
   refused: awaitsRestart(vm) ? undefined : `${vm.metadata.name} needs no restart`,
@@ -147,28 +137,3 @@ export function offerPolicy(vm: ProtectedVmView, policy: string | undefined): Gu
 
 const isSuperseded = (vm: ProtectedVmView): boolean =>
   findVmCondition(vm, "RecoveryPointFresh")?.reason === "Superseded";
-
-/** Pausing does not change the ProtectedVM: it is a KubeVirt request on the primary's VMI. */
-export function offerPause(vm: ProtectedVmView): Omit<GuestChange, "patch"> & { readonly verb: "pause" | "unpause" } {
-  const { name } = vm.metadata;
-  const refused = vm.status?.primary === undefined ? `${name} does not run` : undefined;
-  const isPaused = ({ status }: ProtectedVmView): boolean => status?.guestState === "Paused";
-  const waiting: WaitStep = { tag: "waiting", message: "waiting for the primary" };
-  if (isPaused(vm)) {
-    return {
-      verb: "unpause",
-      refused,
-      confirmation: { explains: ["The VM continues from where it was paused."], asks: `Resume ${name}?` },
-      evaluate: (current) => (isPaused(current) ? waiting : { tag: "done", message: `${name} has resumed` }),
-    };
-  }
-  return {
-    verb: "pause",
-    refused,
-    confirmation: {
-      explains: ["The VM stops responding, but stays protected. A failover or switchover resumes it."],
-      asks: `Pause ${name}?`,
-    },
-    evaluate: (current) => (isPaused(current) ? { tag: "done", message: `${name} is paused` } : waiting),
-  };
-}

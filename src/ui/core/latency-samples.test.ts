@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { addLatencySample, findLatencyAt, type LatencySample, listLatencyRuns } from "./latency-samples.ts";
+import { addLatencySample, findSampleAt, type LatencySample, listSampleRuns } from "./latency-samples.ts";
 
 const at = (seconds: number): LatencySample => ({ atMs: 1_000 * seconds, p50Ms: 10, p99Ms: 20 });
 
@@ -10,6 +10,6 @@ test("a page that stays open keeps only the latest samples", () => {
 
 test("the curve has a gap where no metrics arrived", () => {
   const samples = [0, 10, 20, 120, 130].map(at);
-  expect(listLatencyRuns(samples, { fromMs: 5_000, toMs: 130_000 })).toEqual([[10, 20].map(at), [120, 130].map(at)]);
-  expect([25_000, 100_000].map((ms) => findLatencyAt(samples, ms))).toEqual([at(20), undefined]);
+  expect(listSampleRuns(samples, { fromMs: 5_000, toMs: 130_000 })).toEqual([[10, 20].map(at), [120, 130].map(at)]);
+  expect([25_000, 100_000].map((ms) => findSampleAt(samples, ms))).toEqual([at(20), undefined]);
 });

@@ -1,8 +1,10 @@
-/** Time series of a guest's added latency. The status has only the latest values, so the console collects them. */
+/** Time series of a guest's added latency. The console collects the latest values from the status, until they are recorded. */
 import type { Span } from "./lanes.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
-export type LatencySample = { readonly atMs: number; readonly p50Ms: number; readonly p99Ms: number };
+/** A recorded sample covers the `spanMs` before `atMs`. */
+export type TimedSample = { readonly atMs: number; readonly spanMs?: number };
+export type LatencySample = TimedSample & { readonly p50Ms: number; readonly p99Ms: number };
 
 /** Enough for one hour: metrics arrive every ten seconds and with every other status change. */
 const SAMPLES_MAX = 720;
@@ -20,11 +22,11 @@ export const addLatencySample = (samples: readonly LatencySample[], next: Latenc
   [...samples, next].slice(-SAMPLES_MAX);
 
 /** The samples from the beginning of the span on, in runs without a gap. */
-export function listLatencyRuns(samples: readonly LatencySample[], span: Span): readonly (readonly LatencySample[])[] {
-  const runs: LatencySample[][] = [];
+export function listSampleRuns<T extends TimedSample>(samples: readonly T[], span: Span): readonly (readonly T[])[] {
+  const runs: T[][] = [];
   let lastMs = -Infinity;
   for (const sample of samples.filter(({ atMs }) => atMs >= span.fromMs)) {
-    if (sample.atMs - lastMs > GAP_MS) {
+    if (sample.atMs - (sample.spanMs ?? 0) - lastMs > GAP_MS) {
       runs.push([]);
     }
     runs.at(-1)?.push(sample);
@@ -34,5 +36,5 @@ export function listLatencyRuns(samples: readonly LatencySample[], span: Span): 
 }
 
 /** Returns the sample that was current at that time, if any. */
-export const findLatencyAt = (samples: readonly LatencySample[], ms: number): LatencySample | undefined =>
-  samples.findLast(({ atMs }) => atMs <= ms && ms - atMs <= GAP_MS);
+export const findSampleAt = <T extends TimedSample>(samples: readonly T[], ms: number): T | undefined =>
+  samples.findLast(({ atMs, spanMs = 0 }) => atMs - spanMs <= ms && ms - atMs <= GAP_MS);

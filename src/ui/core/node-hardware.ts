@@ -27,6 +27,12 @@ function formatCpus({ metadata, status }: Node): string {
   return joinKnown(status?.capacity?.["cpu"], model?.slice(HOST_MODEL_LABEL.length), status?.nodeInfo?.architecture);
 }
 
+export function formatNodeSize({ status }: Node): string {
+  const { cpu, memory = "" } = status?.capacity ?? {};
+  const bytes = parseQuantity(memory);
+  return joinKnown(cpu === undefined ? "" : `${cpu} CPUs`, bytes === undefined ? "" : formatSize(bytes));
+}
+
 function formatKvm({ status }: Node): string {
   const devices = status?.allocatable?.[KVM_DEVICE];
   return devices === undefined ? "" : devices === "0" ? "no KVM" : "KVM";

@@ -172,13 +172,15 @@ export function sortVmsBySeverity(vms: readonly SummarizedVm[]): readonly Summar
 }
 
 /** Counts the VMs that are down, unknown or unprotected. */
-export function formatVmTotals(vms: readonly SummarizedVm[]): string {
+export function formatVmTotals(vms: readonly SummarizedVm[], total = String(vms.length)): string {
   const count = (...tones: readonly Tone[]): number => vms.filter(({ summary }) => tones.includes(summary.tone)).length;
   const [down, unknown, unsafe] = [count("down"), count("unknown"), count("needsAttention", "pending")];
   const sentences = [
-    ...(down === 0 ? [] : [`${down} of ${vms.length} ${down === 1 ? "is" : "are"} down.`]),
-    ...(unknown === 0 ? [] : [`The state of ${unknown} of ${vms.length} is unknown.`]),
-    ...(unsafe === 0 ? [] : [`${unsafe} of ${vms.length} would stop if their node failed now.`]),
+    ...(down === 0 ? [] : [`${down} of ${total} ${down === 1 ? "is" : "are"} down.`]),
+    ...(unknown === 0 ? [] : [`The state of ${unknown} of ${total} is unknown.`]),
+    ...(unsafe === 0 ? [] : [`${unsafe} of ${total} would stop if their node failed now.`]),
   ];
-  return sentences.length === 0 ? "All running VMs would survive the loss of any one node." : sentences.join(" ");
+  return sentences.length === 0
+    ? "All VMs running under Twinrun would survive the loss of any one node."
+    : sentences.join(" ");
 }

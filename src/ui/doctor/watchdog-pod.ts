@@ -9,11 +9,13 @@ const POD_SELECTOR = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component
 const PROGRAM = ["node", "src/main/watchdog.ts"];
 const CONFIG = "--config=/etc/twinrun/watchdog/watchdog.yaml";
 
-export const readIncidents = async (context: DoctorContext): Promise<IncidentReport> =>
+type WatchdogContext = Pick<DoctorContext, "cluster" | "call" | "systemNamespace">;
+
+export const readIncidents = async (context: WatchdogContext): Promise<IncidentReport> =>
   JSON.parse(await execWatchdogCommand(context, ["incidents", "--output=json"])) as IncidentReport;
 
 /** Resolves with the command's output. */
-export async function execWatchdogCommand(context: DoctorContext, args: readonly string[]): Promise<string> {
+export async function execWatchdogCommand(context: WatchdogContext, args: readonly string[]): Promise<string> {
   const { cluster, systemNamespace: namespace, call } = context;
   const pods = await listObjects<PodView>(context, kinds.pod, { namespace, labelSelector: POD_SELECTOR });
   const pod = pods.find(({ status }) => status?.phase === "Running");

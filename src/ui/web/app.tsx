@@ -7,19 +7,21 @@ import { SignInPage } from "./pages/sign-in-page.tsx";
 import { parsePath, type PageRef, type Route, formatRoutePath } from "./route.ts";
 import { readClusters, signInFromUrl } from "./api-client.ts";
 import { PageShell } from "./page-shell.tsx";
+import { AlertsProvider } from "./alerts-context.tsx";
+import { OverviewPage } from "./pages/overview-page.tsx";
 
 /** Pages that most visits do not need are loaded on first use. */
 const ActivityPage = lazy(async () => ({ default: (await import("./pages/activity-page.tsx")).ActivityPage }));
 const ChangePage = lazy(async () => ({ default: (await import("./pages/change-page.tsx")).ChangePage }));
 const CreatePage = lazy(async () => ({ default: (await import("./pages/create-page.tsx")).CreatePage }));
 const DoctorPage = lazy(async () => ({ default: (await import("./pages/doctor-page.tsx")).DoctorPage }));
-const FaultsPage = lazy(async () => ({ default: (await import("./pages/faults-page.tsx")).FaultsPage }));
-const IncidentsPage = lazy(async () => ({ default: (await import("./pages/incidents-page.tsx")).IncidentsPage }));
+const AlertsPage = lazy(async () => ({ default: (await import("./pages/alerts-page.tsx")).AlertsPage }));
 const VmPage = lazy(async () => ({ default: (await import("./pages/vm-page.tsx")).VmPage }));
 const NodesPage = lazy(async () => ({ default: (await import("./pages/nodes-page.tsx")).NodesPage }));
 const PointsPage = lazy(async () => ({ default: (await import("./pages/points-page.tsx")).PointsPage }));
 const RecoverPage = lazy(async () => ({ default: (await import("./pages/recover-page.tsx")).RecoverPage }));
 const RecoveryPage = lazy(async () => ({ default: (await import("./pages/recovery-page.tsx")).RecoveryPage }));
+const VaultPage = lazy(async () => ({ default: (await import("./pages/vault-page.tsx")).VaultPage }));
 const ServicesPage = lazy(async () => ({ default: (await import("./pages/services-page.tsx")).ServicesPage }));
 const SitesPage = lazy(async () => ({ default: (await import("./pages/sites-page.tsx")).SitesPage }));
 const ProtectPage = lazy(async () => ({ default: (await import("./pages/protect-page.tsx")).ProtectPage }));
@@ -30,17 +32,18 @@ const SerialPage = lazy(async () => ({ default: (await import("./pages/serial-pa
 const YamlPage = lazy(async () => ({ default: (await import("./pages/yaml-page.tsx")).YamlPage }));
 
 const PAGES = {
+  overview: () => <OverviewPage />,
+  alerts: () => <AlertsPage />,
   machines: () => <VmListPage />,
   services: () => <ServicesPage />,
   nodes: () => <NodesPage />,
-  faults: () => <FaultsPage />,
   activity: () => <ActivityPage />,
   sites: () => <SitesPage />,
   recovery: () => <RecoveryPage />,
-  incidents: () => <IncidentsPage />,
   doctor: () => <DoctorPage />,
   create: () => <CreatePage />,
   recover: () => <RecoverPage />,
+  vault: () => <VaultPage />,
   import: () => <ImportPage />,
   protect: () => <ProtectPage />,
 } as const;
@@ -90,7 +93,7 @@ export function App(): ReactNode {
   return isSignedIn ? (
     <SignedInApp
       clusters={clusters}
-      route={route ?? { cluster: clusterName, page: { tag: "machines" } }}
+      route={route ?? { cluster: clusterName, page: { tag: "overview" } }}
       hasClusterInUrl={route !== undefined}
     />
   ) : (
@@ -130,16 +133,18 @@ function SignedInApp({ clusters, route, hasClusterInUrl }: SignedInAppProps): Re
   );
   useEffect(() => {
     if (!hasClusterInUrl) {
-      navigate(formatRoutePath({ cluster, page: { tag: "machines" } }), true);
+      navigate(formatRoutePath({ cluster, page: { tag: "overview" } }), true);
     }
   }, [hasClusterInUrl, cluster]);
   return (
     <ConsoleProvider value={state}>
-      <PageShell page={page}>
-        <Suspense key={cluster} fallback={<p>Loading</p>}>
-          {choosePage(page)}
-        </Suspense>
-      </PageShell>
+      <AlertsProvider>
+        <PageShell page={page}>
+          <Suspense key={cluster} fallback={<p>Loading</p>}>
+            {choosePage(page)}
+          </Suspense>
+        </PageShell>
+      </AlertsProvider>
     </ConsoleProvider>
   );
 }

@@ -7,13 +7,13 @@ import { formatRoutePath } from "./route.ts";
 
 /** The navigation entries. `g` followed by the key opens the page. */
 export const NAVIGATION = [
+  { tag: "overview", label: "Overview", key: "o" },
+  { tag: "alerts", label: "Alerts", key: "l" },
   { tag: "machines", label: "Virtual machines", key: "v" },
   { tag: "services", label: "Services", key: "m" },
   { tag: "nodes", label: "Nodes", key: "n" },
   { tag: "sites", label: "Sites", key: "s" },
   { tag: "recovery", label: "Recovery", key: "r" },
-  { tag: "faults", label: "Faults", key: "f" },
-  { tag: "incidents", label: "Incidents", key: "i" },
   { tag: "activity", label: "Activity", key: "a" },
   { tag: "doctor", label: "Doctor", key: "d" },
 ] as const;
@@ -83,7 +83,7 @@ function ShortcutDialog({ onClose }: { readonly onClose: () => void }): ReactNod
 const isForPage = ({ target, ctrlKey, metaKey, altKey }: KeyboardEvent): boolean =>
   !(ctrlKey || metaKey || altKey) &&
   document.querySelector("dialog[open]") === null &&
-  !(target instanceof Element && target.closest("input, select, textarea, .tw-screen") !== null);
+  !(target instanceof Element && target.closest("input:not([type=checkbox]), select, textarea, .tw-screen") !== null);
 
 function focusSearch(cluster: string): void {
   const path = formatRoutePath({ cluster, page: { tag: "machines" } });
@@ -104,7 +104,9 @@ function useShortcuts(setOpen: (isOpen: boolean) => void): void {
       if (!isForPage(event)) {
         return;
       }
-      const entry = hasPrefix ? NAVIGATION.find(({ key }) => key === event.key) : undefined;
+      // Faults and incidents are on the alerts page.
+      const pressed = ["f", "i"].includes(event.key) ? "l" : event.key;
+      const entry = hasPrefix ? NAVIGATION.find(({ key }) => key === pressed) : undefined;
       hasPrefix = event.key === "g";
       if (entry !== undefined) {
         navigate(formatRoutePath({ cluster, page: { tag: entry.tag } }));

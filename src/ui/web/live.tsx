@@ -1,6 +1,6 @@
 /** Shared context and hooks for all pages: the current cluster, its live objects, and navigation. */
 import {
-  type AnchorHTMLAttributes,
+  type ComponentProps,
   createContext,
   type MouseEvent,
   type ReactNode,
@@ -72,7 +72,7 @@ export function navigate(path: string, isReplacing = false): void {
   }
 }
 
-type PageLinkProps = AnchorHTMLAttributes<HTMLAnchorElement> & {
+type PageLinkProps = ComponentProps<"a"> & {
   readonly to: PageRef;
   /** Defaults to the current cluster. */
   readonly cluster?: string;
@@ -222,51 +222,49 @@ export type ResourcePermission = {
 type Review = { readonly status?: { readonly allowed?: boolean } };
 const accessReviews = new Map<string, Promise<boolean>>();
 
-/**
- * Returns a message if the user lacks the permission; undefined if granted or not known yet. The API server enforces it.
- */
-export function useMissingPermission({
-  group,
-  resource,
-  subresource,
-  verb,
-  namespace,
-}: ResourcePermission): string | undefined {
+function reviewAccess(cluster: string, permission: ResourcePermission): Promise<boolean> {
+  const cacheKey = JSON.stringify([cluster, permission]);
+  const spec = { resourceAttributes: permission };
+  const review =
+    accessReviews.get(cacheKey) ??
+    call<Review>({ verb: "create", cluster, kind: "SelfSubjectAccessReview", spec }).then(
+      ({ status }) => status?.allowed !== false,
+      () => {
+        accessReviews.delete(cacheKey);
+        return true;
+      },
+    );
+  accessReviews.set(cacheKey, review);
+  return review;
+}
+
+function formatDenial({ resource, subresource, verb, namespace }: ResourcePermission): string {
+  const where = namespace === undefined ? "" : ` in ${namespace}`;
+  return `You have no permission to ${verb} ${[resource, subresource].filter(Boolean).join("/")}${where}.`;
+}
+
+/** Returns a message for each permission that the user lacks; undefined if granted or not known yet. The API server enforces it. */
+export function useMissingPermissions(permissions: readonly ResourcePermission[]): readonly (string | undefined)[] {
   const { cluster } = useConsole();
-  const [isAllowed, setAllowed] = useState(true);
+  const [denials, setDenials] = useState<readonly string[]>([]);
+  const text = JSON.stringify(permissions);
   useEffect(() => {
-    const attributes = { group, resource, subresource, verb, namespace };
-    const cacheKey = JSON.stringify([cluster, attributes]);
-    const review =
-      accessReviews.get(cacheKey) ??
-      call<Review>({
-        verb: "create",
-        cluster,
-        kind: "SelfSubjectAccessReview",
-        spec: { resourceAttributes: attributes },
-      }).then(
-        ({ status }) => status?.allowed !== false,
-        () => {
-          accessReviews.delete(cacheKey);
-          return true;
-        },
-      );
-    accessReviews.set(cacheKey, review);
+    const requested = JSON.parse(text) as readonly ResourcePermission[];
     let isMounted = true;
-    void review.then((allowed) => {
+    void Promise.all(requested.map((each) => reviewAccess(cluster, each))).then((allowed) => {
       if (isMounted) {
-        setAllowed(allowed);
+        setDenials(requested.filter((_each, index) => allowed[index] === false).map(formatDenial));
       }
     });
     return () => {
       isMounted = false;
     };
-  }, [cluster, group, resource, subresource, verb, namespace]);
-  const where = namespace === undefined ? "" : ` in ${namespace}`;
-  return isAllowed
-    ? undefined
-    : `You have no permission to ${verb} ${[resource, subresource].filter(Boolean).join("/")}${where}.`;
+  }, [cluster, text]);
+  return permissions.map(formatDenial).map((message) => (denials.includes(message) ? message : undefined));
 }
+
+export const useMissingPermission = (permission: ResourcePermission): string | undefined =>
+  useMissingPermissions([permission])[0];
 
 export function useTitle(title: string): void {
   useEffect(() => {

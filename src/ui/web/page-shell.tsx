@@ -6,10 +6,11 @@ import { fetchCurrentUser } from "./current-user.ts";
 import { NAVIGATION, KeyboardShortcuts } from "./keyboard-shortcuts.tsx";
 import { type PageRef, formatRoutePath } from "./route.ts";
 import { signOut } from "./api-client.ts";
+import { useAlerts } from "./alerts-context.tsx";
 
 /** The entry of the navigation that a page belongs to. */
-const findEntry = ({ tag }: PageRef): string =>
-  tag === "recover" ? "recovery" : NAVIGATION.some((each) => each.tag === tag) ? tag : "machines";
+const findEntry = ({ tag }: PageRef): (typeof NAVIGATION)[number]["tag"] =>
+  tag === "recover" || tag === "vault" ? "recovery" : (NAVIGATION.find((each) => each.tag === tag)?.tag ?? "machines");
 
 export function PageShell({ page, children }: { readonly page: PageRef; readonly children: ReactNode }): ReactNode {
   return (
@@ -18,11 +19,11 @@ export function PageShell({ page, children }: { readonly page: PageRef; readonly
         Skip to content
       </a>
       <header className="tw-masthead">
-        <PageLink to={{ tag: "machines" }} className="tw-brand">
+        <PageLink to={{ tag: "overview" }} className="tw-brand">
           <img src="/icon.svg" alt="" width="26" height="26" />
-          Twinrun
+          <span>Twinrun</span>
         </PageLink>
-        <ClusterSelect />
+        <ClusterSelect page={page} />
         <NamespaceNote />
         <UserName />
         <ThemeButton />
@@ -36,8 +37,11 @@ export function PageShell({ page, children }: { readonly page: PageRef; readonly
                 to={{ tag }}
                 aria-current={tag === findEntry(page) ? "page" : undefined}
                 aria-keyshortcuts={`g ${key}`}
+                aria-describedby={`count-${tag}`}
+                ref={tag === findEntry(page) ? reveal : undefined}
               >
                 {label}
+                <AlertCount tag={tag} />
               </PageLink>
             </li>
           ))}
@@ -54,7 +58,29 @@ export function PageShell({ page, children }: { readonly page: PageRef; readonly
   );
 }
 
-function ClusterSelect(): ReactNode {
+/** On a phone the navigation is one row that scrolls. */
+function reveal(link: HTMLAnchorElement | null): void {
+  link?.closest("nav")?.scrollTo(link.offsetLeft + link.offsetWidth - 0.9 * innerWidth, 0);
+}
+
+/** The number of problems on a page, in the colour of the worst. It describes the link instead of changing its name. */
+function AlertCount({ tag }: { readonly tag: string }): ReactNode {
+  const { alerts, isLive } = useAlerts();
+  const own = isLive ? alerts.filter(({ area }) => tag === "alerts" || area === tag) : [];
+  const count = tag === "machines" ? own.flatMap(({ vms }) => vms).length : own.length;
+  return (
+    <span id={`count-${tag}`} className={`tw-count tw-count--${own[0]?.tone ?? "good"}`} aria-hidden="true">
+      {count > 0 && (
+        <>
+          {count}
+          <span hidden> to check</span>
+        </>
+      )}
+    </span>
+  );
+}
+
+function ClusterSelect({ page }: { readonly page: PageRef }): ReactNode {
   const { clusters, cluster } = useConsole();
   if (clusters.clusters.length < 2) {
     return <span className="tw-masthead__cluster">{cluster}</span>;
@@ -65,7 +91,7 @@ function ClusterSelect(): ReactNode {
       aria-label="Cluster"
       value={cluster}
       onChange={({ target }) => {
-        navigate(formatRoutePath({ cluster: target.value, page: { tag: "machines" } }));
+        navigate(formatRoutePath({ cluster: target.value, page: { tag: findEntry(page) } }));
       }}
     >
       {clusters.clusters.map(({ name }) => (

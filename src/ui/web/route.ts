@@ -1,21 +1,29 @@
 /** Client-side routes, such as `/CLUSTER/machines/NAMESPACE/NAME`. Every page has a URL that can be shared. */
 
 const CLUSTER_PAGES = [
+  "overview",
+  "alerts",
   "machines",
   "services",
   "nodes",
   "sites",
   "recovery",
-  "faults",
-  "incidents",
   "activity",
   "doctor",
   "protect",
   "create",
   "import",
   "recover",
+  "vault",
 ] as const;
 const VM_PAGES = ["yaml", "screen", "serial", "points", "change", "check", "export"] as const;
+
+/** Bookmarks of pages that are now part of another. */
+const ALIASES = new Map([
+  ["", "overview"],
+  ["faults", "alerts"],
+  ["incidents", "alerts"],
+]);
 
 export type VmAddress = { readonly namespace: string; readonly name: string };
 export type PageRef =
@@ -33,14 +41,14 @@ export function formatRoutePath({ cluster, page }: Route): string {
 
 /** Returns undefined for a path without a cluster. An unknown path below a cluster maps to its VM list. */
 export function parsePath(path: string): Route | undefined {
-  const [cluster = "", first, namespace, name, last] = path.split("/").slice(1).map(decodePart);
+  const [cluster = "", first = "", namespace, name, last] = path.split("/").slice(1).map(decodePart);
   if (cluster === "") {
     return undefined;
   }
   if (first === "machines" && namespace !== undefined && name !== undefined) {
     return { cluster, page: { tag: VM_PAGES.find((each) => each === last) ?? "machine", namespace, name } };
   }
-  return { cluster, page: { tag: CLUSTER_PAGES.find((each) => each === first) ?? "machines" } };
+  return { cluster, page: { tag: CLUSTER_PAGES.find((each) => each === (ALIASES.get(first) ?? first)) ?? "machines" } };
 }
 
 function decodePart(part: string): string {

@@ -18,10 +18,8 @@ import {
   isShutDown,
   offerLongerPause,
   offerOtherMode,
-  offerPause,
   offerPolicy,
   offerRestart,
-  offerStart,
 } from "../core/guest-changes.ts";
 import {
   buildVerifyConfirmation,
@@ -37,6 +35,9 @@ import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ResourcePermission } from "./live.tsx";
 import { call } from "./api-client.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
+import { offerPower, type PowerAction } from "../core/power-changes.ts";
+import { defaultSnapshotName, offerRestore, offerSnapshot, offerSnapshotDeletion } from "../core/snapshot-changes.ts";
+import { offerResize, type ResizeRequest } from "../core/resize-request.ts";
 
 /** The observed state after a request was sent. */
 export type OperationObservation = {
@@ -70,11 +71,7 @@ const permissionTo = (verb: ResourcePermission["verb"], vm: ProtectedVmView): Re
   namespace: namespaceOf(vm),
 });
 
-export function patchVm(
-  cluster: string,
-  vm: ProtectedVmView,
-  patch: Readonly<Record<string, unknown>>,
-): Promise<unknown> {
+function patchVm(cluster: string, vm: ProtectedVmView, patch: Readonly<Record<string, unknown>>): Promise<unknown> {
   const { name } = vm.metadata;
   return call({ verb: "patch", cluster, kind: "ProtectedVM", namespace: namespaceOf(vm), name, patch });
 }
@@ -174,12 +171,58 @@ const changeOf = (
   evaluate: ({ vm: current }) => (current === undefined ? GONE : evaluate(current)),
 });
 
-export const startGuest = (cluster: string, vm: ProtectedVmView): Operation =>
-  changeOf(cluster, vm, offerStart(vm), "Start");
+const POWER_LABELS = {
+  start: "Start",
+  pause: "Pause",
+  resume: "Resume",
+  stop: "Stop",
+  restart: "Restart",
+  reset: "Reset",
+} as const;
+
+const power = (cluster: string, vm: ProtectedVmView, action: PowerAction, isForced = false): Operation => ({
+  ...changeOf(cluster, vm, offerPower(vm, action, { isForced }), isForced ? `Force ${action}` : POWER_LABELS[action]),
+  isDangerous: ["stop", "restart", "reset"].includes(action),
+});
+
+export const resizeOperation = (
+  cluster: string,
+  vm: ProtectedVmView,
+  request: ResizeRequest,
+  label: string,
+): Operation => {
+  const { restartAt, removeDisks = [], removeNics = [] } = request;
+  const restartsNow = restartAt !== undefined && Date.parse(restartAt) <= Date.now();
+  return {
+    ...changeOf(cluster, vm, offerResize(vm, request, restartsNow), label),
+    isDangerous: restartAt !== undefined || removeDisks.length + removeNics.length > 0,
+  };
+};
+
+const createRequestId = (): string => new Date().toISOString();
+
+export const snapshotOperation = (
+  cluster: string,
+  vm: ProtectedVmView,
+  name = defaultSnapshotName(Date.now()),
+): Operation => changeOf(cluster, vm, offerSnapshot(vm, name, createRequestId()), "Take snapshot");
+
+export const snapshotDeletionOperation = (cluster: string, vm: ProtectedVmView, name: string): Operation => ({
+  ...changeOf(cluster, vm, offerSnapshotDeletion(vm, name, createRequestId()), "Delete"),
+  isDangerous: true,
+});
+
+/** `target` is the name of a snapshot or the number of a recovery point. */
+export const restoreOperation = (cluster: string, vm: ProtectedVmView, target: string): Operation => ({
+  ...changeOf(cluster, vm, offerRestore(vm, target, createRequestId()), "Restore"),
+  isDangerous: true,
+});
 
 /** Without a policy no more recovery points are sent. */
-export const choosePolicy = (cluster: string, vm: ProtectedVmView, policy: string | undefined): Operation =>
-  changeOf(cluster, vm, offerPolicy(vm, policy), policy === undefined ? "Stop sending points" : "Send points");
+export const choosePolicy = (cluster: string, vm: ProtectedVmView, policy: string | undefined): Operation => ({
+  ...changeOf(cluster, vm, offerPolicy(vm, policy), policy === undefined ? "Stop sending points" : "Send points"),
+  isDangerous: policy === undefined,
+});
 
 export const failbackOperation = (cluster: string, vm: ProtectedVmView): Operation =>
   changeOf(cluster, vm, offerFailback(vm), "Fail back");
@@ -188,7 +231,7 @@ export const cancelFailbackOperation = (cluster: string, vm: ProtectedVmView): O
   changeOf(cluster, vm, offerFailbackCancellation(vm), "Cancel failback");
 
 function verify(cluster: string, vm: ProtectedVmView): Operation {
-  const request = { requestId: new Date().toISOString(), node: vm.status?.primary?.node };
+  const request = { requestId: createRequestId(), node: vm.status?.primary?.node };
   const requestedAtOf = ({ metadata }: ProtectedVmView): string | undefined =>
     metadata.annotations?.[VERIFY_ANNOTATION];
   const evaluate = (current: ProtectedVmView): WaitStep => {
@@ -208,22 +251,8 @@ function verify(cluster: string, vm: ProtectedVmView): Operation {
   return changeOf(cluster, vm, change, "Verify");
 }
 
-/** KubeVirt checks the permission in the namespace of the primary's VMI, which may not be the user's. */
-function pause(cluster: string, vm: ProtectedVmView): Operation {
-  const { verb, ...offer } = offerPause(vm);
-  const instance = vm.status?.primary?.vmi ?? { namespace: namespaceOf(vm), name: vm.metadata.name };
-  return {
-    ...changeOf(cluster, vm, { ...offer, patch: {} }, verb === "pause" ? "Pause" : "Resume"),
-    permission: {
-      group: "subresources.kubevirt.io",
-      resource: "virtualmachineinstances",
-      subresource: verb,
-      verb: "update",
-      namespace: instance.namespace,
-    },
-    send: () => call({ verb, cluster, kind: "VirtualMachineInstance", ...instance }),
-  };
-}
+const isPaused = ({ spec, status }: ProtectedVmView): boolean =>
+  status?.guestState === "Paused" || spec?.runState === "Paused";
 
 /** Returns the most relevant operation for the VM's state; undefined for a recovery test, which can only be ended. */
 export function findPrimaryOperation(cluster: string, vm: ProtectedVmView): Operation | undefined {
@@ -231,12 +260,12 @@ export function findPrimaryOperation(cluster: string, vm: ProtectedVmView): Oper
     return undefined;
   }
   if (awaitsRestart(vm)) {
-    return changeOf(cluster, vm, offerRestart(vm), "Restart it once");
+    return { ...changeOf(cluster, vm, offerRestart(vm), "Restart it once"), isDangerous: true };
   }
   if (isShutDown(vm)) {
-    return startGuest(cluster, vm);
+    return power(cluster, vm, "start");
   }
-  return vm.status?.guestState === "Paused" ? pause(cluster, vm) : switchOver(cluster, vm);
+  return isPaused(vm) ? power(cluster, vm, "resume") : switchOver(cluster, vm);
 }
 
 /** The remedy for a refused live protection that needs no restart; undefined where there is none. */
@@ -248,7 +277,8 @@ export function findLongerPause(cluster: string, vm: ProtectedVmView): Operation
 /** Lists the operations that are needed less often. */
 export function listMoreOperations(cluster: string, vm: ProtectedVmView): readonly Operation[] {
   const others = [
-    vm.status?.guestState === "Paused" ? switchOver(cluster, vm) : pause(cluster, vm),
+    ...(isPaused(vm) ? [switchOver(cluster, vm)] : []),
+    snapshotOperation(cluster, vm),
     verify(cluster, vm),
     resync(cluster, vm),
     changeOf(cluster, vm, offerOtherMode(vm), `Change to ${findOtherMode(vm)}`),
@@ -256,3 +286,52 @@ export function listMoreOperations(cluster: string, vm: ProtectedVmView): readon
   ];
   return [...(isTest(vm) ? [] : others), endProtection(cluster, vm)];
 }
+
+export function listPowerOperations(cluster: string, vm: ProtectedVmView): readonly Operation[] {
+  const actions = ["start", isPaused(vm) ? "resume" : "pause", "stop", "restart", "reset"] as const;
+  return isTest(vm) ? [] : [...actions.map((action) => power(cluster, vm, action)), power(cluster, vm, "stop", true)];
+}
+
+/** A row's menu is short, so it omits the operations that do not apply to the VM's state. */
+export const listRowOperations = (cluster: string, vm: ProtectedVmView): readonly Operation[] =>
+  [switchOver(cluster, vm), snapshotOperation(cluster, vm), ...listPowerOperations(cluster, vm)].filter(
+    ({ disabledReason }) => disabledReason === undefined,
+  );
+
+type BulkOperation = {
+  readonly label: string;
+  readonly explanation: string;
+  readonly build: (cluster: string, vm: ProtectedVmView) => Operation;
+};
+
+const SHUTDOWN =
+  "The VMs shut down at the same time, and are powered off after their grace periods. Clients lose their connections.";
+
+export const BULK_OPERATIONS: readonly BulkOperation[] = [
+  {
+    label: "Start",
+    explanation: "Each VM boots from its disks, and is protected again.",
+    build: (cluster, vm) => power(cluster, vm, "start"),
+  },
+  {
+    label: "Switch over",
+    explanation: "Each VM moves to its standby's node, with a short pause. Open connections stay open.",
+    build: switchOver,
+  },
+  {
+    label: "Snapshot",
+    explanation:
+      "The vault stores each VM's disks until you delete the snapshot. The snapshots are not of the same instant.",
+    build: snapshotOperation,
+  },
+  {
+    label: "Stop",
+    explanation: `${SHUTDOWN} The VMs stay off until they are started.`,
+    build: (cluster, vm) => power(cluster, vm, "stop"),
+  },
+  {
+    label: "Restart",
+    explanation: `${SHUTDOWN} The VMs then boot again.`,
+    build: (cluster, vm) => power(cluster, vm, "restart"),
+  },
+];

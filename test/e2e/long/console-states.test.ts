@@ -12,7 +12,7 @@ describePages("every state of the console's pages", (browser) => {
 
   const machine = `machines/shop/${LONG_NAME}`;
   test.each([
-    ...["machines", "services", "nodes", "sites", "recovery", "faults", "incidents", "activity", "doctor"].map(
+    ...["machines", "services", "nodes", "sites", "recovery", "overview", "alerts", "activity", "doctor"].map(
       (path) => [path, path],
     ),
     ["machine", machine],
@@ -42,14 +42,22 @@ describePages("every state of the console's pages", (browser) => {
       await page.locator(".tw-notice--info").waitFor({ state: "detached" });
     } else {
       // On a phone the list has no column for nodes, which have the hostile names.
-      await see(page, name === "machines" ? LONG_NAME : XSS_PAYLOAD);
+      await see(page, name === "machines" || name === "change" ? LONG_NAME : XSS_PAYLOAD);
     }
     expect(await page.locator("main img").count()).toBe(0);
     expect([...errors, ...(await listDefects(page))]).toEqual([]);
   });
 
   test("a page that is open when the API server goes away says how old it is, and loses its colour", async () => {
-    const paths = ["machines", "nodes", "sites", "recovery", "machines/shop/web/points", "machines/shop/web/change"];
+    const paths = [
+      "overview",
+      "machines",
+      "nodes",
+      "sites",
+      "recovery",
+      "machines/shop/web/points",
+      "machines/shop/web/change",
+    ];
     const pages = [];
     for (const path of paths) {
       const { page } = await browser().openPage(path);

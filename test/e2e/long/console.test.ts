@@ -244,9 +244,8 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
       expect(await listMemoryOfSides("wiki")).toEqual(["128Mi", "128Mi"]);
       await page.goto(`${page.url()}/change`);
       await fill(page, "Memory", "192Mi");
-      for (const step of ["End protection", "Change it", "Restart and protect"]) {
-        await confirm(page, step);
-      }
+      await page.getByLabel(/^Now/).check();
+      await confirm(page, "Apply changes");
       await page.locator(".tw-notice--success", { hasText: "wiki" }).waitFor();
       expect(await listMemoryOfSides("wiki")).toEqual(["192Mi", "192Mi"]);
       await page.close();
@@ -260,6 +259,10 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
     "when a node loses power the page reports it, and the VNC console continues on the other node",
     async () => {
       await runOn(nodes.third);
+      const page = await openPage("");
+      await page.locator(".tw-metric", { hasText: /vCPUs.*% busy/ }).waitFor();
+      log(`the page shows: ${(await page.locator(".tw-metrics").first().innerText()).replaceAll("\n", " ")}`);
+      await page.close();
       await losePower(nodes.third, nodes.leader);
     },
     faultMsMax,

@@ -6,6 +6,7 @@ import type { ProtectedVmSpec, ProtectedVmStatus } from "../../../api/protected-
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import type { ClusterObject } from "./cluster-objects.ts";
 import type { KubeCondition } from "./object-views.ts";
+import { parseQuantity } from "../../../lib/quantity.ts";
 
 export type ProtectedVmView = Omit<ClusterObject, "spec"> & {
   readonly spec?: Partial<ProtectedVmSpec>;
@@ -76,4 +77,12 @@ export function readReplicationSummary({ status }: ProtectedVmView): Replication
     readonly standby?: { readonly lagMs?: number };
   };
   return { links: reported.links ?? [], epoch: reported.checkpoint?.epoch, lagMs: reported.standby?.lagMs };
+}
+
+type VmSize = { readonly cpus: number; readonly memoryBytes: number; readonly storageBytes: number };
+
+export function readVmSize(vm: { readonly status?: ProtectedVmView["status"] }): VmSize | undefined {
+  const { cpus, memory = "", disks = [] } = vm.status?.hardware ?? {};
+  const storageBytes = disks.reduce((sum, { bytes = 0 }) => sum + bytes, 0);
+  return cpus === undefined ? undefined : { cpus, memoryBytes: parseQuantity(memory) ?? 0, storageBytes };
 }

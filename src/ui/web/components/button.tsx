@@ -6,6 +6,8 @@ type ButtonProps = {
   /** Submits its form even when disabled, so the form must do its own check. */
   readonly isSubmit?: boolean;
   readonly variant?: "primary" | "secondary" | "danger" | "link";
+  /** Shows a secondary or link button in red. */
+  readonly isDangerous?: boolean;
   /** The reason why the action is unavailable. The button stays visible, and shows it on hover, focus and press. */
   readonly disabledReason?: string | undefined;
 };
@@ -15,6 +17,7 @@ export function Button({
   onPress,
   isSubmit = false,
   variant = "secondary",
+  isDangerous = false,
   disabledReason,
 }: ButtonProps): ReactNode {
   const id = useId();
@@ -31,7 +34,7 @@ export function Button({
       <button
         ref={button}
         type={isSubmit ? "submit" : "button"}
-        className={`pf-v6-c-button pf-m-${variant}${isDisabled ? " pf-m-aria-disabled" : ""}`}
+        className={`pf-v6-c-button pf-m-${variant}${isDangerous ? " pf-m-danger" : ""}${isDisabled ? " pf-m-aria-disabled" : ""}`}
         aria-disabled={isDisabled}
         aria-describedby={isDisabled ? id : undefined}
         title={disabledReason}

@@ -9,12 +9,20 @@ type ColumnTableProps<Row> = {
   readonly rows: readonly Row[];
   /** Custom content for the first column. */
   readonly renderName?: (row: Row) => ReactNode;
+  /** Buttons for a last column. The first column must then be unique, so that an open dialog stays with its row. */
+  readonly renderActions?: (row: Row) => ReactNode;
 };
 
 const formatHeader = ({ header }: { readonly header: string }): string =>
   header.charAt(0) + header.slice(1).toLowerCase().replace("-", " ");
 
-export function ColumnTable<Row>({ label, columns, rows, renderName }: ColumnTableProps<Row>): ReactNode {
+export function ColumnTable<Row>({
+  label,
+  columns,
+  rows,
+  renderName,
+  renderActions,
+}: ColumnTableProps<Row>): ReactNode {
   const [first, ...others] = columns;
   return (
     <div className="tw-columns" tabIndex={0} role="group" aria-label={label}>
@@ -26,11 +34,12 @@ export function ColumnTable<Row>({ label, columns, rows, renderName }: ColumnTab
                 {formatHeader(column)}
               </th>
             ))}
+            {renderActions !== undefined && <td />}
           </tr>
         </thead>
         <tbody>
           {rows.map((row, index) => (
-            <tr key={index}>
+            <tr key={renderActions === undefined ? index : first?.cell(row)}>
               <th scope="row">{renderName?.(row) ?? first?.cell(row)}</th>
               {others.map((column) => (
                 <td
@@ -41,6 +50,11 @@ export function ColumnTable<Row>({ label, columns, rows, renderName }: ColumnTab
                   {column.cell(row).replace("<none>", "—")}
                 </td>
               ))}
+              {renderActions !== undefined && (
+                <td className="tw-table__actions">
+                  <div>{renderActions(row)}</div>
+                </td>
+              )}
             </tr>
           ))}
         </tbody>

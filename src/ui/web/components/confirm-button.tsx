@@ -13,7 +13,7 @@ type ConfirmButtonProps = {
   readonly isDangerous?: boolean;
   readonly disabledReason?: string | undefined;
   /** Returns false to keep the dialog closed, so that a form can show its errors instead. */
-  readonly validate?: () => boolean;
+  readonly validate?: (() => boolean) | undefined;
   /** May throw an error whose message is shown. The signal is aborted when the user closes the dialog. */
   readonly onConfirm: (closed: AbortSignal) => Promise<unknown>;
   /** Fields of the dialog. */
@@ -37,6 +37,7 @@ export function ConfirmButton(props: ConfirmButtonProps): ReactNode {
     <>
       <Button
         variant={variant}
+        isDangerous={isDangerous}
         disabledReason={disabledReason}
         onPress={() => {
           setOpen(validate?.() ?? true);

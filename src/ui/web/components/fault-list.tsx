@@ -4,61 +4,40 @@ import type { FaultStatus } from "../../../api/fault.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
-import { PageLink, useConsole } from "../live.tsx";
+import { useConsole } from "../live.tsx";
 import { clearFault } from "../vm-operations.ts";
-import { Button } from "./button.tsx";
 import { SelectField } from "./form-controls.tsx";
 import { OperationButton, type SentOperation } from "./operation-button.tsx";
+import { FAULT_STATE_LABELS } from "../../core/cluster-alerts.ts";
 
-const STATE_LABELS: Readonly<Record<FaultStatus["state"], string>> = {
-  Isolated: "Isolated",
-  OutOfService: "Out of service",
-  InService: "Back in service",
-};
 const ORDER: readonly FaultStatus["state"][] = ["Isolated", "OutOfService", "InService"];
-/** A node failure is a fault for each of its VMs, so the list can be long. The most severe come first. */
-const INITIAL_ROWS = 100;
 
 type FaultListProps = {
-  readonly vms: readonly ProtectedVmView[];
+  readonly vm: ProtectedVmView;
   readonly nowMs: number;
   readonly onSent: (sent: SentOperation) => void;
-  /** On a page of its own each fault names its VM. */
-  readonly isPage?: boolean;
 };
 
-export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps): ReactNode {
+export function FaultList({ vm, nowMs, onSent }: FaultListProps): ReactNode {
   const { cluster } = useConsole();
-  const [rowsMax, setRowsMax] = useState(INITIAL_ROWS);
-  const faults = vms
-    .flatMap((vm) => (vm.status?.faults ?? []).map((fault) => ({ vm, fault })))
-    .toSorted((one, other) => rank(one.fault) - rank(other.fault));
+  const faults = (vm.status?.faults ?? []).toSorted((one, other) => rank(one) - rank(other));
   if (faults.length === 0) {
     return null;
   }
   return (
-    <section
-      className="tw-section"
-      aria-labelledby={isPage ? undefined : "faults"}
-      aria-label={isPage ? "Faults" : undefined}
-    >
-      {!isPage && <h2 id="faults">Faults</h2>}
+    <section className="tw-section" aria-labelledby="faults">
+      <h2 id="faults">Faults</h2>{" "}
       <ul className="tw-faults">
-        {faults.slice(0, rowsMax).map(({ vm, fault }) => {
-          const { name, namespace = "" } = vm.metadata;
+        {faults.map((fault) => {
           const { node, component, state, count, lastAt, message, done, remedy } = fault;
           const target = `${node}/${component}`;
           return (
-            <li
-              key={`${namespace}/${name}/${target}/${fault.code}`}
-              className={`tw-fault-item tw-fault-item--${state}`}
-            >
+            <li key={`${target}/${fault.code}`} className={`tw-fault-item tw-fault-item--${state}`}>
               <p>
                 <b>
                   {component} of {node}
                 </b>{" "}
-                <span className="tw-fault-item__state">{STATE_LABELS[state]}</span>
-                {isPage && <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>}
+                <span className="tw-fault-item__state">{FAULT_STATE_LABELS[state]}</span>
               </p>
               <p>
                 {toSentence(message)} Seen {count > 1 && `${count} times, last `}
@@ -79,16 +58,7 @@ export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps
           );
         })}
       </ul>
-      {faults.length > rowsMax && (
-        <Button
-          onPress={() => {
-            setRowsMax(Infinity);
-          }}
-        >
-          Show all {faults.length.toLocaleString("en")}
-        </Button>
-      )}
-      {!isPage && vms.map((vm) => <ClearSeveral key={vm.metadata.name} vm={vm} onSent={onSent} />)}
+      <ClearSeveral vm={vm} onSent={onSent} />{" "}
     </section>
   );
 }

@@ -92,7 +92,7 @@ function SignInAgain(): ReactNode {
 }
 
 /** Namespace input for users who have permissions in only some namespaces. */
-function NamespaceForm(): ReactNode {
+export function NamespaceForm(): ReactNode {
   const { setNamespace } = useConsole();
   const [name, setName] = useState("");
   return (

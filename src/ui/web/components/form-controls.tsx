@@ -102,14 +102,16 @@ function Field({
 /** Accepts values other than `suggestions`, because the user may not have permission to list the options. */
 export function TextField({
   suggestions = [],
+  type = "text",
   ...field
-}: FieldProps & { readonly suggestions?: readonly string[] }): ReactNode {
+}: FieldProps & { readonly suggestions?: readonly string[]; readonly type?: "text" | "datetime-local" }): ReactNode {
   return (
     <Field {...field}>
       {(control) => (
         <>
           <input
             {...control}
+            type={type}
             autoComplete="off"
             spellCheck={false}
             list={suggestions.length === 0 ? undefined : `${control.id}-list`}

@@ -33,7 +33,7 @@ export function MetricTile({ label, value, unit, note }: MetricTileProps): React
 export function GuestMetricTiles({ vm, nowMs }: { readonly vm: ProtectedVmView; readonly nowMs: number }): ReactNode {
   const { resync, lastFailover, disks = [] } = vm.status ?? {};
   return (
-    <dl className="tw-metrics">
+    <dl className="tw-metrics tw-metrics--aligned">
       <CheckpointTiles vm={vm} />
       {resync !== undefined && (
         <MetricTile

@@ -1,17 +1,17 @@
-/** Latency chart in "The last hour": the added latency against the user's limit, since the page was opened. */
+/** Latency chart of a VM's timeline: the added latency against the user's limit. */
 import { type ReactNode, useEffect, useState } from "react";
 import type { Span } from "../../core/lanes.ts";
 import {
   addLatencySample,
   findCheckpointMetrics,
   type LatencySample,
-  listLatencyRuns,
+  listSampleRuns,
 } from "../../core/latency-samples.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import "./latency-curve.css";
 
-export const CURVE_HEIGHT = 124;
+export const CURVE_HEIGHT = 104;
 const TOP = 12;
 const BASELINE = CURVE_HEIGHT - 12;
 
@@ -37,7 +37,7 @@ type LatencyCurveProps = {
 };
 
 export function LatencyCurve({ samples, limitMs, span, x }: LatencyCurveProps): ReactNode {
-  const runs = listLatencyRuns(samples, span);
+  const runs = listSampleRuns(samples, span);
   const topMs = Math.ceil(Math.max(1, limitMs ?? 0, ...runs.flat().map(({ p99Ms }) => p99Ms)));
   const y = (ms: number): number => BASELINE - (ms / topMs) * (BASELINE - TOP);
   const [left, right] = [x(span.fromMs), x(span.toMs)];
@@ -46,7 +46,10 @@ export function LatencyCurve({ samples, limitMs, span, x }: LatencyCurveProps): 
     run.map((each) => `${Math.min(right, x(each.atMs)).toFixed(1)} ${y(each[field]).toFixed(1)}`).join("L");
   return (
     <g>
-      {[0, topMs / 2, topMs].map((ms) => (
+      <text className="tw-axis tw-axis--node" x={left - 10} y={y(topMs / 2) + 4} textAnchor="end">
+        Latency
+      </text>
+      {[0, topMs].map((ms) => (
         <g key={ms} transform={`translate(0 ${y(ms)})`}>
           <text className="tw-axis" x={left - 10} y="4" textAnchor="end">
             {round(ms)} ms
@@ -83,7 +86,7 @@ export function LatencyLegend(): ReactNode {
         <path className="tw-curve__band" d="M1 2h24v8H1z" />
         <path className="tw-curve__line" d="M1 10h24" />
       </svg>
-      added latency since this page was opened, median to p99
+      added latency, median to p99
     </li>
   );
 }

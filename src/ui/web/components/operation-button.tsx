@@ -8,6 +8,7 @@ import { useFeed, useMissingPermission, useNow } from "../live.tsx";
 import type { Operation } from "../vm-operations.ts";
 import { ConfirmButton } from "./confirm-button.tsx";
 import { AlertBox } from "./alert-box.tsx";
+import { readText } from "../../../lib/json-merge.ts";
 
 export type SentOperation = {
   /** Distinguishes this operation from the previous one, so that the previous result is not displayed. */
@@ -16,16 +17,21 @@ export type SentOperation = {
   readonly namespace: string;
   readonly name: string;
   readonly eventsBefore: ReadonlyMap<string, number>;
+  /** The API server's response. */
+  readonly response?: unknown;
+  /** The reason why the request was not accepted. */
+  readonly error?: string | undefined;
 };
 
 type OperationButtonProps = {
   readonly operation: Operation;
   readonly vm: ProtectedVmView;
   readonly variant?: "primary" | "secondary" | "danger" | "link";
+  readonly validate?: () => boolean;
   readonly onSent: (sent: SentOperation) => void;
 };
 
-export function OperationButton({ operation, vm, variant, onSent }: OperationButtonProps): ReactNode {
+export function OperationButton({ operation, vm, variant, validate, onSent }: OperationButtonProps): ReactNode {
   const missingPermission = useMissingPermission(operation.permission);
   const { name, namespace = "default" } = vm.metadata;
   const events = useVmEvents(namespace, name);
@@ -33,8 +39,8 @@ export function OperationButton({ operation, vm, variant, onSent }: OperationBut
     missingPermission ?? (operation.disabledReason === undefined ? undefined : toSentence(operation.disabledReason));
   const send = async (): Promise<void> => {
     const eventsBefore = countEvents(events);
-    await operation.send();
-    onSent({ id: Date.now(), operation, namespace, name, eventsBefore });
+    const response = await operation.send();
+    onSent({ id: Date.now(), operation, namespace, name, eventsBefore, response });
   };
   const { label, confirmation, confirmLabel, isDangerous } = operation;
   return (
@@ -46,6 +52,7 @@ export function OperationButton({ operation, vm, variant, onSent }: OperationBut
       confirmLabel={confirmLabel}
       isDangerous={isDangerous}
       variant={variant}
+      validate={validate}
       disabledReason={disabledReason}
       onConfirm={send}
     />
@@ -67,12 +74,31 @@ export function OperationProgress({
   readonly sent: SentOperation;
   readonly vm: ProtectedVmView | undefined;
 }): ReactNode {
-  const { operation, namespace, name, eventsBefore } = sent;
+  const { tag, message } = useOperationStep(sent, vm);
+  // The button may be far below the message.
+  useEffect(() => {
+    document.querySelector("main")?.scrollTo(0, 0);
+  }, []);
+  return <AlertBox tone={TONES[tag]} title={toSentence(message)} />;
+}
+
+/** The watch may deliver a patch after its response. The state before a restart must not count as its result. */
+function findLatest(watched: ProtectedVmView | undefined, response: unknown): ProtectedVmView | undefined {
+  const versionOf = (object: unknown): number => Number(readText(object, "metadata", "resourceVersion"));
+  return versionOf(watched) <= versionOf(response) ? (response as ProtectedVmView) : watched;
+}
+
+/** The progress of an operation. Its first final result stays. */
+export function useOperationStep(sent: SentOperation, watched: ProtectedVmView | undefined): WaitStep {
+  const vm = findLatest(watched, sent.response);
+  const { operation, namespace, name, eventsBefore, error } = sent;
   const events = useVmEvents(namespace, name);
   const nowMs = useNow(1_000);
   const [sentAtMs] = useState(() => Date.now());
   const [goneAtMs, setGoneAt] = useState<number | undefined>();
-  const [outcome, setOutcome] = useState<WaitStep | undefined>();
+  const [outcome, setOutcome] = useState<WaitStep | undefined>(
+    error === undefined ? undefined : { tag: "refused", message: error },
+  );
   const isWaiting = operation.isWaiting(vm);
   useEffect(() => {
     setGoneAt(isWaiting ? undefined : Date.now());
@@ -84,5 +110,5 @@ export function OperationProgress({
       setOutcome((before) => before ?? step);
     }
   }, [step]);
-  return <AlertBox tone={TONES[step.tag]} title={toSentence(step.message)} />;
+  return step;
 }

@@ -1,29 +1,25 @@
 import type { ReactNode } from "react";
-import { findChangeTask } from "../../api/change-task.ts";
 import { toSentence } from "../../core/protection-summary.ts";
-import type { KubeEvent, ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import type { KubeEvent } from "../../../cluster/core/objects/object-views.ts";
 import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import type { Feed } from "../live-store.ts";
 import { navigate, PageLink, useLocation, useConsole, useFeed, useVms } from "../live.tsx";
 import { EventList, VmEvents } from "../components/event-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
-import { OpenChanges } from "../components/open-changes.tsx";
 import { classOfFeeds, PageHead, summaryIfLive, formatNamespaceSuffix } from "../components/page-head.tsx";
 
 export function ActivityPage(): ReactNode {
   const { namespace } = useConsole();
   const { feed } = useVms();
   const events = useFeed<KubeEvent>("Event");
-  const changes = useFeed<ObjectHead>("ChangingMachine").objects.filter((each) => findChangeTask(each) !== undefined);
   const running = feed.objects.filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
-  const count = running.length + changes.length;
+  const count = running.length;
   const sentence =
     count === 0 ? `Nothing is in progress${formatNamespaceSuffix(namespace)}.` : `In progress: ${count}.`;
   return (
     <div className={classOfFeeds(feed, events)}>
       <PageHead title="Activity" description={summaryIfLive(feed, sentence)} />
       <FeedAlert feed={feed} kind="ProtectedVM" />
-      <OpenChanges />
       {running.length > 0 && (
         <ul className="tw-tasks">
           {running.map((vm) => (

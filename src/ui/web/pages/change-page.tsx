@@ -1,85 +1,83 @@
-/**
- * Page for changing CPUs, memory, networks and disks. Both replicas need identical hardware, so this requires a restart.
- */
+/** Page for growing disks, and for changing CPUs, memory, disks and networks. */
 import { type ReactNode, useState } from "react";
-import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
-import { virtualMachineNameOf } from "../../../api/recover-from.ts";
-import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import type { Feed } from "../live-store.ts";
-import { useFeed, useVm } from "../live.tsx";
+import { CHANGE_TASK_ANNOTATION, findChangeTask } from "../../api/change-task.ts";
+import { CHANGING_LABEL } from "../../api/console-protocol.ts";
+import { encodeReprotection } from "../../core/reprotection.ts";
+import { call } from "../api-client.ts";
+import { AlertBox } from "../components/alert-box.tsx";
+import { ConfirmButton } from "../components/confirm-button.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
-import { HardwareChangeSteps, HardwareChangeForm } from "../components/vm-change.tsx";
-import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
-import { TemplateChange } from "../components/template-change.tsx";
+import { OperationProgress, type SentOperation } from "../components/operation-button.tsx";
+import { classOfFeeds, formatMissingVm, PageHead } from "../components/page-head.tsx";
+import { PendingResize } from "../components/pending-work.tsx";
+import { ResizeForm } from "../components/resize-form.tsx";
+import { useUnprotectedVms } from "../components/unprotected-vms.tsx";
+import { useConsole, useVm } from "../live.tsx";
+import { asProtectedVm, createFormObject } from "../new-objects.ts";
 import type { VmAddress } from "../route.ts";
 
-/** The task is removed from the VirtualMachine once it is protected again. The page retains it to show the last steps. */
-type Finished = { readonly task: ChangeTask; readonly machineName: string };
-
-/** While the VM has no ProtectedVM, only its task links it to the name in the URL. */
-function findChanged(
-  { namespace, name }: VmAddress,
-  machines: readonly ClusterObject[],
-  vm: ProtectedVmView | undefined,
-  finished: Finished | undefined,
-) {
-  const machineName = finished?.machineName ?? (vm && virtualMachineNameOf(vm));
-  const machine = machines.find(
-    (each) =>
-      each.metadata.namespace === namespace &&
-      (each.metadata.name === machineName || findChangeTask(each)?.protection.name === name),
-  );
-  return { machineName, machine, task: (machine && findChangeTask(machine)) ?? finished?.task };
-}
+const SUMMARY =
+  "Disks grow while the VM runs. Other changes need one restart, and are rolled back if the VM does not start.";
 
 export function ChangePage(address: VmAddress): ReactNode {
-  const { machine: view, feed } = useVm(address);
-  const all = useFeed<ClusterObject>("VirtualMachine");
-  const [finished, setFinished] = useState<Finished | undefined>();
-  const vm = view?.vm;
-  const { machineName, machine, task } = findChanged(address, all.objects, vm, finished);
-  const renderBody = (): readonly [sentence: string, body?: ReactNode] => {
-    if (feed.phase === "loading" || all.phase === "loading") {
-      return ["Loading"];
-    }
-    if (machine !== undefined && task !== undefined) {
-      const finish = (): void => {
-        setFinished({ task: { ...task, isChanged: true }, machineName: machine.metadata.name });
-      };
-      return [
-        "You can leave this page and continue later.",
-        <HardwareChangeSteps machine={machine} task={task} vm={vm} onProtected={finish} />,
-      ];
-    }
-    return vm === undefined ? [formatMissingVm(feed.phase)] : renderForm(vm, machine, all);
-  };
-  const [sentence, body] = renderBody();
+  const { machine, feed } = useVm(address);
+  const [sent, setSent] = useState<SentOperation | undefined>();
+  const vm = machine?.vm;
+  const hardware = vm?.status?.hardware;
   return (
-    <div className={classOfFeeds(feed, all)}>
-      <PageHead title={`Change ${address.name}`} description={sentence} of={address} />
+    <div className={classOfFeeds(feed)}>
+      <PageHead
+        title={`Change ${address.name}`}
+        description={vm === undefined ? formatMissingVm(feed.phase) : SUMMARY}
+        of={address}
+      />
       <FeedAlert feed={feed} kind="ProtectedVM" />
-      {all.phase === "refused" && machineName !== undefined && <FeedAlert feed={all} kind="VirtualMachine" />}
-      {body}
+      {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={vm} />}
+      {vm === undefined ? (
+        <UnfinishedChange {...address} />
+      ) : (
+        <>
+          <PendingResize vm={vm} onSent={setSent} />
+          {hardware === undefined ? (
+            <p>The operator has not reported the hardware yet. Wait until the VM has its replicas.</p>
+          ) : (
+            <ResizeForm key={sent?.id} vm={vm} hardware={hardware} onSent={setSent} />
+          )}
+        </>
+      )}
     </div>
   );
 }
 
-function renderForm(
-  vm: ProtectedVmView,
-  machine: ClusterObject | undefined,
-  all: Feed<unknown>,
-): readonly [string, ReactNode?] {
-  const sentence = "Both replicas need identical hardware, so a change requires one restart.";
-  // A change recreates the protection, which would boot the VM here regardless of its source site.
-  if ((vm.status?.recovery?.return?.phase ?? "CalledOff") !== "CalledOff") {
-    return ["Its failback to the source site is in progress or complete, so it cannot be changed here."];
+/** See change-task.ts. */
+function UnfinishedChange({ namespace, name }: VmAddress): ReactNode {
+  const { cluster } = useConsole();
+  const machine = useUnprotectedVms().objects.find(
+    (each) =>
+      each.metadata.namespace === namespace &&
+      [each.metadata.name, findChangeTask(each)?.protection.name].includes(name),
+  );
+  const task = machine && findChangeTask(machine);
+  if (machine === undefined || task === undefined) {
+    return null;
   }
-  if (machine !== undefined) {
-    return [sentence, <HardwareChangeForm machine={machine} vm={vm} />];
-  }
-  const hasTemplate = vm.spec?.virtualMachineTemplate !== undefined && vm.spec.recoverFrom === undefined;
-  return hasTemplate
-    ? [sentence, <TemplateChange vm={vm} />]
-    : [summaryIfLive(all, "It has no VirtualMachine that could be changed.")];
+  const protect = async (): Promise<void> => {
+    await createFormObject(cluster, asProtectedVm(encodeReprotection(task, machine)), false);
+    const patch = { metadata: { labels: { [CHANGING_LABEL]: null }, annotations: { [CHANGE_TASK_ANNOTATION]: null } } };
+    await call({ verb: "patch", cluster, kind: "VirtualMachine", namespace, name: machine.metadata.name, patch });
+  };
+  const explains = [
+    "It restarts once, and gets its previous protection settings.",
+    ...(task.isChanged ? [] : ["Its hardware was not changed. Request the change again afterwards."]),
+  ];
+  return (
+    <AlertBox tone="warning" title="Its protection was ended for a hardware change that was not finished.">
+      <ConfirmButton
+        label="Restart and protect"
+        isDangerous
+        confirmation={{ asks: `Protect ${name} again?`, explains }}
+        onConfirm={protect}
+      />
+    </AlertBox>
+  );
 }

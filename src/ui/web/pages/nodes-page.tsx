@@ -9,6 +9,7 @@ import {
   formatMaintenance,
 } from "../../core/node-maintenance.ts";
 import {
+  formatNodeSize,
   listDegradedHardware,
   listFailedComponents,
   listLinksToPeers,
@@ -22,21 +23,23 @@ import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import type { GuestPairView, ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import type { Feed } from "../live-store.ts";
-import { PageLink, useFeed, useVms, useMissingPermission, useNow, useConsole, useTitle } from "../live.tsx";
+import { useFeed, useVms, useMissingPermission, useNow, useConsole, useTitle } from "../live.tsx";
 import { startNodeMaintenance, endNodeMaintenance } from "../node-operations.ts";
 import { ConfirmButton } from "../components/confirm-button.tsx";
 import { ColumnTable } from "../components/column-table.tsx";
 import { DescriptionList } from "../components/description-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { TextField } from "../components/form-controls.tsx";
-import { LazyDetails } from "../components/lazy-details.tsx";
 import { classOfFeeds, summaryIfLive } from "../components/page-head.tsx";
 import { StateMark } from "../components/state-mark.tsx";
+import { VmLinks } from "../components/vm-links.tsx";
+import { useUrlState } from "../use-url-state.ts";
 
 export function NodesPage(): ReactNode {
   useTitle("Nodes");
   const nodes = useFeed<Node>("Node");
   const { machines, feed } = useVms();
+  const [{ text }, change] = useUrlState("text");
   const summaries = nodes.objects
     .map((node) => summarizeNode(node, machines))
     .toSorted((one, other) => rank(one) - rank(other) || (one.node.metadata.name < other.node.metadata.name ? -1 : 1));
@@ -50,11 +53,32 @@ export function NodesPage(): ReactNode {
       </header>
       <FeedAlert feed={nodes} kind="Node" />
       {nodes.phase === "live" && <FeedAlert feed={feed} kind="ProtectedVM" />}
-      <ul className="tw-nodes">
-        {summaries.map((summary) => (
-          <NodeItem key={summary.node.metadata.name} summary={summary} nodes={nodes.objects} vms={feed} />
-        ))}
-      </ul>
+      <search className="tw-filter">
+        <input
+          type="search"
+          aria-label="Find a node"
+          placeholder="Find a node"
+          value={text}
+          onChange={({ target }) => change("text", target.value)}
+        />
+      </search>
+      <table className="tw-table tw-table--dense tw-nodes">
+        <thead>
+          <tr>
+            {["Name", "State", "Primaries", "Standbys", "Impact of a failure"].map((label) => (
+              <th key={label} scope="col">
+                {label}
+              </th>
+            ))}
+            <td />
+          </tr>
+        </thead>
+        {summaries
+          .filter(({ node }) => node.metadata.name.includes(text.trim().toLowerCase()))
+          .map((summary) => (
+            <NodeRows key={summary.node.metadata.name} summary={summary} nodes={nodes.objects} vms={feed} />
+          ))}
+      </table>
     </div>
   );
 }
@@ -66,104 +90,112 @@ function formatSummary(summaries: readonly NodeSummary[]): string {
   return notReady.length === 0 ? "All nodes are ready." : `Not ready: ${notReady.join(", ")}.`;
 }
 
-type NodeItemProps = {
+type NodeRowsProps = {
   readonly summary: NodeSummary;
   readonly nodes: readonly Node[];
   readonly vms: Feed<ProtectedVmView>;
 };
 
-function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
+/** A row, and below it the problems, which are always visible, and the details on request. */
+function NodeRows({ summary, nodes, vms }: NodeRowsProps): ReactNode {
+  const [isExpanded, setExpanded] = useState(false);
   const nowMs = useNow();
   const pairs = useFeed<GuestPairView>("GuestPair");
-  const { node, isReady, maintenance } = summary;
+  const { node, maintenance, running, standingBy } = summary;
   const { name } = node.metadata;
   const snapshot: MaintenanceSnapshot = { node, nodes, pairs: pairs.objects };
   const unknownReason =
     pairs.phase === "live"
       ? undefined
       : "You cannot see GuestPairs, which are needed to check that maintenance is safe.";
-  const stateLabel = isReady ? "Ready" : "Not ready";
+  const count = (keys: readonly string[]): ReactNode => (vms.liveAtMs === 0 ? "—" : keys.length);
   return (
-    <li className="tw-node">
-      <div>
-        <h2>{name}</h2>
-        <p className="tw-state">
-          <StateMark tone={isReady ? (maintenance === undefined ? "good" : "pending") : "needsAttention"} />
-          <b>{maintenance === undefined ? stateLabel : "In maintenance"}</b>
-        </p>
-        <Agent node={node} pairs={pairs} nowMs={nowMs} />
-        <Guests summary={summary} feed={vms} />
-        {maintenance !== undefined && (
-          <p>
-            {toSentence(formatMaintenance(node, maintenance, nowMs))}
-            {unknownReason === undefined && ` ${toSentence(evaluatePowerOff(snapshot).message)}`}
-          </p>
-        )}
-      </div>
-      <MaintenanceButton
-        snapshot={snapshot}
-        unknownReason={unknownReason}
-        isInMaintenance={maintenance !== undefined}
-      />
-      <NodeDetails node={node} vms={vms.objects} />
-      {maintenance !== undefined && <DrainProgress snapshot={snapshot} />}
-    </li>
+    <tbody aria-label={name}>
+      <tr>
+        <th scope="row">
+          <button
+            type="button"
+            className="tw-expand"
+            aria-expanded={isExpanded}
+            onClick={() => setExpanded(!isExpanded)}
+          >
+            {name}
+          </button>
+          <small>{formatNodeSize(node)}</small>
+        </th>
+        <td>
+          <NodeState summary={summary} />
+        </td>
+        <td data-head="Primaries">{count(running)}</td>
+        <td data-head="Standbys">{count(standingBy)}</td>
+        <td className="tw-nodes__impact">
+          <Impact summary={summary} feed={vms} />
+        </td>
+        <td className="tw-table__actions">
+          <MaintenanceButton
+            snapshot={snapshot}
+            unknownReason={unknownReason}
+            isInMaintenance={maintenance !== undefined}
+          />
+        </td>
+      </tr>
+      <tr className="tw-nodes__more">
+        <td colSpan={6}>
+          <NodeProblems node={node} vms={vms.objects} />
+          <Agent node={node} pairs={pairs} nowMs={nowMs} isExpanded={isExpanded} />
+          {maintenance !== undefined && (
+            <>
+              <p>
+                {toSentence(formatMaintenance(node, maintenance, nowMs))}
+                {unknownReason === undefined && ` ${toSentence(evaluatePowerOff(snapshot).message)}`}
+              </p>
+              <DrainProgress snapshot={snapshot} />
+            </>
+          )}
+          {isExpanded && <NodeDetails summary={summary} vms={vms.objects} />}
+        </td>
+      </tr>
+    </tbody>
   );
 }
 
-type AgentProps = { readonly node: Node; readonly pairs: Feed<GuestPairView>; readonly nowMs: number };
+function NodeState({ summary: { isReady, maintenance } }: { readonly summary: NodeSummary }): ReactNode {
+  const label = isReady ? "Ready" : "Not ready";
+  return (
+    <div className="tw-table__state">
+      <StateMark tone={isReady ? (maintenance === undefined ? "good" : "pending") : "needsAttention"} />
+      {maintenance === undefined ? label : "In maintenance"}
+    </div>
+  );
+}
 
-function Agent({ node, pairs, nowMs }: AgentProps): ReactNode {
+type AgentProps = {
+  readonly node: Node;
+  readonly pairs: Feed<GuestPairView>;
+  readonly nowMs: number;
+  readonly isExpanded: boolean;
+};
+
+function Agent({ node, pairs, nowMs, isExpanded }: AgentProps): ReactNode {
   const { phase, objects } = useFeed<PodView>("AgentPod");
   const pods = phase === "live" ? objects : undefined;
   const { hasProblem, sentence } = summarizeAgent(node, { pods, pairs: pairs.objects, nowMs });
-  return phase === "loading" ? null : <p className={hasProblem ? "tw-warning" : ""}>{sentence}</p>;
-}
-
-/** The node's VMs. The impact of a node failure is stated only while their data is current. */
-function Guests({ summary, feed }: { readonly summary: NodeSummary; readonly feed: Feed<ProtectedVmView> }): ReactNode {
-  const { namespace } = useConsole();
-  const { running, standingBy, sentence } = summary;
-  const liveSummary = namespace === undefined ? sentence : `In namespace ${namespace} only: ${sentence}`;
   return (
-    <>
-      <p>{feed.phase === "live" ? liveSummary : "The impact of its failure is unknown."}</p>
-      <GuestLinks label="Runs" keys={running} />
-      <GuestLinks label="Standby of" keys={standingBy} />
-    </>
+    phase !== "loading" && (hasProblem || isExpanded) && <p className={hasProblem ? "tw-warning" : ""}>{sentence}</p>
   );
 }
 
-const EXPANDED_MAX = 8;
-
-/** `keys` are NAMESPACE/NAME. */
-function GuestLinks({ label, keys }: { readonly label: string; readonly keys: readonly string[] }): ReactNode {
-  if (keys.length > EXPANDED_MAX) {
-    return (
-      <LazyDetails label={`${label} ${keys.length.toLocaleString("en")} VMs`}>
-        <p>
-          <Links keys={keys} />
-        </p>
-      </LazyDetails>
-    );
-  }
-  return keys.length === 0 ? null : (
-    <p>
-      {label} <Links keys={keys} />.
-    </p>
-  );
-}
-
-function Links({ keys }: { readonly keys: readonly string[] }): ReactNode {
-  return keys.map((key, index) => {
-    const [namespace = "", name = ""] = key.split("/");
-    return (
-      <span key={key}>
-        {index > 0 && ", "}
-        <PageLink to={{ tag: "machine", namespace, name }}>{key}</PageLink>
-      </span>
-    );
-  });
+/** The impact of a node failure is stated only while the data of its VMs is current. */
+function Impact({
+  summary: { sentence },
+  feed,
+}: {
+  readonly summary: NodeSummary;
+  readonly feed: Feed<ProtectedVmView>;
+}): ReactNode {
+  const { namespace } = useConsole();
+  const liveSummary = namespace === undefined ? sentence : `In namespace ${namespace} only: ${sentence}`;
+  return feed.phase === "live" ? liveSummary : "The impact of its failure is unknown.";
 }
 
 /** The VMs with a replica on a node in maintenance, and what each is waiting for. */
@@ -231,8 +263,7 @@ function MaintenanceButton({ snapshot, unknownReason, isInMaintenance }: Mainten
   );
 }
 
-/** The node's problems, hardware and link states. */
-function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonly ProtectedVmView[] }): ReactNode {
+function NodeProblems({ node, vms }: { readonly node: Node; readonly vms: readonly ProtectedVmView[] }): ReactNode {
   const { name } = node.metadata;
   const problems = [
     ...listNodeProblemConditions(node),
@@ -241,19 +272,33 @@ function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonl
       ({ component, state, message }) =>
         `${component} is ${state === "Isolated" ? "isolated" : "out of service"}: ${message}`,
     ),
+    ...listLinksToPeers(name, vms).flatMap((link) => (link.alive ? [] : [`link ${link.name} to ${link.peer} is down`])),
   ];
-  const links = listLinksToPeers(name, vms).map(
+  return problems.map((problem) => (
+    <p key={problem} className="tw-warning">
+      {toSentence(problem)}
+    </p>
+  ));
+}
+
+/** The node's VMs, hardware and link states. */
+function NodeDetails({
+  summary,
+  vms,
+}: {
+  readonly summary: NodeSummary;
+  readonly vms: readonly ProtectedVmView[];
+}): ReactNode {
+  const { node, running, standingBy } = summary;
+  const links = listLinksToPeers(node.metadata.name, vms).map(
     ({ peer, name: link, alive, rttMs }) =>
       [`${link} to ${peer}`, alive ? `up${rttMs === undefined ? "" : `, ${round(rttMs)} ms`}` : "DOWN"] as const,
   );
   return (
-    <div className="tw-node__details">
-      {problems.map((problem) => (
-        <p key={problem} className="tw-warning">
-          {toSentence(problem)}
-        </p>
-      ))}
+    <>
+      <VmLinks label="Runs" keys={running} />
+      <VmLinks label="Standby of" keys={standingBy} />
       <DescriptionList items={[...listNodeHardware(node), ...links]} />
-    </div>
+    </>
   );
 }

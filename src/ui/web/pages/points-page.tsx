@@ -7,7 +7,7 @@ import { findFailbackStatus, hasFailbackRequest, listFailbackFields } from "../.
 import type { DrPolicyView } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { PageLink, useConsole, useFeed, useVm, useNow } from "../live.tsx";
-import { cancelFailbackOperation, choosePolicy, failbackOperation } from "../vm-operations.ts";
+import { cancelFailbackOperation, choosePolicy, failbackOperation, restoreOperation } from "../vm-operations.ts";
 import { ColumnTable } from "../components/column-table.tsx";
 import { DescriptionList } from "../components/description-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
@@ -16,6 +16,8 @@ import { OperationButton, OperationProgress, type SentOperation } from "../compo
 import { classOfFeeds, PageHead, summaryIfLive, formatMissingVm } from "../components/page-head.tsx";
 import { StepList } from "../components/step-list.tsx";
 import type { VmAddress } from "../route.ts";
+import { PendingSnapshot } from "../components/pending-work.tsx";
+import { SnapshotList } from "../components/snapshot-list.tsx";
 
 export function PointsPage(address: VmAddress): ReactNode {
   const { machine, feed } = useVm(address);
@@ -29,14 +31,15 @@ export function PointsPage(address: VmAddress): ReactNode {
         of={address}
       />
       <FeedAlert feed={feed} kind="ProtectedVM" />
-      {sent !== undefined && <OperationProgress key={sent.id} sent={sent} vm={vm} />}
+      {sent === undefined ? vm && <PendingSnapshot vm={vm} /> : <OperationProgress key={sent.id} sent={sent} vm={vm} />}
       {vm !== undefined && (
         <>
           <PolicySelect vm={vm} onSent={setSent} />
           {vm.status?.recovery?.use === "Takeover" && (
             <Failback vm={vm} site={vm.status.recovery.site} onSent={setSent} />
           )}
-          {hasPolicy(vm) && <Points vm={vm} />}
+          <SnapshotList vm={vm} onSent={setSent} />
+          {hasPolicy(vm) && <Points vm={vm} onSent={setSent} />}
         </>
       )}
     </div>
@@ -84,7 +87,8 @@ function PolicySelect({
   );
 }
 
-function Points({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
+function Points({ vm, onSent }: Omit<FailbackProps, "site">): ReactNode {
+  const { cluster } = useConsole();
   const nowMs = useNow();
   const { points = [] } = vm.status?.disasterRecovery ?? {};
   return (
@@ -93,7 +97,19 @@ function Points({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
       <DescriptionList items={listRecoveryFields(vm, nowMs).filter(([name]) => name !== "Points")} />
       {points.length > 0 && (
         <>
-          <ColumnTable label="Recovery point table" columns={listPointColumns(nowMs)} rows={points} />
+          <ColumnTable
+            label="Recovery point table"
+            columns={listPointColumns(nowMs)}
+            rows={points}
+            renderActions={({ number }) => (
+              <OperationButton
+                operation={restoreOperation(cluster, vm, String(number))}
+                vm={vm}
+                variant="link"
+                onSent={onSent}
+              />
+            )}
+          />
           <p>The vault may have more points than these. A point is tested or started at the site of the vault.</p>
           <OtherSites vm={vm} />
         </>

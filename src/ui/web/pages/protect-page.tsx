@@ -16,6 +16,7 @@ import {
 import { toSentence } from "../../core/protection-summary.ts";
 import { readObject } from "../../../lib/json-merge.ts";
 import { PageLink, useFeed, useVms } from "../live.tsx";
+import { useUrlState } from "../use-url-state.ts";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../components/draft-form.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
@@ -65,10 +66,11 @@ const findPause = ({ mayRestart, maxPauseMs }: Fields): string => (mayRestart ==
 
 function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterObject[] }): ReactNode {
   const choices = useProtectionChoices();
+  const [{ machine: requested }] = useUrlState("machine");
   const keys = unprotected.map(keyOf);
   const form = useForm<Fields>(
     (entered) => {
-      const machine = entered.machine ?? keys[0] ?? "";
+      const machine = entered.machine ?? (requested || (keys[0] ?? ""));
       return {
         ...choices.getDefaults(entered),
         machine,

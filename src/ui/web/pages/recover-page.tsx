@@ -10,7 +10,7 @@ import {
   defaultRecoveryFields,
   type RecoveryFields,
 } from "../../core/recovery-fields.ts";
-import { useLocation } from "../live.tsx";
+import { PageLink, useLocation } from "../live.tsx";
 import { asProtectedVm } from "../new-objects.ts";
 import { DraftForm } from "../components/draft-form.tsx";
 import { RadioField, TextField, useForm } from "../components/form-controls.tsx";
@@ -30,17 +30,18 @@ export function RecoverPage(): ReactNode {
   const choices = useProtectionChoices();
   const form = useForm<RecoveryFields>((entered) => {
     const requested = { guest: query.get("guest") ?? "", verb: query.get("verb") ?? "", ...entered };
-    return { ...choices.getDefaults(entered), ...defaultRecoveryFields(requested) };
+    return { ...choices.getDefaults(entered), ...defaultRecoveryFields(requested), uid: query.get("uid") ?? "" };
   }, validateRecoveryFields);
   const { verb, guest } = form.values;
   const desired = asProtectedVm(encodeRecoveryFields(form.values));
   const isTest = verb === "test";
   return (
     <>
-      <PageHead
-        title="Recover a VM"
-        description="This cluster's vault stores recovery points of VMs from other sites."
-      />
+      <PageHead title="Recover a VM" description="This cluster's vault stores recovery points of VMs from other sites.">
+        <PageLink to={{ tag: "vault" }} className="pf-v6-c-button pf-m-secondary">
+          List the vault&apos;s VMs
+        </PageLink>
+      </PageHead>
       <DraftForm
         validate={form.validate}
         objects={[desired]}

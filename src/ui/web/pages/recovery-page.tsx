@@ -33,7 +33,10 @@ export function RecoveryPage(): ReactNode {
   return (
     <div className={classOfFeeds(feed, policies)}>
       <PageHead title="Recovery" description={summaryIfLive(feed, warnOfUnknown(sending) ?? formatSummary(sending))}>
-        <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-primary">
+        <PageLink to={{ tag: "vault" }} className="pf-v6-c-button pf-m-primary">
+          Recover a site
+        </PageLink>
+        <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-secondary">
           Recover a VM
         </PageLink>
         <SiteCredentials />

@@ -1,26 +1,28 @@
-import { type ReactNode, useRef, useState } from "react";
+import { type ReactNode, useState } from "react";
 import { listRoleHistory } from "../../core/lanes.ts";
 import { type SummarizedVm, toSentence } from "../../core/protection-summary.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge, formatAgeOf } from "../../../lib/age.ts";
 import { isOutdated } from "../live-store.ts";
-import { PageLink, useVm, useNow, useConsole, useTitle } from "../live.tsx";
-import { findPrimaryOperation, findLongerPause, listMoreOperations } from "../vm-operations.ts";
+import { PageLink, useVm, useNow, useTitle } from "../live.tsx";
 import { MigrationAlert } from "../components/migration-alert.tsx";
 import { VmEvents } from "../components/event-list.tsx";
 import { DescriptionList } from "../components/description-list.tsx";
 import { FaultList } from "../components/fault-list.tsx";
 import { MetricsAge, GuestMetricTiles } from "../components/guest-metrics.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
-import { LastHour } from "../components/last-hour.tsx";
+import { VmTimeline } from "../components/vm-timeline.tsx";
 import { LazyDetails } from "../components/lazy-details.tsx";
 import { VmDetails } from "../components/vm-details.tsx";
 import { VmServices, ServiceLine } from "../components/vm-services.tsx";
-import { OperationButton, OperationProgress, type SentOperation } from "../components/operation-button.tsx";
+import { OperationProgress, type SentOperation } from "../components/operation-button.tsx";
 import { PairMap } from "../components/pair-map.tsx";
 import { classOfFeeds, STATE_UNKNOWN_MESSAGE, formatMissingVm } from "../components/page-head.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import type { VmAddress } from "../route.ts";
+import { VmActions } from "../components/vm-actions.tsx";
+import { UsageTiles } from "../components/vm-usage.tsx";
+import { PendingResize, PendingSnapshot } from "../components/pending-work.tsx";
 
 export function VmPage({ namespace, name }: VmAddress): ReactNode {
   useTitle(name);
@@ -42,14 +44,17 @@ export function VmPage({ namespace, name }: VmAddress): ReactNode {
           <Head machine={machine} nowMs={nowMs} liveAtMs={isStale ? feed.liveAtMs : undefined} onSent={setSent} />
           {machine.vm.spec?.recoverFrom?.use !== "Test" && (
             <>
+              <PendingSnapshot vm={machine.vm} />
+              <PendingResize vm={machine.vm} onSent={setSent} />
               <MigrationAlert vm={machine.vm} nowMs={nowMs} />
               <PairMap {...machine} />
+              <UsageTiles machine={machine} nowMs={nowMs} />
               <CurrentMetrics machine={machine} nowMs={nowMs} />
-              <LastHour vm={machine.vm} nowMs={isStale ? feed.liveAtMs : nowMs} isLive={!isStale} />
+              <VmTimeline vm={machine.vm} nowMs={isStale ? feed.liveAtMs : nowMs} isLive={!isStale} />
               <VmServices vm={machine.vm} nowMs={nowMs} onSent={setSent} />
             </>
           )}
-          <FaultList vms={[machine.vm]} nowMs={nowMs} onSent={setSent} />
+          <FaultList vm={machine.vm} nowMs={nowMs} onSent={setSent} />
           <History vm={machine.vm} nowMs={nowMs} />
           <LazyDetails label="Details" isSection>
             <VmDetails vm={machine.vm} nowMs={nowMs} />
@@ -119,68 +124,6 @@ function Head({ machine: { vm, summary }, nowMs, liveAtMs, onSent }: HeadProps):
         </div>
       )}
     </>
-  );
-}
-
-const MORE_PAGES = [
-  ["serial", "Open serial console"],
-  ["change", "Change hardware"],
-  ["points", "Recovery points"],
-  ["check", "Run checks"],
-  ["export", "Export"],
-  ["yaml", "Show YAML"],
-] as const;
-
-function VmActions({ vm, onSent }: { readonly vm: ProtectedVmView; readonly onSent: HeadProps["onSent"] }): ReactNode {
-  const { cluster } = useConsole();
-  const { name, namespace = "" } = vm.metadata;
-  const more = useRef<HTMLDetailsElement>(null);
-  const first = findPrimaryOperation(cluster, vm);
-  const longerPause = findLongerPause(cluster, vm);
-  const closeMore = (): void => {
-    more.current?.removeAttribute("open");
-    more.current?.querySelector("summary")?.focus();
-  };
-  return (
-    <div className="tw-head__actions">
-      {longerPause !== undefined && <OperationButton operation={longerPause} vm={vm} onSent={onSent} />}
-      {first !== undefined && <OperationButton operation={first} vm={vm} onSent={onSent} />}
-      <PageLink to={{ tag: "screen", namespace, name }} className="pf-v6-c-button pf-m-primary">
-        Open VNC console
-      </PageLink>
-      <details
-        ref={more}
-        className="tw-more"
-        onKeyDown={({ key, currentTarget }) => {
-          if (key === "Escape" && currentTarget.querySelector("dialog") === null) {
-            closeMore();
-          }
-        }}
-      >
-        <summary className="pf-v6-c-button pf-m-secondary">More</summary>
-        <div className="tw-more__list">
-          {MORE_PAGES.map(([tag, label]) => (
-            <PageLink key={tag} to={{ tag, namespace, name }} className="pf-v6-c-button pf-m-link">
-              {label}
-            </PageLink>
-          ))}
-          <hr />
-          {listMoreOperations(cluster, vm).map((operation) => (
-            <OperationButton
-              key={operation.label}
-              operation={operation}
-              vm={vm}
-              variant="link"
-              onSent={(sent) => {
-                more.current?.querySelector("dialog")?.close();
-                closeMore();
-                onSent(sent);
-              }}
-            />
-          ))}
-        </div>
-      </details>
-    </div>
   );
 }
 

@@ -1,4 +1,4 @@
-/** Timeline of the last hour: one lane per node with its role and faults, below the VM's latency chart. */
+/** Timeline of a VM: usage and latency charts, and one lane per node with its role and faults. */
 import { type KeyboardEvent, type PointerEvent, type ReactNode, type RefCallback, useCallback, useState } from "react";
 import {
   type Lane,
@@ -8,11 +8,14 @@ import {
   measureProtected,
   type Span,
 } from "../../core/lanes.ts";
-import { findLatencyAt, type LatencySample } from "../../core/latency-samples.ts";
-import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { findSampleAt, type LatencySample } from "../../core/latency-samples.ts";
+import { type ProtectedVmView, readVmSize } from "../../../cluster/core/objects/vm-views.ts";
 import { round } from "../../../lib/round.ts";
 import { CURVE_HEIGHT, LatencyCurve, LatencyLegend, useLatencySamples } from "./latency-curve.tsx";
 import { findVmState } from "../../core/vm-state.ts";
+import { joinLatency, listUsageSeries, type UsageSeries } from "../../core/usage-series.ts";
+import type { Feed } from "../live-store.ts";
+import { USAGE_CHART_HEIGHT, UsageChart, useUsageSamples } from "./vm-usage.tsx";
 
 const HOUR_MS = 3_600_000;
 const MINUTE_MS = 60_000;
@@ -28,19 +31,28 @@ const LANE_LABELS: Readonly<Record<LaneState, string>> = {
   lost: "down",
 };
 
-type LastHourProps = { readonly vm: ProtectedVmView; readonly nowMs: number; readonly isLive: boolean };
+/** `stepMs` is for the arrow keys, and `tickMs` for the axis. */
+const PERIODS = [
+  { label: "24 hours", title: "The last day", lengthMs: 24 * HOUR_MS, stepMs: 5 * MINUTE_MS, tickMs: 3 * HOUR_MS },
+  { label: "1 hour", title: "The last hour", lengthMs: HOUR_MS, stepMs: MINUTE_MS, tickMs: 10 * MINUTE_MS },
+] as const;
 
-export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
-  const samples = useLatencySamples(vm, isLive && findVmState(vm) !== "Unknown");
+type VmTimelineProps = { readonly vm: ProtectedVmView; readonly nowMs: number; readonly isLive: boolean };
+
+export function VmTimeline({ vm, nowMs, isLive }: VmTimelineProps): ReactNode {
+  const [period, setPeriod] = useState<(typeof PERIODS)[number]>(PERIODS[0]);
+  const { faults = [] } = vm.status ?? {};
+  const usage = useUsageSamples(vm);
+  const series = listUsageSeries(usage.objects, readVmSize(vm)?.memoryBytes);
+  const samples = joinLatency(usage.objects, useLatencySamples(vm, isLive && findVmState(vm) !== "Unknown"));
   const [ref, width] = useWidth();
   const [atMs, setAt] = useState<number | undefined>();
-  const span = { fromMs: nowMs - HOUR_MS, toMs: nowMs };
+  const span = { fromMs: nowMs - period.lengthMs, toMs: nowMs };
   const history = listRoleHistory(vm);
-  const faults = vm.status?.faults ?? [];
   const lanes = buildLanes({ entries: history, faults }, span);
   const percent = measureProtected(history, span);
   const step = (event: KeyboardEvent): void => {
-    const deltaMs = { ArrowLeft: -MINUTE_MS, ArrowRight: MINUTE_MS }[event.key];
+    const deltaMs = { ArrowLeft: -period.stepMs, ArrowRight: period.stepMs }[event.key];
     if (deltaMs !== undefined) {
       event.preventDefault();
       setAt(Math.min(span.toMs, Math.max(span.fromMs, (atMs ?? nowMs) + deltaMs)));
@@ -52,19 +64,24 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
     return null;
   }
   return (
-    <section className="tw-section" aria-labelledby="last-hour">
-      <header className="tw-hour__head">
-        <h2 id="last-hour">The last hour</h2>
-        <p aria-live="polite">
-          {atMs === undefined ? formatProtectedPercent(percent) : formatMoment(lanes, samples, atMs)}
-        </p>
+    <section className="tw-section" aria-labelledby="timeline">
+      <header className="tw-section__head">
+        <h2 id="timeline">{period.title}</h2>
+        <p>{formatProtectedPercent(percent)}</p>
+        <div className="tw-toggle" role="group" aria-label="Period">
+          {PERIODS.map((each) => (
+            <button key={each.label} type="button" aria-pressed={each === period} onClick={() => setPeriod(each)}>
+              {each.label}
+            </button>
+          ))}
+        </div>
       </header>
       <div
         ref={ref}
-        className="tw-hour"
+        className="tw-timeline"
         tabIndex={0}
         role="group"
-        aria-label="The last hour, minute by minute with the arrow keys"
+        aria-label={`${period.title}, step by step with the arrow keys`}
         onKeyDown={step}
         onBlur={() => {
           setAt(undefined);
@@ -75,6 +92,8 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
             vm={vm}
             lanes={lanes}
             samples={samples}
+            series={series}
+            tickMs={period.tickMs}
             span={span}
             width={width}
             atMs={atMs}
@@ -83,6 +102,9 @@ export function LastHour({ vm, nowMs, isLive }: LastHourProps): ReactNode {
         )}
       </div>
       <Legend hasCurve={samples.length > 0} />
+      <p className="tw-timeline__readout" aria-live="polite">
+        {atMs === undefined ? explainUsage(usage) : formatMoment({ lanes, samples, series }, atMs)}
+      </p>
     </section>
   );
 }
@@ -91,19 +113,35 @@ function formatProtectedPercent(percent: number | undefined): string {
   if (percent === undefined) {
     return "";
   }
-  return percent > 99.95
+  return percent >= 100
     ? "Protected for all of the recorded time."
-    : `Protected for ${Math.floor(percent)} % of the time.`;
+    : `Protected for ${Math.floor(10 * percent) / 10} % of the time.`;
 }
 
-function formatMoment(lanes: readonly Lane[], samples: readonly LatencySample[], atMs: number): string {
+function explainUsage({ phase, message, objects }: Feed<unknown>): string {
+  if (phase === "refused") {
+    return `The usage history cannot be read: ${message}`;
+  }
+  return phase === "live" && objects.length === 0
+    ? "No usage is recorded yet. The first values appear within two minutes of a start, if the chart's probing.enabled is true."
+    : "Point at the chart, or use the arrow keys, to read its values.";
+}
+
+function formatMoment(
+  { lanes, samples, series }: Pick<TimelineChartProps, "lanes" | "samples" | "series">,
+  atMs: number,
+): string {
   const roles = lanes.flatMap(({ node, intervals }) => {
     const found = intervals.findLast(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs);
     return found === undefined ? [] : [`${node} ${LANE_LABELS[found.part]}`];
   });
-  const sample = findLatencyAt(samples, atMs);
+  const sample = findSampleAt(samples, atMs);
   const latency = sample && `; added latency ${round(sample.p50Ms)} ms, p99 ${round(sample.p99Ms)} ms`;
-  return `${formatClockTime(atMs)}: ${roles.length === 0 ? "unknown" : roles.join(", ")}${latency ?? ""}`;
+  const usage = series.map(({ label, points, format }) => {
+    const point = findSampleAt(points, atMs);
+    return point === undefined ? "" : `; ${label} ${format(point.value)}`;
+  });
+  return `${formatClockTime(atMs)}: ${roles.length === 0 ? "unknown" : roles.join(", ")}${usage.join("")}${latency ?? ""}`;
 }
 
 export const formatClockTime = (ms: number): string =>
@@ -114,18 +152,31 @@ type TimelineChartProps = {
   readonly samples: readonly LatencySample[];
   readonly vm: ProtectedVmView;
   readonly span: Span;
+  readonly series: readonly UsageSeries[];
+  readonly tickMs: number;
   readonly width: number;
   readonly atMs: number | undefined;
   readonly onPoint: (atMs: number | undefined) => void;
 };
 
-function TimelineChart({ vm, lanes, samples, span, width, atMs, onPoint }: TimelineChartProps): ReactNode {
+function TimelineChart({
+  vm,
+  lanes,
+  samples,
+  series,
+  span,
+  tickMs,
+  width,
+  atMs,
+  onPoint,
+}: TimelineChartProps): ReactNode {
   const { faults = [] } = vm.status ?? {};
   const isNarrow = width < 560;
-  const left = isNarrow ? 72 : 110;
-  const scale = (width - left - RIGHT) / HOUR_MS;
+  const left = isNarrow ? 80 : 110;
+  const scale = (width - left - RIGHT) / (span.toMs - span.fromMs);
   const x = (ms: number): number => left + (ms - span.fromMs) * scale;
-  const top = TOP + (samples.length === 0 ? 0 : CURVE_HEIGHT);
+  const latencyTop = series.length * USAGE_CHART_HEIGHT + TOP;
+  const top = latencyTop + (samples.length === 0 ? 0 : CURVE_HEIGHT);
   const height = top + lanes.length * LANE_STEP + AXIS_HEIGHT;
   const point = (event: PointerEvent<SVGSVGElement>): void => {
     const ms = span.fromMs + (event.clientX - event.currentTarget.getBoundingClientRect().left - left) / scale;
@@ -142,8 +193,15 @@ function TimelineChart({ vm, lanes, samples, span, width, atMs, onPoint }: Timel
       }}
     >
       <Patterns />
+      {series.map((each, index) => (
+        <g key={each.label} transform={`translate(0 ${index * USAGE_CHART_HEIGHT})`}>
+          <UsageChart series={each} span={span} x={x} />
+        </g>
+      ))}
       {samples.length > 0 && (
-        <LatencyCurve samples={samples} limitMs={vm.spec?.checkpoint?.maxAddedLatencyMs} span={span} x={x} />
+        <g transform={`translate(0 ${latencyTop})`}>
+          <LatencyCurve samples={samples} limitMs={vm.spec?.checkpoint?.maxAddedLatencyMs} span={span} x={x} />
+        </g>
       )}
       {lanes.map(({ node, intervals }, index) => (
         <g key={node} transform={`translate(0 ${top + index * LANE_STEP})`}>
@@ -173,7 +231,7 @@ function TimelineChart({ vm, lanes, samples, span, width, atMs, onPoint }: Timel
             ))}
         </g>
       ))}
-      <TimeAxis x={x} span={span} y={height - 4} stepMs={(isNarrow ? 20 : 10) * MINUTE_MS} />
+      <TimeAxis x={x} span={span} y={height - 4} stepMs={(isNarrow ? 2 : 1) * tickMs} />
       {atMs !== undefined && <line className="tw-cursor" x1={x(atMs)} x2={x(atMs)} y1="0" y2={height - AXIS_HEIGHT} />}
     </svg>
   );

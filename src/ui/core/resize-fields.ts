@@ -1,0 +1,113 @@
+/** The fields of the hardware form. Those of a device are named `size NAME`, `detach NAME` and `network NAME`. */
+import { NETWORK_PATTERN, VM_CPUS_MAX } from "../../api/hardware-limits.ts";
+import type { HardwareStatus } from "../../api/hardware-spec.ts";
+import { encodeTime } from "../../lib/encode-time.ts";
+import { parseQuantity } from "../../lib/quantity.ts";
+import { type FieldErrors, unlessEmpty, validateCount, validateName } from "./form-fields.ts";
+import type { ResizeRequest } from "./resize-request.ts";
+
+type FixedField =
+  "cpus" | "memory" | "instancetype" | "newDisk" | "newDiskSize" | "newNic" | "newNicNetwork" | "restart" | "restartAt";
+export type ResizeFields = Readonly<Record<string, string>> & Readonly<Record<FixedField, string>>;
+
+const MIB = 2 ** 20;
+const GIB = 2 ** 30;
+
+const formatQuantity = (bytes: number): string =>
+  bytes % GIB === 0 ? `${bytes / GIB}Gi` : `${Math.floor(bytes / MIB)}Mi`;
+
+export const defaultResizeFields = ({
+  cpus,
+  memory = "",
+  instancetype = "",
+  disks = [],
+  interfaces = [],
+}: HardwareStatus): ResizeFields => ({
+  ...Object.fromEntries(
+    disks.flatMap(({ name, bytes }) => (bytes === undefined ? [] : [[`size ${name}`, formatQuantity(bytes)] as const])),
+  ),
+  ...Object.fromEntries(interfaces.map(({ name, network }) => [`network ${name}`, network])),
+  cpus: String(cpus),
+  memory,
+  instancetype,
+  newDisk: "",
+  newDiskSize: "",
+  newNic: "",
+  newNicNetwork: "",
+  restart: "later",
+  restartAt: "",
+});
+
+/** The device names and values of the changed fields that have this prefix. */
+function listEdits(
+  hardware: HardwareStatus,
+  fields: ResizeFields,
+  prefix: string,
+): readonly (readonly [string, string])[] {
+  const defaults = defaultResizeFields(hardware);
+  return Object.entries(fields)
+    .filter(([field, value]) => field.startsWith(`${prefix} `) && value !== (defaults[field] ?? ""))
+    .map(([field, value]) => [field.slice(prefix.length + 1), value]);
+}
+
+function checkSize(text: string, currentBytes = 0): string | undefined {
+  const bytes = parseQuantity(text) ?? 0;
+  if (bytes < MIB) {
+    return "must be a size such as 512Mi or 20Gi";
+  }
+  return bytes < currentBytes ? `must be over ${formatQuantity(currentBytes)}: a disk cannot shrink` : undefined;
+}
+
+const checkNetwork = (text: string): string | undefined =>
+  NETWORK_PATTERN.test(text) ? undefined : "must be pod, NAME or NAMESPACE/NAME";
+
+const checkNewName = (name: string, devices: readonly { readonly name: string }[] = []): string | undefined =>
+  devices.some((each) => each.name === name) ? "is in use" : validateName(name);
+
+export function validateResizeFields(hardware: HardwareStatus, fields: ResizeFields, nowMs: number): FieldErrors {
+  const { cpus, memory, instancetype, newDisk, newDiskSize, newNic, newNicNetwork, restart, restartAt } = fields;
+  const bytesOf = (disk: string): number | undefined => hardware.disks?.find(({ name }) => name === disk)?.bytes;
+  return {
+    ...(hardware.instancetype === undefined
+      ? { cpus: validateCount(cpus, 1, VM_CPUS_MAX), memory: checkSize(memory) }
+      : { instancetype: instancetype === "" ? "is required" : undefined }),
+    ...Object.fromEntries(
+      listEdits(hardware, fields, "size").map(([name, size]) => [`size ${name}`, checkSize(size, bytesOf(name))]),
+    ),
+    ...Object.fromEntries(
+      listEdits(hardware, fields, "network").map(([name, network]) => [
+        `network ${name}`,
+        unlessEmpty(network, checkNetwork),
+      ]),
+    ),
+    ...(newDisk + newDiskSize === ""
+      ? {}
+      : { newDisk: checkNewName(newDisk, hardware.disks), newDiskSize: checkSize(newDiskSize) }),
+    ...(newNic + newNicNetwork === ""
+      ? {}
+      : { newNic: checkNewName(newNic, hardware.interfaces), newNicNetwork: checkNetwork(newNicNetwork) }),
+    restartAt: restart !== "at" || Date.parse(restartAt) > nowMs ? undefined : "must be a time in the future",
+  };
+}
+
+/** Has only what differs from the VM's present hardware. */
+export function encodeResizeFields(hardware: HardwareStatus, fields: ResizeFields, nowMs: number): ResizeRequest {
+  const defaults = defaultResizeFields(hardware);
+  const edited = (field: FixedField): string | undefined =>
+    fields[field] === defaults[field] ? undefined : fields[field];
+  const networks = listEdits(hardware, fields, "network");
+  const restartMs = { now: nowMs, at: Date.parse(fields.restartAt) }[fields.restart] ?? NaN;
+  return {
+    cpus: edited("cpus") === undefined ? undefined : Number(fields.cpus),
+    memory: edited("memory"),
+    instancetype: edited("instancetype"),
+    growDisks: Object.fromEntries(listEdits(hardware, fields, "size")),
+    addDisks: fields.newDisk === "" ? {} : { [fields.newDisk]: fields.newDiskSize },
+    removeDisks: listEdits(hardware, fields, "detach").map(([name]) => name),
+    nics: Object.fromEntries(
+      [...networks, [fields.newNic, fields.newNicNetwork] as const].filter(([, network]) => network !== ""),
+    ),
+    removeNics: networks.flatMap(([name, network]) => (network === "" ? [name] : [])),
+    restartAt: Number.isNaN(restartMs) ? undefined : encodeTime(restartMs),
+  };
+}
