@@ -1,26 +1,34 @@
 /** A pair on KVM with what KubeVirt's Windows preferences ask for: Secure Boot, SMM, a TPM and Hyper-V's interfaces. */
 import { expect, test } from "@jest/globals";
-import { runInGuest, runWithClients, waitTimeoutMs, waitUntilOnB } from "../integration/guest-scenario.ts";
+import { expectUnnoticed, runInGuest, waitTimeoutMs, waitUntilOnB } from "../integration/guest-scenario.ts";
+import { sharePair } from "../integration/shared-pair.ts";
 import { expectSecret, storeSecret } from "../integration/windows-scenario.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { requestWindowsGuest } from "../lab/windows-guest.ts";
 
+// It boots without checkpoints, which would add many minutes under nested emulation.
+const usePair = sharePair({ ...(await requestWindowsGuest({ secondMonitor: true })), mode: "HighAvailability" });
+
 test(
   "a takeover retains memory, connections, the Hyper-V clock, a sealed secret and UEFI variables",
   async () => {
-    await runWithClients(await requestWindowsGuest({ secondMonitor: true }), async (scenario) => {
-      const { cluster, guest } = scenario;
-      await storeSecret(scenario, "before");
-      const { blocks, differing } = await compareMemory(cluster, guest.name);
-      expect(blocks.join()).toContain("synic");
-      expect(differing).toEqual([]);
-      await cluster.killQemu("a", guest.name);
-      await waitUntilOnB(scenario);
-      expect(await runInGuest(scenario, "clock-source")).toMatch(/^hyperv/);
-      await expectSecret(scenario, "before");
-      await storeSecret(scenario, "after"); // Only code in SMM can write a variable.
-      await expectSecret(scenario, "after");
-    });
+    await usePair(
+      (scenario) =>
+        expectUnnoticed(scenario, async () => {
+          const { cluster, guest } = scenario;
+          await storeSecret(scenario, "before");
+          const { blocks, differing } = await compareMemory(cluster, guest.name);
+          expect(blocks.join()).toContain("synic");
+          expect(differing).toEqual([]);
+          await cluster.killQemu("a", guest.name);
+          await waitUntilOnB(scenario);
+          expect(await runInGuest(scenario, "clock-source")).toMatch(/^hyperv/);
+          await expectSecret(scenario, "before");
+          await storeSecret(scenario, "after"); // Only code in SMM can write a variable.
+          await expectSecret(scenario, "after");
+        }),
+      { mode: "FaultTolerant" },
+    );
   },
   waitTimeoutMs,
 );

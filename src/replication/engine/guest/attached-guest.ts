@@ -372,6 +372,7 @@ export class AttachedGuest {
     this.#guest = undefined;
     this.#primaryFirmware?.close();
     this.#primaryFirmware = undefined;
+    await this.#standbyFirmware?.settle().catch(() => undefined); // The next QEMU may boot from these files.
     this.#standbyFirmware = undefined;
     await this.#primaryDisks?.close();
     this.#primaryDisks = undefined;
