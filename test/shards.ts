@@ -219,6 +219,7 @@ const long: readonly Shard[] = [
   onCluster("cluster-monitoring", ["long/{monitoring,watchdog}"], ["for-prometheus"]),
   onCluster("cluster-recovery", ["long/{disaster-recovery,chart-vault}"], ["for-images"]),
   onCluster("cluster-resize", ["long/resize"]),
+  onCluster("cluster-snapshots", ["long/snapshots"], ["for-demo", "for-system"]),
   onCluster("cluster-restore", ["long/backup-restore"]),
   onCluster("cluster-windows-media", ["long/windows-media"], ["for-windows"]),
   onCluster("cluster-tenants", ["long/tenant-*"]),

@@ -225,6 +225,9 @@ Managed annotations:
     recovered-from:
       - TEXT
       - On recovered claims and VirtualMachines. The source VM, the recovery point and the ProtectedVM.
+    source-protection:
+      - JSON
+      - On a manifest in the vault. The mode and start order at the source site, for `recovery start --all`.
     issued-for:
       - TEXT
       - On a certificate Secret. The identity that the certificate was issued for.

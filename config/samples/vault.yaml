@@ -8,6 +8,7 @@ tls:
 sites:
   hamburg:
     gibMax: 2000
+    restore: true # Lets the site read its own points, for `kubectl twinrun restore`.
     guests:
       shop/web: { proof: { port: 5432 } }
 network: { bridge: br0 }

@@ -327,6 +327,7 @@ export class Agent implements NodeControl {
           roundTrips: this.#readRoundTrips(status),
           traffic,
           recovery,
+          snapshots: this.#couriers.readSnapshots(guest),
           hardwareFaults: this.#hardware.faults,
         };
   }

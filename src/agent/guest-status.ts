@@ -3,6 +3,7 @@ import type { EngineReport, FoundGuest, GuestShape, PowerRequest } from "../repl
 import type { MigrationReport } from "../replication/core/migration-spec.ts";
 import type { CourierReport } from "../replication/core/journal/recovery-spec.ts";
 import type { GuestTraffic } from "./link-meter.ts";
+import type { SideSnapshots } from "../api/snapshot-schemas.ts";
 
 export type Supervision =
   "starting" | "migrating" | "running" | "waiting" | "ended" | "released" | "stopping" | "stopped";
@@ -38,4 +39,5 @@ export type GuestStatus = {
   readonly traffic?: GuestTraffic | undefined;
   /** The report of the courier that sends the guest's recovery points from here. The agent adds it. */
   readonly recovery?: CourierReport | undefined;
+  readonly snapshots?: SideSnapshots | undefined;
 };

@@ -35,11 +35,14 @@ export const restoredTask = text(128)
 
 const operation = struct({
   ...requestFields,
-  phase: oneOf(["Pending", "Stopping", "Copying", "Starting", "Succeeded", "Failed"]).describe(
-    "Pending: the vault is being asked. Stopping, Copying and Starting: the VM is not available.",
+  phase: oneOf(["Pending", "Stopping", "Copying", "Finishing", "Starting", "Succeeded", "Failed"]).describe(
+    "Pending: the vault is being asked. From Stopping to Starting: the VM is not available.",
   ),
   since: time().describe("When the phase began."),
   task: taskId,
+  result: struct({ hasFailed: z.boolean("true or false").describe("Whether the copy has failed."), message })
+    .optional()
+    .describe("The result of the copy, while the VM is being started again."),
   message,
   point,
   savedAs,

@@ -1,5 +1,5 @@
 /**
- * Courier entry point: sends one guest's recovery points to its vault, or receives its disks in a failback. Started by
+ * Courier entry point: sends one guest's recovery points to its vault, or receives its disks in a failback or restore. Started by
  * the agent with an IPC channel; the first message configures it. Exits when the channel closes, and the next courier
  * resends in-flight data.
  */
@@ -9,6 +9,7 @@ import { GuestCourier } from "../recovery/courier/guest-courier.ts";
 import { FailbackCourier } from "../recovery/courier/failback-courier.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
+import { RestoreCourier } from "../recovery/courier/restore-courier.ts";
 
 /** Lower priority than guests and engines: a recovery point may be late, a checkpoint may not. */
 const COURIER_NICE = 10;
@@ -27,11 +28,13 @@ function start(config: CourierConfig): Courier {
   const sendToAgent = (message: FromCourier): void => {
     process.send?.(message);
   };
-  const { returning: failback } = config;
+  const { returning: failback, restoring: job } = config;
   const courier: Courier =
-    failback === undefined
-      ? new GuestCourier({ config, log, sendToAgent })
-      : new FailbackCourier({ config, failback, log, sendToAgent });
+    job !== undefined
+      ? new RestoreCourier({ config, job, log, sendToAgent })
+      : failback === undefined
+        ? new GuestCourier({ config, log, sendToAgent })
+        : new FailbackCourier({ config, failback, log, sendToAgent });
   courier.run().catch(die);
   return courier;
 }

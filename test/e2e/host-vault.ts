@@ -24,6 +24,7 @@ export async function withHostVault<T>(installation: Installation, host: string,
     runDirectory: join(directory, "run"),
     tls: await issueShared("nearby", "vault"),
     sites: { lab: { restore: true } },
+    operators: ["admin"],
     tests: { everyDays: 0 },
     verify: { everyDays: 0 },
   };

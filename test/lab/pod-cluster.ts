@@ -43,6 +43,8 @@ export type PodClusterOptions = {
   readonly podDisks?: PodDisks;
   /** As `system` of a launcher pod. */
   readonly system?: string | undefined;
+  /** A directory that the processes see merged into /etc, in place of a mounted Secret. */
+  readonly etcOverlay?: string | undefined;
 };
 
 export type ObservedPair = Readonly<Record<PairHost, ObservedSide | undefined>>;
@@ -59,6 +61,7 @@ export class PodCluster {
   readonly #tls: LabCertificates;
   readonly #podDisks: PodDisks;
   readonly #system: string | undefined;
+  readonly #etcOverlay: string | undefined;
   readonly quorum: Supervised;
   readonly agents: Readonly<Record<PairHost, Supervised>>;
   readonly #relays: Readonly<Record<PairHost, Supervised>>;
@@ -73,6 +76,7 @@ export class PodCluster {
     const { lab } = parts;
     this.#podDisks = parts.podDisks ?? {};
     this.#system = parts.system;
+    this.#etcOverlay = parts.etcOverlay;
     this.lab = lab;
     this.plane = parts.plane;
     this.guest = parts.guest;
@@ -297,7 +301,9 @@ export class PodCluster {
 
   #supervise(host: HostName, name: string, program: readonly string[]): Supervised {
     const logPath = join(this.lab.logDirectory, `${name}.log`);
-    const command = withControlGroups([process.execPath, ...program]);
+    const mount = 'mount -t overlay overlay -o "lowerdir=$0:/etc" /etc && exec "$@"';
+    const overlay = this.#etcOverlay === undefined ? [] : ["unshare", "--mount", "sh", "-c", mount, this.#etcOverlay];
+    const command = withControlGroups([...overlay, process.execPath, ...program]);
     return new Supervised({ lab: this.lab, host, logPath, command, environment: { TWINRUN_FAIL_POINTS: "1" } });
   }
 

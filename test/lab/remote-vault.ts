@@ -49,7 +49,7 @@ export async function startRemoteVault(
     directory: join(disk, "points"),
     runDirectory: join(lab.runDirectory("q"), "vault"),
     tls,
-    sites: { [siteName]: { guests, memory: true } },
+    sites: { [siteName]: { guests, memory: true, restore: true } },
     operators: ["admin"],
     retention: { recent: "2h", recentMax: 60, hourly: "1h", daily: "1d" },
     tests: { everyDays: 0 },

@@ -18,6 +18,7 @@ import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignmen
 import { present } from "../../src/lib/assert.ts";
 import { isPairPending, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 import type { PowerRequest } from "../../src/replication/core/assignment.ts";
+import { SimulatedSnapshots } from "./snapshots.ts";
 
 type Record = {
   term: number;
@@ -81,6 +82,7 @@ export class SimulatedAgents {
   readonly unreachableQuorums = new Set<string>();
   /** Nodes whose reports do not reach the API server. */
   readonly mute = new Set<string>();
+  readonly snapshots = new SimulatedSnapshots();
   readonly vault = new SimulatedVault();
   readonly migrators: SimulatedMigrators;
 
@@ -131,6 +133,15 @@ export class SimulatedAgents {
       }
       Object.assign(side, { role: "starting", state: "stopping", wanted: undefined });
       this.#report(pair, node, side);
+    }
+  }
+
+  /** Kills a node's agent. Its successor replaces a QEMU that has not run, and begins a copy again. */
+  crash(node: string): void {
+    this.#stopped.add(node);
+    this.snapshots.replicaOf(node).stepsCount = 0;
+    for (const pair of this.#cluster.listPairs().filter((each) => this.#sideOf(each, node).state === "booting")) {
+      this.#kill(pair, node);
     }
   }
 
@@ -367,9 +378,14 @@ export class SimulatedAgents {
       this.#protect(pair, { node, side, record });
     } else if (record.isInSync && this.#canTakeOver(pair, record.peer)) {
       side.wanted = undefined; // The standby is quicker.
+    } else if (this.snapshots.isRefused(pair, node)) {
+      Object.assign(side, { wanted: undefined, role: "primary", state: "booting" });
     } else if (this.#isFresh(pair, node, "primary")) {
       Object.assign(record, { isInSync: false, syncSeconds: 0 });
-      this.#start(pair, node, side);
+      Object.assign(side, { wanted: undefined, role: "primary", state: "booting" });
+      if (!this.snapshots.withholds(pair, node)) {
+        this.#start(pair, node, side);
+      }
     } else {
       Object.assign(side, { wanted: "primary", role: "primary", state: "booting" });
     }
@@ -394,6 +410,7 @@ export class SimulatedAgents {
       record.syncSeconds += 1;
       record.isInSync = record.syncSeconds > SYNC_SECONDS;
       side.state = record.isInSync ? "protected" : "syncing";
+      this.snapshots.resync(pair, node, peer, record.isInSync);
     }
     if (pair.spec.intent === "Release") {
       side.role = "released";
@@ -503,6 +520,7 @@ export class SimulatedAgents {
       takeoversCount: 0,
       ...(side.takeover === undefined ? {} : { lastTakeover: side.takeover }),
       faults: side.faults,
+      snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
       ...this.#listHardware(node),
       ...this.#reportPower(pair, node, side),

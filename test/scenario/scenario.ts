@@ -208,6 +208,10 @@ export class OperatorScenario {
     return this.#cluster;
   }
 
+  get agents(): SimulatedAgents {
+    return this.#agents;
+  }
+
   get lines(): readonly string[] {
     return this.#cluster.lines;
   }

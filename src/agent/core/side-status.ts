@@ -22,6 +22,7 @@ import type { FaultRecord } from "../../cluster/core/faults/fault-log.ts";
 import type { RecordedTakeover } from "../../cluster/core/faults/takeover-tracker.ts";
 import { encodeCourierStatus } from "../../recovery/core/node/courier-status.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
+import type { SideSnapshots } from "../../api/snapshot-schemas.ts";
 
 export type SideStatus = NonNullable<GuestPairStatus["sides"]>[number];
 
@@ -47,6 +48,7 @@ export type SideView = {
   readonly traffic?: { readonly bytesPerSecond: number; readonly nodePeakBytesPerSecond: number } | undefined;
   /** The report of the courier that sends the guest's recovery points from here. */
   readonly recovery?: CourierReport | undefined;
+  readonly snapshots?: SideSnapshots | undefined;
   /** The report of the live protection migration. */
   readonly migration?: MigrationReport | undefined;
   /** The RPO. */
@@ -95,6 +97,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     ...planFaults(view),
     ...planHardware(view),
     ...planCourier(view, before),
+    ...omitUndefined({ snapshots: view.snapshots }),
     ...planMigration(view, before),
     conditions: planConditions(view, before, now),
   };
@@ -418,6 +421,7 @@ function encodeActionable(side: SideStatus): string {
     side.tracking,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),
     courierKey(side),
+    { ...side.snapshots, listedAt: undefined },
     migrationKey(side),
   ]);
 }

@@ -51,6 +51,7 @@ import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
 import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
 import { planDeletedVmInstance } from "../../cluster/core/power/kubevirt-requests.ts";
 import { findExpansionProblem } from "../../cluster/core/guest/guest-presets.ts";
+import { addSnapshotPlan } from "../../recovery/core/plan/plan-snapshots.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
@@ -193,13 +194,14 @@ function buildPlan(
   const recovery = reportRecovery(observed, findings.view);
   const status = planStatus(observed, findings, recovery);
   const clear = planClear(observed, findings.faults);
-  return {
+  const plan = {
     actions: limitActions([...clear.actions, ...actions, ...planDeletedVmInstance(observed)]),
     status,
     events: [...clear.events, ...events],
     changes: planStatusEvents(observed, status),
     recheckAfterMs: minDelay(minDelay(decideRecheck(findings), decideResizeRecheck(findings)), recovery?.settlesInMs),
   };
+  return addSnapshotPlan(plan, observed, findings.view);
 }
 
 const minDelay = (left: number | undefined, right: number | undefined): number | undefined =>

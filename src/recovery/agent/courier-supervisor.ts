@@ -27,6 +27,8 @@ import { GroupCutter } from "./group-cutter.ts";
 import { saveOtherSite, readOtherSite } from "./site-state-file.ts";
 import { reportFailback, reportSuperseded } from "./superseded-report.ts";
 import { type CourierEnvironment, type FailbackState, FailbackSupervisor } from "./failback-supervisor.ts";
+import { GuestSnapshots } from "./guest-snapshots.ts";
+import type { SideSnapshots } from "../../api/snapshot-schemas.ts";
 
 export type CourierSupervisorOptions = CourierEnvironment & {
   readonly onGroupCut: (guest: string, step: GroupCutStep) => void;
@@ -42,8 +44,8 @@ export type GuestRecovery = {
   readonly report: CourierReport;
 };
 
-/** The site that blocks a guest from booting here. */
-export type BootBlocker = GuestLocation & {
+/** The site, or the restore, that blocks a guest from booting here. */
+export type BootBlocker = Pick<GuestLocation, "by" | "reason"> & {
   /**
    * Set for a failback to pod volumes. Takes the pod's QEMU, which must not run until this resolves with true, meaning
    * that the disks are restored. Resolves with false if the failback is cancelled or `signal` is aborted.
@@ -77,6 +79,8 @@ const hasEnded = (spec: RecoverySpec, next: RecoverySpec | undefined): boolean =
 export class CourierSupervisor {
   readonly #options: CourierSupervisorOptions;
   readonly #guests = new Map<string, Guest>();
+  /** Also for guests without disaster recovery, which may have been removed in the middle of a restore. */
+  readonly #snapshots = new Map<string, GuestSnapshots>();
   readonly #failbacks: FailbackSupervisor;
   readonly #timers: readonly NodeJS.Timeout[];
   /** Receives the engines' updates on group snapshots. */
@@ -89,6 +93,7 @@ export class CourierSupervisor {
       guests: this.#guests,
       configOf: (guest, spec) => this.#configOf(guest, spec),
       onFailbackComplete: (guest) => {
+        this.#snapshots.get(guest)?.onFailbackComplete();
         this.#recordLocation(guest, null);
       },
     });
@@ -107,6 +112,7 @@ export class CourierSupervisor {
     this.#timers = [
       setInterval(() => {
         this.#divideBandwidth();
+        this.#snapshots.forEach((snapshots) => snapshots.tick());
         this.#guests.forEach((entry, guest) => {
           entry.courier?.check();
           entry.failback?.courier.check();
@@ -122,6 +128,7 @@ export class CourierSupervisor {
   /** Call with all guests of the node whenever one changes. */
   reconcile(assignments: readonly GuestAssignment[]): void {
     this.#failbacks.reconcile(assignments);
+    this.#reconcileSnapshots(assignments);
     const specs = new Map(
       assignments.flatMap(({ guest, recovery, disks }) =>
         recovery === undefined ? [] : [[guest, { spec: recovery, disks }] as const],
@@ -159,8 +166,40 @@ export class CourierSupervisor {
     }
   }
 
+  #reconcileSnapshots(assignments: readonly GuestAssignment[]): void {
+    const { markerDirectory, runDirectory } = this.#options;
+    for (const [guest, snapshots] of this.#snapshots) {
+      if (!assignments.some((each) => each.guest === guest)) {
+        snapshots.close();
+        this.#snapshots.delete(guest);
+      }
+    }
+    for (const assignment of assignments.filter(({ qemu }) => qemu.tag === "pod")) {
+      const { guest } = assignment;
+      const snapshots =
+        this.#snapshots.get(guest) ??
+        new GuestSnapshots(assignment, {
+          ...this.#options,
+          recordPath: join(markerDirectory ?? runDirectory, `${guest}.restore.json`),
+          readCourier: () => this.readReport(guest),
+          stopSending: () => {
+            removeFinalPoint(join(runDirectory, guest));
+            this.#stop(guest);
+          },
+        });
+      snapshots.configure(assignment);
+      this.#snapshots.set(guest, snapshots);
+    }
+  }
+
+  readSnapshots(guest: string): SideSnapshots | undefined {
+    return this.#snapshots.get(guest)?.report;
+  }
+
   /** Applies an engine's report. Also called, without `recovery`, when the engine has exited. */
-  onEngineReport(guest: string, { recovery, role, state }: Partial<EngineReport>): void {
+  onEngineReport(guest: string, report: Partial<EngineReport>): void {
+    const { recovery, role, state } = report;
+    this.#snapshots.get(guest)?.onEngineReport(report);
     this.#failbacks.recordSyncState(guest, role === "standby" && state === "holding");
     const entry = this.#guests.get(guest);
     if (entry !== undefined) {
@@ -223,7 +262,14 @@ export class CourierSupervisor {
     if (site?.restoreDisks === undefined) {
       await this.#failbacks.assertDisksConsistent(guest);
     }
-    return site;
+    return site ?? this.#findRestore(guest);
+  }
+
+  #findRestore(guest: string): BootBlocker | undefined {
+    const snapshots = this.#snapshots.get(guest);
+    return snapshots?.needsVolumes() === true
+      ? { by: "the operator", reason: "a restore", restoreDisks: (qemu, signal) => snapshots.useVolumes(qemu, signal) }
+      : undefined;
   }
 
   async #queryBeforeBoot(guest: string, entry: Guest): Promise<BootBlocker | undefined> {
@@ -254,6 +300,7 @@ export class CourierSupervisor {
 
   close(): void {
     this.#timers.forEach(clearInterval);
+    this.#reconcileSnapshots([]);
     for (const guest of this.#guests.keys()) {
       this.#stop(guest);
     }

@@ -18,7 +18,7 @@ import { isOpenIn } from "../../platform/linux/pod-descriptors.ts";
 export type PodVolumes = Omit<PodFailbackSpec, "point"> & { readonly close: () => void };
 
 /** An entry of QEMU's `query-block`. */
-type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string } };
+type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string; readonly ro?: boolean } };
 
 /** The response takes a few KiB per disk. */
 const DISKS_QUERY = {
@@ -32,8 +32,8 @@ const DISKS_QUERY = {
 export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAssignment[]): Promise<PodVolumes> {
   const entries = ((await queryMonitor(qemu.qmpPath, DISKS_QUERY)) ?? []) as readonly BlockEntry[];
   const podDisks = assigned.flatMap((disk) => ("device" in disk ? [disk] : []));
-  const isSkipped = ({ isOfPod, isOriginal }: (typeof podDisks)[number]): boolean =>
-    isOfPod === true || isOriginal === true;
+  const isSkipped = ({ isOfPod, isOriginal, device }: (typeof podDisks)[number]): boolean =>
+    isOfPod === true || isOriginal === true || findDisk(entries, device)?.inserted?.ro === true;
   const fds: number[] = [];
   const close = (): void => {
     for (const fd of fds.splice(0)) {

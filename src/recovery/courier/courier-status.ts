@@ -47,6 +47,7 @@ export class CourierStatus {
   /** The size of the next segment, as the engine reported it. */
   backlog: Backlog = EMPTY_BACKLOG;
   comparison: CourierReport["comparison"];
+  requestedPoint: CourierReport["requestedPoint"];
   #points: readonly PointSummary[] = [];
   /** The times of the points whose memory the vault has. */
   #memoryTimes: ReadonlySet<string> = new Set();
@@ -199,7 +200,7 @@ export class CourierStatus {
       sentBytes: this.#sentBytes,
       ...omitUndefined({ neededMiBPerSecond: needed, notFrozen: this.#notFrozen, notTogether: this.#notTogether }),
       ...this.#vaultHealth,
-      ...omitUndefined({ comparison: this.comparison }),
+      ...omitUndefined({ comparison: this.comparison, requestedPoint: this.requestedPoint }),
       clockSkewMs: this.#clockSkewMs,
       ...this.#encodeProblem(needed),
     };

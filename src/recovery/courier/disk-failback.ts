@@ -31,7 +31,7 @@ import {
   CHANGED_BLOCKS_VERSION,
   type ChangedBlocksHeader,
 } from "../../replication/core/journal/source-port.ts";
-import { type DiskRun, HASH_BYTES, REQUESTED_RUNS_MAX } from "../core/wire/vault-wire.ts";
+import { type DiskRun, HASH_BYTES, REQUESTED_RUNS_MAX, type RestorePoint } from "../core/wire/vault-wire.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { listDiffering, readDiskExtents, roundUpToSectors } from "./disk-shipping.ts";
 import { MARK_GRANULE_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
@@ -131,6 +131,45 @@ export class DiskFailback {
         `the firmware state cannot be restored: ${messageOf(cause)}`,
       );
     });
+  }
+
+  /**
+   * Only copies, for a restore in place: `disks` of the point, and zeros where a disk has grown since. `base` is the id of the
+   * point that the disks hold now, if that is known. Calling it again resumes.
+   */
+  async rollBack(
+    vault: VaultReader,
+    point: RestorePoint,
+    disks: readonly StoredDisk[],
+    base: string | undefined,
+  ): Promise<void> {
+    const localChanges = base === undefined ? undefined : { points: [base], runsOf: () => Promise.resolve([]) };
+    await rm(join(this.#runDirectory, CHANGED_BLOCKS_HEADER_FILE), { force: true });
+    await this.#assertNotRun();
+    for (const disk of disks) {
+      const diskRef = {
+        guest: this.#options.config.order.guest.uid,
+        point: point.number,
+        disk: point.disks.indexOf(disk),
+      };
+      await this.#restoreDisk(vault, { diskRef, disk, disks, localChanges });
+      await this.#zeroGrownPart(disk);
+    }
+    await this.#assertNotRun();
+  }
+
+  /** Otherwise the guest would find the backup of a newer partition table there. Also flushes the disk. */
+  async #zeroGrownPart(disk: StoredDisk): Promise<void> {
+    const opened = await this.#openDisk(disk);
+    try {
+      if (opened.bytes > disk.bytes) {
+        const runs = [{ offset: disk.bytes, bytes: opened.bytes - disk.bytes }];
+        await new PointWriter(opened, opened.bytes, 0, () => undefined).writeFrame({ tag: "zeros", disk: 0, runs });
+      }
+      await opened.file.sync();
+    } finally {
+      await opened.file.close();
+    }
   }
 
   async #writeMarker(text: string): Promise<void> {

@@ -40,7 +40,7 @@ export type PointProducer = {
   readonly isKnown: boolean;
   readonly status: CourierStatus;
   /** The current recovery spec, which may change between points. */
-  readonly spec: () => Pick<RecoverySpec, "objectiveSeconds" | "consistency" | "group">;
+  readonly spec: () => Pick<RecoverySpec, "objectiveSeconds" | "consistency" | "group" | "snapshotTask">;
   /** Called when the status has changed. */
   readonly onChanged: () => void;
   readonly onCommitted: () => void;
@@ -81,6 +81,7 @@ export async function producePoints(producer: PointProducer): Promise<never> {
     if (!isCopied) {
       await awaitCut(producer);
     }
+    const task = findTaskOfNextCut(producer);
     const { request, segment: cutting } = producer.ahead.take(planNext());
     const segment = await cutting;
     status.onCutResult(request, segment, readNow());
@@ -94,12 +95,35 @@ export async function producePoints(producer: PointProducer): Promise<never> {
       await sendLog(producer, segment, stream);
       await producer.firmware.ship(segment.firmware, stream);
       await commitPoint(producer, segment, stream);
+      recordRequestedPoint(status, task, segment);
       if (clockStepMs() !== 0) {
         // The vault computes the age of points from the clock reading in the hello.
         throw new CourierFailure({ code: "SourceGone" }, "the clock of this node was set; reconnecting to the vault");
       }
     }
     onChanged();
+  }
+}
+
+/** The task of a snapshot that still needs its point. */
+function findSnapshotTask({ spec, status }: PointProducer): string | undefined {
+  const task = spec().snapshotTask;
+  return task?.action === "Take" && task.id !== status.requestedPoint?.task && status.move === undefined
+    ? task.id
+    : undefined;
+}
+
+/** A cut that was made ahead may be older than the task. */
+const findTaskOfNextCut = (producer: PointProducer): string | undefined =>
+  producer.ahead.isCut ? undefined : findSnapshotTask(producer);
+
+const isCutRequested = (producer: PointProducer): boolean =>
+  findSnapshotTask(producer) !== undefined || findFreezeTimeout(producer) !== undefined;
+
+/** While a slow freeze is pending, the snapshot waits for the point that follows it. */
+function recordRequestedPoint(status: CourierStatus, task: string | undefined, { freeze }: SourceSegment): void {
+  if (task !== undefined && status.newestPoint !== null && freeze?.isPending !== true) {
+    status.requestedPoint = { task, id: status.newestPoint };
   }
 }
 
@@ -162,7 +186,7 @@ async function awaitCut(producer: PointProducer): Promise<void> {
     }
     const dueMs = decideCutWaitMs(status.viewCut(spec().objectiveSeconds, readNow()));
     const waitMs = status.isFinalPointCommitted ? POLL_INTERVAL_MS : dueMs;
-    if (waitMs === 0 || ahead.isCut || findFreezeTimeout(producer) !== undefined) {
+    if (waitMs === 0 || ahead.isCut || isCutRequested(producer)) {
       return;
     }
     await sleep(Math.min(waitMs, POLL_INTERVAL_MS), ended);
@@ -186,12 +210,15 @@ function planCutRequest(producer: PointProducer): CutRequest {
  * Returns how long the next cut may wait for a freeze, or undefined if none is wanted. None is wanted when blocks have
  * to be copied first, because that takes longer than a guest may be frozen.
  */
-function findFreezeTimeout({ status, spec }: PointProducer): number | undefined {
+function findFreezeTimeout(producer: PointProducer): number | undefined {
+  const { status, spec } = producer;
+  // A snapshot is frozen however recent the last freeze is.
+  const due = findSnapshotTask(producer) === undefined ? {} : { points: [], sinceAttemptMs: Infinity };
   const { objectiveSeconds, consistency = "Crash" } = spec();
   const mustCopy = status.backlog.markedBytes > 0 || status.newestPoint === null;
   return mustCopy || status.move !== undefined
     ? undefined
-    : decideFreezeTimeoutMs({ ...status.viewFreeze(readNow()), consistency, objectiveSeconds });
+    : decideFreezeTimeoutMs({ ...status.viewFreeze(readNow()), ...due, consistency, objectiveSeconds });
 }
 
 export async function shipDisks(

@@ -2314,10 +2314,11 @@ spec:
                             - Pending
                             - Stopping
                             - Copying
+                            - Finishing
                             - Starting
                             - Succeeded
                             - Failed
-                          description: "Pending: the vault is being asked. Stopping, Copying and Starting: the VM is not
+                          description: "Pending: the vault is being asked. From Stopping to Starting: the VM is not
                             available."
                         since:
                           type: string
@@ -2328,6 +2329,21 @@ spec:
                           minLength: 1
                           maxLength: 128
                           description: The ID of the task.
+                        result:
+                          description: The result of the copy, while the VM is being started again.
+                          type: object
+                          properties:
+                            hasFailed:
+                              type: boolean
+                              description: Whether the copy has failed.
+                            message:
+                              type: string
+                              minLength: 1
+                              maxLength: 1024
+                              description: The progress, result or error.
+                          required:
+                            - hasFailed
+                            - message
                         message:
                           type: string
                           minLength: 1

@@ -15,6 +15,8 @@ import { encodeRecoveredGuest } from "../guest/recovered-guest.ts";
 import type { GuestIdentity } from "../guest/replica-template.ts";
 import { allowsNamespace } from "../../../api/dr-policy.ts";
 import { pickRecoverySettings } from "../../../api/recovery-schemas.ts";
+import { encodeTaskFields, isUsingDisks } from "../guest/snapshot-needs.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 type PairRecovery = NonNullable<GuestPair["spec"]["recovery"]>;
 
@@ -26,7 +28,14 @@ export const planPairRecovery = (
   source: GuestSource,
   identity: GuestIdentity,
 ): PairRecovery | undefined =>
-  planFailbackSpec(observed, source, identity) ?? planPolicySpec(observed, source, identity);
+  planFailbackSpec(observed, source, identity) ?? addSnapshotTask(observed, planPolicySpec(observed, source, identity));
+
+/** The number of a point means nothing to another vault, so a change of the DRPolicy waits for the end of a restore. */
+function addSnapshotTask(observed: Observed, planned: PairRecovery | undefined): PairRecovery | undefined {
+  const current = observed.pair?.spec.recovery;
+  const spec = isUsingDisks(observed) && planned?.policy !== current?.policy ? (current ?? planned) : planned;
+  return spec && (omitUndefined({ ...spec, ...encodeTaskFields(observed) }) as PairRecovery);
+}
 
 /** A guest sends to only one vault, so a failback (plan-failback.ts) takes precedence over a DRPolicy. */
 function planFailbackSpec(

@@ -66,10 +66,23 @@ test.each<Case>([
 });
 
 test("startAt is set when the guest is due to start, and cleared when the wait ends", () => {
-  const observed = { protectedVm: { spec: { start: { order: 1 } } }, nowMs: Date.parse(at(60)) } as Observed;
+  const observed = {
+    protectedVm: { spec: { start: { order: 1 } } },
+    neighbours: [],
+    nowMs: Date.parse(at(60)),
+  } as unknown as Observed;
   const view = (startAt: string | undefined, isNew: boolean): PairView =>
     ({ notes: { startAt }, isNew, sides: [] }) as unknown as PairView;
   expect(planStartAt(observed, view(undefined, true))).toBe(at(60));
   expect(planStartAt(observed, view(at(3), true))).toBe(at(3));
   expect(planStartAt(observed, view(at(3), false))).toBeUndefined();
+});
+
+test("the timeout does not begin while an earlier guest is being recovered from the vault", () => {
+  const plan = (pair: object | undefined): string | undefined => {
+    const neighbours = [{ protectedVm: { spec: { recoverFrom: { use: "Takeover" } } }, pair }];
+    const observed = { protectedVm: { spec: { start: { order: 1 } } }, neighbours, nowMs: Date.parse(at(60)) };
+    return planStartAt(observed as unknown as Observed, { notes: {}, isNew: true } as PairView);
+  };
+  expect([plan(undefined), plan({})]).toEqual([undefined, at(60)]);
 });

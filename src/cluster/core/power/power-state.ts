@@ -23,6 +23,7 @@ import {
   listPoweredSides,
   readPower,
 } from "./power-view.ts";
+import { needsOpenVolumes } from "../guest/snapshot-needs.ts";
 
 export type PowerInput = {
   readonly observed: Observed;
@@ -53,15 +54,15 @@ export function stepPower(input: PowerInput): PairPower {
   const { observed, view, request } = input;
   const { state: before, cycle, since } = readPower(view);
   const stoppedBy = decideStoppedBy(input);
-  const state = decideState(input, stoppedBy !== undefined || needsStop(input));
+  const state = decideState(input, !needsOpenVolumes(observed) && (stoppedBy !== undefined || needsStop(input)));
   const sinceNow = state === before ? since : new Date(observed.nowMs).toISOString();
   if (state !== "Running") {
     const gracePeriodSeconds = state === "ShuttingDown" ? findGraceSeconds(view) : undefined;
     return { state, cycle, since: sinceNow, gracePeriodSeconds, stoppedBy, ...request.seen };
   }
   return before === "Running"
-    ? { state, cycle, since: isStartOver(input) ? undefined : since, ...request.seen }
-    : { state, cycle: cycle + 1, since: sinceNow, ...request.seen };
+    ? { state, cycle, since: isStartOver(input) ? undefined : since, stoppedBy, ...request.seen }
+    : { state, cycle: cycle + 1, since: sinceNow, stoppedBy, ...request.seen };
 }
 
 const isRestartRequested = ({ observed, request, startBlocker }: PowerInput): boolean =>

@@ -39,6 +39,7 @@ import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
 import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, describeLastCopy } from "./last-copy.ts";
+import { isUsingDisks } from "../guest/snapshot-needs.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
 
@@ -74,6 +75,17 @@ export function planDeletion(
   return planLastCopy(observed, view, context) ?? planHandBack(observed, guest, view);
 }
 
+/** Without its agent, nothing would keep the VM from booting half-restored disks. */
+function guardRestore(observed: Observed, view: PairView): DeletionStep | undefined {
+  const owner = view.sides.find(({ node }) => node === findLastOwner(view));
+  const isAffected = isUsingDisks(observed) || owner?.report?.snapshots?.isIncomplete === true;
+  if (owner === undefined || !isAffected || !hasOwnDisks(observed)) {
+    return undefined;
+  }
+  const message = `waiting until the VM's disks are completely restored; to give them up, annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true`;
+  return mayDiscard(observed) ? planDiscard(observed, view) : { tag: "handBack", node: owner.node, message };
+}
+
 function awaitConsent(observed: Observed, reason: string): DeletionStep {
   const stalled = describeLastCopy(observed, reason);
   return { tag: "remove", actions: [], message: stalled.message, stalled };
@@ -87,7 +99,7 @@ function guardUncopiedWrites(observed: Observed, view: PairView): DeletionStep |
 
 /** Undefined if the disks that stay have the guest's data, or can receive it. */
 function planLastCopy(observed: Observed, view: PairView, context: GuestContext | undefined): DeletionStep | undefined {
-  const guardStep = context && guardOnlyCopy(context, view);
+  const guardStep = guardRestore(observed, view) ?? (context && guardOnlyCopy(context, view));
   const reason =
     findMissingOriginal(observed, view, context) ?? (hasOwnDisks(observed) ? findOutdatedRecord(view) : undefined);
   if (guardStep !== undefined || reason === undefined) {

@@ -8,6 +8,9 @@ import type { GuestPairStatus } from "../../../api/guest-pair.ts";
 import { LISTED_POINTS_MAX, type ListedPoint, RECOVERY_MESSAGE_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
 import type { CourierReport, PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import type { SideSnapshots } from "../../../api/snapshot-schemas.ts";
+import type { SnapshotList } from "../wire/vault-wire.ts";
+import { isSnapshotName } from "../../../lib/snapshot-names.ts";
 
 type CourierStatus = NonNullable<NonNullable<GuestPairStatus["sides"]>[number]["courier"]>;
 
@@ -89,6 +92,16 @@ function encodePoint(point: PointSummary): readonly ListedPoint[] {
       ...omitUndefined({ lockedUntil: lockTime, test: tested }),
     },
   ];
+}
+
+export function encodeSnapshotList({ snapshots, nowMs }: SnapshotList): Pick<SideSnapshots, "listedAt" | "items"> {
+  const items = snapshots.flatMap(({ name, point, at: given, kind, damaged }) => {
+    const at = encodeTime(given);
+    return at === undefined || !isSnapshotName(name)
+      ? []
+      : [{ name, point: encodeCount(point), at, kind, ...(damaged ? { damaged } : {}) }];
+  });
+  return { listedAt: encodeTime(new Date(nowMs).toJSON()), items };
 }
 
 function encodeTest(test: PointSummary["test"]): ListedPoint["test"] {

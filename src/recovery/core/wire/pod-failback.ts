@@ -8,6 +8,6 @@ export type FirmwareTarget =
 
 export type PodFailbackSpec = FailbackTarget & {
   readonly firmware?: FirmwareTarget | undefined;
-  /** The disks that are not restored: the pod's ephemeral disks, which every boot recreates, and the user's own CD images. */
+  /** The disks that are not restored: the pod's ephemeral disks, which every boot recreates, and CDs. */
   readonly afresh?: readonly string[] | undefined;
 };

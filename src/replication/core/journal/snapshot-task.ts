@@ -22,6 +22,7 @@ export type RestoreJob = {
   readonly disks: readonly { readonly id: string; readonly path: string }[];
   /** The pod's ephemeral disks, which are recreated at every boot. */
   readonly afresh?: readonly string[] | undefined;
+  readonly qemu: { readonly pid: number; readonly qemuRoot: string };
   readonly qmpPath?: string | undefined;
   readonly recordPath: string;
   /** The VM ran here until this task stopped it, so nobody has modified its disks offline. */

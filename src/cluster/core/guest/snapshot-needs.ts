@@ -1,0 +1,43 @@
+/** What a snapshot request (recovery/core/plan/plan-snapshots.ts) needs from the other planners, according to the stored status. */
+import type { GuestPairSpec } from "../../../api/guest-pair.ts";
+import type { SnapshotOperation } from "../../../api/snapshot-schemas.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import type { Observed } from "./plan-types.ts";
+
+type TaskFields = Pick<NonNullable<GuestPairSpec["recovery"]>, "snapshotTask" | "restoredTask">;
+
+const findInPhase = (
+  { previous }: Observed,
+  ...phases: readonly SnapshotOperation["phase"][]
+): SnapshotOperation | undefined => {
+  const operation = previous?.snapshots?.request;
+  return operation !== undefined && phases.includes(operation.phase) ? operation : undefined;
+};
+
+export function findSnapshotHold(observed: Observed): string | undefined {
+  const operation = findInPhase(observed, "Stopping", "Finishing");
+  return operation && `${operation.action === "Take" ? "for snapshot" : "for a restore to"} ${operation.target}`;
+}
+
+/** The owner needs a pod even if the VM is to be stopped. Its agent does not let that pod run the VM. */
+export const needsOpenVolumes = (observed: Observed): boolean => findInPhase(observed, "Copying") !== undefined;
+
+export const isUsingDisks = (observed: Observed): boolean =>
+  findSnapshotHold(observed) !== undefined || needsOpenVolumes(observed);
+
+export function encodeTaskFields(observed: Observed): TaskFields {
+  const operation = findInPhase(observed, "Pending", "Stopping", "Copying", "Finishing");
+  return { snapshotTask: operation && encodeTask(operation), restoredTask: observed.previous?.snapshots?.restoredTask };
+}
+
+function encodeTask({
+  task: id,
+  action,
+  target,
+  phase,
+  point,
+  savedAs,
+}: SnapshotOperation): TaskFields["snapshotTask"] {
+  const step = phase === "Pending" || phase === "Stopping" ? "Vault" : "Disks";
+  return { id, action, target, step, ...omitUndefined({ point, savedAs }) };
+}

@@ -1,0 +1,55 @@
+/** The step `Vault` of a snapshot task. Its requests are idempotent, so both agents make them, as often as needed. */
+import type { RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import type { SnapshotProgress, SnapshotTask } from "../../replication/core/journal/snapshot-task.ts";
+import type { VaultReader } from "../client/vault-reader.ts";
+
+type Replica = {
+  readonly spec: RecoverySpec;
+  /** The id of the point that this node's courier has cut for the task. */
+  readonly point: string | undefined;
+  /** Such disks are not saved before a restore. */
+  readonly isIncomplete: boolean;
+};
+
+export async function advanceVaultTask(
+  vault: VaultReader,
+  task: SnapshotTask,
+  replica: Replica,
+): Promise<SnapshotProgress> {
+  const { guest } = replica.spec;
+  switch (task.action) {
+    case "Take":
+      return take(vault, task, replica);
+    case "Delete":
+      await vault.requestSnapshots(guest, { tag: "remove", name: task.target, point: task.point ?? 0 });
+      return { state: "Done", message: `snapshot ${task.target} was deleted` };
+    case "Restore": {
+      const { number } = await vault.requestRestore(guest, task.target);
+      if (task.savedAs !== undefined && !replica.isIncomplete) {
+        await vault.requestSnapshots(guest, { tag: "add", name: task.savedAs, task: task.id });
+      }
+      return { state: "Done", message: `the vault has point ${number}`, point: number };
+    }
+  }
+}
+
+async function take(
+  vault: VaultReader,
+  { id, target: name }: SnapshotTask,
+  { spec, point }: Replica,
+): Promise<SnapshotProgress> {
+  const { snapshots, mayRestore } = await vault.requestSnapshots(spec.guest, { tag: "add", name, task: id, point });
+  const taken = snapshots.find(({ task }) => task === id);
+  if (taken === undefined) {
+    return { state: "Working", message: "sending a recovery point to the vault" };
+  }
+  const isUnfrozen = spec.consistency === "Application" && taken.kind === "Crash";
+  const parts = [
+    `snapshot ${name} is point ${taken.point} of ${taken.at}`,
+    ...(isUnfrozen ? ["it is only crash-consistent, because the file systems could not be frozen"] : []),
+    ...(mayRestore
+      ? []
+      : ["before it can be restored here, set sites.SITE.restore to true in the vault's configuration"]),
+  ];
+  return { state: "Done", message: parts.join("; "), point: taken.point };
+}

@@ -1,0 +1,304 @@
+/**
+ * Snapshot planner: the state machine of `status.snapshots.request`.
+ *
+ *   Pending --> Succeeded or Failed                       a deletion, a snapshot of a running VM, or a refusal of the vault
+ *      +------> Stopping --> Copying --> Finishing --> Starting --> Succeeded or Failed
+ *
+ * In Copying the owner gets a pod whose QEMU never runs, saves its disks as a snapshot and, for a restore, overwrites them. It has
+ * the quorum's permission to run alone by then, so the other replica cannot take over. Finishing stops that pod, because QEMU reads
+ * firmware state only at its start. The GuestPair's task and the power state follow from the stored status alone, so an operator
+ * can die at any step.
+ */
+import {
+  encodeRequestBasis,
+  findRequestConflict,
+  isOperationActive,
+  SNAPSHOT_REQUEST_ANNOTATION,
+  type SnapshotRequest,
+} from "../../../api/snapshot-request.ts";
+import {
+  type SideSnapshots,
+  SNAPSHOT_MESSAGE_LENGTH_MAX,
+  type SnapshotOperation,
+  snapshotRequestSchema,
+  type SnapshotsStatus,
+} from "../../../api/snapshot-schemas.ts";
+import { findFailbackSpec } from "../../../cluster/core/guest/courier-view.ts";
+import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { hasLasted, isStoppedBySpec } from "../../../cluster/core/power/power-state.ts";
+import {
+  findOwnerSide,
+  findRunningSide,
+  isPoweredOff,
+  listPoweredSides,
+  readPower,
+} from "../../../cluster/core/power/power-view.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT } from "../../../lib/snapshot-names.ts";
+
+type Context = { readonly observed: Observed; readonly view: PairView; readonly operation: SnapshotOperation };
+type Change = Partial<SnapshotOperation>;
+type TaskReport = NonNullable<SideSnapshots["task"]>;
+
+/** A snapshot has to wait for the backlog of the WAN link. */
+const TIMEOUT_SECONDS = { Take: 900, Delete: 120, Restore: 120 } as const;
+const START_TIMEOUT_SECONDS = 900;
+const RECHECK_MS = 1_000;
+const DONE_REASONS = { Take: "SnapshotTaken", Delete: "SnapshotDeleted", Restore: "Restored" } as const;
+
+export function addSnapshotPlan(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
+  const before = observed.previous?.snapshots ?? {};
+  const text = observed.protectedVm.metadata.annotations?.[SNAPSHOT_REQUEST_ANNOTATION];
+  const { accepted, events = [] } = admitRequest(observed, view, text);
+  const request = accepted ?? advance(observed, view, before.request);
+  const snapshots = omitUndefined({
+    items: listItems(observed, view),
+    request,
+    restoredTask: planRestoredTask(before, request, view),
+  });
+  return {
+    // The status is written before any action, so the request is never lost.
+    actions:
+      text === undefined
+        ? plan.actions
+        : [{ tag: "clearRequest", annotation: SNAPSHOT_REQUEST_ANNOTATION }, ...plan.actions],
+    status: Object.keys(snapshots).length === 0 ? plan.status : { ...plan.status, snapshots },
+    events: [...plan.events, ...events],
+    changes: [...plan.changes, ...listEvents(before.request, request)],
+    recheckAfterMs: [request, before.request].some(isOperationActive) ? RECHECK_MS : plan.recheckAfterMs,
+  };
+}
+
+function parseRequest(text: string): SnapshotRequest | undefined {
+  try {
+    return snapshotRequestSchema.parse(JSON.parse(text));
+  } catch {
+    return undefined;
+  }
+}
+
+type Admission = { readonly accepted?: SnapshotOperation; readonly events?: readonly PlannedEvent[] };
+
+const ignore = (reason: string): Admission => ({
+  events: [
+    { type: "Warning", reason: "SnapshotFailed", message: `${SNAPSHOT_REQUEST_ANNOTATION} was ignored: ${reason}` },
+  ],
+});
+
+function admitRequest(observed: Observed, view: PairView | undefined, text: string | undefined): Admission {
+  const { previous, protectedVm } = observed;
+  if (text === undefined) {
+    return {};
+  }
+  const request = parseRequest(text);
+  if (request === undefined) {
+    return ignore("it is malformed; use kubectl twinrun snapshot or restore");
+  }
+  if (request.id === previous?.snapshots?.request?.id) {
+    return {};
+  }
+  const conflict =
+    request.basis === encodeRequestBasis(protectedVm.metadata.uid, previous)
+      ? findRequestConflict(previous, request.action)
+      : "it was made for an earlier state of the VM; repeat the command";
+  return conflict === undefined ? { accepted: begin(observed, view, request) } : ignore(conflict);
+}
+
+function begin(observed: Observed, view: PairView | undefined, request: SnapshotRequest): SnapshotOperation {
+  const { id, action, target } = request;
+  const point = action === "Delete" ? listItems(observed, view)?.find(({ name }) => name === target)?.point : undefined;
+  const error = findVaultBlocker(view) ?? findTargetError(request, point);
+  return {
+    id,
+    action,
+    target,
+    phase: error === undefined ? "Pending" : "Failed",
+    since: new Date(observed.nowMs).toISOString(),
+    message: error ?? "waiting for the VM's agents",
+    ...createTask(request, observed.nowMs),
+    ...omitUndefined({ point }),
+  };
+}
+
+/** The task's ID has the operator's time in it, because a requester may reuse an ID. */
+const createTask = (
+  { id, action }: Pick<SnapshotRequest, "id" | "action">,
+  nowMs: number,
+): Pick<SnapshotOperation, "task" | "savedAs"> => ({
+  task: `${id}/${nowMs}`,
+  ...(action === "Restore" ? { savedAs: formatSnapshotName("before-restore", nowMs) } : {}),
+});
+
+const findVaultBlocker = (view: PairView | undefined): string | undefined =>
+  view?.pair.spec.recovery === undefined || view.isNew || findFailbackSpec(view.pair) !== undefined
+    ? "the VM sends no recovery points: set spec.disasterRecovery, and wait for the condition RecoveryPointFresh"
+    : undefined;
+
+function findTargetError({ action, target }: SnapshotRequest, point: number | undefined): string | undefined {
+  if (!isSnapshotName(target) && !(action === "Restore" && isPointNumber(target))) {
+    return `the name of a snapshot must have ${SNAPSHOT_NAME_HINT}`;
+  }
+  return action === "Delete" && point === undefined ? `there is no snapshot ${target}` : undefined;
+}
+
+function advance(
+  observed: Observed,
+  view: PairView | undefined,
+  operation: SnapshotOperation | undefined,
+): SnapshotOperation | undefined {
+  if (operation === undefined || view === undefined) {
+    return operation;
+  }
+  const next = { ...operation, ...STEPS[operation.phase]({ observed, view, operation }) };
+  const since = next.phase === operation.phase ? operation.since : new Date(observed.nowMs).toISOString();
+  return omitUndefined({
+    ...next,
+    since,
+    message: next.message.slice(0, SNAPSHOT_MESSAGE_LENGTH_MAX),
+  }) as SnapshotOperation;
+}
+
+const STOP: Change = { phase: "Stopping", message: "stopping the VM", result: undefined };
+
+const STEPS: Readonly<Record<SnapshotOperation["phase"], (context: Context) => Change>> = {
+  Pending: stepPending,
+  Stopping: ({ view }) => (hasStopped(view) ? { phase: "Copying", message: "opening the VM's volumes" } : {}),
+  Copying: stepCopying,
+  Finishing: ({ view }) => (hasStopped(view) ? { phase: "Starting", message: "starting the VM" } : {}),
+  Starting: stepStarting,
+  Succeeded: () => ({}),
+  Failed: () => ({}),
+};
+
+/** A lost owner is not waited for, because an override needs the other replica's engine. */
+const hasStopped = (view: PairView): boolean =>
+  readPower(view).state === "Off" && listPoweredSides(view).every(({ isUnresponsive }) => isUnresponsive);
+
+function findReport(
+  { report }: PairSide,
+  { task }: SnapshotOperation,
+  step: TaskReport["step"],
+): TaskReport | undefined {
+  const found = report?.snapshots?.task;
+  return found?.id === task && found.step === step ? found : undefined;
+}
+
+const fail = (message: string): Change => ({ phase: "Failed", message, savedAs: undefined });
+
+function stepPending(context: Context): Change {
+  const { view, operation } = context;
+  const isRestore = operation.action === "Restore";
+  const reports = (isRestore ? [findOwnerSide(view)] : view.sides).flatMap(
+    (side) => findReport(side, operation, "Vault") ?? [],
+  );
+  const [done, failed] = ["Done", "Failed"].map((wanted) => reports.find(({ state }) => state === wanted));
+  if (done !== undefined) {
+    return isRestore
+      ? { ...STOP, point: done.point }
+      : { phase: "Succeeded", message: done.message, point: done.point };
+  }
+  const error = failed?.message ?? findVaultBlocker(view);
+  return error === undefined ? awaitVault(context, reports[0]) : fail(error);
+}
+
+function awaitVault({ observed, view, operation: { action, since } }: Context, report: TaskReport | undefined): Change {
+  const message = report?.message ?? "waiting for the VM's agents, which must be running and of the operator's version";
+  if (hasLasted(since, TIMEOUT_SECONDS[action], observed)) {
+    return fail(`not done after ${TIMEOUT_SECONDS[action] / 60} minutes: ${message}`);
+  }
+  // The vault's newest point may lack the last writes of a VM that was powered off.
+  return action === "Take" && report !== undefined && isPoweredOff(view) ? STOP : { message };
+}
+
+const finish = (hasFailed: boolean, message: string): Change => ({
+  phase: "Finishing",
+  message: "closing the VM's volumes",
+  result: { hasFailed, message },
+});
+
+/** Only the current owner's report counts: after an override, that of the former one describes disks that will be overwritten. */
+function stepCopying(context: Context): Change {
+  const { observed, view, operation } = context;
+  const owner = findOwnerSide(view);
+  const report = findReport(owner, operation, "Disks");
+  if (report !== undefined && report.state !== "Working") {
+    return { ...finish(report.state === "Failed", report.message), point: report.point, savedAs: report.savedAs };
+  }
+  if (findRunningSide(view) !== undefined) {
+    // A replica that missed the stop runs the VM. Its writes need a snapshot of their own.
+    return operation.action === "Restore"
+      ? { ...STOP, ...createTask(operation, observed.nowMs) }
+      : { phase: "Pending" };
+  }
+  return report === undefined || owner.isUnresponsive ? awaitOwner(context, owner) : { message: report.message };
+}
+
+function awaitOwner({ observed, operation }: Context, { node, report, isUnresponsive }: PairSide): Change {
+  const message = isUnresponsive
+    ? `waiting for ${node}; if it is lost, continue on the other node with kubectl twinrun failover --force-owner`
+    : (report?.trouble ?? `opening the VM's volumes on ${node}`);
+  // A restore never times out here, because its owner may have begun to write.
+  return operation.action === "Take" && hasLasted(operation.since, TIMEOUT_SECONDS.Take, observed)
+    ? finish(true, `the disks could not be read on ${node}: check the VM's conditions`)
+    : { message };
+}
+
+function stepStarting(context: Context): Change {
+  const { view, operation } = context;
+  const { hasFailed = true, message = "" } = operation.result ?? {};
+  if (!hasFailed && hasIncompleteOwner(view)) {
+    return STOP; // An override has named the replica that was not restored.
+  }
+  const state = describeSettledState(context);
+  return state === undefined
+    ? {}
+    : { phase: hasFailed ? "Failed" : "Succeeded", message: `${message}; ${state}`, result: undefined };
+}
+
+const hasIncompleteOwner = (view: PairView): boolean =>
+  findRunningSide(view) === undefined && findOwnerSide(view).report?.snapshots?.isIncomplete === true;
+
+function describeSettledState({ observed, view, operation }: Context): string | undefined {
+  const running = findRunningSide(view);
+  if (running !== undefined) {
+    return `the VM runs on ${running.node}`;
+  }
+  if (isStoppedBySpec(observed) || readPower(view).stoppedBy !== undefined) {
+    return "the VM stays stopped";
+  }
+  return hasLasted(operation.since, START_TIMEOUT_SECONDS, observed)
+    ? "the VM has not started: check its conditions"
+    : undefined;
+}
+
+function planRestoredTask(
+  { restoredTask }: SnapshotsStatus,
+  operation: SnapshotOperation | undefined,
+  view: PairView | undefined,
+): string | undefined {
+  if (operation?.action === "Restore" && operation.result?.hasFailed === false) {
+    return operation.task;
+  }
+  return view !== undefined && isCurrentStandbyInSync(view) ? undefined : restoredTask;
+}
+
+function listItems({ previous, protectedVm }: Observed, view: PairView | undefined): SnapshotsStatus["items"] {
+  const lists = (view?.sides ?? []).flatMap(({ report }) => report?.snapshots ?? []);
+  const [newest = {}] = lists.toSorted((one, other) => (other.listedAt ?? "").localeCompare(one.listedAt ?? ""));
+  const items = newest.listedAt === undefined ? previous?.snapshots?.items : newest.items;
+  return protectedVm.spec.disasterRecovery === undefined || items?.length === 0 ? undefined : items;
+}
+
+function listEvents(
+  before: SnapshotOperation | undefined,
+  now: SnapshotOperation | undefined,
+): readonly PlannedEvent[] {
+  if (now === undefined || isOperationActive(now) || (before?.id === now.id && !isOperationActive(before))) {
+    return [];
+  }
+  const { action, phase, message } = now;
+  return phase === "Succeeded"
+    ? [{ type: "Normal", reason: DONE_REASONS[action], message }]
+    : [{ type: "Warning", reason: action === "Restore" ? "RestoreFailed" : "SnapshotFailed", message }];
+}

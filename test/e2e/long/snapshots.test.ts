@@ -1,0 +1,117 @@
+/** Snapshots, a restore in place and the recovery of a whole site, through the CLI. One cluster acts as both sites. */
+import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { isTrue } from "../../../src/api/conditions.ts";
+import { mergeJson } from "../../../src/lib/json-merge.ts";
+import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
+import { issueShared } from "../../fixtures/replication/agent-host.ts";
+import { buildProtectedGuest } from "../guest-manifests.ts";
+import { kubectl, twinrun } from "../kubectl.ts";
+import { chartValues, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
+import { encodeTlsSecret, guestOptions, listDisks, writeFrom, waitTimeoutMs } from "../recovered-guest.ts";
+import { HOST_VAULT_POLICY, withHostVault } from "../host-vault.ts";
+import { LifecycleSteps } from "../lifecycle-steps.ts";
+import { VAULT_PORT } from "../../../src/recovery/core/wire/vault-wire.ts";
+import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
+import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
+
+const app = { ...guestOptions, name: "app", order: 1, graceSeconds: 30 } as const;
+
+describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
+  let platform: Platform;
+  let vault: Promise<unknown> | undefined;
+  const end = Promise.withResolvers<undefined>();
+  const inShop = (...args: readonly string[]): Promise<string> =>
+    kubectl(platform, "--namespace", tenantNamespace, ...args);
+  const run = async (...args: readonly string[]): Promise<string> => {
+    const output = await twinrun(
+      platform,
+      ...args,
+      "--namespace",
+      tenantNamespace,
+      `--timeout=${Math.round(waitTimeoutMs)}ms`,
+    );
+    log(output);
+    return output;
+  };
+
+  beforeAll(async () => {
+    const installChart = async (started: Platform): Promise<void> => {
+      const host = started.lab.network.machineAddress;
+      await started.installChart(
+        { ...chartValues("lease"), vault: { endpoint: `${host}:${VAULT_PORT}`, tlsSecret: "reader" } },
+        log,
+      );
+      await started.apply(encodeTlsSecret("reader", await issueShared("admin", "operator")));
+      vault = withHostVault(started, host, () => end.promise);
+    };
+    platform = await startPlatform({ store: "lease", kinds: ["busybox", "debian"], installChart, log });
+  }, setUpMsMax);
+
+  afterAll(async () => {
+    end.resolve(undefined);
+    await Promise.all([vault, (platform as Platform | undefined)?.stop()]);
+  }, faultMsMax);
+
+  test(
+    "restores a FaultTolerant VM on both replicas, and a stopped one without starting it",
+    async () => {
+      const policy = { spec: { disasterRecovery: { policyRef: { name: HOST_VAULT_POLICY } } } };
+      await platform.apply(mergeJson(buildProtectedGuest(app), policy) as unknown as KubeObject);
+      const count = await writeFrom(platform.lab, 0);
+      await platform.waitForProtectedVm(
+        "app",
+        ({ status }) => isTrue(status?.conditions, "RecoveryPointFresh"),
+        waitTimeoutMs,
+      );
+      await run("snapshot", "app", "good");
+      await writeFrom(platform.lab, 1);
+      await run("restore", "app", "good", "--yes");
+      const restored = await platform.waitUntilReady("app", waitTimeoutMs);
+      for (const disk of listDisks(restored)) {
+        expect([0, 1].map((connection) => findMissingInImage([disk], connection, count) === undefined)).toEqual([
+          true,
+          false,
+        ]);
+      }
+      await run("stop", "app", "--yes", "--force");
+      await run("restore", "app", restored.status?.snapshots?.request?.savedAs ?? "", "--yes");
+      await run("snapshot", "app", "good", "--delete", "--yes");
+      const { status } = await platform.waitForProtectedVm("app", (vm) => vm.status?.power?.phase === "Stopped");
+      expect(await run("snapshot", "app", "--list", "--no-headers")).toMatch(/^(before-restore-.*\n?){2}$/);
+      expect(status?.faults ?? []).toEqual([]);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "brings a dropped table back",
+    async () => {
+      const steps = new LifecycleSteps({
+        installation: platform,
+        client: platform.lab,
+        apply: (object) => platform.apply(object),
+        twinrun: (line) => run(...line.split(" ")),
+        setPower: () => Promise.reject(new Error("no node is to lose power")),
+        announce: log,
+        log,
+      });
+      expect(await steps.restoreDroppedTable()).toMatchObject([{ isMet: true }]);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "recovers the vault's VMs together, in their start order",
+    async () => {
+      await inShop("delete", "pvm", "--all");
+      expect(JSON.parse(await run("recovery", "list", "-o", "json"))).toEqual({ vms: [] });
+      await inShop("annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=lab:shop");
+      await run("recovery", "start", "--all", "--reason", "flood", "--nodes", "node-a,node-b", "--yes");
+      const createdAt = (name: string): Promise<number> =>
+        inShop("get", "vmi", name, "--output=jsonpath={.metadata.creationTimestamp}").then(Date.parse);
+      expect(await createdAt("app")).toBeGreaterThan(await createdAt("shop"));
+      expect((await platform.readProtectedVm("shop"))?.spec.mode).toBe("HighAvailability");
+    },
+    faultMsMax,
+  );
+});

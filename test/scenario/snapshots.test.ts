@@ -1,0 +1,207 @@
+/** Snapshots and restores in place, with a fault at each step. */
+import { expect, test } from "@jest/globals";
+import { isTrue } from "../../src/api/conditions.ts";
+import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
+import { present } from "../../src/lib/assert.ts";
+import type { GuestChange } from "../../src/ui/core/guest-changes.ts";
+import {
+  listSnapshots,
+  offerRestore,
+  offerSnapshot,
+  offerSnapshotDeletion,
+} from "../../src/ui/core/snapshot-changes.ts";
+import { OperatorScenario } from "./scenario.ts";
+
+const NODES = ["node-a", "node-b"];
+const TEMPLATE = "apply db nodes=node-a,node-b policy=far";
+const ADOPTED = "vm db stopped lan; apply db ref=db nodes=node-a,node-b policy=far";
+
+class Site extends OperatorScenario {
+  /** A protected VM whose disks were "good" at the snapshot of that name, and are "bad" now. */
+  static async start(commands = TEMPLATE, crashesAlways = false): Promise<Site> {
+    const site = new Site(crashesAlways);
+    await site.run(`node node-a; node node-b; policy far objective=20; credentials far usable; ${commands}`);
+    await site.until(() => site.isReady);
+    site.write("good");
+    expect(await site.finish(site.request(offerSnapshot, "good"))).toBe("done");
+    site.write("bad");
+    return site;
+  }
+
+  override run(commands: string): Promise<void> {
+    return super.run(commands.replaceAll(";", "\n"));
+  }
+
+  get vm(): ProtectedVmView {
+    return present(this.listProtectedVms()[0], "a VM") as ProtectedVmView;
+  }
+
+  get isReady(): boolean {
+    return isTrue(this.vm.status?.conditions, "Ready");
+  }
+
+  get contents(): readonly string[] {
+    return NODES.map((node) => this.agents.snapshots.replicaOf(node).content);
+  }
+
+  write(content: string): void {
+    NODES.forEach((node) => Object.assign(this.agents.snapshots.replicaOf(node), { content }));
+  }
+
+  request(offer: typeof offerRestore, target: string): GuestChange {
+    const change = offer(this.vm, target, this.cluster.iso());
+    expect(change.refused).toBeUndefined();
+    this.apply(change);
+    return change;
+  }
+
+  apply({ patch }: GuestChange): void {
+    this.cluster.patch("ProtectedVM", { namespace: "shop", name: "db" }, patch);
+  }
+
+  async until(isMet: () => boolean): Promise<void> {
+    for (let seconds = 0; !isMet(); seconds += 1) {
+      if (seconds > 200) {
+        throw new Error([...this.lines.slice(-30), JSON.stringify(this.vm.status?.snapshots)].join("\n"));
+      }
+      await this.run("wait 1");
+    }
+  }
+
+  async finish({ evaluate }: GuestChange): Promise<string> {
+    await this.until(() => evaluate(this.vm).tag !== "waiting");
+    return evaluate(this.vm).tag;
+  }
+
+  async expectRestored(change: GuestChange): Promise<void> {
+    const { boots, stored } = this.agents.snapshots;
+    expect(await this.finish(change)).toBe("done");
+    await this.until(() => this.isReady && this.vm.status?.snapshots?.restoredTask === undefined);
+    expect(this.contents).toEqual(["good", "good"]);
+    expect(boots.join(" ")).toMatch(/^(bad )*(good ?)+$/);
+    expect([...stored.values()].map(({ content }) => content)).toEqual(["good", "bad"]);
+  }
+}
+
+test.each([TEMPLATE, ADOPTED])("an operator that dies after every action restores once: %s", async (commands) => {
+  const site = await Site.start(commands, true);
+  await site.expectRestored(site.request(offerRestore, "good"));
+  expect(site.agents.snapshots.boots).toEqual(["good"]);
+  expect(await site.finish(site.request(offerSnapshotDeletion, "good"))).toBe("done");
+  expect(listSnapshots(site.vm).map(({ name }) => name)).toEqual([expect.stringMatching(/^before-restore-/)]);
+});
+
+const killAgent =
+  (node: string) =>
+  async (site: Site): Promise<void> => {
+    site.agents.crash(node);
+    await site.run("wait 3");
+    site.agents.start(node);
+  };
+
+test.each(
+  Object.entries({
+    "the operator": (site: Site) => site.run("operator off; wait 6; operator on"),
+    "the primary's agent": killAgent("node-a"),
+    "the standby's agent": killAgent("node-b"),
+    "both nodes": (site: Site) =>
+      site.run("power node-a off; power node-b off; wait 8; power node-a on; power node-b on"),
+  }),
+)(
+  "a restore survives the loss of %s in any second",
+  async (_, inject) => {
+    const phases = new Set<string | undefined>();
+    for (let seconds = 1; !phases.has("Succeeded"); seconds += 1) {
+      const site = await Site.start();
+      const change = site.request(offerRestore, "good");
+      await site.run(`wait ${seconds}`);
+      phases.add(site.vm.status?.snapshots?.request?.phase);
+      await inject(site);
+      await site.expectRestored(change);
+    }
+    expect([...phases]).toEqual(["Pending", "Stopping", "Copying", "Finishing", "Starting", "Succeeded"]);
+  },
+  120_000,
+);
+
+test.each(["mixed", "good"])(
+  "after an override the other replica is restored, if the lost owner's disks were %s",
+  async (content) => {
+    const site = await Site.start();
+    const change = site.request(offerRestore, "good");
+    await site.until(() => site.contents[0] === content);
+    await site.run("power node-a off; wait 100; force db node-b certain");
+    await site.finish(change);
+    expect(site.vm.status?.primary?.node).toBe("node-b");
+    await site.run("power node-a on");
+    await site.expectRestored(change);
+  },
+);
+
+test("a standby in the middle of its resync boots only after another restore", async () => {
+  const site = await Site.start();
+  await site.finish(site.request(offerRestore, "good"));
+  await site.until(() => site.contents[1] === "mixed");
+  await site.run("power node-a off; wait 100; force db node-b certain; wait 20");
+  expect(site.agents.snapshots.boots).toEqual(["good"]);
+  await site.run("power node-a on");
+  await site.expectRestored(site.request(offerRestore, "good"));
+});
+
+test.each([
+  ["Vault", []],
+  ["Disks", ["bad"]],
+] as const)("a failure in the step %s leaves the VM running as it was", async (step, boots) => {
+  const site = await Site.start();
+  site.agents.snapshots.failingStep = step;
+  expect(await site.finish(site.request(offerRestore, "good"))).toBe("refused");
+  await site.until(() => site.isReady);
+  expect([site.contents, site.agents.snapshots.boots]).toEqual([["bad", "bad"], boots]);
+});
+
+test.each([
+  [TEMPLATE, 'spec db {"runState":"Stopped"}'],
+  [TEMPLATE, "shutdown node-a"],
+  [ADOPTED, "virtctl stop db"],
+])("a stopped VM is saved and restored without a boot: %s; %s", async (commands, stop) => {
+  const site = await Site.start(commands);
+  await site.run(`${stop}; wait 45`);
+  expect(await site.finish(site.request(offerSnapshot, "cold"))).toBe("done");
+  expect(await site.finish(site.request(offerRestore, "good"))).toBe("done");
+  await site.run("wait 10");
+  const { boots, stored } = site.agents.snapshots;
+  expect([boots, stored.get("cold")?.content, site.contents[0], site.vm.status?.power?.phase]).toEqual([
+    [],
+    "bad",
+    "good",
+    "Stopped",
+  ]);
+});
+
+test("a reapplied request restores nothing", async () => {
+  const site = await Site.start();
+  const change = site.request(offerRestore, "good");
+  await site.expectRestored(change);
+  site.write("later");
+  for (const name of ["one", "two"]) {
+    site.apply(change);
+    await site.run("wait 30");
+    await site.finish(site.request(offerSnapshot, name));
+  }
+  expect(site.contents).toEqual(["later", "later"]);
+});
+
+test.each(["delete db", 'spec db {"disasterRecovery":null}'])(
+  "half-restored disks are completed despite: %s",
+  async (command) => {
+    const site = await Site.start(ADOPTED);
+    site.request(offerRestore, "good");
+    await site.until(() => site.contents[0] === "mixed");
+    site.agents.snapshots.failingStep = "Disks";
+    await site.run(`${command}; wait 20`);
+    site.agents.snapshots.failingStep = undefined;
+    await site.run("wait 40");
+    expect(site.contents[0]).toBe("good");
+    expect(site.listProtectedVms()).toHaveLength(command === "delete db" ? 0 : 1);
+  },
+);

@@ -1,0 +1,116 @@
+/** Simulated snapshot tasks of agents, under the real boot rules. A disk's content is a word, and each step takes a second. */
+import type { GuestPair } from "../../src/api/guest-pair.ts";
+import type { SideSnapshots } from "../../src/api/snapshot-schemas.ts";
+import {
+  applySyncReport,
+  decideRestoreBoot,
+  findTaskResult,
+  isRestoreIncomplete,
+  recordTaskResult,
+  type RestoreRecord,
+} from "../../src/recovery/core/node/restore-state.ts";
+import type { SnapshotProgress, SnapshotTask } from "../../src/replication/core/journal/snapshot-task.ts";
+
+type Replica = { content: string; record: RestoreRecord; stepsCount: number };
+type Snapshot = { readonly content: string; readonly task: string; readonly point: number };
+
+export class SimulatedSnapshots {
+  readonly stored = new Map<string, Snapshot>();
+  /** The content of the disks at each boot. */
+  readonly boots: string[] = [];
+  /** The step that the vault refuses. */
+  failingStep: SnapshotTask["step"] | undefined;
+  readonly #replicas = new Map<string, Replica>();
+  #changesCount = 0;
+
+  replicaOf(node: string): Replica {
+    const replica = this.#replicas.get(node) ?? { content: "new", record: { isPartial: false }, stepsCount: 0 };
+    this.#replicas.set(node, replica);
+    return replica;
+  }
+
+  isRefused({ spec }: GuestPair, node: string): boolean {
+    return decideRestoreBoot(this.replicaOf(node).record, spec.recovery) === "refuse";
+  }
+
+  /** Called while the owner has a fresh QEMU. Returns false if that QEMU boots. */
+  withholds({ spec: { recovery } }: GuestPair, node: string): boolean {
+    const replica = this.replicaOf(node);
+    const task = recovery?.snapshotTask;
+    if (task === undefined || decideRestoreBoot(replica.record, recovery) === "boot") {
+      this.boots.push(replica.content);
+      return false;
+    }
+    const result =
+      findTaskResult(replica.record, task) ?? this.#copy(replica, task, isRestoreIncomplete(replica.record, recovery));
+    if (result !== undefined) {
+      Object.assign(replica, { record: recordTaskResult(replica.record, task, result), stepsCount: 0 });
+    }
+    return true;
+  }
+
+  #copy(replica: Replica, task: SnapshotTask, isIncomplete: boolean): SnapshotProgress | undefined {
+    replica.stepsCount += 1;
+    if (this.failingStep === "Disks") {
+      return isIncomplete ? undefined : { state: "Failed", message: "the vault is full" };
+    }
+    if (replica.stepsCount === 1 && !isIncomplete) {
+      this.#add(task.savedAs ?? task.target, task, replica.content);
+    } else if (task.action === "Take") {
+      return { state: "Done", message: "taken" };
+    } else if (replica.stepsCount < 4) {
+      Object.assign(replica, { content: "mixed", record: { isPartial: true } });
+    } else {
+      replica.content = [...this.stored.values()].find(({ point }) => point === task.point)?.content ?? "missing";
+      return { state: "Done", message: "restored", point: task.point, savedAs: task.savedAs };
+    }
+    return undefined;
+  }
+
+  #add(name: string, { id }: SnapshotTask, content: string): void {
+    if (this.stored.get(name)?.task !== id) {
+      this.#changesCount += 1;
+      this.stored.set(name, { content, task: id, point: this.#changesCount });
+    }
+  }
+
+  resync({ spec }: GuestPair, owner: string, peer: string, isComplete: boolean): void {
+    const [{ content }, replica] = [this.replicaOf(owner), this.replicaOf(peer)];
+    replica.content = isComplete || replica.content === content ? content : "mixed";
+    replica.record = applySyncReport(replica.record, spec.recovery, { state: isComplete ? "holding" : "receiving" });
+  }
+
+  report({ spec: { recovery } }: GuestPair, node: string, isRunning: boolean): SideSnapshots | undefined {
+    const { record, content } = this.replicaOf(node);
+    const task = recovery?.snapshotTask;
+    if (task === undefined && this.#changesCount === 0) {
+      return undefined;
+    }
+    const progress =
+      task?.step === "Vault"
+        ? this.#request(task, isRunning ? content : undefined)
+        : task && findTaskResult(record, task);
+    const at = new Date(this.#changesCount).toISOString();
+    return {
+      listedAt: at,
+      items: [...this.stored].map(([name, { point }]) => ({ name, point, at, kind: "Crash" })),
+      task: task && progress && { ...progress, id: task.id, step: task.step },
+      isIncomplete: isRestoreIncomplete(record, recovery),
+    };
+  }
+
+  #request(task: SnapshotTask, runningContent: string | undefined): SnapshotProgress {
+    if (this.failingStep === "Vault") {
+      return { state: "Failed", message: "the vault refuses" };
+    }
+    if (task.action === "Delete") {
+      this.#changesCount += Number(this.stored.delete(task.target));
+      return { state: "Done", message: "deleted" };
+    }
+    if (task.action === "Take" && runningContent !== undefined) {
+      this.#add(task.target, task, runningContent);
+    }
+    const point = this.stored.get(task.target)?.point;
+    return { state: point === undefined ? "Working" : "Done", message: task.target, point };
+  }
+}
