@@ -147,6 +147,13 @@ export class SimulatedAgents {
 
   start(node: string): void {
     this.#stopped.delete(node);
+    // The new agent adopts a guest that could not be handed over.
+    for (const pair of this.#cluster.listPairs().filter(({ spec }) => this.#records.get(spec.guest)?.owner === node)) {
+      const side = this.#sideOf(pair, node);
+      if (side.hasGuest && side.state === "stopping" && this.#findQemu(pair, node) !== undefined) {
+        Object.assign(side, { role: "primary", state: "alone" });
+      }
+    }
   }
 
   #reaches(node: string, seat: QuorumName): boolean {

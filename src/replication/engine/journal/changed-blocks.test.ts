@@ -87,3 +87,19 @@ test("[changed-blocks] in every order of events all that was written since a kno
   expect(known.points).toBeGreaterThan(1_000);
   expect(known.shrunk).toBeGreaterThan(200);
 });
+
+test("when a disk grows, the points and the marks of all disks stay, and only the new part is added", () => {
+  const [granule, tebibyte] = [2 ** 16, 2 ** 40];
+  const before = [tebibyte + 512, tebibyte];
+  const blocks = new ChangedBlocks(new GranuleMap(before));
+  blocks.commit(blocks.begin(), "first");
+  blocks.mark(0, granule, 1);
+  blocks.mark(1, 5 * granule, 1);
+  const cut = blocks.begin();
+  blocks.grow(before, [2 * tebibyte, tebibyte]);
+  const marks = blocks.allMarks();
+  expect([marks.has(0, 1), marks.has(1, 5), marks.markedBytes]).toEqual([true, true, tebibyte + 2 * granule]);
+  expect(blocks.points).toEqual(["first"]);
+  blocks.commit(cut, "cut before the growth");
+  expect(blocks.allMarks().markedBytes).toBe(tebibyte);
+});

@@ -162,7 +162,7 @@ export class RecoverySource implements DiskWriteWatcher {
   }
 
   /**
-   * Sets this side's disks. If they have the same ids as before and have not shrunk, their marks are kept. Pass `markUnmirroredWrites` if the
+   * Sets this side's disks. If they are the same and none has shrunk, their marks are kept. Pass `markUnmirroredWrites` if the
    * guest has already run on them.
    */
   openDisks(disks: SourceDisks, markUnmirroredWrites?: UnmirroredWriteScan): void {

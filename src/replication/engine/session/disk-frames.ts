@@ -3,9 +3,13 @@ import type { Frame } from "../../core/frames.ts";
 import type { DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 
-export type DiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" | "diskGrow" }>;
+export type SessionDiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" | "diskGrow" }>;
 
-export function applyDiskFrame(frame: DiskFrame, disk: StandbyDisk, watcher: DiskWriteWatcher | undefined): void {
+export function applyDiskFrame(
+  frame: SessionDiskFrame,
+  disk: StandbyDisk,
+  watcher: DiskWriteWatcher | undefined,
+): void {
   // The new part of a growing disk arrives before it belongs to the guest, and so to a recovery point.
   const notified = frame.offset < (disk.guestBytes ?? Infinity) ? watcher : undefined;
   switch (frame.tag) {

@@ -25,13 +25,13 @@ import { findFirmwarePart } from "./firmware-frames.ts";
 import { VerificationResponder } from "./verification-responder.ts";
 import { DiskHashSender } from "./disk-hash-sender.ts";
 import { decodeRunTable, pagesToRuns, decompressPages, sumPageCounts } from "./page-frames.ts";
-import { applyDiskFrame, type DiskFrame } from "./disk-frames.ts";
+import { applyDiskFrame, type SessionDiskFrame } from "./disk-frames.ts";
 
 type PagesFrame = Extract<Frame, { tag: "pages" | "zeroPages" | "pageDeltas" }>;
 type BulkFrame = Extract<Frame, { tag: "pages" | "zeroPages" }>;
 type Staged = {
   pages: PagesFrame[];
-  disk: DiskFrame[];
+  disk: SessionDiskFrame[];
   deviceState: Uint8Array | undefined;
   stateTakenAtMs: number;
   bytes: number;
@@ -397,7 +397,7 @@ export class Reception {
     return 0;
   }
 
-  #applyDisk(frame: DiskFrame): void {
+  #applyDisk(frame: SessionDiskFrame): void {
     const part = findFirmwarePart(frame.disk);
     if (part !== undefined && frame.tag === "diskWrite" && this.#firmware !== undefined) {
       this.#firmware.write(part, frame.data, this.#disks).catch((error: unknown) => this.#fail(error));

@@ -16,7 +16,7 @@ import type { StandbyDisk } from "../disks/standby-disk.ts";
 import { CHUNK_BYTES, hashUnits } from "./verification-image.ts";
 import { readMemory } from "./verification-memory.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import type { DiskFrame } from "./disk-frames.ts";
+import type { SessionDiskFrame } from "./disk-frames.ts";
 
 type HashRequest = Extract<Frame, { tag: "verifyWanted" }>;
 
@@ -61,7 +61,7 @@ export class VerificationResponder {
   }
 
   /** To be called before the writes of an epoch are given to the disks. */
-  beforeWrites(writes: readonly DiskFrame[]): void {
+  beforeWrites(writes: readonly SessionDiskFrame[]): void {
     const response = this.#response;
     if (response !== undefined && writes.some((write) => touchesUnread(response, write))) {
       response.isStale = true;
@@ -155,7 +155,7 @@ export class VerificationResponder {
   }
 }
 
-function touchesUnread({ request, unreadOffset }: HashResponse, write: DiskFrame): boolean {
+function touchesUnread({ request, unreadOffset }: HashResponse, write: SessionDiskFrame): boolean {
   const bytes = write.tag === "diskWrite" ? write.data.length : write.bytes;
   return (
     write.disk === request.area - 1 &&
