@@ -183,7 +183,7 @@ export class DiskGrowth {
       disks.withoutMirror(guest.qmp, guest.mirrorSocket, added.disk, () => this.#resize(growth)),
     );
     const pauseMs = Math.round(monotonicMs() - startedAtMs);
-    this.#parts.log.info({ disk: id, from: added.offset, to: opened.bytes, pauseMs }, "the disk has grown");
+    this.#parts.log.info({ disk: id, bytes: opened.bytes, addedBytes: added.bytes, pauseMs }, "the disk has grown");
     this.#hit("growthResumed", growth);
     this.#onGrown();
   }
