@@ -872,6 +872,12 @@ async function waitForPolicies(): Promise<void> {
         expectRefused(await change(caller, "web-m", plugged), byPolicy("guest-devices"));
         expectRefused(await change(caller, "web-m", larger), byPolicy("guest-devices"));
       }
+      const withTpm = { domain: { devices: { tpm: {} } } };
+      expectRefused(await change(administrator, "web-m", withTpm), byPolicy("guest-devices"));
+      for (const field of ["instancetype", "preference"]) {
+        const call = { body: { spec: { [field]: { name: "other" } } }, type: jsonMergePatch };
+        expectRefused(await send(administrator, "PATCH", `${vms}/web-m`, call), byPolicy("guest-devices"));
+      }
       expectSuccess(await change(administrator, "web-m", { terminationGracePeriodSeconds: 5 }));
       expectSuccess(await change(operator, "web-m", plugged));
       expectSuccess(await change(administrator, "plain-m", plugged));

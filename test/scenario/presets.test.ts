@@ -60,6 +60,18 @@ test("a manifest that is applied again leaves both replicas running", async () =
   expectProtected(scenario, windows);
 });
 
+test("the operator does not change back a manifest that has its MAC addresses", async () => {
+  const scenario = await PresetScenario.withVm("u1.medium", "windows.2k22", { runStrategy: "Always" });
+  const interfaces = [{ name: "lan", bridge: {}, macAddress: "02:00:00:00:00:01" }];
+  scenario.edit("VirtualMachine", { template: { spec: { domain: { devices: { interfaces } } } } });
+  const manifest = scenario.readVmSpec();
+  await scenario.play(`${protectVm}; annotate web twinrun.dev/allow-restart true; wait 30`);
+  scenario.edit("VirtualMachine", manifest);
+  await scenario.play("wait 20");
+  expect(mergeJson(scenario.readVmSpec(), manifest)).toEqual(scenario.readVmSpec());
+  expectProtected(scenario, windows);
+});
+
 test.each([
   { when: "sets a node selector", spec: { nodeSelector: { zone: "red" } }, isOld: false },
   { when: "allows memory hotplug", spec: { memory: { maxGuest: "16Gi" } }, isOld: false },

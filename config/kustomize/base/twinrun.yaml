@@ -7833,6 +7833,16 @@ spec:
         dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({})),
         dyn(variables.after.?domain.?resources.?requests.?memory.orValue(''))]
   validations:
+    # KubeVirt also deletes the claim with the VM's keys when a VMI no longer needs it.
+    - expression: >-
+        object.spec.?instancetype.orValue({}) == oldObject.spec.?instancetype.orValue({})
+        && object.spec.?preference.orValue({}) == oldObject.spec.?preference.orValue({})
+        && variables.after.?domain.?devices.?tpm == variables.before.?domain.?devices.?tpm
+        && variables.after.?domain.?firmware.?bootloader == variables.before.?domain.?firmware.?bootloader
+      message: >-
+        the instance type, preference, TPM and bootloader cannot be changed while Twinrun protects the VM, because both replicas must
+        match: use kubectl twinrun resize --instancetype; for other changes, kubectl twinrun unprotect
+      reason: Forbidden
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
         volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:

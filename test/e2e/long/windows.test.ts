@@ -116,6 +116,10 @@ describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
         async () => (await runKubectl("get vmi testvm -o jsonpath={.status.phase}")) === "Running",
       );
       await expect(runTwinrun(`protect testvm ${protectFlags}`)).rejects.toThrow("--allow-restart");
+      await runKubectl('patch vm typed --type merge -p {"spec":{"instancetype":{"name":"u1.missing"}}}');
+      await expect(runTwinrun(`protect typed ${protectFlags}`)).rejects.toThrow("u1.missing");
+      expect(await platform.readProtectedVm("typed")).toBeUndefined();
+      await runKubectl('patch vm typed --type merge -p {"spec":{"instancetype":{"name":"u1.nano"}}}');
       const path = `/apis/subresources.kubevirt.io/v1/namespaces/${tenantNamespace}/virtualmachines/typed/expand-spec`;
       expect(JSON.parse(await runKubectl(`get --raw ${path}`))).toHaveProperty(
         "spec.template.spec.domain.memory.guest",

@@ -1,4 +1,4 @@
-/** Application of an instance type and a preference, as in KubeVirt's pkg/instancetype, for the settings of common-presets.ts; pure. */
+/** Application of an instance type and a preference as in KubeVirt, for the settings of common-presets.ts; pure. */
 import {
   isJson,
   type Json,

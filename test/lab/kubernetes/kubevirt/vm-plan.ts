@@ -1,4 +1,5 @@
 /** VirtualMachine planning: the VMI action for the run strategy, and the VM's status; pure. */
+import { kubevirtUuidOf } from "../../../../src/api/guest-names.ts";
 import { isFinal } from "./vmi-status.ts";
 import { isHotpluggable, type Condition, type ObjectMeta, type Vmi, type VmiSpec } from "./vmi.ts";
 
@@ -139,7 +140,7 @@ export function planInstance({ apiVersion, kind, metadata, spec: { template } }:
       ...template.spec,
       domain: {
         ...template.spec.domain,
-        firmware: { uuid: metadata.uid, serial: metadata.uid, ...template.spec.domain.firmware },
+        firmware: { uuid: kubevirtUuidOf(metadata.name), serial: metadata.uid, ...template.spec.domain.firmware },
       },
     },
   };
