@@ -123,6 +123,26 @@ describe("the verdict", () => {
   });
 });
 
+describe("a shortage of CPU time is named within 15 s", () => {
+  const contended = { latencyMs: 100, vcpuRun: 0.12, vcpuWait: 0.3, mainLoopWait: 0.1, engineWait: 0.04 };
+  const crowdedOut = { latencyMs: 180, vcpuWait: 0.55, mainLoopWait: 0.19 };
+  const findCauses = (usual: Conditions, slow: Conditions): readonly Layer[] | undefined =>
+    new SyntheticGuest().run(120, usual).run(15, { ...usual, ...slow }).status.slowdown?.causes;
+
+  test("if QEMU is crowded out on a contended node, but not in a burst that delays the engine alike", () => {
+    expect(findCauses(contended, crowdedOut)).toEqual(["NodeProcessor"]);
+    expect(findCauses(contended, { ...crowdedOut, engineWait: 0.09 })).toBeUndefined();
+  });
+
+  test.each<[string, Conditions, Conditions]>([
+    ["gets little more than its share of a contended node", contended, { vcpuRun: 0.16, vcpuWait: 0.8 }],
+    ["had only 30 percent of idle time left", { vcpuRun: 0.7 }, { vcpuRun: 0.95 }],
+    ["still serves most requests at once", {}, { ...BUSY, latencyMs: [300, 40, 40, 300, 40] }],
+  ])("if a busy guest %s", (_, usual, slow) => {
+    expect(findCauses(usual, { latencyMs: 250, ...slow })).toEqual(["GuestLoad"]);
+  });
+});
+
 describe("a symptom is charged to its cause", () => {
   test("the disk requests of other clients are not the probe's", () => {
     const slow = { latencyMs: 240, diskMs: 4 };

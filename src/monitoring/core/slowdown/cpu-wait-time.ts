@@ -20,9 +20,29 @@ export const slowdownFactorOf = (now: ThreadLoad | undefined, before: ThreadLoad
 /** The work of neighbours comes and goes, so on a contended node the waits for the same work vary by up to this factor. */
 const WAIT_NOISE_FACTOR = 2;
 
+/** The same after the variation that all threads of the node have in common is divided out. */
+const RELATIVE_NOISE_FACTOR = 1.4;
+/** An engine that usually waits less than this has priority over the neighbours, and does not show their load. */
+const REFERENCE_CONTENTION_MIN = 1.25;
+const QEMU_THREADS = ["vcpus", "mainLoop"] as const;
+
+/**
+ * Returns true if QEMU's threads have slowed clearly more than the engine on the same node. The scheduler spreads a
+ * burst over all CPUs, so it delays both alike. Work that shares QEMU's CPUs or outweighs its cgroup does not.
+ */
+export function isQemuCrowdedOut({ now, before }: Pick<Comparison, "now" | "before">): boolean {
+  const common = slowdownFactorOf(now.primary.engine, before.primary.engine);
+  return (
+    now.primary.engine !== undefined &&
+    contentionFactorOf(before.primary.engine) >= REFERENCE_CONTENTION_MIN &&
+    QEMU_THREADS.some((thread) => slowdownFactorOf(now[thread], before[thread]) > RELATIVE_NOISE_FACTOR * common)
+  );
+}
+
 /** Returns true if one of QEMU's threads waits longer for the same work than the node's normal variation explains. */
 export const hasCpuWaitIncreased = ({ now, before }: Pick<Comparison, "now" | "before">): boolean =>
-  (["vcpus", "mainLoop"] as const).some(
+  isQemuCrowdedOut({ now, before }) ||
+  QEMU_THREADS.some(
     (thread) => contentionFactorOf(now[thread]) - 1 > WAIT_NOISE_FACTOR * (contentionFactorOf(before[thread]) - 1),
   );
 

@@ -2,7 +2,10 @@
  * Slowdown detection: finds when a probe becomes slower than its baseline, and when it recovers. Rounds are given
  * oldest first.
  */
+import { isQemuCrowdedOut } from "./cpu-wait-time.ts";
+import { isSaturatedByOwnLoad } from "./guest-load.ts";
 import type { HealthyWindow } from "./healthy-window.ts";
+import { measureCosts } from "./layer-costs.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { mayBeBurst } from "./node-bursts.ts";
 import { scoreSlowness, medianOf, poolRequests, type ProbeRound, sumOf, trimmedMeanOf } from "./request-window.ts";
@@ -65,13 +68,14 @@ function hasEnoughSlow(requestsMs: readonly number[], healthy: HealthyWindow): b
 }
 
 function isClearlySlow(requestsMs: readonly number[], durationMs: number, healthy: HealthyWindow): boolean {
+  const score = scoreSlowness(trimmedMeanOf(requestsMs), healthy.latencyMs);
+  return score >= 1 && durationMs * score >= MILD_DURATION_MIN_MS && hasEnoughSlow(requestsMs, healthy);
+}
+
+function exceedsNoise(requestsMs: readonly number[], durationMs: number, healthy: HealthyWindow): boolean {
   const meanMs = trimmedMeanOf(requestsMs);
-  const score = scoreSlowness(meanMs, healthy.latencyMs);
   const roundsCount = Math.round(durationMs / ROUND_MS);
   return (
-    score >= 1 &&
-    durationMs * score >= MILD_DURATION_MIN_MS &&
-    hasEnoughSlow(requestsMs, healthy) &&
     (roundsCount >= INTERMITTENT_ROUNDS_MIN || isElevated(medianOf(requestsMs) ?? 0, healthy)) &&
     meanMs - healthy.latencyMs >= STANDARD_ERRORS_MIN * Math.sqrt(healthy.variance / roundsCount) &&
     meanMs - healthy.latencyMs >= DRIFT_DEVIATIONS_MIN * Math.sqrt(healthy.driftVariance)
@@ -81,6 +85,32 @@ function isClearlySlow(requestsMs: readonly number[], durationMs: number, health
 /** Returns true if the requests have lost as much time as in a slowdown of a full minute. */
 const outweighsBurst = (requestsMs: readonly number[], durationMs: number, healthy: HealthyWindow): boolean =>
   durationMs * scoreSlowness(trimmedMeanOf(requestsMs), healthy.latencyMs) >= BURST_MS;
+
+type SuspectedSlowdown = {
+  readonly elevated: readonly ProbeRound[];
+  readonly onsetMs: number;
+  readonly sinceOnsetMs: readonly number[];
+  readonly durationMs: number;
+  readonly hasNoOtherCause: boolean;
+};
+
+/** Returns true if the slowness is neither noise nor a burst. The scheduler's stats can show that sooner than latency can. */
+function isBeyondChance(suspect: SuspectedSlowdown, healthy: HealthyWindow): boolean {
+  const { elevated, onsetMs, sinceOnsetMs, durationMs, hasNoOtherCause } = suspect;
+  const before = measureCosts(healthy);
+  const costs = elevated.filter(({ fromMs }) => fromMs >= onsetMs).map(measureCosts);
+  const isSustained = (holds: typeof isSaturatedByOwnLoad): boolean =>
+    costs.length > 0 && costs.every((now) => holds({ now, before, usual: before }));
+  // A guest's run queue delays some requests by whole time slices and others not at all, which looks like noise.
+  if (isSustained(isSaturatedByOwnLoad)) {
+    return true;
+  }
+  const isInconclusive = hasNoOtherCause && elevated.length < BURST_MS / ROUND_MS && mayBeBurst(elevated, healthy);
+  return (
+    exceedsNoise(sinceOnsetMs, durationMs, healthy) &&
+    (!isInconclusive || isSustained(isQemuCrowdedOut) || outweighsBurst(sinceOnsetMs, durationMs, healthy))
+  );
+}
 
 /**
  * Finds the start of the slowdown in the elevated rounds; undefined if there is none. The milder it is, the longer
@@ -101,9 +131,9 @@ export function findOnset(
   const lastAt = requestsMs.findLastIndex((ms) => isElevated(ms, healthy));
   const hasLasted = (startsMs[lastAt] ?? 0) + (requestsMs[lastAt] ?? 0) - onsetMs >= DURATION_MIN_MS;
   const [sinceOnsetMs, durationMs] = [requestsMs.slice(changeIndex), atMs - onsetMs];
-  const isInconclusive = hasNoOtherCause && elevated.length < BURST_MS / ROUND_MS && mayBeBurst(elevated, healthy);
   const isSlow = hasLasted && isClearlySlow(sinceOnsetMs, durationMs, healthy);
-  return isSlow && (!isInconclusive || outweighsBurst(sinceOnsetMs, durationMs, healthy)) ? onsetMs : undefined;
+  const suspect = { elevated, onsetMs, sinceOnsetMs, durationMs, hasNoOtherCause };
+  return isSlow && isBeyondChance(suspect, healthy) ? onsetMs : undefined;
 }
 
 export function hasLatencyRecovered(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {
