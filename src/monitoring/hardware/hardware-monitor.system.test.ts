@@ -1,10 +1,12 @@
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
+import { parse } from "yaml";
 import { textWith } from "../../../test/fixtures/messages.ts";
+import { type Json, mergeJson } from "../../lib/json-merge.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { HardwareMonitor, type HardwareMonitorOptions } from "./hardware-monitor.ts";
 
@@ -65,10 +67,11 @@ describe("memory", () => {
   const dimm = "devices/system/edac/mc/mc0/dimm2";
   const part = "memory/mc0/dimm2@DIMM_B1";
   beforeEach(() => {
-    put(dimm, { dimm_label: "DIMM B1", dimm_ce_count: 5_000, dimm_ue_count: 1 });
+    put(dimm, { dimm_label: "DIMM B1", dimm_ce_count: 5_000, dimm_ue_count: 0 });
+    put(dirname(dimm), { seconds_since_reset: 1_000 * 86_400 });
   });
 
-  test("old counts are ignored; new ones are reported, predict a loss, and expire after a day", async () => {
+  test("rare old errors are ignored; new ones are reported, predict a loss, and expire after a day", async () => {
     const watch = open();
     expect(await poll(watch)).toEqual([]);
     put(dimm, { dimm_ce_count: 5_009 });
@@ -281,11 +284,11 @@ describe("sensors, power and ports", () => {
     expect(await pollAfterClearDelay(watch)).toEqual([`${cpu} Overheating`]);
   });
 
-  test("what never worked raises nothing; what stops does, and predicts no loss", async () => {
+  test("an input that may be unconnected raises nothing; what stops does, and predicts no loss", async () => {
     put(chip, { name: "nct", fan1_input: 0, fan1_alarm: 1, fan2_input: 900, fan3_input: 900 });
     put(chip, { temp1_input: 115_000, temp1_crit: 100_000, temp2_input: 40_000, temp2_crit: 0 });
     put("class/hwmon/hwmon4", { name: "psu", in1_label: "vin", in1_input: 230_000 });
-    put("class/power_supply", { "AC0/type": "Mains", "AC0/online": 1, "AC1/type": "Mains", "AC1/online": 0 });
+    put("class/power_supply", { "AC0/type": "Mains", "AC0/online": 1, "AC1/type": "Mains", "AC1/online": 1 });
     const watch = open();
     expect(await poll(watch)).toEqual([]);
     put(chip, { fan2_input: 0, fan3_input: 0, pwm3: 0 });
@@ -305,7 +308,7 @@ describe("sensors, power and ports", () => {
     const bonded = { "bonding_slave/state": "active", "master/carrier": 1 };
     put("class/net/eth0", port);
     put("class/net/eth1", { ...port, ...bonded });
-    put("class/net/eth2", { ...port, ...bonded, carrier: 0 });
+    put("class/net/eth2", { ...port, ...bonded });
     put("class/net/eth3", port);
     const watch = open();
     expect(await poll(watch)).toEqual([]);
@@ -325,6 +328,46 @@ describe("sensors, power and ports", () => {
       expect(warnings).toEqual([{ source: "sensors" }, { part: "power/ups", code: "OnBattery" }]);
     } finally {
       await writeFile(path, "late");
+    }
+  });
+});
+
+describe("scenario", () => {
+  type Step = {
+    readonly step: string;
+    /** Files by folder; null removes the folder. */
+    readonly sys?: Readonly<Record<string, Files | null>>;
+    readonly links?: Readonly<Record<string, string>>;
+    /** Responses by device, merged into those of the step before. */
+    readonly smartctl?: Json;
+    readonly hours?: number;
+    readonly readings?: number;
+    readonly faults?: readonly string[];
+    readonly unmeasuredDisks?: number;
+  };
+  const folder = join(import.meta.dirname, "../../../test/monitoring/hardware");
+
+  test.each(readdirSync(folder))("%s", async (name) => {
+    let responses: Json = {};
+    const watch = open({ smartctl: async (args) => JSON.stringify(responses[basename(args.at(-1) ?? "")] ?? {}) });
+    for (const step of parse(readFileSync(join(folder, name), "utf8")) as readonly Step[]) {
+      const { sys = {}, links = {}, smartctl = {}, hours = 0, readings = 4, ...expected } = step;
+      for (const [below, files] of Object.entries(sys)) {
+        if (files === null) {
+          rmSync(join(directory, "sys", below), { recursive: true });
+        } else {
+          put(below, files);
+        }
+      }
+      Object.entries(links).forEach(([path, target]) => link(path, target));
+      responses = mergeJson(responses, smartctl);
+      await poll(watch, hours * HOUR_MS, readings);
+      const { faults, sources } = watch.readStatus();
+      expect({
+        step: step.step,
+        faults: faults.map(({ code }) => code),
+        unmeasuredDisks: sources["disks"]?.notMeasured,
+      }).toMatchObject(expected);
     }
   });
 });

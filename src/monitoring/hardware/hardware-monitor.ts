@@ -25,8 +25,8 @@ import { SmartPoller } from "./smart-poller.ts";
 import { type HardwareStats, formatHardwareMetrics } from "./hardware-metrics.ts";
 import { parseHardwareState } from "./hardware-state-file.ts";
 import { runSmartctl, type RunSmartctl } from "./smartctl.ts";
-import { isCoveredByRaid, listLocalDisks, readArrays } from "./storage-parts.ts";
-import { readSysText } from "./sys-files.ts";
+import { hasDataOutsideRaid, isCoveredByRaid, listLocalDisks, readArrays } from "./storage-parts.ts";
+import { readEach, readSysText } from "./sys-files.ts";
 
 export type HardwareMonitorOptions = {
   readonly node: string;
@@ -163,15 +163,21 @@ export class HardwareMonitor {
   /** The results of this SMART poll are evaluated with the next reading. */
   async #readDisks(sysRoot: string, nowMs: number): Promise<readonly PartReading[]> {
     const disks = await listLocalDisks(sysRoot);
-    void this.#smartPoller.poll(disks, nowMs);
+    void this.#smartPoller.poll(
+      disks.filter(({ isLogical, offlineState }) => !isLogical && offlineState === undefined),
+      nowMs,
+    );
+    const healths = new Map(disks.map((disk) => [disk.id, this.#smartPoller.read(disk)]));
     const failing = disks.filter(({ id }) => isFailingDisk(this.#state, id)).map(({ name }) => name);
-    return disks.map((disk) => ({
-      kind: "disk",
-      id: disk.id,
-      part: disk.part,
-      health: this.#smartPoller.read(disk),
-      isCovered: isCoveredByRaid(disk.name, this.#arrays, failing),
-    }));
+    return readEach(disks, async (disk): Promise<readonly PartReading[]> => {
+      const { id, part, name, offlineState } = disk;
+      if (offlineState !== undefined) {
+        return [{ kind: "offlineDisk", id, part, state: offlineState }];
+      }
+      const isCovered =
+        isCoveredByRaid(name, this.#arrays, failing) && !(await hasDataOutsideRaid(sysRoot, name, this.#arrays));
+      return [{ kind: "disk", id, part, health: healths.get(id), isCovered }];
+    });
   }
 
   #publishFaults(): void {

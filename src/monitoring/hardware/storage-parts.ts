@@ -11,12 +11,26 @@ export type LocalDisk = {
   /** For smartctl, whose own type detection may wake the disk. */
   readonly type: "sat" | "scsi" | "nvme";
   readonly isAsleep: boolean;
+  /** A volume of a RAID controller, whose health check does not cover the disks behind it. */
+  readonly isLogical: boolean;
+  /** The kernel's state of a disk that accepts no requests. */
+  readonly offlineState: string | undefined;
 };
 
 /** Virtual disks of a hypervisor or cloud have no health data. */
 const VIRTUAL_MODELS = /QEMU|VMware|VBOX|Msft|Virtual|Google|nvme_card|Amazon Elastic/i;
 /** Disks behind iSCSI, Fibre Channel, USB or virtio are not queried either. */
 const REMOTE_TRANSPORTS = /\/(session\d+|rport-[^/]+|usb\d+|virtio\d+)\//;
+/** Matched against the vendor and model. */
+const LOGICAL_MODELS =
+  /LOGICAL|RAID|\bPERC|DELLBOSS|\bBOSS|NS204i|\bVD\b|^(LSI|AVAGO|BROADCOM|Adaptec|ASR\d|Areca|AMCC|3ware|SMC)|\b(MR9\d|RS[23]|RMS\d)/i;
+/** A reset takes seconds, and a fault needs two readings, so only a stuck one is reported. */
+const OFFLINE_STATES = /^(dead|deleting|resetting|connecting|offline|transport-offline|blocked)/;
+/** 2 GiB. EFI and BIOS boot partitions are smaller, and a running node does not need them. */
+const BOOT_SECTORS_MAX = 2 ** 22;
+
+const readOfflineState = async (directory: string): Promise<string | undefined> =>
+  OFFLINE_STATES.exec((await readSysText(directory, "state")) ?? "")?.[0];
 
 export async function listLocalDisks(root: string): Promise<readonly LocalDisk[]> {
   const scsi = await readEach(await listSys(join(root, "block"), /^sd[a-z]+$/), (name) => readScsiDisk(root, name));
@@ -33,7 +47,17 @@ async function readScsiDisk(root: string, name: string): Promise<readonly LocalD
   }
   const id = (await readSysText(device, "wwid")) ?? `${name} ${model}`;
   const part = formatPartName("disk", name, await findSlot(root, device, false));
-  return [{ name, id, part, type: vendor === "ATA" ? "sat" : "scsi", isAsleep: await isSuspended(device) }];
+  return [
+    {
+      name,
+      id,
+      part,
+      type: vendor === "ATA" ? "sat" : "scsi",
+      isAsleep: await isSuspended(device),
+      isLogical: LOGICAL_MODELS.test(`${vendor} ${model}`),
+      offlineState: await readOfflineState(device),
+    },
+  ];
 }
 
 async function readNvmeDisk(root: string, name: string): Promise<readonly LocalDisk[]> {
@@ -45,7 +69,17 @@ async function readNvmeDisk(root: string, name: string): Promise<readonly LocalD
   const device = join(directory, "device");
   const id = `${model} ${(await readSysText(directory, "serial")) ?? name}`;
   const part = formatPartName("disk", name, await findSlot(root, device, true));
-  return [{ name, id, part, type: "nvme", isAsleep: await isSuspended(device) }];
+  return [
+    {
+      name,
+      id,
+      part,
+      type: "nvme",
+      isAsleep: await isSuspended(device),
+      isLogical: LOGICAL_MODELS.test(model),
+      offlineState: await readOfflineState(directory),
+    },
+  ];
 }
 
 /** `sda` of `sda2`, `nvme0` of `nvme0n1p2`. */
@@ -99,4 +133,30 @@ export function isCoveredByRaid(disk: string, readings: readonly PartReading[], 
       .map(({ isFaulty }) => isFaulty || countSpareMembers(array) > failingMembers.length);
   });
   return verdicts.length > 0 && verdicts.every(Boolean);
+}
+
+/** Returns true if a partition or NVMe namespace of the disk is in use and belongs to no array. */
+export async function hasDataOutsideRaid(
+  root: string,
+  disk: string,
+  readings: readonly PartReading[],
+): Promise<boolean> {
+  const members = readings.flatMap((array) => (array.kind === "raid" ? array.members.map(({ name }) => name) : []));
+  const isOutside = (name: string): boolean => !members.includes(name);
+  const devices = await listSys(join(root, "block"), new RegExp(`^${disk}(n\\d+)?$`));
+  const outside = await readEach(devices.filter(isOutside), async (device) => {
+    const directory = join(root, "block", device);
+    const partitions = await listSys(directory, new RegExp(`^${device}p?\\d+$`));
+    return partitions.length === 0 ? [directory] : partitions.filter(isOutside).map((name) => join(directory, name));
+  });
+  return (await readEach(outside, async (directory) => [await isInUse(directory)])).includes(true);
+}
+
+/** LVM and dm-crypt appear as holders. A file system, swap or a raw volume does not, and shows only by its writes. */
+async function isInUse(directory: string): Promise<boolean> {
+  if ((await listSys(join(directory, "holders"))).length > 0) {
+    return true;
+  }
+  const writesCount = (await readSysText(directory, "stat"))?.split(/\s+/)[4];
+  return writesCount !== "0" && ((await readSysNumber(directory, "size")) ?? 0) > BOOT_SECTORS_MAX;
 }

@@ -7,9 +7,11 @@ const needsAttention = (remedy: string) => ({ predictsLoss: false, remedy });
 
 export const HARDWARE_CODES = {
   MemoryErrorsCorrected: needsAttention("plan to replace the memory module; the log of the BMC confirms its slot"),
+  MemoryErrorsLogged: needsAttention("check the log of the BMC for their dates, and plan to replace the memory module"),
   MemoryFailing: predictive("put the node into maintenance and replace the memory module"),
   DiskWearing: needsAttention("plan to replace the disk; see smartctl -x for details"),
   DiskFailing: predictive("put the node into maintenance and replace the disk; see smartctl -x for details"),
+  DiskOffline: needsAttention("check the kernel log, then reconnect or replace the disk"),
   RaidMemberFailing: needsAttention("replace the disk while its array is still redundant"),
   RaidDegraded: needsAttention("replace the missing member or wait for the rebuild; see mdadm --detail"),
   RaidExhausted: predictive("add a disk to the array immediately; mdadm --detail shows which member is missing"),

@@ -11,7 +11,7 @@ export type TallyInput = {
   readonly value: number;
   readonly windowMs: number;
   /**
-   * True for kernel counters, which reset with their driver. A disk's never reset, but fall when a pending sector proves good.
+   * True for kernel counters, which reset with their driver. A disk's never reset, but some fall when a sector is rewritten.
    */
   readonly isVolatile: boolean;
   readonly hasBooted: boolean;

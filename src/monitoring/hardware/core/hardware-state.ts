@@ -63,12 +63,14 @@ function hasDroppedOff({ part, fault }: KnownPart, read: readonly PartReading[])
     const [otherName, otherSlot] = other.part.split("@");
     return otherName === name || (slot !== undefined && otherSlot === slot);
   };
-  return fault?.code === "DiskFailing" && !read.some(isReplacement);
+  return ["DiskFailing", "DiskOffline"].includes(fault?.code ?? "") && !read.some(isReplacement);
 }
 
 /** Returns true if the disk is failing, regardless of RAID redundancy. */
 export const isFailingDisk = (state: HardwareState, id: string): boolean =>
-  state.some((known) => known.id === id && ["DiskFailing", "RaidMemberFailing"].includes(known.suspected ?? ""));
+  state.some(
+    (known) => known.id === id && ["DiskFailing", "RaidMemberFailing", "DiskOffline"].includes(known.suspected ?? ""),
+  );
 
 export const isUnreadPart = (reading: PartReading): boolean =>
   reading.kind === "unread" ||
@@ -76,10 +78,14 @@ export const isUnreadPart = (reading: PartReading): boolean =>
   (reading.kind === "temperature" && reading.celsius === undefined) ||
   (reading.kind === "fan" && reading.rpm === undefined && !reading.hasAlarm);
 
+/** A disk that is online again has recovered, even if it has no health data. */
+const stepUnreadPart = (known: KnownPart, nowMs: number): KnownPart =>
+  (known.fault?.code ?? known.suspected) === "DiskOffline" ? applySymptom(known, undefined, nowMs) : known;
+
 function stepPart(known: KnownPart | undefined, reading: PartReading, context: SourceContext): KnownPart | undefined {
   const { id, part } = reading;
   if (reading.kind === "unread" || isUnreadPart(reading)) {
-    return known && { ...known, part };
+    return known && stepUnreadPart({ ...known, part }, context.nowMs);
   }
   const { source, bootId, nowMs } = context;
   const tallies = stepTallies(known, reading, context);
@@ -91,7 +97,7 @@ function stepPart(known: KnownPart | undefined, reading: PartReading, context: S
 
 function stepTallies(known: KnownPart | undefined, reading: PartReading, context: StepContext): Record<string, Tally> {
   if (reading.kind !== "memory" && reading.kind !== "disk" && reading.kind !== "port") {
-    return {};
+    return { ...known?.tallies };
   }
   const counts: Readonly<Record<string, number | undefined>> =
     reading.kind === "disk" ? (reading.health?.counts ?? {}) : reading.counts;

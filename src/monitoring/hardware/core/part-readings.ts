@@ -10,6 +10,8 @@ type PartIdentity = {
    * Identifier that is stable across reboots. A disk uses its serial number, so that a replacement starts with no history.
    */
   readonly id: string;
+  /** The input may have nothing attached, so a bad reading counts only after a good one. */
+  readonly mayBeUnconnected?: boolean;
 };
 
 export type SmartHealth = {
@@ -18,6 +20,11 @@ export type SmartHealth = {
   /** The reason that the disk reports itself as failing. */
   readonly verdict: string | undefined;
   readonly usedPercent: number | undefined;
+  /** An ATA attribute that is below its threshold. Only some of those fail the health check. */
+  readonly failingAttribute: string | undefined;
+  /** Sectors that cannot be read now. */
+  readonly pendingCount: number;
+  readonly isSolidState: boolean;
   /** Lifetime totals. */
   readonly counts: { readonly uncorrected: number | undefined; readonly remapped: number | undefined };
 };
@@ -33,9 +40,16 @@ export type RaidReading = {
 
 export type MeasuredPart = PartIdentity &
   (
-    | { readonly kind: "memory"; readonly counts: { readonly corrected: number; readonly uncorrected: number } }
-    /** `isCovered`: the disk is a member of arrays that all tolerate its loss. */
+    | {
+        readonly kind: "memory";
+        readonly counts: { readonly corrected: number; readonly uncorrected: number };
+        /** Time since the counters were reset. */
+        readonly countedSeconds: number | undefined;
+      }
+    /** `isCovered`: all of the disk's data is in arrays that tolerate its loss. */
     | { readonly kind: "disk"; readonly health: SmartHealth | undefined; readonly isCovered: boolean }
+    /** A disk to which the kernel sends no more requests. */
+    | { readonly kind: "offlineDisk"; readonly state: string }
     | ({ readonly kind: "raid" } & RaidReading)
     | {
         readonly kind: "port";
@@ -44,7 +58,13 @@ export type MeasuredPart = PartIdentity &
         readonly hasCarrier: boolean | undefined;
         readonly isInWorkingBond: boolean;
       }
-    | { readonly kind: "temperature"; readonly celsius: number | undefined; readonly criticalCelsius: number }
+    | {
+        readonly kind: "temperature";
+        readonly celsius: number | undefined;
+        readonly criticalCelsius: number;
+        /** The driver reports no critical limit, so `criticalCelsius` is an estimate. */
+        readonly isLimitAssumed: boolean;
+      }
     | { readonly kind: "fan"; readonly rpm: number | undefined; readonly hasAlarm: boolean; readonly isOff: boolean }
     | { readonly kind: "power"; readonly hasInput: boolean }
     | { readonly kind: "ups"; readonly isDischarging: boolean }
