@@ -134,6 +134,14 @@ describe("a shortage of CPU time is named within 15 s", () => {
     expect(findCauses(contended, { ...crowdedOut, engineWait: 0.09 })).toBeUndefined();
   });
 
+  test("if a busy guest has one fast round in between", () => {
+    const guest = new SyntheticGuest()
+      .run(120)
+      .run(5, BUSY)
+      .run(5, { ...BUSY, latencyMs: 40 });
+    expect(guest.run(5, BUSY).slowdown.causes).toEqual(["GuestLoad"]);
+  });
+
   test.each<[string, Conditions, Conditions]>([
     ["gets little more than its share of a contended node", contended, { vcpuRun: 0.16, vcpuWait: 0.8 }],
     ["had only 30 percent of idle time left", { vcpuRun: 0.7 }, { vcpuRun: 0.95 }],

@@ -148,7 +148,7 @@ function updateBaseline(track: ProbeTrack, beforeMs: number, { objective }: Trac
 
 /** Finds the time from which rounds may contain the onset of a slowdown. They are not learned until later rounds decide. */
 function findUncertainSinceMs(recent: readonly ProbeRound[], newest: ProbeRound, healthy: HealthyWindow): number {
-  if (isElevated(newest.latencyMs, healthy)) {
+  if (isElevated(newest.latencyMs, healthy) || listElevatedRounds(recent, healthy).length > 0) {
     return (recent.length === RECENT_ROUNDS ? recent[1]?.fromMs : undefined) ?? -Infinity;
   }
   // If a slowdown began in a round with a normal mean, the round's last request is slow.

@@ -36,9 +36,25 @@ export const isSlowRound = (round: ProbeRound, healthy: HealthyWindow): boolean 
 /** Returns true if a latency is at least halfway to the slowdown threshold. */
 export const isElevated = (ms: number, healthy: HealthyWindow): boolean => scoreSlowness(ms, healthy.latencyMs) >= 0.5;
 
-/** Lists the trailing rounds with elevated latency; empty unless at least one of them is slow. */
+/**
+ * Returns true if the round may be part of a slowdown. A saturated guest serves a few requests in a row quickly by
+ * chance, and such a round must neither interrupt the evidence nor add the load to the baseline.
+ */
+function isSuspectRound(round: ProbeRound, healthy: HealthyWindow): boolean {
+  if (isElevated(round.latencyMs, healthy)) {
+    return true;
+  }
+  const before = measureCosts(healthy);
+  return isSaturatedByOwnLoad({ now: measureCosts(round), before, usual: before });
+}
+
+/** Lists the trailing suspect rounds; empty unless at least one of them is slow. */
 export function listElevatedRounds(rounds: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
-  const since = rounds.slice(rounds.findLastIndex(({ latencyMs }) => !isElevated(latencyMs, healthy)) + 1);
+  // Spares the usual round the cost of measuring its layers.
+  if (!rounds.some((round) => isSlowRound(round, healthy))) {
+    return [];
+  }
+  const since = rounds.slice(rounds.findLastIndex((round) => !isSuspectRound(round, healthy)) + 1);
   return since.some((round) => isSlowRound(round, healthy)) ? since : [];
 }
 
