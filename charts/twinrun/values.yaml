@@ -404,7 +404,8 @@ watchdog:
   externalEndpoints: []
   # All Alertmanager replicas, such as [{ url: "http://alertmanager-main-0.alertmanager-operated.monitoring:9093" }].
   alertmanagers: []
-  # Webhook to use instead of Alertmanager, as { url: ... }. It receives each change once, in the same JSON format.
+  # Webhook to use instead of Alertmanager, as { url: ..., format: ... }. It receives each change once. The formats are
+  # alerts (JSON as for Alertmanager), slack, teams, mattermost, discord and googlechat.
   webhook: {}
   # External dead man's switch that alerts if the watchdog stops, such as { urlPath: /etc/twinrun/secret/heartbeat }.
   outside: {}

@@ -35,6 +35,17 @@ const ONE_URL = "must have either url or urlPath";
 
 const target = object("an object with url or urlPath", secretUrl).refine(hasOneUrl, ONE_URL);
 
+const WEBHOOK_FORMATS = ["alerts", "slack", "teams", "mattermost", "discord", "googlechat"] as const;
+export type WebhookFormat = (typeof WEBHOOK_FORMATS)[number];
+
+const webhookTarget = object("an object with url or urlPath", {
+  ...secretUrl,
+  format: z
+    .enum(WEBHOOK_FORMATS, `one of ${WEBHOOK_FORMATS.join(", ")}`)
+    .optional()
+    .describe("The message format. Default: detected from a URL of Slack, Discord or Google Chat, otherwise `alerts`."),
+}).refine(hasOneUrl, ONE_URL);
+
 const outside = object("an object with url or urlPath", {
   ...secretUrl,
   everySeconds: z
@@ -77,7 +88,7 @@ export const watchdogConfig = object("an object", {
     .max(8, "a list of up to 8 Alertmanagers")
     .default([])
     .describe("Alertmanagers, each of which receives every alert. Set either this field or `webhook`."),
-  webhook: target.optional().describe("A webhook that receives the same JSON, once per change."),
+  webhook: webhookTarget.optional().describe("A chat's or other webhook, which receives each change once."),
   outside: outside
     .optional()
     .describe("A dead man's switch: an external service that alerts when the watchdog's pings stop."),

@@ -5,6 +5,7 @@
  */
 import type { WatchdogConfig } from "../api/watchdog-config.ts";
 import { type Alert, encodeAlert, encodeSilence, encodeTestAlert, parseAlert } from "./core/alerts.ts";
+import { type ChatEntry, detectWebhookFormat, encodeChatMessage } from "./core/chat-message.ts";
 import type { QueuedNotification } from "./core/notification-queue.ts";
 import type { Incident } from "./core/watch-state.ts";
 import { messageOf } from "../../lib/failure.ts";
@@ -16,27 +17,44 @@ export type DeliveryOutcome = { readonly acceptedBy: readonly string[]; readonly
 
 const ALERTS_PATH = "/api/v2/alerts";
 
-export function deliverNotifications(
+/** `sent` omits the notifications that did not fit into a chat's message. They go with the next delivery. */
+export async function deliverNotifications(
   config: DeliveryConfig,
   notifications: readonly QueuedNotification[],
   nowMs: number,
-): Promise<DeliveryOutcome> {
-  const shouldSend = ({ isTaken }: QueuedNotification): boolean => config.webhook === undefined || !isTaken;
-  return deliver(
-    config,
-    notifications.filter(shouldSend).map(({ incident }) => encodeAlert(incident, config, nowMs)),
-  );
+): Promise<DeliveryOutcome & { readonly sent: readonly QueuedNotification[] }> {
+  const due = notifications.filter(({ isTaken }) => config.webhook === undefined || !isTaken);
+  const entries = due.map(({ incident }) => ({
+    alert: encodeAlert(incident, config, nowMs),
+    isResolved: incident.endedAtMs !== undefined,
+  }));
+  const { count = due.length, ...outcome } = await deliver(config, entries);
+  return { ...outcome, sent: due.slice(0, count) };
 }
 
 export const deliverTest = (config: DeliveryConfig, nowMs: number): Promise<DeliveryOutcome> =>
-  deliver(config, [encodeTestAlert(nowMs)]);
+  deliver(config, [{ alert: encodeTestAlert(nowMs), isResolved: false }]);
 
 /** Posts to Alertmanagers even without alerts, so that a delivery failure is detected in advance. */
-async function deliver({ alertmanagers, webhook }: DeliveryConfig, alerts: readonly Alert[]): Promise<DeliveryOutcome> {
-  if (webhook !== undefined) {
-    return alerts.length === 0 ? { acceptedBy: [], problems: [] } : sendAll([webhook], "", alerts);
+async function deliver(
+  { alertmanagers, webhook }: DeliveryConfig,
+  entries: readonly ChatEntry[],
+): Promise<DeliveryOutcome & { readonly count?: number }> {
+  const alerts = entries.map(({ alert }) => alert);
+  if (webhook === undefined) {
+    return sendAll(alertmanagers, ALERTS_PATH, alerts);
   }
-  return sendAll(alertmanagers, ALERTS_PATH, alerts);
+  if (alerts.length === 0) {
+    return { acceptedBy: [], problems: [] };
+  }
+  try {
+    const format = webhook.format ?? detectWebhookFormat(readTargetUrl(webhook).href);
+    const { body, count } =
+      format === "alerts" ? { body: alerts, count: alerts.length } : encodeChatMessage(format, entries);
+    return { ...(await sendAll([webhook], "", body)), count };
+  } catch (error) {
+    return { acceptedBy: [], problems: [messageOf(error)] };
+  }
 }
 
 /** Fetches an earlier watchdog's unresolved incidents from the Alertmanagers, skipping those that do not respond. */

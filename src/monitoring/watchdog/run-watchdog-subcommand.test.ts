@@ -84,7 +84,7 @@ test("notify test quotes why a chat rejects the message, without the secrets tha
   const { status, text } = await run({ tag: "notifyTest", configPath: "" }, config);
   expect(status).toBe(1);
   expect(text).toContain('400 "no_text in /***?k=*** with ***"');
-  expect(text).toContain("alertmanagers");
+  expect(text).toContain("webhook.format");
 });
 
 test.each(["", '{"version":1,"sta', '{"version":1}', "null"])(

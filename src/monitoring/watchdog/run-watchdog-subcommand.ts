@@ -45,9 +45,7 @@ export async function runWatchdogSubcommand(
     case "notifyTest": {
       const status = printOutcome(await deliverTest(config, Date.now()), "a test notification is on its way", output);
       if (status !== 0 && config.webhook !== undefined) {
-        output.warn(
-          "note: a webhook must accept a JSON list of alerts; to notify a chat, configure alertmanagers instead",
-        );
+        output.warn("note: for a chat, webhook.format must be slack, teams, mattermost, discord or googlechat");
       }
       return status;
     }

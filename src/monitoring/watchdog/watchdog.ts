@@ -174,12 +174,11 @@ export class Watchdog {
   /** Serializes deliveries, so that an older one never overtakes a newer one. */
   #deliver(): void {
     this.#delivering = this.#delivering.then(async () => {
-      const sent = this.#notifications;
-      const outcome = await deliverNotifications(this.#config, sent, this.#nowMs());
+      const outcome = await deliverNotifications(this.#config, this.#notifications, this.#nowMs());
       this.metrics.recordDelivery(outcome);
       this.#recordOutcome(outcome.problems, outcome.acceptedBy.length > 0);
       if (outcome.problems.length === 0) {
-        this.#notifications = markDelivered(this.#notifications, sent);
+        this.#notifications = markDelivered(this.#notifications, outcome.sent);
       }
     });
   }

@@ -77,7 +77,7 @@ export async function sendWebRequest(target: WebTarget, path: string, body?: unk
 
 /** The start of a response, on one line. Servers may echo the request, whose URL and headers can be secrets. */
 function quoteResponse(body: string, url: URL, sent: ClientRequest): string {
-  const headers = Object.entries(sent.getHeaders()).filter(([name]) => !/^(host|content-.*)$/.test(name));
+  const headers = Object.entries(sent.getHeaders()).filter(([name]) => !/^(host|user-agent|content-.*)$/.test(name));
   const secrets = [url.pathname, url.search, ...url.searchParams.values(), ...headers.map(([, value]) => String(value))]
     .flatMap((text) => text.split(/[\s/?&=]/))
     .filter(({ length }) => length >= SECRET_LENGTH_MIN)
@@ -107,6 +107,8 @@ function openRequest(
   text: string | undefined,
 ): ClientRequest {
   const headers: OutgoingHttpHeaders = headersPath === undefined ? {} : readHeaders(headersPath);
+  // Firewalls in front of hosted services reject requests without one.
+  headers["user-agent"] ??= "twinrun";
   if (text !== undefined) {
     headers["content-type"] = "application/json";
     headers["content-length"] = Buffer.byteLength(text);
