@@ -34,7 +34,7 @@ modules_stamp=node_modules/.twinrun-lock-hash
 list_members() {
   case $1 in
     for-lint) echo modules shellcheck actionlint ;;
-    for-system) echo host-tools etcd-server lua5.4 nftables postgresql-contrib swtpm ;;
+    for-system) echo host-tools etcd-server lua5.4 nftables postgresql-contrib mariadb-server-core mariadb-client-core swtpm ;;
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
     for-oldest-api) echo for-api oldest_api ;;
@@ -97,6 +97,8 @@ requirements=(
   "etcd etcd-server"
   "psql postgresql-client"
   "/usr/lib/postgresql/*/bin/pgbench|/usr/libexec/postgresql*/pgbench postgresql-contrib"
+  "/usr/sbin/mariadbd mariadb-server-core"
+  "my_print_defaults mariadb-client-core"
   "debootstrap debootstrap"
   "/usr/share/keyrings/debian-archive-keyring.gpg debian-archive-keyring"
   "cpio cpio"

@@ -59,6 +59,8 @@ const probeStatus = struct({
     .optional()
     .describe("The round trips of one request. In FaultTolerant each of them waits for a checkpoint."),
   trouble: text(512).optional().describe("Why the probe fails or is not measured, with the fix."),
+  certificateExpiresAt: time().optional().describe("When the service's TLS certificate expires."),
+  warning: text(512).optional().describe("Why clients may fail although the probe succeeds, with the fix."),
 });
 
 const share = struct({

@@ -11,7 +11,7 @@ import { withRule } from "./structural.ts";
 
 export const PROBES_MAX = 8;
 export const DEPENDENCIES_MAX = 8;
-export const PROBE_KINDS = ["tcp", "tls", "http", "https", "postgres", "redis"] as const;
+export const PROBE_KINDS = ["tcp", "tls", "http", "https", "postgres", "redis", "mysql"] as const;
 export type ProbeKind = (typeof PROBE_KINDS)[number];
 
 const port = integerInRange(1, 65_535);
@@ -44,6 +44,10 @@ const httpRequest = {
   expectStatus: integerInRange(100, 599).optional().describe("The expected status code. Default: any from 200 to 399."),
 };
 
+const query = text(1_024)
+  .default("SELECT 1")
+  .describe("The SQL statement. The probe measures disk latency only if the statement writes.");
+
 const baseProbe = struct({
   name: shortName().describe("The name of the probe in status, metrics and notifications."),
   port: port.describe("The TCP port of the VM."),
@@ -62,13 +66,20 @@ const baseProbe = struct({
   postgres: struct({
     credentialsSecretRef,
     database: text(63).default("postgres").describe("The database."),
-    query: text(1_024)
-      .default("SELECT 1")
-      .describe("The SQL statement. The probe measures disk latency only if the statement writes."),
+    query,
   })
     .optional()
     .describe("Runs a statement in PostgreSQL."),
-  redis: struct({ credentialsSecretRef: credentialsSecretRef.optional() }).optional().describe("Sends PING to Redis."),
+  redis: struct({
+    credentialsSecretRef: credentialsSecretRef.optional(),
+    tls: z.boolean("true or false").optional().describe("Whether the port requires TLS. Default: false."),
+    serverName,
+  })
+    .optional()
+    .describe("Sends PING to Redis."),
+  mysql: struct({ credentialsSecretRef, database: text(64).optional().describe("The database. Default: none."), query })
+    .optional()
+    .describe("Runs a statement in MySQL or MariaDB."),
   reconnect: z
     .boolean("true or false")
     .default(false)
@@ -137,3 +148,7 @@ export type ProbeSpec = z.output<typeof probe>;
 /** The protocol that a probe speaks. */
 export const probeKindOf = (spec: ProbeSpec): ProbeKind =>
   PROBE_KINDS.find((kind) => spec[kind] !== undefined) ?? "tcp";
+
+/** The names of the Secrets that the probes log in with. */
+export const listProbeSecrets = (probes: readonly ProbeSpec[] = []): readonly string[] =>
+  probes.flatMap(({ postgres, redis, mysql }) => (postgres ?? redis ?? mysql)?.credentialsSecretRef?.name ?? []);

@@ -46,6 +46,10 @@ export const PROBE_FAILURES = [
 /** A tenant can impersonate a prober, and absurd durations would corrupt the OTLP export that all tenants share. */
 const durationMs = measurement().max(1e9, "a number from 0 to 1000000000");
 
+/** The last time that X.509 and RFC 3339 can express. */
+export const CERTIFICATE_TIME_MAX_MS = Date.parse("9999-12-31T23:59:59Z");
+const certificateTimeMs = z.number().min(0).max(CERTIFICATE_TIME_MAX_MS);
+
 const probeSample = struct({
   /** Time from the end of the probe request to this response. */
   ageMs: durationMs,
@@ -58,6 +62,10 @@ const probeSample = struct({
   failure: struct({ code: oneOf(PROBE_FAILURES), message: text(256) }).optional(),
   /** The request has been pending for seconds, so `ms` is a lower bound. Its completion produces another sample. */
   isPending: z.boolean().optional(),
+  /** The validity of the server's certificate, in Unix time. Only the last sample of a response has it. */
+  certificate: struct({ notBeforeMs: certificateTimeMs, notAfterMs: certificateTimeMs }).optional(),
+  /** The response was an HTTP redirect, and the probe expects no particular status. */
+  isRedirect: z.boolean().optional(),
 });
 
 /** Number of samples that a prober retains per target. */

@@ -61,6 +61,13 @@ function mapProtocol(probe: ProbeSpec): OtlpMapping {
       const database = probe.postgres?.database ?? "postgres";
       return { instrument: DATABASE, attributes: { "db.system.name": "postgresql", "db.namespace": database } };
     }
+    case "mysql": {
+      const database = probe.mysql?.database;
+      return {
+        instrument: DATABASE,
+        attributes: { "db.system.name": "mysql", ...(database === undefined ? {} : { "db.namespace": database }) },
+      };
+    }
     case "redis":
       return { instrument: DATABASE, attributes: { "db.system.name": "redis", "db.operation.name": "PING" } };
     case "tcp":

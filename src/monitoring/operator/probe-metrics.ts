@@ -141,6 +141,11 @@ class FindingGauges {
     help: "The probe's latency SLO; absent if it has none.",
     labelNames: PROBE_LABELS,
   });
+  readonly #certificate = this.registry.gauge({
+    name: "twinrun_probe_certificate_expiry_timestamp_seconds",
+    help: "When the TLS certificate of the probed service expires, in Unix time; absent without TLS.",
+    labelNames: PROBE_LABELS,
+  });
   readonly #shares = this.registry.gauge({
     name: "twinrun_slowdown_seconds",
     help: "During a slowdown: the extra latency that each layer explains. The remainder has the layer Unexplained.",
@@ -173,7 +178,12 @@ class FindingGauges {
 
   #setProbe({ name: probe, objective }: ProbeSpec, guest: RecordedGuest): void {
     const labels = { ...guest.labels, probe };
-    const { state = "Unknown", latencyMs, healthyMs } = guest.status.probes.find(({ name }) => name === probe) ?? {};
+    const {
+      state = "Unknown",
+      latencyMs,
+      healthyMs,
+      certificateExpiresAt,
+    } = guest.status.probes.find(({ name }) => name === probe) ?? {};
     const isSuccess = guest.successes.get(probe);
     if (isSuccess !== undefined) {
       this.#success.set(Number(isSuccess), labels);
@@ -181,6 +191,11 @@ class FindingGauges {
     setState(this.#state, state, labels);
     setSeconds(this.#latency, latencyMs, labels);
     setSeconds(this.#healthy, healthyMs, labels);
+    setSeconds(
+      this.#certificate,
+      certificateExpiresAt === undefined ? undefined : Date.parse(certificateExpiresAt),
+      labels,
+    );
     setSeconds(this.#objective, objective?.latencyMs, labels);
   }
 

@@ -3,9 +3,17 @@
  *
  * Bytes are buffered as Latin-1 text, one character each, which needs no buffer for each read. Reads reject with a ProbeFailure.
  */
+import { constants } from "node:crypto";
 import { connect, isIP, type Socket } from "node:net";
-import { connect as connectTls, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
-import { closedEarly, parseSocketFailure, ProbeFailure } from "./probe-failure.ts";
+import {
+  connect as connectTls,
+  createSecureContext,
+  DEFAULT_CIPHERS,
+  type SecureContext,
+  type TLSSocket,
+} from "node:tls";
+import { CERTIFICATE_TIME_MAX_MS, type ProbeSample } from "../api/prober-protocol.ts";
+import { closedEarly, OptionalTlsFailure, parseSocketFailure, ProbeFailure } from "./probe-failure.ts";
 import type { Stopwatch } from "./stopwatch.ts";
 
 const REQUEST_BYTES_MAX = 1024 * 1024;
@@ -16,11 +24,24 @@ const READ_BUFFER = Buffer.allocUnsafe(64 * 1024);
  */
 const GROUPS_OFFERED = /X25519/i;
 
+/** The prober authenticates no server, so refusing the weak TLS of an old guest would protect nothing. */
+const LENIENT_TLS = {
+  minVersion: "TLSv1",
+  ciphers: `${DEFAULT_CIPHERS}:@SECLEVEL=0`,
+  secureOptions: constants.SSL_OP_LEGACY_SERVER_CONNECT,
+} as const;
+const DH_BITS_MIN = 512;
+/** Only a new handshake shows a renewed certificate. */
+const CERTIFICATE_REFRESH_MS = 3_600_000;
+
 let guestContext: SecureContext | undefined;
 
 export class GuestConnection {
   /** Sent before an orderly close, where the protocol has a message for that. */
   closeMessage: Buffer | undefined;
+  /** Set by a TLS handshake. */
+  certificate: ProbeSample["certificate"];
+  readonly #openedAtMs = performance.now();
   readonly #port: number;
   #socket: Socket;
   #stopwatch: Stopwatch | undefined;
@@ -49,6 +70,10 @@ export class GuestConnection {
     return !this.#hasEnded;
   }
 
+  get isCertificateStale(): boolean {
+    return this.certificate !== undefined && performance.now() - this.#openedAtMs > CERTIFICATE_REFRESH_MS;
+  }
+
   /** True if received data has not been read yet. */
   get hasUnread(): boolean {
     return this.#unread !== "";
@@ -65,7 +90,10 @@ export class GuestConnection {
 
   /** The certificate is not verified: guests have certificates from any CA, and the address is known to be the guest's. */
   async startTls(serverName: string | undefined): Promise<void> {
-    guestContext ??= createSecureContext({ ca: [] });
+    if (this.#hasEnded) {
+      throw this.#failure ?? closedEarly();
+    }
+    guestContext ??= createSecureContext({ ...LENIENT_TLS, ca: [] });
     const stopwatch = this.#stopwatch;
     stopwatch?.enter("tls");
     const name = serverName === undefined || isIP(serverName) !== 0 ? {} : { servername: serverName };
@@ -74,6 +102,7 @@ export class GuestConnection {
       socket: this.#socket,
       secureContext: guestContext,
       rejectUnauthorized: false,
+      minDHSize: DH_BITS_MIN,
     });
     this.#socket = socket;
     this.#unread = "";
@@ -82,6 +111,20 @@ export class GuestConnection {
     this.#count(1);
     await this.#awaitEvent("secureConnect");
     this.#count(tookTwoRoundTrips(socket) ? 1 : 0);
+    this.certificate = readValidity(socket);
+  }
+
+  /** Starts TLS in a protocol that also works without. `announcement` is sent first, and gets no response. */
+  async startOptionalTls(announcement?: Buffer): Promise<void> {
+    if (announcement !== undefined) {
+      this.#socket.write(announcement);
+    }
+    try {
+      await this.startTls(undefined);
+    } catch (error) {
+      const isRefused = error instanceof ProbeFailure && error.detail.code !== "TimedOut";
+      throw isRefused ? new OptionalTlsFailure(error.detail.code, error.message) : error;
+    }
   }
 
   /** Ends a request. Until the next one, only the fact that data has arrived is recorded. */
@@ -218,6 +261,13 @@ export class GuestConnection {
       };
     });
   }
+}
+
+function readValidity(socket: TLSSocket): ProbeSample["certificate"] {
+  const { validFrom = "", validTo = "" } = socket.getPeerX509Certificate() ?? {};
+  const parse = (text: string): number => Math.min(Math.max(0, Date.parse(text)), CERTIFICATE_TIME_MAX_MS);
+  const [notBeforeMs, notAfterMs] = [parse(validFrom), parse(validTo)];
+  return Number.isNaN(notBeforeMs + notAfterMs) ? undefined : { notBeforeMs, notAfterMs };
 }
 
 function tookTwoRoundTrips(socket: TLSSocket): boolean {

@@ -12,6 +12,7 @@ import { IdleFailure, protocolMismatch, ProbeFailure } from "./probe-failure.ts"
 type HttpSpec = NonNullable<ProbeSpec["http"]>;
 type Head = { readonly status: number; readonly isKeepAlive: boolean; readonly fields: string };
 
+const REDIRECTS = [301, 302, 303, 307, 308];
 const HEAD_BYTES_MAX = 32 * 1024;
 const CHUNK_LINE_BYTES_MAX = 4_096;
 
@@ -34,7 +35,8 @@ export function createHttpProbe(address: string, probe: ProbeSpec, http: HttpSpe
         throw new IdleFailure("WrongAnswer", failure.message);
       }
       await skipBody(connection, head);
-      return { isReusable: head.isKeepAlive && head.status !== 101, failure };
+      const isRedirect = http.expectStatus === undefined && REDIRECTS.includes(head.status);
+      return { isReusable: head.isKeepAlive && head.status !== 101, failure, isRedirect };
     },
   };
 }

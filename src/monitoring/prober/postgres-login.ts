@@ -9,10 +9,15 @@ import {
   type PostgresMessage,
   readPostgresMessage,
 } from "./postgres-messages.ts";
-import { protocolMismatch, ProbeFailure } from "./probe-failure.ts";
+import { OptionalTlsFailure, protocolMismatch, ProbeFailure } from "./probe-failure.ts";
 import type { ScramClient } from "./scram.ts";
 
-type Account = { readonly username: string; readonly password: string; readonly database: string };
+type Account = {
+  readonly username: string;
+  readonly password: string;
+  readonly database: string;
+  readonly prefersTls: boolean;
+};
 
 const TLS_REQUEST = encodePostgresMessage("", encodeInt32(80_877_103));
 const PROTOCOL_3 = encodeInt32(3 << 16);
@@ -24,7 +29,9 @@ export async function logInToPostgres(
   account: Account,
   scram: ScramClient,
 ): Promise<string | undefined> {
-  await negotiateTls(connection);
+  if (account.prefersTls) {
+    await negotiateTls(connection);
+  }
   const settings = `user\0${account.username}\0database\0${account.database}\0application_name\0twinrun-prober\0\0`;
   connection.startRoundTrip("login", encodePostgresMessage("", PROTOCOL_3, settings));
   const authRequest = await readLoginStep(connection);
@@ -46,7 +53,7 @@ async function negotiateTls(connection: GuestConnection): Promise<void> {
   connection.startRoundTrip("login", TLS_REQUEST);
   const offer = await connection.read(1);
   if (offer === "S") {
-    await connection.startTls(undefined);
+    await connection.startOptionalTls();
   } else if (offer !== "N") {
     throw protocolMismatch("the PostgreSQL protocol");
   }
@@ -110,7 +117,9 @@ async function readUnlessError(connection: GuestConnection): Promise<PostgresMes
   const state = parseSqlState(message.body);
   // PgBouncer reports a wrong password as 08P01. A server that starts up or is full has not checked the password.
   if (state.startsWith("28") || state === "08P01") {
-    throw new ProbeFailure("LoginFailed", `PostgreSQL refuses the login (${state}): correct the Secret or pg_hba.conf`);
+    // pg_hba.conf may admit the user only without TLS. A wrong password is not tried twice.
+    const Refusal = state === "28000" && connection.certificate !== undefined ? OptionalTlsFailure : ProbeFailure;
+    throw new Refusal("LoginFailed", `PostgreSQL refuses the login (${state}): correct the Secret or pg_hba.conf`);
   }
   const remedy = state === "3D000" ? "create the database, or correct database" : "see its log";
   throw new ProbeFailure("WrongAnswer", `PostgreSQL refuses the connection (${state}): ${remedy}`);

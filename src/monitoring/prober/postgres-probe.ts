@@ -23,13 +23,11 @@ export function createPostgresProbe(postgres: NonNullable<ProbeSpec["postgres"]>
   let cancelKey: string | undefined;
   return {
     secretName: credentialsSecretRef.name,
-    async setUp(connection, login) {
+    needsUsername: true,
+    async setUp(connection, login, prefersTls) {
       cancelKey = undefined;
-      if (login?.username === undefined) {
-        throw new ProbeFailure("NoCredentials", "the probe's Secret has no entry username: add it");
-      }
-      const { username, password } = login;
-      cancelKey = await logInToPostgres(connection, { username, password, database }, scram);
+      const { username = "", password = "" } = login ?? {};
+      cancelKey = await logInToPostgres(connection, { username, password, database, prefersTls }, scram);
       connection.closeMessage = TERMINATE;
     },
     request(connection) {

@@ -54,7 +54,10 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     );
     const methods = { trusted: "trust", plain: "password", hashed: "md5", salted: "scram-sha-256" };
     const rules = Object.entries(methods).map(([user, method]) => `host all ${user} 127.0.0.1/32 ${method}\n`);
-    writeFileSync(join(data, "pg_hba.conf"), `local all postgres trust\n${rules.join("")}`);
+    writeFileSync(
+      join(data, "pg_hba.conf"),
+      `local all postgres trust\nhostnossl all unencrypted 127.0.0.1/32 scram-sha-256\nhost all unicode 127.0.0.1/32 scram-sha-256\n${rules.join("")}`,
+    );
     port = await findFreePort();
     const tls = [`--ssl_cert_file=${directory}/cert`, `--ssl_key_file=${directory}/key`, "--ssl_ecdh_curve=prime256v1"];
     const flags = ["-D", data, "-h", "127.0.0.1", "-p", String(port), "-k", directory, "-F", ...tls];
@@ -62,7 +65,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     await until("PostgreSQL answers", () => runSql("SELECT 1").catch(() => undefined));
     const create = (user: string): string => `CREATE USER ${user} PASSWORD '${PASSWORD}';`;
     await runSql(
-      `${["trusted", "plain", "salted"].map(create).join("")} SET password_encryption = md5; ${create("hashed")}`,
+      `${["trusted", "plain", "salted", "unencrypted", "unicode"].map(create).join("")} SET password_encryption = md5; ${create("hashed")}`,
     );
   }, 180_000);
 
@@ -95,6 +98,22 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     expect((await probe("trusted", postgres).take(1))[0]?.failure).toEqual({ code: "WrongAnswer", message });
   });
 
+  test.each([
+    ["a soft hyphen", "soft\u00adhyphen"],
+    ["an emoji", "k²😀"],
+    ["a zero-width space", "a\u200bb"],
+    ["only omitted characters", "\u00ad"],
+    ["a control character", "²\tx"],
+    ["a character newer than Unicode 3.2 that normalizes to an old one", "x\u1d2c"],
+    ["both writing directions", "\u05d0²a\u05d1"],
+    ["right-to-left text", "\u05d0²\u05d1"],
+    ["right-to-left text that ends in a digit", "\u05d0²"],
+    ["a combining accent", "e\u0301"],
+  ])("a password with %s logs in", async (_, password) => {
+    await runSql(`ALTER USER unicode PASSWORD '${password}'`);
+    expect((await probe("unicode", {}, { password }).take(1))[0]?.failure).toBeUndefined();
+  });
+
   test("a transaction that the statement leaves open is ended with its connection", async () => {
     const samples = await probe("trusted", { query: "BEGIN" }).take(2);
     expect(samples.map(outline)).toEqual(Array(2).fill("connect login processing transfer, 4"));
@@ -118,7 +137,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     expect((await probing.take(1))[0]?.failure?.code).toBe("TimedOut");
   });
 
-  test("TLS is used once the server offers it", async () => {
+  test("TLS is used once the server offers it, unless pg_hba.conf admits the user only without", async () => {
     await runSql("ALTER SYSTEM SET ssl = on");
     await runSql("SELECT pg_reload_conf()");
     await until("TLS is on", async () => (await runSql("SHOW ssl")) === "on" || undefined);
@@ -127,5 +146,10 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
       "connect login tls processing transfer, 8",
       REUSED,
     ]);
+    expect((await probe("unencrypted").take(2)).map(outline)).toEqual([
+      "connect login tls processing transfer, 10",
+      REUSED,
+    ]);
+    expect((await probe("unknown").take(1))[0]?.failure?.code).toBe("LoginFailed");
   });
 });

@@ -18,6 +18,9 @@ export class ProbeFailure extends Failure<{ readonly code: Code }> {
  */
 export class IdleFailure extends ProbeFailure {}
 
+/** A database offers TLS, but the handshake or the login over it fails. The probe tries once more without, as libpq does. */
+export class OptionalTlsFailure extends ProbeFailure {}
+
 /** The guest's response violates `protocol`. */
 export const protocolMismatch = (protocol: string): ProbeFailure =>
   new ProbeFailure("WrongAnswer", `the response does not follow ${protocol}: correct the probe's port or its protocol`);
@@ -35,7 +38,7 @@ export function parseSocketFailure(error: NodeJS.ErrnoException, port: number): 
     return closedEarly();
   }
   if (code.startsWith("ERR_SSL") || code.startsWith("ERR_TLS") || code === "EPROTO") {
-    const remedy = "the port must offer TLS 1.2 or 1.3 and need no client certificate; check serverName, too";
+    const remedy = "the port must offer TLS and need no client certificate; check serverName, too";
     return new ProbeFailure("WrongAnswer", `TLS fails (${code}): ${remedy}`);
   }
   const remedy = "check that it is running, and that spec.monitoring.network gives the prober a route to it";

@@ -1,4 +1,5 @@
-/** Probe `redis`: AUTH once for a connection if there is a Secret, then PING. */
+/** Probe `redis`: TLS if configured, AUTH once for a connection if there is a Secret, then PING. */
+import type { ProbeSpec } from "../../api/monitoring.ts";
 import type { ProbeProtocol } from "./probe-protocol.ts";
 import type { GuestConnection } from "./guest-connection.ts";
 import { protocolMismatch, ProbeFailure } from "./probe-failure.ts";
@@ -21,10 +22,17 @@ const encodeCommand = (words: readonly string[]): Buffer =>
   Buffer.from(`*${words.length}\r\n${words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`).join("")}`);
 const PING = encodeCommand(["PING"]);
 
-export function createRedisProbe(secretName: string | undefined): ProbeProtocol {
+export function createRedisProbe({
+  credentialsSecretRef,
+  tls,
+  serverName,
+}: NonNullable<ProbeSpec["redis"]>): ProbeProtocol {
   return {
-    secretName,
+    secretName: credentialsSecretRef?.name,
     async setUp(connection, login) {
+      if (tls === true) {
+        await connection.startTls(serverName);
+      }
       if (login === undefined) {
         return;
       }
@@ -56,7 +64,13 @@ export function createRedisProbe(secretName: string | undefined): ProbeProtocol 
 
 /** Undefined if the response is `expected`. */
 async function readErrorCode(connection: GuestConnection, expected: string): Promise<string | undefined> {
-  const line = await connection.readUntil("\r\n", LINE_BYTES_MAX);
+  const line = await connection.readUntil("\r\n", LINE_BYTES_MAX).catch((error: unknown) => {
+    const mayNeedTls =
+      error instanceof ProbeFailure && error.detail.code === "Closed" && connection.certificate === undefined;
+    throw mayNeedTls
+      ? new ProbeFailure("Closed", `${error.message}, or set redis.tls if the port requires TLS`)
+      : error;
+  });
   if (line === expected) {
     return undefined;
   }

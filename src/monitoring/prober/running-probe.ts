@@ -6,8 +6,9 @@ import type { ProbeProtocol, ProbeLogin, Reply } from "./probe-protocol.ts";
 import { GuestConnection } from "./guest-connection.ts";
 import { createHttpProbe } from "./http-probe.ts";
 import { createLineProbe } from "./line-probe.ts";
+import { createMysqlProbe } from "./mysql-probe.ts";
 import { createPostgresProbe } from "./postgres-probe.ts";
-import { IdleFailure, ProbeFailure } from "./probe-failure.ts";
+import { IdleFailure, OptionalTlsFailure, ProbeFailure } from "./probe-failure.ts";
 import { createRedisProbe } from "./redis-probe.ts";
 import type { SecretFiles } from "./secret-files.ts";
 import { type TimedSample, Stopwatch, roundToMicroseconds } from "./stopwatch.ts";
@@ -49,6 +50,7 @@ export class RunningProbe {
   /** The stopwatch of the in-flight request. */
   #stopwatch: Stopwatch | undefined;
   #deadline: NodeJS.Timeout | undefined;
+  #certificate: ProbeSample["certificate"];
   #isClosed = false;
 
   constructor(options: TargetOptions) {
@@ -67,8 +69,9 @@ export class RunningProbe {
     if (this.#connection?.isOpen === true) {
       return REQUEST_COST.reusedConnection;
     }
-    const { tls, https, postgres } = this.#options.probe;
-    return (tls ?? https ?? postgres) === undefined ? REQUEST_COST.newConnection : REQUEST_COST.handshake;
+    const { tls, https, postgres, mysql, redis } = this.#options.probe;
+    const hasHandshake = (tls ?? https ?? postgres ?? mysql) !== undefined || redis?.tls === true;
+    return hasHandshake ? REQUEST_COST.handshake : REQUEST_COST.newConnection;
   }
 
   /** Sends a request unless one is in flight. */
@@ -90,6 +93,10 @@ export class RunningProbe {
   takeSamples(nowMs: number): ProbeSample[] {
     const measured = [...this.#samples, ...this.#readPending(nowMs)].slice(-SAMPLES_MAX);
     this.#samples = [];
+    const last = measured.at(-1);
+    if (last !== undefined && this.#certificate !== undefined) {
+      last.certificate = this.#certificate;
+    }
     return measured.map(({ endedAtMs, ...sample }) =>
       Object.assign(sample, { ageMs: roundToMicroseconds(Math.max(0, nowMs - endedAtMs)) }),
     );
@@ -123,15 +130,20 @@ export class RunningProbe {
       }
       reply = { isReusable: false, failure: error };
     }
-    if (this.#samples.push(stopwatch.read(reply.failure && summarize(reply.failure))) > SAMPLES_MAX) {
-      this.#samples.shift();
-    }
+    this.#record(stopwatch, reply);
     clearTimeout(this.#deadline);
     this.#deadline = undefined;
     this.#stopwatch = undefined;
     this.#connection?.markIdle();
-    if (!reply.isReusable || this.#options.probe.reconnect) {
+    if (!reply.isReusable || this.#options.probe.reconnect || this.#connection?.isCertificateStale === true) {
       this.#connection?.close();
+    }
+  }
+
+  #record(stopwatch: Stopwatch, { failure, isRedirect }: Reply): void {
+    const sample = stopwatch.read(failure && summarize(failure));
+    if (this.#samples.push(isRedirect === true ? { ...sample, isRedirect } : sample) > SAMPLES_MAX) {
+      this.#samples.shift();
     }
   }
 
@@ -157,16 +169,24 @@ export class RunningProbe {
 
   /** The login for a request. Throws a ProbeFailure if no request may be sent now. */
   #admit(nowMs: number): ProbeLogin | undefined {
-    const { refusal, secrets } = this.#options;
+    const { refusal } = this.#options;
     if (refusal !== undefined) {
       throw new ProbeFailure("Unreachable", refusal);
     }
-    const login = this.secretName === undefined ? undefined : secrets.read(this.secretName, nowMs);
+    const login = this.#readLogin(nowMs);
     if (this.#refused?.login !== login) {
       this.#refused = undefined;
     }
     if (this.#refused !== undefined && nowMs < this.#refused.untilMs) {
       throw this.#refused.failure;
+    }
+    return login;
+  }
+
+  #readLogin(nowMs: number): ProbeLogin | undefined {
+    const login = this.secretName === undefined ? undefined : this.#options.secrets.read(this.secretName, nowMs);
+    if (this.#protocol.needsUsername === true && login?.username === undefined) {
+      throw new ProbeFailure("NoCredentials", "the probe's Secret has no entry username: add it");
     }
     return login;
   }
@@ -177,7 +197,7 @@ export class RunningProbe {
     return existing?.isOpen === true && isInSync && login === this.#login ? existing : undefined;
   }
 
-  async #connect(stopwatch: Stopwatch, login: ProbeLogin | undefined): Promise<GuestConnection> {
+  async #connect(stopwatch: Stopwatch, login: ProbeLogin | undefined, prefersTls = true): Promise<GuestConnection> {
     const { address, probe, timing } = this.#options;
     this.#connection?.close();
     const connection = new GuestConnection(address, probe.port, stopwatch);
@@ -185,8 +205,11 @@ export class RunningProbe {
     this.#login = login;
     await connection.awaitConnected();
     try {
-      await this.#protocol.setUp(connection, login);
+      await this.#protocol.setUp(connection, login, prefersTls);
     } catch (failure) {
+      if (failure instanceof OptionalTlsFailure && !this.#isClosed) {
+        return await this.#connect(stopwatch, login, false);
+      }
       // Servers lock an account after some wrong passwords.
       if (failure instanceof ProbeFailure && failure.detail.code === "LoginFailed") {
         const count = this.#refused?.count ?? 0;
@@ -196,6 +219,7 @@ export class RunningProbe {
       throw failure;
     }
     this.#refused = undefined;
+    this.#certificate = connection.certificate;
     return connection;
   }
 
@@ -219,7 +243,10 @@ function createProtocol(address: string, probe: ProbeSpec): ProbeProtocol {
   if (probe.postgres !== undefined) {
     return createPostgresProbe(probe.postgres);
   }
-  return probe.redis === undefined ? createLineProbe(probe) : createRedisProbe(probe.redis.credentialsSecretRef?.name);
+  if (probe.mysql !== undefined) {
+    return createMysqlProbe(probe.mysql);
+  }
+  return probe.redis === undefined ? createLineProbe(probe) : createRedisProbe(probe.redis);
 }
 
 const summarize = ({ detail, message }: ProbeFailure): ProbeSample["failure"] => ({ code: detail.code, message });

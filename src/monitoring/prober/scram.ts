@@ -2,6 +2,7 @@
 import { createHash, createHmac, pbkdf2, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { ProbeFailure } from "./probe-failure.ts";
+import { prepareScramPassword } from "./saslprep.ts";
 
 /** The server chooses how long the client computes. PostgreSQL defaults to 4,096 iterations. */
 const ITERATIONS_MAX = 1_000_000;
@@ -41,8 +42,7 @@ export class ScramClient {
   async #salt(password: string, salt: string, iterations: number): Promise<Buffer> {
     const cacheKey = `${iterations},${salt},${password}`;
     if (this.#salted?.cacheKey !== cacheKey) {
-      // SASLprep (RFC 4013) reduces to this for passwords without control characters.
-      const prepared = password.replaceAll(/\p{Zs}/gu, " ").normalize("NFKC");
+      const prepared = prepareScramPassword(password);
       const key = await promisify(pbkdf2)(prepared, Buffer.from(salt, "base64"), iterations, 32, "sha256");
       this.#salted = { cacheKey, key };
     }

@@ -120,7 +120,7 @@ export function summarizeServices(services: readonly ServiceView[]): string {
 /** Example for a ProtectedVM without probes. */
 export const FIRST_PROBE = {
   message:
-    "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres or redis):",
+    "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres, mysql or redis):",
   lines: [
     "spec:",
     "  monitoring:",

@@ -67,11 +67,20 @@ export function listProbeViews(vm: ProtectedVmView, nowMs: number): readonly Pro
   });
 }
 
-/** Lists the probes' problems that `summaryText` does not already mention. */
+/** Lists the probes' problems that `summaryText` does not already mention, their warnings and their certificates. */
 export const listProbeProblems = (probes: readonly ProbeView[], summaryText: string): readonly string[] =>
-  probes
-    .filter(({ summary }) => !summaryText.includes(summary.sentence))
-    .map(({ spec, summary }) => `Probe ${spec.name}: ${summary.sentence}`);
+  probes.flatMap(({ spec, summary, found }) =>
+    [...(summaryText.includes(summary.sentence) ? [] : [summary.sentence]), ...listProbeNotes(found)].map(
+      (text) => `Probe ${spec.name}: ${text}`,
+    ),
+  );
+
+function listProbeNotes({ warning, certificateExpiresAt }: Partial<ProbeStatus> = {}): readonly string[] {
+  if (warning !== undefined) {
+    return [`warning: ${warning}`];
+  }
+  return certificateExpiresAt === undefined ? [] : [`the certificate is valid until ${certificateExpiresAt}`];
+}
 
 export const probeColumns: readonly Column<ProbeView>[] = [
   { header: "PROBE", cell: ({ spec }) => spec.name },

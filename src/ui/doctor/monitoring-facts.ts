@@ -1,4 +1,5 @@
 /** Reads the objects that a ProtectedVM's `spec.monitoring` refers to, and its probers. */
+import { listProbeSecrets } from "../../api/monitoring.ts";
 import type { MonitoringFacts } from "./core/facts.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
@@ -20,9 +21,7 @@ export async function readMonitoringFacts(
     return undefined;
   }
   const { probes = [], dependsOn = [] } = spec.monitoring;
-  const secrets = new Set(
-    probes.flatMap(({ postgres, redis }) => (postgres ?? redis)?.credentialsSecretRef?.name ?? []),
-  );
+  const secrets = new Set(listProbeSecrets(probes));
   const readCredentials = async (name: string) => {
     const secret = findObject<KubeObject & { readonly data?: Json }>(context, { kind: kinds.secret, namespace, name });
     return { name, entries: await tryLookup(secret.then((found) => found && Object.keys(found.data ?? {}))) };

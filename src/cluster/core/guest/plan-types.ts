@@ -255,6 +255,7 @@ export type EventReason =
   | "ServiceSlow"
   | "SlowdownEnded"
   | "ProbeFailed"
+  | "ProbeWarning"
   | "ProbeRecovered";
 
 export type PlannedEvent = {

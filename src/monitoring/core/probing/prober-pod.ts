@@ -6,6 +6,7 @@
  * everything is garbage collected with the last of them, and `kubectl drain` finds a controller. The chart's policy
  * prober-pods.yaml rejects other specs.
  */
+import { listProbeSecrets } from "../../../api/monitoring.ts";
 import type { ObjectMeta, OwnerReference } from "../../../api/object-meta.ts";
 import { CONTAINER_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
 import { PROBER_PORT } from "../../api/prober-protocol.ts";
@@ -64,8 +65,7 @@ export function listDesiredProbers(guests: readonly ProbedGuest[], settings: Pro
   });
 }
 
-const listCredentials = ({ spec }: ProbedGuest): readonly string[] =>
-  (spec.probes ?? []).flatMap(({ postgres, redis }) => (postgres ?? redis)?.credentialsSecretRef?.name ?? []);
+const listCredentials = ({ spec }: ProbedGuest): readonly string[] => listProbeSecrets(spec.probes);
 
 /** One owner is enough to retain the Secret, and the operator adds others when these are deleted. */
 const OWNERS_MAX = 8;

@@ -27,9 +27,10 @@ export function shouldPublishFindings(published: MonitoringStatus | undefined, n
 
 const pickStates = ({ probes, dependencies, slowdown, target }: MonitoringStatus): unknown => ({
   target,
-  probes: probes.map(({ name, state, trouble: problem, latencyMs, healthyMs }) => ({
+  probes: probes.map(({ name, state, trouble: problem, latencyMs, healthyMs, warning }) => ({
     name,
     state,
+    warning,
     trouble: problem,
     figures: [latencyMs !== undefined, healthyMs !== undefined],
   })),
@@ -73,6 +74,8 @@ export function encodeMonitorEvent(effect: MonitorEffect): PlannedEvent {
     }
     case "probeFailed":
       return { type: "Warning", reason: "ProbeFailed", message: effect.message };
+    case "probeWarned":
+      return { type: "Warning", reason: "ProbeWarning", message: effect.message };
     case "probeRecovered":
       return { type: "Normal", reason: "ProbeRecovered", message: effect.message };
   }

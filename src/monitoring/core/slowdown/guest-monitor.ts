@@ -5,6 +5,7 @@ import { encodeTime } from "../../../lib/encode-time.ts";
 import type { MonitoringRound } from "./monitoring-round.ts";
 import { isTrackSlow, type ProbeTrack, REBASELINE_AFTER_MS } from "./probe-track.ts";
 import { evaluateProbe } from "./probe-evaluation.ts";
+import { type ProbeWarnings, resumeProbeWarnings, stepProbeWarnings } from "./probe-warnings.ts";
 import { scoreSlowness } from "./request-window.ts";
 import { readRound, type RoundReading } from "./round-reading.ts";
 import { describeDependency, describeProtectedVm, entryOf } from "./slow-dependency.ts";
@@ -16,6 +17,7 @@ type KnownProbe = {
   /** The probe's serialized request; undefined after a leader change. */
   readonly request: string | undefined;
   readonly track: ProbeTrack;
+  readonly warnings: ProbeWarnings;
 };
 
 export type GuestMonitor = {
@@ -28,7 +30,11 @@ export type GuestMonitor = {
 
 export type MonitorEffect =
   | { readonly tag: "slowdownBegan" | "slowdownEnded"; readonly slowdown: Slowdown }
-  | { readonly tag: "probeFailed" | "probeRecovered"; readonly probe: string; readonly message: string };
+  | {
+      readonly tag: "probeFailed" | "probeRecovered" | "probeWarned";
+      readonly probe: string;
+      readonly message: string;
+    };
 
 const ongoingOf = (slowdown: Slowdown | undefined): Slowdown | undefined =>
   slowdown?.until === undefined ? slowdown : undefined;
@@ -37,7 +43,11 @@ const ongoingOf = (slowdown: Slowdown | undefined): Slowdown | undefined =>
 export function resumeMonitor(status: MonitoringStatus | undefined): GuestMonitor {
   const probes = (status?.probes ?? []).map((probe): [string, KnownProbe] => [
     probe.name,
-    { request: undefined, track: resumeTrack(probe, ongoingOf(status?.slowdown), Date.parse(status?.at ?? "")) },
+    {
+      request: undefined,
+      warnings: resumeProbeWarnings(probe),
+      track: resumeTrack(probe, ongoingOf(status?.slowdown), Date.parse(status?.at ?? "")),
+    },
   ]);
   return { reading: undefined, probes: new Map(probes), services: new Map(), slowdown: status?.slowdown };
 }
@@ -55,12 +65,11 @@ function stepProbes(
     // A different request has a different latency, so editing a probe resets it. Editing only the objective does not.
     const request = JSON.stringify({ ...probe, objective: undefined });
     const known = monitor.probes.get(probe.name);
-    const track = (known?.request ?? request) === request ? known?.track : undefined;
-    return {
-      probe,
-      request,
-      ...evaluateProbe(probe, track, reading, { samples: entryOf(probed?.probes, probe.name), hasNoOtherCause }),
-    };
+    const before = (known?.request ?? request) === request ? known : undefined;
+    const samples = entryOf(probed?.probes, probe.name) ?? [];
+    const { track, status } = evaluateProbe(probe, before?.track, reading, { samples, hasNoOtherCause });
+    const warnings = stepProbeWarnings(before?.warnings, probe, samples, round.atMs);
+    return { probe, request, track, warnings, status: { ...status, ...warnings.status } };
   });
 }
 
@@ -115,6 +124,13 @@ function listFailureEffects(monitor: GuestMonitor, evaluated: readonly Evaluated
   });
 }
 
+const listWarningEffects = (monitor: GuestMonitor, evaluated: readonly EvaluatedProbe[]): readonly MonitorEffect[] =>
+  evaluated.flatMap(({ status: { name, warning } }): MonitorEffect[] =>
+    warning === undefined || warning === monitor.probes.get(name)?.warnings.status.warning
+      ? []
+      : [{ tag: "probeWarned", probe: name, message: `probe ${name}: ${warning}` }],
+  );
+
 /** Closes a slowdown, with an explanation if the service has not become faster. */
 function endSlowdown(ongoing: Slowdown, evaluated: readonly EvaluatedProbe[], atMs: number): Slowdown {
   const { healthy, recent = [] } = evaluated.find(({ probe }) => probe.name === ongoing.probe)?.track ?? {};
@@ -151,7 +167,7 @@ export function stepMonitor(
     changes: reading.changes,
     ongoing,
   });
-  const effects = [...listFailureEffects(monitor, evaluated)];
+  const effects = [...listFailureEffects(monitor, evaluated), ...listWarningEffects(monitor, evaluated)];
   let slowdown = finding ?? before;
   if (ongoing !== undefined && !evaluated.some(({ track }) => isTrackSlow(track))) {
     slowdown = endSlowdown(ongoing, evaluated, round.atMs);
@@ -159,7 +175,9 @@ export function stepMonitor(
   } else if (ongoing === undefined && slowdown !== undefined && slowdown !== before) {
     effects.push({ tag: "slowdownBegan", slowdown });
   }
-  const probes = new Map(evaluated.map(({ probe, request, track }) => [probe.name, { request, track }]));
+  const probes = new Map(
+    evaluated.map(({ probe, request, track, warnings }) => [probe.name, { request, track, warnings }]),
+  );
   const status = {
     at: encodeTime(round.atMs),
     probes: evaluated.map((one) => one.status),

@@ -1,6 +1,7 @@
 /** Doctor's checks of `spec.monitoring`. None is a failure, because protection works without probes. */
 import { isTrue } from "../../../api/conditions.ts";
 import type { Known } from "../../../lib/known.ts";
+import { findProbeSpecWarning } from "../../../monitoring/core/slowdown/probe-warnings.ts";
 import { isProbed } from "../../core/service-summary.ts";
 import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
@@ -16,7 +17,21 @@ export function checkMonitoring(vm: ProtectedVmView, facts: MonitoringFacts | un
     ...facts.credentials.map(({ name, entries }) => checkCredentials(namespace, name, entries)),
     ...facts.dependencies.map((dependency) => checkDependency(namespace, dependency)),
     ...checkProbers(vm, facts.probers),
+    ...checkProbeWarnings(vm),
   ];
+}
+
+function checkProbeWarnings({
+  metadata: { name, namespace = "default" },
+  spec,
+  status,
+}: ProtectedVmView): readonly Finding[] {
+  return (spec?.monitoring?.probes ?? []).flatMap((probe) => {
+    const found = status?.monitoring?.probes.find((each) => each.name === probe.name);
+    const text = found?.warning ?? findProbeSpecWarning(probe);
+    const remedy = `correct the service, or the probe: kubectl edit protectedvm ${name} -n ${namespace}`;
+    return text === undefined ? [] : [warning("Prober", `probe ${probe.name}: ${text}`, remedy)];
+  });
 }
 
 function checkCredentials(namespace: string, name: string, entries: Known<readonly string[]>): Finding {
