@@ -3866,6 +3866,46 @@ spec:
                                   - name
                                 description: A Secret of this namespace with the entries username and password. Only the prober
                                   reads it.
+                              tls:
+                                description: "Whether the port requires TLS. Default: false."
+                                type: boolean
+                              serverName:
+                                description: The name by which the server chooses its certificate and its site. The certificate is
+                                  not verified.
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                pattern: ^[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?$
+                          mysql:
+                            description: Runs a statement in MySQL or MariaDB.
+                            type: object
+                            properties:
+                              credentialsSecretRef:
+                                type: object
+                                properties:
+                                  name:
+                                    type: string
+                                    minLength: 1
+                                    maxLength: 253
+                                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                                    description: The name of the Secret.
+                                required:
+                                  - name
+                                description: A Secret of this namespace with the entries username and password. Only the prober
+                                  reads it.
+                              database:
+                                description: "The database. Default: none."
+                                type: string
+                                minLength: 1
+                                maxLength: 64
+                              query:
+                                default: SELECT 1
+                                description: The SQL statement. The probe measures disk latency only if the statement writes.
+                                type: string
+                                minLength: 1
+                                maxLength: 1024
+                            required:
+                              - credentialsSecretRef
                           reconnect:
                             default: false
                             description: Whether each request opens a connection, as some clients do. Otherwise the connection
@@ -3894,8 +3934,8 @@ spec:
                           - port
                         x-kubernetes-validations:
                           - rule: "[has(self.tcp), has(self.tls), has(self.http), has(self.https), has(self.postgres),
-                              has(self.redis)].filter(given, given).size() <= 1"
-                            message: must hold at most one of tcp, tls, http, https, postgres, redis
+                              has(self.redis), has(self.mysql)].filter(given, given).size() <= 1"
+                            message: must hold at most one of tcp, tls, http, https, postgres, redis, mysql
                       x-kubernetes-list-type: map
                       x-kubernetes-list-map-keys:
                         - name
@@ -5421,6 +5461,15 @@ spec:
                             minimum: 0
                           trouble:
                             description: Why the probe fails or is not measured, with the fix.
+                            type: string
+                            minLength: 1
+                            maxLength: 512
+                          certificateExpiresAt:
+                            description: When the service's TLS certificate expires.
+                            type: string
+                            format: date-time
+                          warning:
+                            description: Why clients may fail although the probe succeeds, with the fix.
                             type: string
                             minLength: 1
                             maxLength: 512
