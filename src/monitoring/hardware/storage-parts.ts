@@ -21,9 +21,8 @@ export type LocalDisk = {
 const VIRTUAL_MODELS = /QEMU|VMware|VBOX|Msft|Virtual|Google|nvme_card|Amazon Elastic/i;
 /** Disks behind iSCSI, Fibre Channel, USB or virtio are not queried either. */
 const REMOTE_TRANSPORTS = /\/(session\d+|rport-[^/]+|usb\d+|virtio\d+)\//;
-/** Matched against the vendor and model. */
-const LOGICAL_MODELS =
-  /LOGICAL|RAID|\bPERC|DELLBOSS|\bBOSS|NS204i|\bVD\b|^(LSI|AVAGO|BROADCOM|Adaptec|ASR\d|Areca|AMCC|3ware|SMC)|\b(MR9\d|RS[23]|RMS\d)/i;
+const CONTROLLER_VENDORS = /^(LSI|AVAGO|BROADCOM|Adaptec|ASR\d|Areca|AMCC|3ware|SMC)/i;
+const LOGICAL_MODELS = /LOGICAL|RAID|\bPERC|BOSS|NS204i|\bVD\b|^(MR9\d|RS[23]|RMS\d)/i;
 /** A reset takes seconds, and a fault needs two readings, so only a stuck one is reported. */
 const OFFLINE_STATES = /^(dead|deleting|resetting|connecting|offline|transport-offline|blocked)/;
 /** 2 GiB. EFI and BIOS boot partitions are smaller, and a running node does not need them. */
@@ -54,7 +53,7 @@ async function readScsiDisk(root: string, name: string): Promise<readonly LocalD
       part,
       type: vendor === "ATA" ? "sat" : "scsi",
       isAsleep: await isSuspended(device),
-      isLogical: LOGICAL_MODELS.test(`${vendor} ${model}`),
+      isLogical: CONTROLLER_VENDORS.test(vendor) || LOGICAL_MODELS.test(model),
       offlineState: await readOfflineState(device),
     },
   ];

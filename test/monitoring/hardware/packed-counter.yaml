@@ -1,5 +1,6 @@
-# A healthy SATA SSD that keeps a rate of corrected reads in attribute 198. Its normalized value is above 100, the best that a count of
-# errors can have. The two readings are of one disk of the model 2E256-TU2-510B00 in linuxhw/EnterpriseDrive (CC BY 4.0).
+# A healthy SATA SSD that keeps a rate of corrected reads in attribute 198. Its normalized value is above 100, the best that
+# a count of errors can have.
+# The two readings are of one disk of the model 2E256-TU2-510B00 in linuxhw/EnterpriseDrive (CC BY 4.0).
 - step: first reading
   sys: { block/sda/device: { vendor: ATA, model: SSD 256GB, wwid: naa.1 } }
   smartctl:
