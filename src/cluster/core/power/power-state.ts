@@ -54,7 +54,7 @@ export function stepPower(input: PowerInput): PairPower {
   const { observed, view, request } = input;
   const { state: before, cycle, since } = readPower(view);
   const stoppedBy = decideStoppedBy(input);
-  const state = decideState(input, !needsOpenVolumes(observed) && (stoppedBy !== undefined || needsStop(input)));
+  const state = decideState(input, needsStop(input, stoppedBy));
   const sinceNow = state === before ? since : new Date(observed.nowMs).toISOString();
   if (state !== "Running") {
     const gracePeriodSeconds = state === "ShuttingDown" ? findGraceSeconds(view) : undefined;
@@ -68,8 +68,9 @@ export function stepPower(input: PowerInput): PairPower {
 const isRestartRequested = ({ observed, request, startBlocker }: PowerInput): boolean =>
   startBlocker === undefined && (request.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart));
 
-const needsStop = (input: PowerInput): boolean =>
-  isStoppedBySpec(input.observed) || input.hold !== undefined || isRestartRequested(input);
+/** A user's stop gives way to a restore, which needs a pod but does not run the VM. */
+const needsStop = (input: PowerInput, stoppedBy: PairPower["stoppedBy"]): boolean =>
+  input.hold !== undefined || (!needsOpenVolumes(input.observed) && (stoppedBy !== undefined || isStoppedBySpec(input.observed) || isRestartRequested(input)));
 
 /** With runState Stopped the spec takes over, so that a change to Running starts the VM. */
 function decideStoppedBy(input: PowerInput): PairPower["stoppedBy"] {
