@@ -315,7 +315,7 @@ vault:
   # failover. If false, anyone who can edit a namespace can read and stop the VMs in the namespace of that name at every site.
   requireConsent: true
   # Sites that may send recovery points, by the name in their credentials, such as { hamburg: { guestsMax: 100, gibMax: 2000 } }.
-  # `kubectl twinrun restore` needs `restore: true`. See docs/reference/config-files.md for all fields.
+  # Restoring a snapshot needs `restore: true`. See docs/reference/config-files.md for all fields.
   sites: {}
   # How long to retain all recent points, and then hourly, daily, weekly and monthly points, up to 512 per VM. For a year of
   # history, set { daily: 30d, weekly: 91d, monthly: 365d }.

@@ -82,7 +82,7 @@ ProtectedVM annotations:
       - Each new value requests a comparison of the standby with the primary. The result is in `status.verification`.
     snapshot-request:
       - JSON
-      - Written by `kubectl twinrun snapshot` and `restore`. The operator moves it to `status.snapshots.request`.
+      - Written by `kubectl twinrun snapshot NAME` and `restore`. The operator moves it to `status.snapshots.request`.
     discard-disks:
       - "true"
       - >-

@@ -11,6 +11,7 @@ import {
   offerSnapshotDeletion,
 } from "../../src/ui/core/snapshot-changes.ts";
 import { OperatorScenario } from "./scenario.ts";
+import { decideCurrentSide } from "../../src/transfer/steps/export-plan.ts";
 
 const NODES = ["node-a", "node-b"];
 const TEMPLATE = "apply db nodes=node-a,node-b policy=far";
@@ -199,6 +200,8 @@ test.each(["delete db", 'spec db {"disasterRecovery":null}'])(
     await site.until(() => site.contents[0] === "mixed");
     site.agents.snapshots.failingStep = "Disks";
     await site.run(`${command}; wait 20`);
+    expect(JSON.stringify(site.vm.status?.conditions)).toContain("the restore");
+    expect(() => decideCurrentSide(site.vm, { tag: "unknown", why: "" }, true)).toThrow("restore");
     site.agents.snapshots.failingStep = undefined;
     await site.run("wait 40");
     expect(site.contents[0]).toBe("good");

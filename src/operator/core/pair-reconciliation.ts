@@ -60,6 +60,7 @@ import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
 import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
 import { addResizeActions, planResize, type ResizePlan } from "../../cluster/core/resize/resize-plan.ts";
+import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
 
 export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const teardown = planPairTeardown(context, view);
@@ -91,7 +92,7 @@ export function planSteadyState(context: GuestContext, view: PairView, handBackT
     ),
     findings: {
       ...findings,
-      waitsFor: findings.waitsFor ?? own.waitsFor,
+      waitsFor: findings.waitsFor ?? describeDiskCopy(observed) ?? own.waitsFor,
       power: hasStartFailed(status, findings) ? undefined : status,
       hardware: resize.status,
     },

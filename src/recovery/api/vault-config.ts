@@ -120,7 +120,7 @@ const site = object("an object such as { guestsMax: 100 }", {
     .boolean("true or false")
     .optional()
     .describe(
-      "Let the site read its own recovery points, which `kubectl twinrun restore` needs. Anyone with the site's " +
+      "Let the site read its own recovery points, which a restore in place needs. Anyone with the site's " +
         "certificate can then read the disks of all its VMs. Default: false.",
     ),
   objectiveMax: duration("the maximum age of the latest point")

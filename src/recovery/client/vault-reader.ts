@@ -22,7 +22,7 @@ import {
   type GuestScope,
   type RestorePoint,
   type SnapshotChange,
-  type SnapshotList,
+  type VaultSnapshots,
   VAULT_PROTOCOL_1,
   VAULT_PROTOCOL_3,
   VAULT_PROTOCOLS,
@@ -104,7 +104,7 @@ export class VaultReader {
   }
 
   /** Applies the change, if any, and returns the guest's snapshots. */
-  async requestSnapshots({ uid, name }: GuestRef, change?: SnapshotChange): Promise<SnapshotList> {
+  async requestSnapshots({ uid, name }: GuestRef, change?: SnapshotChange): Promise<VaultSnapshots> {
     this.#assertSnapshotSupport();
     return this.#request({ tag: "snapshotsWanted", guest: uid, name, change }, "snapshots");
   }

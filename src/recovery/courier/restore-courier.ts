@@ -168,6 +168,7 @@ export class RestoreCourier {
       } finally {
         link.close();
       }
+      this.#options.log.info({ comparedBytes: doneBytes }, "the vault has the present disks");
       list = await vault.requestSnapshots(guest, { tag: "add", name, task: job.task.id, point: this.#base });
     }
     return list.snapshots.find(({ task }) => task === job.task.id)?.point;

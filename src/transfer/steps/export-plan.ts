@@ -19,6 +19,7 @@ import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { readFirmwareSettings } from "../../api/firmware-settings.ts";
 import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
+import { isRestoring } from "../../api/snapshot-request.ts";
 
 export type CurrentSide = {
   readonly node: string;
@@ -37,6 +38,7 @@ export type GuestDisk = {
 /** The side that runs the guest, or the one that it ran on last. Throws Refused with what to do. */
 export function decideCurrentSide(vm: ProtectedVmView, pair: Known<GuestPairView>, isLive: boolean): CurrentSide {
   const { name } = vm.metadata;
+  assertNotRestoring(vm);
   const primary = vm.status?.primary;
   if (primary !== undefined) {
     if (!isLive) {
@@ -59,6 +61,12 @@ export function decideCurrentSide(vm: ProtectedVmView, pair: Known<GuestPairView
     throw new CliFailure("Refused", `${message}; see: kubectl twinrun describe ${name}`);
   }
   return { ...found, isRunning: false };
+}
+
+function assertNotRestoring({ metadata, status }: ProtectedVmView): void {
+  if (isRestoring(status)) {
+    throw new CliFailure("Refused", `a restore or snapshot is using the disks of ${metadata.name}: wait until it ends`);
+  }
 }
 
 /** The confirmation prompt for a live export. */

@@ -135,6 +135,9 @@ test(
         await stop();
         await perform(undo);
         expect(readFileSync(diskOf("a")).equals(before)).toBe(true);
+        // The first restore followed an offline change. The second could rely on the engine's changed blocks.
+        const compared = readFileSync(join(lab.logDirectory, "agent-a.log"), "utf8").matchAll(/"comparedBytes":(\d+)/g);
+        expect(Number([...compared].at(-1)?.[1])).toBeLessThan(before.length / 10);
       };
       await runPodScenario({ cluster, waitTimeoutMs: timeoutMs, run }).finally(() => vault.stop());
     }),

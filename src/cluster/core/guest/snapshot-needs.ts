@@ -22,6 +22,12 @@ export function findSnapshotHold(observed: Observed): string | undefined {
 /** The owner needs a pod even if the VM is to be stopped. Its agent does not let that pod run the VM. */
 export const needsOpenVolumes = (observed: Observed): boolean => findInPhase(observed, "Copying") !== undefined;
 
+/** A phrase that follows "waiting for", so that the VM's conditions show why it is down. */
+export function describeDiskCopy(observed: Observed): string | undefined {
+  const operation = findInPhase(observed, "Copying");
+  return operation && `the ${operation.action === "Take" ? "snapshot" : "restore"}: ${operation.message}`;
+}
+
 export const isUsingDisks = (observed: Observed): boolean =>
   findSnapshotHold(observed) !== undefined || needsOpenVolumes(observed);
 

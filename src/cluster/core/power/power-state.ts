@@ -70,7 +70,9 @@ const isRestartRequested = ({ observed, request, startBlocker }: PowerInput): bo
 
 /** A user's stop gives way to a restore, which needs a pod but does not run the VM. */
 const needsStop = (input: PowerInput, stoppedBy: PairPower["stoppedBy"]): boolean =>
-  input.hold !== undefined || (!needsOpenVolumes(input.observed) && (stoppedBy !== undefined || isStoppedBySpec(input.observed) || isRestartRequested(input)));
+  input.hold !== undefined ||
+  (!needsOpenVolumes(input.observed) &&
+    (stoppedBy !== undefined || isStoppedBySpec(input.observed) || isRestartRequested(input)));
 
 /** With runState Stopped the spec takes over, so that a change to Running starts the VM. */
 function decideStoppedBy(input: PowerInput): PairPower["stoppedBy"] {

@@ -9,7 +9,7 @@ import { LISTED_POINTS_MAX, type ListedPoint, RECOVERY_MESSAGE_LENGTH_MAX } from
 import type { CourierReport, PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import type { SideSnapshots } from "../../../api/snapshot-schemas.ts";
-import type { SnapshotList } from "../wire/vault-wire.ts";
+import type { VaultSnapshots } from "../wire/vault-wire.ts";
 import { isSnapshotName } from "../../../lib/snapshot-names.ts";
 
 type CourierStatus = NonNullable<NonNullable<GuestPairStatus["sides"]>[number]["courier"]>;
@@ -94,7 +94,7 @@ function encodePoint(point: PointSummary): readonly ListedPoint[] {
   ];
 }
 
-export function encodeSnapshotList({ snapshots, nowMs }: SnapshotList): Pick<SideSnapshots, "listedAt" | "items"> {
+export function encodeSnapshotList({ snapshots, nowMs }: VaultSnapshots): Pick<SideSnapshots, "listedAt" | "items"> {
   const items = snapshots.flatMap(({ name, point, at: given, kind, damaged }) => {
     const at = encodeTime(given);
     return at === undefined || !isSnapshotName(name)

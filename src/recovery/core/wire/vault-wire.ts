@@ -171,7 +171,7 @@ const aSnapshot = anObject({
   damaged: aBoolean,
 });
 
-export type SnapshotList = Extract<FromVault, { readonly tag: "snapshots" }>;
+export type VaultSnapshots = Extract<FromVault, { readonly tag: "snapshots" }>;
 export type RestorePoint = Extract<FromVault, { readonly tag: "restorePoint" }>;
 
 export type ToVault = ParsedBy<typeof aMessageToVault>;

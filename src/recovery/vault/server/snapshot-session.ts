@@ -1,6 +1,6 @@
 /** Server side of a site's snapshot and restore requests (recovery/core/wire/vault-wire.ts). Throws a {@link VaultRefusal}. */
 import { isPointNumber } from "../../../lib/snapshot-names.ts";
-import type { RestorePoint, SnapshotChange, SnapshotList, ToVault } from "../../core/wire/vault-wire.ts";
+import type { RestorePoint, SnapshotChange, VaultSnapshots, ToVault } from "../../core/wire/vault-wire.ts";
 import { assertIntact } from "../guests/point-selection.ts";
 import { applySnapshotChange, listPointNames } from "../guests/snapshot-records.ts";
 import type { VaultGuest } from "../guests/vault-guest.ts";
@@ -12,7 +12,7 @@ export async function serveSnapshotRequest(
   guest: VaultGuest,
   request: SiteSnapshotRequest,
   mayRestore: boolean,
-): Promise<SnapshotList | RestorePoint> {
+): Promise<VaultSnapshots | RestorePoint> {
   if (request.name !== guest.name) {
     throw new VaultRefusal("NotFound", `there is no VM ${request.name} with the uid ${request.guest}`);
   }
