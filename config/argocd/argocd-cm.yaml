@@ -22,6 +22,13 @@ data:
     if stalled ~= nil and stalled.status == "True" then
       return { status = "Degraded", message = stalled.message }
     end
+    local power = obj.status.power
+    if power ~= nil and power.phase ~= "Stopped" then
+      return { status = "Progressing", message = power.message }
+    end
+    if power ~= nil and obj.spec.runState == "Stopped" then
+      return { status = "Healthy", message = power.message }
+    end
     if ready == nil then
       return health
     end

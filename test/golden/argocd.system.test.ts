@@ -19,6 +19,10 @@ const condition = (type: string, status: string, reason: string): Json => ({
   message: `${reason}.`,
 });
 const settled = condition("Stalled", "False", "NotStalled");
+const withPower = (phase: string): Json => ({
+  power: { phase, message: `${phase}.` },
+  conditions: [condition("Ready", "False", "NotRunning")],
+});
 
 (lua === undefined ? describe.skip : describe)("Argo CD shows", () => {
   test.each<[string, Json, string]>([
@@ -58,6 +62,13 @@ const settled = condition("Stalled", "False", "NotStalled");
       { status: { conditions: [condition("Ready", "False", "NotRunning")] } },
       "Degraded: NotRunning.",
     ],
+    [
+      "one that is stopped as specified",
+      { spec: { runState: "Stopped" }, status: withPower("Stopped") },
+      "Healthy: Stopped.",
+    ],
+    ["one that is stopped against its spec", { spec: {}, status: withPower("Stopped") }, "Degraded: NotRunning."],
+    ["one that starts", { spec: {}, status: withPower("Starting") }, "Progressing: Starting."],
     [
       "one that waits for a person",
       {

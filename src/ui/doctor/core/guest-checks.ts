@@ -91,6 +91,9 @@ function checkConditions(vm: ProtectedVmView): readonly Finding[] {
     if (found === undefined) {
       return [];
     }
+    if (type === "Ready" && vm.status?.power !== undefined) {
+      return [note(type, vm.status.power.message)];
+    }
     return [
       found.status === bad ? { level, check: type, message: formatConditionText(found) } : conditionFinding(found),
     ];
