@@ -137,7 +137,7 @@ function checkSides({ pair }: GuestFacts, nowMs: number): readonly Finding[] {
   }
   return (pair.value.status?.sides ?? []).flatMap((side) => {
     const { node, trouble: error, reportedAt, role, conditions, traffic } = side;
-    const isSilent = nowMs - Date.parse(reportedAt) > SILENT_AFTER_MS;
+    const isSilent = role !== "ended" && nowMs - Date.parse(reportedAt) > SILENT_AFTER_MS;
     // A healthy standby reports only changes, and its latency is Unknown because it has no output.
     const healthy = conditions.every(({ status, reason }) => status !== "False" && reason !== "NotReported");
     return [
