@@ -265,7 +265,7 @@ spec:
                       enum:
                         - Running
                         - ShuttingDown
-                        - Off
+                        - "Off"
                       description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
                         Off: no engine or QEMU runs."
                     cycle:
@@ -814,7 +814,7 @@ spec:
                             enum:
                               - Running
                               - ShuttingDown
-                              - Off
+                              - "Off"
                             description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
                               Off: no engine or QEMU runs."
                           cycle:

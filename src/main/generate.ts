@@ -20,7 +20,8 @@ const values = parseFlagsOrExit(program, (args) => parseFlags(flags, args));
 for (const directory of ["crds", "charts/twinrun/files/crds"]) {
   mkdirSync(join(values.dir, directory), { recursive: true });
   for (const resource of customResources) {
-    const yaml = stringify(encodeCrd(resource), { lineWidth: 100, aliasDuplicateObjects: false });
+    // Kubernetes reads YAML 1.1, in which an unquoted Off is a boolean.
+    const yaml = stringify(encodeCrd(resource), { lineWidth: 100, aliasDuplicateObjects: false, compat: "yaml-1.1" });
     writeFileSync(join(values.dir, directory, `${resource.plural}.yaml`), HEADER + yaml);
   }
 }

@@ -1467,7 +1467,7 @@ spec:
                       enum:
                         - Running
                         - ShuttingDown
-                        - Off
+                        - "Off"
                       description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
                         Off: no engine or QEMU runs."
                     cycle:
@@ -2016,7 +2016,7 @@ spec:
                             enum:
                               - Running
                               - ShuttingDown
-                              - Off
+                              - "Off"
                             description: "ShuttingDown: the end of the primary's VMI ends the VM, instead of causing a failover.
                               Off: no engine or QEMU runs."
                           cycle:
