@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { listGuestBlockers } from "../../api/guest-blockers.ts";
 import { readObject, readObjects } from "../../lib/json-merge.ts";
-import { readHardware } from "./vm-hardware.ts";
+import { readHardware } from "../../cluster/core/objects/vm-hardware.ts";
 import { canBeTemplate, encodeNewVm, validateNewVmFields, type NewVmFields } from "./new-vm.ts";
 
 const fields: NewVmFields = {

@@ -13,7 +13,8 @@ import {
   validateSize,
   unlessEmpty,
 } from "./form-fields.ts";
-import { encodeNic, encodeDataVolume, encodeGuestSize, VM_CPUS_MAX, readItemName } from "./vm-hardware.ts";
+import { VM_CPUS_MAX } from "../../api/hardware-limits.ts";
+import { encodeNic, encodeDataVolume, encodeGuestSize, readItemName } from "../../cluster/core/objects/vm-hardware.ts";
 import type { VirtualMachineView } from "../../cluster/core/objects/object-views.ts";
 import { encodePersistentFirmware } from "../../api/firmware-settings.ts";
 

@@ -185,6 +185,9 @@ describe("virtio disks", () => {
         expectUnnoticed(pair, async () => {
           const { cluster, guest, primary, standby } = pair;
           const bytes = expandDevice(pair, primary);
+          // Without a standby, the next engine attaches to the same QEMU.
+          await cluster.killQemu(standby, guest.name);
+          await cluster.waitFor("it runs alone", ([view]) => view?.report?.outputMode === "open", WAIT_MS);
           await cluster.killEngine(primary, guest.name);
           requestSize(pair, 1, bytes);
           await cluster.waitFor("it waits", ([view]) => view?.report?.diskSizes?.[1]?.growth !== undefined, WAIT_MS);

@@ -1,6 +1,6 @@
 /** Emulation check: warns of a QEMU bug that aborts multi-vCPU guests during boot (docs/reference/compatibility.md). */
 import { valueOr } from "../../../lib/known.ts";
-import { readHardware } from "../../core/vm-hardware.ts";
+import { readHardware } from "../../../cluster/core/objects/vm-hardware.ts";
 import { type ClusterFacts, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { type Finding, warning } from "./findings.ts";
 

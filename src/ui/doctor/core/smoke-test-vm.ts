@@ -2,7 +2,8 @@
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import type { ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import type { Json } from "../../../lib/json-merge.ts";
-import { encodeNic, POD_NETWORK } from "../../core/vm-hardware.ts";
+import { POD_NETWORK } from "../../../api/hardware-limits.ts";
+import { encodeNic } from "../../../cluster/core/objects/vm-hardware.ts";
 import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-blockers.ts";
 
 export type SmokeTestSettings = {

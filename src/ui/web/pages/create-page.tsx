@@ -1,7 +1,8 @@
 /** Page that creates a VirtualMachine together with its ProtectedVM. */
 import type { ReactNode } from "react";
 import { validateName } from "../../core/form-fields.ts";
-import { POD_NETWORK, readHardware } from "../../core/vm-hardware.ts";
+import { POD_NETWORK } from "../../../api/hardware-limits.ts";
+import { readHardware } from "../../../cluster/core/objects/vm-hardware.ts";
 import {
   canBeTemplate,
   encodeNewVm,

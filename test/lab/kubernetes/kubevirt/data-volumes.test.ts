@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { readObject } from "../../../../src/lib/json-merge.ts";
-import { encodeDataVolume } from "../../../../src/ui/core/vm-hardware.ts";
+import { encodeDataVolume } from "../../../../src/cluster/core/objects/vm-hardware.ts";
 import { type DataVolume, fillVolume, renderClaimSpec } from "./data-volumes.ts";
 import { diskPathOf } from "./vmi.ts";
 
