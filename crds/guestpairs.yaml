@@ -626,7 +626,7 @@ spec:
                                     type: string
                                     enum:
                                       - virtio
-                                      - e1000
+                                      - "e1000"
                                       - e1000e
                                       - rtl8139
                                     description: The device model.

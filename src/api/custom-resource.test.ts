@@ -69,7 +69,7 @@ test("crds/ is what make generate writes, and nothing else is in it", () => {
       Object.fromEntries(readdirSync(path).map((name) => [name, readFileSync(join(path, name), "utf8")]));
     const generated = read(join(directory, "crds"));
     expect(read(join(root, "crds"))).toEqual(generated);
-    expect(Object.values(generated).map((text): unknown => parse(text))).toEqual(
+    expect(Object.values(generated).map((text): unknown => parse(text, { version: "1.1" }))).toEqual(
       expect.arrayContaining(customResources.map(encodeCrd)),
     );
   } finally {

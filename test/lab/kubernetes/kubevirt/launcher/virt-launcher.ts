@@ -106,7 +106,10 @@ class Launcher {
         return;
       case "/unpause":
         this.#isPauseRequested = false;
-        await runVirsh("resume", domain);
+        // As KubeVirt's UnpauseVMI, which leaves a running domain alone.
+        if ((await readDomainState(domain))?.state === "paused") {
+          await runVirsh("resume", domain);
+        }
         return;
       case "/shutdown":
         await this.shutdown();
