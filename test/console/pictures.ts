@@ -26,9 +26,9 @@ const MANUAL_STATES: readonly StateName[] = [
   ...(["check", "sign-in", "services", "machine-slow"] as const),
 ];
 /** The manual shows the top of a long page. */
-const HEIGHT_MAX = 1_150;
+const HEIGHT_MAX = 1_260;
 /** The relevant content of these is far down the page. */
-const FULL_HEIGHT_STATES: readonly StateName[] = ["services", "machine", "machine-slow"];
+const FULL_HEIGHT_STATES: readonly StateName[] = ["services", "machine-slow"];
 const HIDDEN_HEIGHT = "(main => main.scrollHeight - main.clientHeight)(document.querySelector('main'))";
 
 const [directory = "docs/pictures", ...args] = process.argv.slice(2);

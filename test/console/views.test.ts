@@ -114,7 +114,7 @@ describePages("the console's views", (browser) => {
     await page.locator(".tw-timeline").getByText("80 ms").waitFor();
     expect(await page.locator(".tw-timeline .tw-curve__line").count()).toBeGreaterThan(0);
     await page.locator(".tw-timeline").focus();
-    while (!(await page.locator(".tw-section__head").innerText()).includes("added latency 40 ms, p99 80 ms")) {
+    while (!(await page.locator(".tw-timeline__readout").innerText()).includes("added latency 40 ms, p99 80 ms")) {
       await page.keyboard.press("ArrowRight", { delay: 250 });
     }
     expect(errors).toEqual([]);

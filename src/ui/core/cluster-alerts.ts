@@ -51,6 +51,7 @@ export function listClusterAlerts({
       area: "services" as const,
       vms: [vm],
     })),
+    ...vms.flatMap(listResizeAlerts),
     ...nodes.flatMap(listNodeAlerts),
     ...listFaultAlerts(vms, ({ state }) => state !== "InService"),
     ...sortWorstFirst(sites, summarizeSites).map(({ object, summary }) => ({
@@ -113,6 +114,23 @@ function listVmAlerts(machines: readonly SummarizedVm[]): readonly ClusterAlert[
       ];
     },
   );
+}
+
+/** The VM runs as before, so nothing else shows that a scheduled change has failed. */
+function listResizeAlerts(vm: ProtectedVmView): readonly ClusterAlert[] {
+  const { phase, message = "" } = vm.status?.hardware ?? {};
+  return phase === "RolledBack" || phase === "Refused"
+    ? [
+        {
+          ...describeSubject("resize", vm),
+          tone: "needsAttention",
+          word: "Hardware change failed",
+          sentence: toSentence(message),
+          area: "machines",
+          vms: [vm],
+        },
+      ]
+    : [];
 }
 
 function listNodeAlerts(node: Node): readonly ClusterAlert[] {

@@ -60,14 +60,14 @@ export function PageShell({ page, children }: { readonly page: PageRef; readonly
 
 /** On a phone the navigation is one row that scrolls. */
 function reveal(link: HTMLAnchorElement | null): void {
-  link?.closest("nav")?.scrollTo(link.offsetLeft + link.offsetWidth - 0.9 * innerWidth, 0);
+  link?.closest("nav")?.scrollTo(link.offsetLeft - 0.4 * innerWidth, 0);
 }
 
 /** The number of problems on a page, in the colour of the worst. It describes the link instead of changing its name. */
 function AlertCount({ tag }: { readonly tag: string }): ReactNode {
   const { alerts, isLive } = useAlerts();
   const own = isLive ? alerts.filter(({ area }) => tag === "alerts" || area === tag) : [];
-  const count = tag === "machines" ? own.flatMap(({ vms }) => vms).length : own.length;
+  const count = tag === "machines" ? new Set(own.flatMap(({ vms }) => vms)).size : own.length;
   return (
     <span id={`count-${tag}`} className={`tw-count tw-count--${own[0]?.tone ?? "good"}`} aria-hidden="true">
       {count > 0 && (

@@ -9,6 +9,15 @@ type ActionMenuProps = {
   readonly children: (close: () => void) => ReactNode;
 };
 
+/** The menu of a row at the bottom would open out of sight. Its content may arrive later. */
+function scrollToMenu(list: HTMLDivElement): () => void {
+  const observer = new ResizeObserver(() => {
+    list.scrollIntoView({ block: "nearest" });
+  });
+  observer.observe(list);
+  return () => observer.disconnect();
+}
+
 export function ActionMenu({ label, isCompact = false, onToggle, children }: ActionMenuProps): ReactNode {
   const menu = useRef<HTMLDetailsElement>(null);
   const [isOpen, setOpen] = useState(false);
@@ -52,7 +61,11 @@ export function ActionMenu({ label, isCompact = false, onToggle, children }: Act
       ) : (
         <summary className="pf-v6-c-button pf-m-secondary">{label}</summary>
       )}
-      {isOpen && <div className="tw-more__list">{children(close)}</div>}
+      {isOpen && (
+        <div ref={scrollToMenu} className="tw-more__list">
+          {children(close)}
+        </div>
+      )}
     </details>
   );
 }
