@@ -26,7 +26,7 @@ const MANUAL_STATES: readonly StateName[] = [
   ...(["check", "sign-in", "services", "machine-slow"] as const),
 ];
 /** The manual shows the top of a long page. */
-const HEIGHT_MAX = 1_260;
+const HEIGHT_MAX = 1_320;
 /** The relevant content of these is far down the page. */
 const FULL_HEIGHT_STATES: readonly StateName[] = ["services", "machine-slow"];
 const HIDDEN_HEIGHT = "(main => main.scrollHeight - main.clientHeight)(document.querySelector('main'))";

@@ -3,8 +3,8 @@ import type { Span } from "./lanes.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 /** A recorded sample covers the `spanMs` before `atMs`. */
-export type TimedSample = { readonly atMs: number; readonly spanMs?: number };
-export type LatencySample = TimedSample & { readonly p50Ms: number; readonly p99Ms: number };
+export type ChartSample = { readonly atMs: number; readonly spanMs?: number };
+export type LatencySample = ChartSample & { readonly p50Ms: number; readonly p99Ms: number };
 
 /** Enough for one hour: metrics arrive every ten seconds and with every other status change. */
 const SAMPLES_MAX = 720;
@@ -22,7 +22,7 @@ export const addLatencySample = (samples: readonly LatencySample[], next: Latenc
   [...samples, next].slice(-SAMPLES_MAX);
 
 /** The samples from the beginning of the span on, in runs without a gap. */
-export function listSampleRuns<T extends TimedSample>(samples: readonly T[], span: Span): readonly (readonly T[])[] {
+export function listSampleRuns<T extends ChartSample>(samples: readonly T[], span: Span): readonly (readonly T[])[] {
   const runs: T[][] = [];
   let lastMs = -Infinity;
   for (const sample of samples.filter(({ atMs }) => atMs >= span.fromMs)) {
@@ -36,5 +36,5 @@ export function listSampleRuns<T extends TimedSample>(samples: readonly T[], spa
 }
 
 /** Returns the sample that was current at that time, if any. */
-export const findSampleAt = <T extends TimedSample>(samples: readonly T[], ms: number): T | undefined =>
+export const findSampleAt = <T extends ChartSample>(samples: readonly T[], ms: number): T | undefined =>
   samples.findLast(({ atMs, spanMs = 0 }) => atMs - spanMs <= ms && ms - atMs <= GAP_MS);

@@ -1,12 +1,14 @@
 /** Manifests for Git: objects without server-set fields and one-off request annotations. */
 import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
 import { CHANGING_LABEL } from "../api/console-protocol.ts";
-import type { ObjectMeta } from "../../api/object-meta.ts";
 import { RECOVERY_REQUESTER_ANNOTATION } from "../../api/recover-from.ts";
 import {
   DISCARD_DISKS_ANNOTATION,
   FULL_RESYNC_ANNOTATION,
   LAST_OVERRIDE_ANNOTATION,
+  locationAnnotations,
+  POWER_ERROR_ANNOTATION,
+  powerAnnotations,
   requestAnnotations,
   VERIFY_ANNOTATION,
 } from "../../api/requests.ts";
@@ -15,12 +17,15 @@ import type { ClusterObject } from "../../cluster/core/objects/cluster-objects.t
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
 import { ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
+import { SNAPSHOT_REQUEST_ANNOTATION } from "../../api/snapshot-request.ts";
 
 const OMITTED_KEYS = new Set<string>([
   "kubectl.kubernetes.io/last-applied-configuration",
   "kubevirt.io/latest-observed-api-version",
   "kubevirt.io/storage-observed-api-version",
   ...Object.values(requestAnnotations),
+  ...Object.values(powerAnnotations),
+  ...Object.values(locationAnnotations),
   CHANGE_TASK_ANNOTATION,
   CHANGING_LABEL,
   DISCARD_DISKS_ANNOTATION,
@@ -28,7 +33,9 @@ const OMITTED_KEYS = new Set<string>([
   ID_ANNOTATION,
   LAST_OVERRIDE_ANNOTATION,
   ORIGINAL_ANNOTATION,
+  POWER_ERROR_ANNOTATION,
   RECOVERY_REQUESTER_ANNOTATION,
+  SNAPSHOT_REQUEST_ANNOTATION,
   VERIFY_ANNOTATION,
 ]);
 
@@ -37,14 +44,12 @@ type Texts = Readonly<Record<string, string>>;
 const omitSystemKeys = (entries: Texts = {}): Texts =>
   Object.fromEntries(Object.entries(entries).filter(([key]) => !OMITTED_KEYS.has(key)));
 
-export const pickUserAnnotations = ({ annotations }: ObjectMeta): Texts => omitSystemKeys(annotations);
-
 /** A protected VirtualMachine is shown as its owner wrote it, and not as Twinrun has changed it. */
 export function encodeManifest(object: ClusterObject): Json {
   const { apiVersion, kind, metadata } = object;
   const entries = Object.entries({
     labels: omitSystemKeys(metadata.labels),
-    annotations: pickUserAnnotations(metadata),
+    annotations: omitSystemKeys(metadata.annotations),
   });
   return {
     apiVersion,

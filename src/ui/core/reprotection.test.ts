@@ -47,3 +47,12 @@ test("the manifest of a protected VirtualMachine is what its owner wrote", () =>
   };
   expect(encodeManifest(adopted)).toEqual({ ...machine, spec: { runStrategy: "Always" } });
 });
+
+test.each(["restart", "reset", "force-stop", "snapshot-request", "primary-node"])(
+  "a manifest for Git omits the annotation %s",
+  (name) => {
+    expect(encodeManifest(withAnnotations({ team: "shop", [`twinrun.dev/${name}`]: "true" }))["metadata"]).toEqual(
+      withAnnotations({ team: "shop" }).metadata,
+    );
+  },
+);

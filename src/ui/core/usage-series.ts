@@ -2,17 +2,17 @@
 import type { UsageSample } from "../../api/usage-history.ts";
 import { round } from "../../lib/round.ts";
 import { formatSize } from "../../lib/size.ts";
-import type { LatencySample, TimedSample } from "./latency-samples.ts";
+import type { LatencySample, ChartSample } from "./latency-samples.ts";
 
 export type UsageSeries = {
   readonly label: string;
-  readonly points: readonly (TimedSample & { readonly value: number })[];
+  readonly points: readonly (ChartSample & { readonly value: number })[];
   /** The axis reaches at least this value. */
   readonly floor: number;
   readonly format: (value: number) => string;
 };
 
-const timeOf = ({ at, seconds }: UsageSample): TimedSample => ({ atMs: Date.parse(at), spanMs: 1_000 * seconds });
+const timeOf = ({ at, seconds }: UsageSample): ChartSample => ({ atMs: Date.parse(at), spanMs: 1_000 * seconds });
 
 /** Omits metrics without any value. */
 export function listUsageSeries(samples: readonly UsageSample[], memoryBytes = 0): readonly UsageSeries[] {

@@ -315,7 +315,8 @@ export const BULK_OPERATIONS: readonly BulkOperation[] = [
   },
   {
     label: "Switch over",
-    explanation: "Each VM moves to its standby's node, with a short pause. Open connections stay open.",
+    explanation:
+      "Each VM moves to its standby's node, with a short pause. Open connections stay open, except on the pod network.",
     build: switchOver,
   },
   {

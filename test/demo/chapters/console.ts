@@ -84,7 +84,7 @@ function printWalkthrough(
   narrator.table("Console walkthrough (use a browser on this host)", [
     ["1 sign in", `${access.address} (${consoleNode}); accept the lab's certificate, and paste the token`],
     ["  or, without a token", addresses.laptop],
-    ["2 import", `"Import a VM": ${access.diskPath}`],
+    ["2 import", `"Virtual machines", "Import a VM": ${access.diskPath}`],
     ["", form],
     ["3 protect", '"Protect wiki", once its disk is imported'],
     ["4 cut the power", `of node-a, at ${addresses.power}`],

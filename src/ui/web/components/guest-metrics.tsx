@@ -13,11 +13,12 @@ type MetricTileProps = {
   readonly value: string;
   readonly unit?: string;
   readonly note: string;
+  readonly isWide?: boolean;
 };
 
-export function MetricTile({ label, value, unit, note }: MetricTileProps): ReactNode {
+export function MetricTile({ label, value, unit, note, isWide = false }: MetricTileProps): ReactNode {
   return (
-    <div className="tw-metric">
+    <div className={isWide ? "tw-metric tw-metric--wide" : "tw-metric"}>
       <dt>{label}</dt>
       <dd>
         <span className="tw-metric__value">
@@ -123,7 +124,7 @@ function CheckpointTiles({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
         label="Added latency"
         value={round(addedLatency.p50Ms)}
         unit="ms"
-        note={`p99 ${round(addedLatency.p99Ms)} ms${limit === undefined ? "" : `, your limit is ${limit}`}`}
+        note={`p99 ${round(addedLatency.p99Ms)} ms${limit === undefined ? "" : `, limit ${limit} ms`}`}
       />
       <MetricTile
         label="Checkpoints"

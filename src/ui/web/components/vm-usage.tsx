@@ -60,6 +60,7 @@ export function UsageTiles({
       {isRunning && (
         <MetricTile
           label="IP address"
+          isWide
           value={address ?? "—"}
           note={address === undefined ? "not reported; check the guest agent" : others.join(", ")}
         />
