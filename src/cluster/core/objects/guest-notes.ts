@@ -9,7 +9,7 @@ import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningN
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 import { parseExpansion, type SpecExpansion } from "./spec-expansion.ts";
-import { parseResizeNote, type ResizeNote } from "./resize-notes.ts";
+import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 
 /** The node on which a failover group was last co-located, and its members at that time. */
 export type GroupNote = { readonly node: string; readonly guests: readonly string[] };

@@ -40,7 +40,7 @@ import { encodeMacAddresses } from "../../../api/mac-addresses.ts";
 import { isBridged } from "../../../api/guest-blockers.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { readAppliedOverrides } from "../guest/resized-spec.ts";
-import { parseResizeNote } from "../objects/resize-notes.ts";
+import { parseResizeNote } from "../../../api/resize-notes.ts";
 
 type PairSpec = GuestPair["spec"];
 type SpecSide = PairSpec["sides"][number];

@@ -10,7 +10,7 @@ import type { DiskSize } from "../../../replication/core/assignment.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Action } from "../guest/plan-types.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
-import type { ResizeNote } from "../objects/resize-notes.ts";
+import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { claimBytesFor, diskBytesFor, encodeMebibytes } from "../objects/volume-overhead.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOwnerSide } from "../power/power-view.ts";

@@ -6,7 +6,7 @@ import { listWritableVolumes } from "../guest/guest-source.ts";
 import type { PairView } from "../guest/pair-view.ts";
 import type { Action, PlannedEvent } from "../guest/plan-types.ts";
 import { buildResizedSpec, planVmRewrite } from "../guest/resized-spec.ts";
-import { parseResizeNote, type ResizeNote } from "../objects/resize-notes.ts";
+import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext, PairResize } from "../pair/pair-spec.ts";
 import { isPoweredOff, isStopRequested } from "../power/power-view.ts";

@@ -16,7 +16,7 @@ import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { planVmRewrite } from "../guest/resized-spec.ts";
 import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
-import type { ResizeNote } from "../objects/resize-notes.ts";
+import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { findRunningSide, isPoweredOff, isSideDown, isStopRequested } from "../power/power-view.ts";
 import { findStartFailure } from "../sides/start-failure.ts";
 import type { PendingChange } from "./pending-change.ts";

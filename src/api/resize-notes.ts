@@ -1,6 +1,6 @@
 /** The part of a GuestPair's notes that records a resize; see cluster/core/resize/restart-state.ts. */
 import { z } from "zod";
-import { hardwareSpec } from "../../../api/hardware-spec.ts";
+import { hardwareSpec } from "./hardware-spec.ts";
 
 const resizeNote = z.object({
   /** The overrides with which replicas are created. */
