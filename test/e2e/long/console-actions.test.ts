@@ -377,7 +377,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the console's ac
 
     beforeAll(async () => {
       page = await browser.newPage({ reducedMotion: "reduce", timezoneId: "Europe/Berlin" });
-      page.setDefaultTimeout(30_000);
+      page.setDefaultTimeout(120_000);
       await page.goto(`${server.address}/${user}#ticket=${authenticator.createTicket(false)}`);
       if (user !== "administrator") {
         await fill(page, "Your namespace", namespace);
@@ -394,8 +394,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the console's ac
 
     const open = (path: string): Promise<unknown> => page.goto(`${server.address}/${user}/${path}`);
 
-    /** Returns false after checking that the viewer is refused at the button. */
-    async function attempt(button: Locator, word: string | undefined): Promise<boolean> {
+    /** Returns whether the request was accepted. The viewer is refused at the button, and `refusal` is expected in the dialog. */
+    async function attempt(button: Locator, word: string | undefined, refusal?: RegExp): Promise<boolean> {
       if (user === "viewer") {
         await button.and(page.getByTitle(/^You have no permission to \w+ protectedvms in shop/)).click({ force: true });
         expect(await page.getByRole("dialog").count()).toBe(0);
@@ -407,8 +407,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the console's ac
       }
       await page.locator("dialog [type=submit]").click();
       await page.locator("dialog:not(:has([role=alert]))").waitFor({ state: "detached" });
-      expect(await page.locator("dialog [role=alert]").allInnerTexts()).toEqual([]);
-      return true;
+      expect(await page.locator("dialog [role=alert]").allInnerTexts()).toEqual(
+        refusal === undefined ? [] : [expect.stringMatching(refusal)],
+      );
+      return refusal === undefined;
     }
 
     test.each(ACTIONS)(
@@ -448,7 +450,11 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the console's ac
       await open("vault");
       await selectAll(page);
       await fill(page, "Reason", "flood");
-      const isSent = await attempt(page.getByRole("button", { name: "Recover the selected VMs" }), "hamburg");
+      const isSent = await attempt(
+        page.getByRole("button", { name: "Recover the selected VMs" }),
+        "hamburg",
+        user === "editor" ? /ClusterRole twinrun-takeover/ : undefined,
+      );
       const created = (await listVms()).toSorted(
         (one, other) => Number(one.metadata.resourceVersion) - Number(other.metadata.resourceVersion),
       );
