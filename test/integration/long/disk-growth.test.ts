@@ -143,7 +143,6 @@ describe("virtio disks", () => {
           await waitForNewPoints(cluster, guest.name, 1, WAIT_MS);
           expect(cluster.listTransitions(guest.name, sinceMs)).toEqual([]);
           expect(countComparisons()).toBe(comparisons);
-          process.stdout.write(`${/.*"pauseMs".*/.exec(readLog(pair, pair.primary))?.[0] ?? ""}\n`);
           await failOver(pair);
           await expectMark(pair, "vda", 2 * GIB);
           await markEnd(pair, "vda", 2 * GIB); // QEMU would abort on a bitmap of the old size.
