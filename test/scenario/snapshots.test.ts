@@ -208,3 +208,12 @@ test.each(["delete db", 'spec db {"disasterRecovery":null}'])(
     expect(site.listProtectedVms()).toHaveLength(command === "delete db" ? 0 : 1);
   },
 );
+
+test("a restore is refused during a change of hardware, and works after it", async () => {
+  const site = await Site.start();
+  await site.run(`spec db {"hardware":{"cpus":4,"restartAt":"${site.cluster.iso()}"}}`);
+  await site.until(() => site.vm.status?.hardware?.phase === "Restarting");
+  expect(await site.finish(site.request(offerRestore, "good"))).toBe("refused");
+  await site.until(() => site.isReady && site.vm.status?.hardware?.phase === "Applied");
+  await site.expectRestored(site.request(offerRestore, "good"));
+});

@@ -108,7 +108,7 @@ function admitRequest(observed: Observed, view: PairView | undefined, text: stri
 function begin(observed: Observed, view: PairView | undefined, request: SnapshotRequest): SnapshotOperation {
   const { id, action, target } = request;
   const point = action === "Delete" ? listItems(observed, view)?.find(({ name }) => name === target)?.point : undefined;
-  const error = findVaultBlocker(view) ?? findTargetError(request, point);
+  const error = findVaultBlocker(view) ?? findTargetError(request, point) ?? findResizeBlocker(observed, request);
   return {
     id,
     action,
@@ -133,6 +133,11 @@ const createTask = (
 const findVaultBlocker = (view: PairView | undefined): string | undefined =>
   view?.pair.spec.recovery === undefined || view.isNew || findFailbackSpec(view.pair) !== undefined
     ? "the VM sends no recovery points: set spec.disasterRecovery, and wait for the condition RecoveryPointFresh"
+    : undefined;
+
+const findResizeBlocker = ({ previous }: Observed, { action }: SnapshotRequest): string | undefined =>
+  action !== "Delete" && ["Restarting", "RollingBack"].includes(previous?.hardware?.phase ?? "")
+    ? "the VM is restarting for a change of its hardware: try again afterwards"
     : undefined;
 
 function findTargetError({ action, target }: SnapshotRequest, point: number | undefined): string | undefined {
