@@ -57,8 +57,12 @@ test("swtpm outlives its agent; if it exits, a standby is replaced and a primary
         waitTimeoutMs,
       );
       const swtpmPid = findSwtpmPid(pair, primary);
-      await cluster.agents[primary].stop();
+      // Without a standby the VM stays where it is.
+      await cluster.powerOff(standby);
+      await cluster.waitFor("the VM runs alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
+      await cluster.agents[primary].stop("SIGKILL");
       cluster.startAgent(primary);
+      cluster.powerOn(standby);
       await waitUntilOn(pair, primary);
       expect(findSwtpmPid(pair, primary)).toBe(swtpmPid);
       process.kill(swtpmPid, "SIGKILL");
