@@ -7,8 +7,8 @@
  * All blocks must be copied, including ROMs. A QEMU that waits for a migration leaves pc.bios and others empty. Without
  * them a VM runs after a failover, but hangs at its next reboot (tested). QEMU writes the ACPI tables (`/rom@etc/...`)
  * when the firmware requests them after PCI setup. The pflash with the UEFI variables is a drive but has no mirror
- * (see firmware-files.ts): QEMU writes the whole block to its file when a loaded VM starts. Only a read-only pflash is skipped, because
- * QEMU reads it from its drive.
+ * (see firmware-files.ts): QEMU writes the whole block to its file when a loaded VM starts.
+ * Only a read-only pflash is skipped, because QEMU reads it from its drive.
  *
  * A blocker is anything that a checkpoint would silently get wrong: memory written by other processes, state that QEMU
  * cannot save, or disks that a raw copy does not cover. All are reported together.

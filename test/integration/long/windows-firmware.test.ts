@@ -19,7 +19,7 @@ const usePair = sharePair({ ...request, mode: "HighAvailability" });
 const tpmPathOf = ({ guest }: Pair, host: PairHost, file = ""): string =>
   join(present(tpmDirectoryOf(guest.specs[host]), "a TPM"), file);
 
-/** A standby acknowledges before it writes, so the loss of both nodes may take its newest writes. The guest's last one follows the seal. */
+/** A standby acknowledges before it writes. The guest writes its disk's last sector after a seal. */
 async function waitForStandbyDisk({ guest }: Pair): Promise<void> {
   const readEnd = (host: PairHost): Buffer =>
     readFileSync(present(guest.specs[host].disks[0], "a disk").path).subarray(-512);

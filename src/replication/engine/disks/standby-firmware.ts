@@ -30,7 +30,7 @@ export class StandbyFirmware {
     return this.#state;
   }
 
-  /** Replaces a part, and resolves when it is durable. Later writes to `disks` wait for that: they may be encrypted with a new key. */
+  /** Replaces a part, and resolves when it is durable. Later writes to `disks` wait, as they may depend on a new key. */
   write(part: FirmwarePart, content: Uint8Array, disks: readonly StandbyDisk[]): Promise<void> {
     this.#state = { ...this.#state, [part]: content };
     const written = this.settle();

@@ -12,8 +12,9 @@ out=$(cd "$1" && pwd)
 mirror=$("$here/../../debian-mirror.sh")
 work="$out/work"
 
-mkdir -p "$work"/apt/{state/lists/partial,cache/archives/partial,etc} "$work"/{debs,files} "$work"/root/{bin,dev,efi,proc,sys,modules}
+mkdir -p "$work"/apt/{state/lists/partial,cache/archives/partial,etc} "$work"/{debs,files}
 cd "$work"
+mkdir -p root/{bin,dev,efi,proc,sys,modules}
 echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg arch=amd64] $mirror bookworm main" >apt/etc/sources.list
 private=(-o "Dir::State=$work/apt/state" -o Dir::State::status=/dev/null -o "Dir::Cache=$work/apt/cache"
   -o "Dir::Etc::sourcelist=$work/apt/etc/sources.list" -o Dir::Etc::sourceparts=/dev/null
