@@ -32,6 +32,11 @@ import { buildGuestPair, buildProtectedVm } from "../fixtures/cluster/resources.
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { mountToken } from "../lab/kubernetes/service-accounts.ts";
+import { Recoveries } from "../../src/recovery/operator/recoveries.ts";
+import { ScriptedVault } from "../fixtures/recovery/scripted-vault.ts";
+import { issueCertificate } from "../../src/platform/net/pki.ts";
+import { buildRecoveryOrder } from "../fixtures/replication/guest-assignment.ts";
+import { listVaultVms } from "../../src/ui/doctor/vault-vms.ts";
 
 const root = join(import.meta.dirname, "../..");
 const waitTimeoutMs = 240_000;
@@ -91,6 +96,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
   /** Has Kubernetes' role `view`. */
   let bob: Cluster;
   let term = 0;
+  let recoveries: Recoveries | undefined;
 
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-test-"));
@@ -204,7 +210,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
     const stop = new AbortController();
     const own = { namespace: systemNamespace, directory: path, log: silentLog, signal: stopping.signal };
     const service = new StreamService({
-      recoveries: { hasVault: false, listVaultVms: async () => [] },
+      recoveries: { hasVault: true, listVaultVms: async (scope) => (await recoveries?.listVaultVms(scope)) ?? [] },
       cluster: operator,
       namespace: systemNamespace,
       sides: new GuestSides(caches, systemNamespace),
@@ -409,6 +415,76 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("VNC and serial c
       serial.child.stdin?.write(Buffer.from([0x1d]));
       proxy.child.kill("SIGINT");
       expect(await Promise.all(ended)).toEqual([0, 0]);
+    },
+    startMsMax,
+  );
+
+  test(
+    "the same API lists the vault's VMs that a namespace may recover, and one command requests their recovery",
+    async () => {
+      const guests = ["shop/db", "shop/app", "bank/db"].map((name, index) => ({
+        guest: { ...buildRecoveryOrder().guest, uid: `uid-${index}`, name },
+        site: "far",
+        disks: [],
+        generation: 0,
+        points: [{ number: 1, at: new Date().toISOString(), kind: "Crash" as const, bytes: 0 }],
+      }));
+      const pki = join(directory, "vault-pki");
+      const vault = await ScriptedVault.start(pki, { guests, disks: [] });
+      const credentials = await TlsCredentials.open(
+        await issueCertificate(pki, { identity: { service: "operator", name: "twinrun" } }),
+      );
+      const endpoint = { host: "127.0.0.1", port: vault.port };
+      const flags = {
+        service: "",
+        port: 0,
+        endpoint,
+        tlsSecret: "",
+        image: "",
+        pullSecrets: [],
+        allowsSameNamespace: false,
+      };
+      recoveries = new Recoveries({
+        cluster: admin,
+        namespace: systemNamespace,
+        vault: flags,
+        openCredentials: async () => credentials,
+      });
+      const list = async (scope?: string): Promise<readonly string[]> =>
+        (await listVaultVms({ cluster: bob, call: {} }, scope)).map(({ guest }) => guest);
+      const recover = (...scope: readonly string[]): Promise<unknown> => {
+        const { child, output } = startCommand(
+          plane.kubeconfigPath,
+          ...["recovery", "start", "--all", "--reason=flood", "--yes", "--no-wait"],
+          ...scope,
+        );
+        return new Promise((resolve) => child.once("close", (status) => resolve([status, output()])));
+      };
+      try {
+        await until("the role view is aggregated", () =>
+          list("shop").then(
+            () => true,
+            () => false,
+          ),
+        );
+        expect(await list("shop")).toEqual([]);
+        await admin.patch(
+          { kind: kindOf("v1", "Namespace"), name: "shop" },
+          { metadata: { annotations: { "twinrun.dev/may-recover": "far:shop" } } },
+        );
+        expect(await list("shop")).toEqual(["shop/db", "shop/app"]);
+        await expect(list()).rejects.toMatchObject({ detail: { code: "Forbidden" } });
+        expect(await recover("-A")).toEqual([1, expect.stringContaining("not recovered: bank/db")]);
+        expect((await admin.list(protectedVms)).items.map(({ metadata }) => metadata.name)).toEqual([
+          "app",
+          "db",
+          "web",
+        ]);
+        expect(await recover("-n", "shop")).toEqual([0, expect.not.stringContaining("created")]);
+      } finally {
+        credentials.close();
+        await vault.stop();
+      }
     },
     startMsMax,
   );

@@ -12,6 +12,7 @@ import {
 } from "../../src/ui/core/snapshot-changes.ts";
 import { OperatorScenario } from "./scenario.ts";
 import { decideCurrentSide } from "../../src/transfer/steps/export-plan.ts";
+import { evaluateRecoveryStart } from "../../src/ui/core/new-recovery.ts";
 
 const NODES = ["node-a", "node-b"];
 const TEMPLATE = "apply db nodes=node-a,node-b policy=far";
@@ -216,4 +217,22 @@ test("a restore is refused during a change of hardware, and works after it", asy
   expect(await site.finish(site.request(offerRestore, "good"))).toBe("refused");
   await site.until(() => site.isReady && site.vm.status?.hardware?.phase === "Applied");
   await site.expectRestored(site.request(offerRestore, "good"));
+});
+
+test("VMs that are recovered together boot in their start order", async () => {
+  const site = new Site();
+  await site.run(
+    "node node-a; node node-b; keep shop/app 3; keep shop/db 3; apply app recover=shop/app use=Takeover nodes=node-a,node-b; " +
+      'spec app {"start":{"order":1}}; wait 2; apply db recover=shop/db use=Takeover nodes=node-a,node-b',
+  );
+  const listRunning = (): readonly string[] =>
+    site
+      .listProtectedVms()
+      .flatMap((vm) => (evaluateRecoveryStart(vm as ProtectedVmView).tag === "done" ? [vm.metadata.name] : []));
+  await site.until(() => listRunning().length > 0);
+  expect(site.cluster.get("VirtualMachineInstance", { namespace: "shop", name: "app" })?.status?.["phase"]).not.toBe(
+    "Running",
+  );
+  expect(listRunning()).toEqual(["db"]);
+  await site.until(() => listRunning().length === 2);
 });

@@ -4,7 +4,7 @@ import { isTrue } from "../../../src/api/conditions.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { issueShared } from "../../fixtures/replication/agent-host.ts";
-import { buildProtectedGuest } from "../guest-manifests.ts";
+import { buildProtectedGuest, type ManifestOptions } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { chartValues, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { encodeTlsSecret, guestOptions, listDisks, writeFrom, waitTimeoutMs } from "../recovered-guest.ts";
@@ -34,8 +34,19 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
     return output;
   };
 
+  const protect = async (options: ManifestOptions): Promise<void> => {
+    const policy = { spec: { disasterRecovery: { policyRef: { name: HOST_VAULT_POLICY } } } };
+    await platform.apply(mergeJson(buildProtectedGuest(options), policy) as unknown as KubeObject);
+    await platform.waitForProtectedVm(
+      options.name,
+      ({ status }) => isTrue(status?.conditions, "RecoveryPointFresh"),
+      waitTimeoutMs,
+    );
+  };
+
   beforeAll(async () => {
     const installChart = async (started: Platform): Promise<void> => {
+      ["node-a", "node-b", "node-c"].forEach((node) => started.lab.network.masquerade(node));
       const host = started.lab.network.machineAddress;
       await started.installChart(
         { ...chartValues("lease"), vault: { endpoint: `${host}:${VAULT_PORT}`, tlsSecret: "reader" } },
@@ -55,14 +66,8 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
   test(
     "restores a FaultTolerant VM on both replicas, and a stopped one without starting it",
     async () => {
-      const policy = { spec: { disasterRecovery: { policyRef: { name: HOST_VAULT_POLICY } } } };
-      await platform.apply(mergeJson(buildProtectedGuest(app), policy) as unknown as KubeObject);
+      await protect(app);
       const count = await writeFrom(platform.lab, 0);
-      await platform.waitForProtectedVm(
-        "app",
-        ({ status }) => isTrue(status?.conditions, "RecoveryPointFresh"),
-        waitTimeoutMs,
-      );
       await run("snapshot", "app", "good");
       await writeFrom(platform.lab, 1);
       await run("restore", "app", "good", "--yes");
@@ -103,6 +108,12 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
   test(
     "recovers the vault's VMs together, in their start order",
     async () => {
+      // Normally both exist from the tests above.
+      await Promise.all(
+        [app, { ...guestOptions, name: "shop", address: "10.77.0.81", mode: "HighAvailability" } as const].map(
+          async (options) => (await platform.readProtectedVm(options.name)) ?? protect(options),
+        ),
+      );
       await inShop("delete", "pvm", "--all");
       expect(JSON.parse(await run("recovery", "list", "-o", "json"))).toEqual({ vms: [] });
       await inShop("annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=lab:shop");
