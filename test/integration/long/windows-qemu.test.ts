@@ -29,12 +29,15 @@ afterEach(async () => {
 const GET_RANDOM = "80010000000c0000017b0008";
 const RANDOM_RESPONSE = "800100000014000000000008";
 const INCOMING = ["-incoming", "defer", "-S"];
+/** What a power loss during a save leaves. Every TPM here starts with it. */
+const LEFTOVER = "tpm2-00.volatilestate";
 const state = Buffer.alloc(4 << 20);
 
 async function start(build: QemuBuild, model: string, more: readonly string[] = []): Promise<GuestQemu> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-tpm-"));
   cleanUps.push(() => rmSync(directory, { recursive: true, maxRetries: 3 }));
   const socket = join(directory, "tpm.sock");
+  writeFileSync(join(directory, LEFTOVER), "incomplete");
   await startSwtpm({ directory, socket, logPath: join(directory, "swtpm.log"), env: process.env });
   const extra = [
     ...listTpmArguments(socket),
@@ -123,17 +126,13 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
       await guest.waitForTick(1);
       await cloneRamBlocks(guest, waiting);
       await writeFirmwareState(filesOf(waiting), { tpm: readFirmwareFile(filesOf(guest).tpm ?? "") });
-      const [leftover, path] = [
-        join(waiting.directory, "tpm2-00.volatilestate"),
-        join(waiting.directory, "boot.state"),
-      ];
-      writeFileSync(leftover, "incomplete");
+      const path = join(waiting.directory, "boot.state");
       const standby = await Standby.prepare(waiting.qmp, join(waiting.directory, "incoming.sock"));
       await standby.boot({ own: path, inQemu: path });
       while (!waiting.serialText().includes("...")) {
         await sleep(20);
       }
-      expect(existsSync(leftover)).toBe(false);
+      expect([guest, waiting].map(({ directory }) => existsSync(join(directory, LEFTOVER)))).toEqual([false, false]);
       expect(waiting.logText()).not.toContain("tpm-emulator");
     },
   );
