@@ -42,6 +42,8 @@ const waiting = (vm: ProtectedVmView): WaitStep => ({
   message: vm.status?.power?.message ?? findVmCondition(vm, "Ready")?.message ?? "waiting for the operator",
 });
 
+const UNACCEPTED: WaitStep = { tag: "waiting", message: "waiting for the operator" };
+
 function evaluateStart(vm: ProtectedVmView): WaitStep {
   if (isRunning(vm)) {
     return done(vm, `runs on ${vm.status?.primary?.node ?? "its node"}`);
@@ -128,7 +130,7 @@ export function offerPower(
     },
     patch: encodePatch(vm, rule, stops && isForced),
     evaluate: (current) =>
-      findInterruption(current, rule) ?? (isPending(current, rule) ? waiting(current) : rule.evaluate(current)),
+      findInterruption(current, rule) ?? (isPending(current, rule) ? UNACCEPTED : rule.evaluate(current)),
   };
 }
 

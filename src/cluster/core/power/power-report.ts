@@ -1,7 +1,7 @@
 /** The status and events of a stop or start. */
 import type { PairPower, PowerStatus } from "../../../api/power.ts";
 import type { PlannedEvent } from "../guest/plan-types.ts";
-import { isStoppedBySpec, type PowerInput } from "./power-state.ts";
+import { hasLasted, isStoppedBySpec, type PowerInput } from "./power-state.ts";
 import { findRunningSide, isPoweredOff, isSideDown, listPoweredSides, readPower } from "./power-view.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
@@ -31,14 +31,16 @@ export function reportPower(input: PowerInput, power: PairPower): PowerStatus | 
   return { phase: "Stopped", message: `the VM is stopped ${cause}${remedy}` };
 }
 
-function formatWait({ view }: PowerInput, { state, gracePeriodSeconds = 0 }: PairPower): string {
+/** A current agent confirms a request well within this time. */
+const CONFIRMATION_SECONDS = 10;
+
+function formatWait({ view, observed }: PowerInput, { state, since, gracePeriodSeconds = 0 }: PairPower): string {
   if (state === "Off") {
     const down = listPoweredSides(view).find(isSideDown);
     return down === undefined ? "" : `; ${down.node} is unavailable and has not confirmed the stop`;
   }
   const report = findRunningSide(view)?.report;
-  const isSeen = readPower(view).state === state && report?.observedGeneration === view.pair.metadata.generation;
-  return isSeen && report !== undefined && report.power === undefined
+  return hasLasted(since, CONFIRMATION_SECONDS, observed) && report !== undefined && report.power === undefined
     ? `; waiting for the agent on ${report.node}, which has to be of the operator's release`
     : `; its guest OS has ${gracePeriodSeconds} s to shut down`;
 }
