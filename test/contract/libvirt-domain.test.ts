@@ -148,6 +148,16 @@ withLibvirt("libvirt", () => {
     return listQemus()[0]?.identity.pid ?? 0;
   }
 
+  test.each([true, false])(
+    "resizes a disk, as KubeVirt does for an expanded claim, only without the shim: %s",
+    async (hasShim) => {
+      await startDomain(planDomainEdit(given, hasShim ? request : { ...request, emulatorPath: undefined }));
+      expect(await virsh.run(`blockresize ${DOMAIN} vda 1GiB`)).toContain(
+        hasShim ? "has not been found" : "is resized",
+      );
+    },
+  );
+
   test("starts QEMU without the shim if the start script is left out, and the error has the fix", async () => {
     const pid = await startDomain(planDomainEdit(given, { ...request, emulatorPath: undefined }));
     expect(() => openShim(pid)).toThrow("hook.image");
