@@ -11,6 +11,7 @@ export const HARDWARE_CODES = {
   MemoryFailing: predictive("put the node into maintenance and replace the memory module"),
   DiskWearing: needsAttention("plan to replace the disk; see smartctl -x for details"),
   DiskFailing: predictive("put the node into maintenance and replace the disk; see smartctl -x for details"),
+  DiskMissing: needsAttention("reconnect or replace the disk, or ignore it if it was removed on purpose"),
   DiskOffline: needsAttention("check the kernel log, then reconnect or replace the disk"),
   RaidMemberFailing: needsAttention("replace the disk while its array is still redundant"),
   RaidDegraded: needsAttention("replace the missing member or wait for the rebuild; see mdadm --detail"),

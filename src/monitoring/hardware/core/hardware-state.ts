@@ -5,6 +5,7 @@
  *
  * A part that could not be read keeps its state. A part that is no longer listed was removed, and its fault ends;
  * but a failing disk may have dropped off the bus, so its fault stays until another disk has its name or slot.
+ * Any other disk that vanishes from a running node is missing until then, or until the node reboots.
  */
 import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -48,22 +49,30 @@ function stepSource(before: HardwareState, read: readonly PartReading[], context
   const byId = new Map(before.map((known) => [known.id, known]));
   // A disk with two paths to it is there twice.
   const present = new Map(read.map((reading) => [reading.id, reading]));
-  const gone = before
-    .filter(({ id }) => !present.has(id))
-    .map((known) => (hasDroppedOff(known, read) ? known : applySymptom(known, undefined, context.nowMs)));
+  const gone = before.filter(({ id }) => !present.has(id)).map((known) => stepAbsentPart(known, read, context));
   return [
     ...[...present.values()].flatMap((reading) => stepPart(byId.get(reading.id), reading, context) ?? []),
-    ...gone.filter(({ fault }) => fault !== undefined),
+    ...gone.filter(({ fault, suspected }) => (fault ?? suspected) !== undefined),
   ];
 }
 
-function hasDroppedOff({ part, fault }: KnownPart, read: readonly PartReading[]): boolean {
+const MISSING: PartSymptom = { code: "DiskMissing", message: "it disappeared while the node was running" };
+
+function stepAbsentPart(known: KnownPart, read: readonly PartReading[], { bootId, nowMs }: StepContext): KnownPart {
+  if (known.source !== "disks" || isReplaced(known, read)) {
+    return applySymptom(known, undefined, nowMs);
+  }
+  return ["DiskFailing", "DiskOffline"].includes(known.fault?.code ?? "")
+    ? known
+    : applySymptom(known, known.bootId === bootId ? MISSING : undefined, nowMs);
+}
+
+function isReplaced({ part }: KnownPart, read: readonly PartReading[]): boolean {
   const [name, slot] = part.split("@");
-  const isReplacement = (other: PartReading): boolean => {
+  return read.some((other) => {
     const [otherName, otherSlot] = other.part.split("@");
     return otherName === name || (slot !== undefined && otherSlot === slot);
-  };
-  return ["DiskFailing", "DiskOffline"].includes(fault?.code ?? "") && !read.some(isReplacement);
+  });
 }
 
 /** Returns true if the disk is failing, regardless of RAID redundancy. */
@@ -80,7 +89,9 @@ export const isUnreadPart = (reading: PartReading): boolean =>
 
 /** A disk that is online again has recovered, even if it has no health data. */
 const stepUnreadPart = (known: KnownPart, nowMs: number): KnownPart =>
-  (known.fault?.code ?? known.suspected) === "DiskOffline" ? applySymptom(known, undefined, nowMs) : known;
+  ["DiskOffline", "DiskMissing"].includes(known.fault?.code ?? known.suspected ?? "")
+    ? applySymptom(known, undefined, nowMs)
+    : known;
 
 function stepPart(known: KnownPart | undefined, reading: PartReading, context: SourceContext): KnownPart | undefined {
   const { id, part } = reading;
@@ -120,7 +131,9 @@ function applySymptom(known: KnownPart, symptom: PartSymptom | undefined, nowMs:
   const { fault } = known;
   const suspected = symptom?.code;
   if (fault !== undefined && fault.code === suspected) {
-    return { ...known, suspected, fault: { ...fault, calmSinceMs: undefined } };
+    // A disk's counts change at most hourly. Other readings would rewrite the status of every VM at each sample.
+    const current = known.source === "disks" ? symptom : undefined;
+    return { ...known, suspected, fault: { ...fault, ...current, calmSinceMs: undefined } };
   }
   const confirmed =
     symptom !== undefined && known.suspected === suspected ? { ...symptom, since: encodeTime(nowMs) } : undefined;
