@@ -131,14 +131,17 @@ describe("on a contended node", () => {
     expect(guest.run(10, proved).slowdown.causes).toEqual(["NodeProcessor"]);
   });
 
-  test("the usual waits are not known in the first minute, so any slowness without a cause may be a burst", () => {
-    const guest = new SyntheticGuest().run(20, CROWDED).run(25, { ...BURST, vcpuWait: 0.25 });
+  test("the usual waits are not known in the first minute, so uneven slowness without a cause may be a burst", () => {
+    const guest = new SyntheticGuest()
+      .run(20, CROWDED)
+      .run(25, { ...BURST, latencyMs: [130, 190, 130, 200, 200], vcpuWait: 0.25 });
     expect(guest.tags).toEqual([]);
   });
 
   test.each([
     ["that has another cause", { ...BURST, pathMs: 61 }, {}],
     ["during which the guest waits no more than usual", { ...BURST, vcpuWait: 0.25 }, {}],
+    ["that is larger than the added waits explain", { ...BURST, latencyMs: 200 }, {}],
     ["that misses the objective", BURST, { objective: { latencyMs: 150 } }],
   ])("a slowdown %s is reported at once", (_, slow, options) => {
     expect(crowdedGuest(options).run(10, slow).tags).toEqual(["slowdownBegan"]);

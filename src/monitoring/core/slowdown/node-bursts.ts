@@ -16,6 +16,29 @@ export function mayBeBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow
   return contentionFactorOf(before.vcpus) >= CONTENDED_FACTOR && mayWaitMore;
 }
 
+/** Waits fall unevenly on requests, so a burst can delay half of them by more than its average. */
+const UNEXPLAINED_SHARE_MIN = 0.75;
+
+/**
+ * Returns true if the requests since `onsetMs` are slower than a burst can make them. Contention stretches a request
+ * by at most the factor by which it slows the worst affected thread on the request's path.
+ */
+export function exceedsContention(rounds: readonly ProbeRound[], healthy: HealthyWindow, onsetMs: number): boolean {
+  const before = measureCosts(healthy);
+  const correctedMs = rounds.flatMap((round) => {
+    const now = measureCosts(round);
+    const factor = Math.max(
+      // A round without stats may have had any contention.
+      now.vcpus === undefined ? Infinity : slowdownFactorOf(now.vcpus, before.vcpus),
+      slowdownFactorOf(now.mainLoop, before.mainLoop),
+      slowdownFactorOf(now.primary.engine, before.primary.engine),
+    );
+    return round.requestsMs.filter((_, index) => (round.startsMs[index] ?? 0) >= onsetMs).map((ms) => ms / factor);
+  });
+  const slowCount = correctedMs.filter((ms) => scoreSlowness(ms, healthy.latencyMs) >= 1).length;
+  return slowCount > UNEXPLAINED_SHARE_MIN * correctedMs.length;
+}
+
 /** A burst is over when no more than this part of its added waiting is left. */
 const BURST_END_FRACTION = 0.1;
 

@@ -7,7 +7,7 @@ import { isSaturatedByOwnLoad } from "./guest-load.ts";
 import type { HealthyWindow } from "./healthy-window.ts";
 import { measureCosts } from "./layer-costs.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
-import { mayBeBurst } from "./node-bursts.ts";
+import { exceedsContention, mayBeBurst } from "./node-bursts.ts";
 import { scoreSlowness, medianOf, poolRequests, type ProbeRound, sumOf, trimmedMeanOf } from "./request-window.ts";
 
 /** A round and a half: anything shorter is a spike, however slow. */
@@ -121,7 +121,11 @@ function isBeyondChance(suspect: SuspectedSlowdown, healthy: HealthyWindow): boo
   if (isSustained(isSaturatedByOwnLoad)) {
     return true;
   }
-  const isInconclusive = hasNoOtherCause && elevated.length < BURST_MS / ROUND_MS && mayBeBurst(elevated, healthy);
+  const isInconclusive =
+    hasNoOtherCause &&
+    elevated.length < BURST_MS / ROUND_MS &&
+    mayBeBurst(elevated, healthy) &&
+    !exceedsContention(elevated, healthy, onsetMs);
   return (
     exceedsNoise(sinceOnsetMs, durationMs, healthy) &&
     (!isInconclusive || isSustained(isQemuCrowdedOut) || outweighsBurst(sinceOnsetMs, durationMs, healthy))
