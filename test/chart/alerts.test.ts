@@ -479,6 +479,19 @@ const ofServices: readonly AlertCase[] = [
     fires: slowedByDisk,
   },
   {
+    when: "a probe that succeeds has a warning",
+    series: { [ofProbe(guest, "twinrun_probe_warning")]: "_x10 1x50" },
+    atMinute: 12,
+    fires: {
+      TwinrunProbeWarning: [
+        {
+          labels: { namespace: "shop", name: guest, probe: "web" },
+          summary: "Probe web of shop/guest-3 has a warning, so clients may fail.",
+        },
+      ],
+    },
+  },
+  {
     when: "a slowdown has no known cause",
     series: slowDisk,
     atMinute: 12,

@@ -89,6 +89,11 @@ const failures: Readonly<Record<IncidentCode, (sites: FakeSites) => unknown>> = 
   CertificateExpiring: (sites) => {
     sites.operatorFields = { certificates: [{ name: "site/east", expiresAtMs: FAILS_AT_MS + 30 * 86_400_000 }] };
   },
+  ProbeWarning: (sites) => {
+    const message = "the certificate expires at 2026-02-14T10:42:07Z: renew it";
+    const listed = [{ namespace: "shop", name: "web", guest: "shop-web", probe: "page", message }];
+    sites.operatorFields = { probeWarnings: { listed, isCutOff: false } };
+  },
   ServiceSlow: (sites) => {
     reportProbe(sites, "orders", { state: "Slow" }, buildSlowdown());
   },

@@ -75,6 +75,13 @@
     {{ $labels.namespace }}/{{ $labels.name }} is running, but its service returns errors or does not respond.
     {{- range printf "twinrun_probe_state{namespace=%q,name=%q,state='Failing'} == 1" $labels.namespace $labels.name | query | sortByLabel "probe" }}
     Probe {{ .Labels.probe }} fails.{{ end }}
+- alert: TwinrunProbeWarning
+  expr: >-
+    max by (namespace, name, probe) (max_over_time(twinrun_probe_warning[1m])) == 1
+    and on (namespace, name) twinrun_protected_vm_running == 1
+  for: 5m
+  severity: warning
+  summary: "Probe {{ $labels.probe }} of {{ $labels.namespace }}/{{ $labels.name }} has a warning, so clients may fail."
 - alert: TwinrunDiskFailed
   expr: max by (guest, node) (twinrun_guest_condition{type="DisksHealthy",status="False"}) == 1
   for: 1m

@@ -146,6 +146,11 @@ class FindingGauges {
     help: "When the TLS certificate of the probed service expires, in Unix time; absent without TLS.",
     labelNames: PROBE_LABELS,
   });
+  readonly #warning = this.registry.gauge({
+    name: "twinrun_probe_warning",
+    help: "1 while the probe has a warning, such as an expiring certificate; absent otherwise.",
+    labelNames: PROBE_LABELS,
+  });
   readonly #shares = this.registry.gauge({
     name: "twinrun_slowdown_seconds",
     help: "During a slowdown: the extra latency that each layer explains. The remainder has the layer Unexplained.",
@@ -183,10 +188,14 @@ class FindingGauges {
       latencyMs,
       healthyMs,
       certificateExpiresAt,
+      warning,
     } = guest.status.probes.find(({ name }) => name === probe) ?? {};
     const isSuccess = guest.successes.get(probe);
     if (isSuccess !== undefined) {
       this.#success.set(Number(isSuccess), labels);
+    }
+    if (warning !== undefined) {
+      this.#warning.set(1, labels);
     }
     setState(this.#state, state, labels);
     setSeconds(this.#latency, latencyMs, labels);

@@ -1,4 +1,5 @@
 import { expect, test } from "@jest/globals";
+import { buildVmWithProbeWarning } from "../../../test/fixtures/ui/probe-warning.ts";
 import { buildCondition, buildVmView } from "../../../test/fixtures/ui/vm-views.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { type AlertSources, listClusterAlerts } from "./cluster-alerts.ts";
@@ -44,4 +45,8 @@ test("a tenant who cannot read policies still sees a missed RPO", () => {
     buildCondition("RecoveryPointFresh", "False", "LinkTooSlow", ""),
   ];
   expect(listKeys([buildVmView({ conditions })])).toEqual(["rpo"]);
+});
+
+test("a probe's warning is an alert with the watchdog's subject", () => {
+  expect(listKeys([buildVmWithProbeWarning()])).toEqual(["probe/shop/web/page"]);
 });

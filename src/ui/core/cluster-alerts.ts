@@ -7,6 +7,7 @@ import { listAllFaults } from "../../cluster/core/faults/hardware-faults.ts";
 import type { DrPolicyView, Node, SplitSitePairView } from "../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { present } from "../../lib/assert.ts";
+import { listProbeWarnings } from "../../monitoring/core/slowdown/objective.ts";
 import type { IncidentView } from "../../monitoring/watchdog/core/incident-report.ts";
 import { type ConditionSummary, sortWorstFirst, summarizePolicy, summarizeSites } from "./condition-summary.ts";
 import { type SummarizedVm, TONES, toSentence } from "./protection-summary.ts";
@@ -51,6 +52,7 @@ export function listClusterAlerts({
       area: "services" as const,
       vms: [vm],
     })),
+    ...machines.filter(({ summary }) => summary.tone !== "off").flatMap(listProbeAlerts),
     ...vms.flatMap(listResizeAlerts),
     ...nodes.flatMap(listNodeAlerts),
     ...listFaultAlerts(vms, ({ state }) => state !== "InService"),
@@ -114,6 +116,19 @@ function listVmAlerts(machines: readonly SummarizedVm[]): readonly ClusterAlert[
       ];
     },
   );
+}
+
+function listProbeAlerts({ vm }: SummarizedVm): readonly ClusterAlert[] {
+  const { key, subject } = describeSubject("probe", vm);
+  return listProbeWarnings(vm.spec?.monitoring, vm.status?.monitoring).map(({ probe, message }) => ({
+    key: `${key}/${probe}`,
+    subject,
+    tone: "pending",
+    word: "Probe warning",
+    sentence: `Probe ${probe}: ${message}.`,
+    area: "services",
+    vms: [vm],
+  }));
 }
 
 /** The VM runs as before, so nothing else shows that a scheduled change has failed. */

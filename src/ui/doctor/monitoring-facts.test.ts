@@ -2,8 +2,10 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { FakeApiServer, type FakeObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildVmWithProbeWarning } from "../../../test/fixtures/ui/probe-warning.ts";
 import { buildCondition, buildVmView, healthyConditions } from "../../../test/fixtures/ui/vm-views.ts";
 import { monitoring } from "../../api/monitoring.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
 import { known } from "../../lib/known.ts";
 import { runDoctorChecks } from "./run-checks.ts";
@@ -63,8 +65,8 @@ beforeEach(() => {
   api.put(web);
 });
 
-async function listFindings(): Promise<readonly string[]> {
-  const groups = await runDoctorChecks(context, await readClusterFacts(context, { readsSecrets: true }), known([web]));
+async function listFindings(vm: ProtectedVmView = web): Promise<readonly string[]> {
+  const groups = await runDoctorChecks(context, await readClusterFacts(context, { readsSecrets: true }), known([vm]));
   return (groups.at(-1)?.findings ?? [])
     .filter(({ check }) => ["ObjectiveMet", "ProbeCredentials", "DependsOn", "Prober"].includes(check))
     .map(({ level, message }) => `${level}: ${message}`);
@@ -111,4 +113,10 @@ test("a bundle has the logs of the guest's probers and nothing that its probes s
   const all = files.map(({ content }) => content).join("\n");
   expect([all.includes("port: 5432"), all.match(/hidden-\d/g)]).toEqual([true, null]);
   expect(api.requests.filter(({ path }) => path.includes("/secrets"))).toEqual([]);
+});
+
+test("doctor shows a probe's warning, and warns of a TCP probe of MySQL before it has run", async () => {
+  expect(await listFindings(buildVmWithProbeWarning())).toContainEqual(textWith("warning", "page", "expired"));
+  const mysql = buildVmView({ spec: { monitoring: monitoring.parse({ probes: [{ name: "db", port: 3306 }] }) } });
+  expect(await listFindings(mysql)).toContainEqual(textWith("warning", "db", "mysql"));
 });

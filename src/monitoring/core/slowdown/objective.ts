@@ -1,4 +1,5 @@
 /** The condition ObjectiveMet of a ProtectedVM, from what its probes found. */
+import type { MonitoringSpec } from "../../../api/monitoring.ts";
 import type { MonitoringStatus, ProbeStatus } from "../../../api/monitoring-status.ts";
 
 type ObjectiveVerdict = {
@@ -29,3 +30,13 @@ export function evaluateSlo(status: MonitoringStatus | undefined): ObjectiveVerd
     ? { status: "True", reason: "Met", message: "every probe gets its responses in time" }
     : { status: "Unknown", reason: "NotMeasured", message: explain(unknown, "is not measured") };
 }
+
+/** Warnings do not affect the SLO. The status may still have probes that the spec no longer has. */
+export const listProbeWarnings = (
+  spec: MonitoringSpec | undefined,
+  status: MonitoringStatus | undefined,
+): readonly { readonly probe: string; readonly message: string }[] =>
+  (spec?.probes ?? []).flatMap(({ name: probe }) => {
+    const message = status?.probes.find(({ name }) => name === probe)?.warning;
+    return message === undefined ? [] : [{ probe, message }];
+  });

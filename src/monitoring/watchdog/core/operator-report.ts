@@ -11,12 +11,12 @@ import { rankHardwareFaults } from "../../../cluster/core/faults/hardware-faults
 import { findReportedMigration } from "./migrating-guests.ts";
 import { countReportBytes, ReportBudget } from "./report-size.ts";
 import { toReportedFault } from "./node-report.ts";
-import { buildServiceReport, listAudiences, type MonitoredVm } from "./service-report.ts";
+import { buildServiceReport, listAudiences, listReportedWarnings, type MonitoredVm } from "./service-report.ts";
 import type { CertificateExpiry } from "../../../lib/certificate-expiry.ts";
 
 const PROBLEMS_MAX = 8;
-/** The names and brackets around migrations, services and audiences take less than this. */
-const FRAME_BYTES = 120;
+/** The names and brackets around migrations, services, audiences and warnings take less than this. */
+const FRAME_BYTES = 170;
 
 export type OperatorReportInput = {
   readonly nodes: readonly ClusterNode[];
@@ -61,5 +61,12 @@ export function encodeOperatorReport({
   const migrations = budget.fitMigrations(pairs.flatMap((pair) => findReportedMigration(pair) ?? []));
   const services = budget.fitServices(buildServiceReport(protectedVms, pairs));
   const audiences = budget.fitAudiences(listAudiences(protectedVms));
-  return JSON.stringify({ ...nodeFields, ...(migrations.length === 0 ? {} : { migrations }), services, audiences });
+  const probeWarnings = budget.fitProbeWarnings(listReportedWarnings(protectedVms, pairs));
+  return JSON.stringify({
+    ...nodeFields,
+    ...(migrations.length === 0 ? {} : { migrations }),
+    services,
+    audiences,
+    probeWarnings,
+  });
 }

@@ -19,6 +19,7 @@
  * | another fault is open                             | ComponentFailed         | warning                                    |
  * | a probe fails (service-problems.ts)               | ServiceFailing          | critical after 1 min                       |
  * | a probe is slow                                   | ServiceSlow             | warning after 1 min                        |
+ * | a probe has a warning (probe-problems.ts)         | ProbeWarning            | warning after 5 min                        |
  */
 import type { ReportedFault, ReportedMigration, WatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
@@ -39,6 +40,7 @@ import {
   formatNameList,
 } from "./guest-impact.ts";
 import { countMigrating, buildPausedNotification } from "./migrating-guests.ts";
+import { evaluateProbeWarnings } from "./probe-problems.ts";
 import { findAudience, evaluateServices, formatAffectedServices } from "./service-problems.ts";
 import type { ProblemEvaluation, NotificationText, WatchProblem } from "./problem.ts";
 import {
@@ -84,6 +86,7 @@ export function evaluateProblems(input: WatchInput): ProblemEvaluation {
   const undecided = new Set(single.filter((node) => !isSilenceSettled(node, nodes)).map(({ name }) => name));
   const stopped = listStopped(input, nodes, operator?.news);
   const services = evaluateServices({ operator: reported, nodes, stopped, nowMs });
+  const warnings = evaluateProbeWarnings(reported, nowMs);
   const problems = [
     ...silentSites.map((site) => evaluateSite(site, nodes, reported)),
     ...single.filter(({ name }) => !undecided.has(name)).map((node) => evaluateNode(node, nodes, reported)),
@@ -93,12 +96,14 @@ export function evaluateProblems(input: WatchInput): ProblemEvaluation {
     ...evaluateFaults(reporting, nodes, nowMs),
     ...evaluateHardware(nodes, operator?.news, nowMs),
     ...services.problems,
+    ...warnings.problems,
   ];
   const inSilentSites = nodes.filter(({ site }) => silentSites.includes(site)).map(({ name }) => name);
   const unclear = new Set([...undecided, ...inSilentSites].map((name) => `node/${name}`));
   return {
     problems,
-    isStateUnknown: (subject) => unclear.has(subject) || services.isStateUnknown(subject),
+    isStateUnknown: (subject) =>
+      unclear.has(subject) || services.isStateUnknown(subject) || warnings.isStateUnknown(subject),
     needsExternalCheck: false,
   };
 }

@@ -14,6 +14,7 @@ export const INCIDENT_CODES = [
   "HardwareDegraded",
   "ServiceSlow",
   "ServiceFailing",
+  "ProbeWarning",
   "CertificateExpiring",
 ] as const;
 export type IncidentCode = (typeof INCIDENT_CODES)[number];

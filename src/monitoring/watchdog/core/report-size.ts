@@ -1,7 +1,13 @@
 /**
  * Size budget of a watchdog report. The limit cannot be raised, because an older watchdog rejects a longer report entirely.
  */
-import type { ReportedAudience, ReportedMigration, ReportedServices } from "../../api/watchdog-report.ts";
+import type {
+  ReportedAudience,
+  ReportedMigration,
+  ReportedProbeWarning,
+  ReportedServices,
+  WatchdogReport,
+} from "../../api/watchdog-report.ts";
 
 /** Counts at least as many bytes as the text has in UTF-8. */
 export const countReportBytes = (text: string): number => text.replaceAll(/[^ -~]/g, "???").length;
@@ -35,6 +41,11 @@ export class ReportBudget {
     return audiences
       .filter(({ labels }) => this.#reserve(measure({ labels, guests: [] })))
       .map(({ labels, guests }) => ({ labels, guests: guests.filter((guest) => this.#reserve(measure(guest))) }));
+  }
+
+  fitProbeWarnings(warnings: readonly ReportedProbeWarning[]): WatchdogReport["probeWarnings"] {
+    const listed = warnings.filter((warning) => this.#reserve(measure(warning)));
+    return warnings.length === 0 ? undefined : { listed, isCutOff: listed.length < warnings.length };
   }
 
   #reserve(bytes: number): boolean {

@@ -36,6 +36,7 @@ type Given = {
   readonly slowdown?: Slowdown;
   readonly dependsOn?: readonly string[];
   readonly notify?: Record<string, string>;
+  readonly warning?: string;
   readonly isDown?: boolean;
 };
 
@@ -46,7 +47,9 @@ function buildVm(name: string, state: ProbeStatus["state"], given: Given = {}): 
     dependsOn: dependsOn.map((protectedVm) => ({ protectedVm })),
   });
   const primary = given.isDown === true ? undefined : { node: "node-a", vmi: { namespace, name } };
-  const probes = [{ name: "web", state, trouble: { Failing: PROBLEM, Unknown: "SECRET" }[state as string] }];
+  const probes = [
+    { name: "web", state, warning: given.warning, trouble: { Failing: PROBLEM, Unknown: "SECRET" }[state as string] },
+  ];
   return {
     metadata: { namespace, name },
     spec: { monitoring: { ...spec, notify } },
@@ -288,4 +291,31 @@ describe("the size of the message", () => {
 test("a watchdog ignores fields that a newer operator adds to its report", () => {
   const report = { nodes: [{ name: "node-a" }], services: { troubled: [], unclear: [], more: 1 }, ofTomorrow: [{}] };
   expect(parseWatchdogReport(JSON.stringify(report))?.nodes).toHaveLength(1);
+});
+
+describe("a probe warning", () => {
+  const warning = "the certificate expired: renew it";
+  const warned = { vms: [buildVm("db", "Met", { warning, notify: { team: "shop" } })], seconds: 400 };
+  const [opened, ended] = ["probe/shop/db/web TwinrunProbeWarning", "probe/shop/db/web over"];
+
+  test("notifies the VM's team once, and again at its end", () => {
+    const alerts = simulate(warned, { vms: healthy });
+    expect(list(alerts)).toEqual([opened, ended]);
+    expect(alerts[0]).toMatchObject({
+      labels: { severity: "warning", team: "shop" },
+      annotations: { remedy: warning },
+    });
+  });
+
+  test("is not reported if it is brief, and outlasts the operator's silence", () => {
+    expect(simulate({ ...warned, seconds: 120 }, { vms: healthy, seconds: 400 })).toEqual([]);
+    expect(list(simulate(warned, { seconds: 900 }))).toEqual([opened]);
+  });
+
+  test("displaces no failing service from a full report, and stays open if it does not fit", () => {
+    const many = Array.from({ length: 200 }, (_, index) => buildVm(`a${index}`, "Met", { warning }));
+    const vms = [...many, buildVm("db", "Failing", { warning: warning.repeat(2) })];
+    expect(encode(vms).length).toBeLessThanOrEqual(WATCHDOG_REPORT_BYTES_MAX);
+    expect(list(simulate(warned, { vms }))).toEqual([opened, FAILING]);
+  });
 });

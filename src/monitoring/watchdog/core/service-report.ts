@@ -5,8 +5,14 @@ import type { MonitoringSpec } from "../../../api/monitoring.ts";
 import type { ProbeStatus, Slowdown } from "../../../api/monitoring-status.ts";
 import { filterNotificationLabels } from "../../../api/notification-labels.ts";
 import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
-import type { ReportedAudience, ReportedService, ReportedServices } from "../../api/watchdog-report.ts";
+import type {
+  ReportedAudience,
+  ReportedProbeWarning,
+  ReportedService,
+  ReportedServices,
+} from "../../api/watchdog-report.ts";
 import { listLatestReports, type PairLike } from "../../../cluster/core/objects/pair-summary.ts";
+import { listProbeWarnings } from "../../core/slowdown/objective.ts";
 import { formatNameList } from "./guest-impact.ts";
 import { isOffOnPurpose } from "../../../cluster/core/power/power-view.ts";
 
@@ -33,13 +39,16 @@ type Guests = ReadonlyMap<string, MonitoredGuest>;
 const keyOf = ({ namespace, name }: Pick<MonitoredGuest, "namespace" | "name">): string => `${namespace}/${name}`;
 const isUnhealthy = ({ state }: MonitoredGuest): boolean => state === "Slow" || state === "Failing";
 
-/** Builds the complete report: the slow or failing services (`troubled`), most urgent first, and those of unknown state. */
-export function buildServiceReport(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ReportedServices {
-  const shutDownGuests = new Set(
+const findShutDownGuests = (pairs: readonly PairLike[]): ReadonlySet<string> =>
+  new Set(
     pairs
       .filter((pair) => listLatestReports(pair).some(({ role }) => role === "ended"))
       .map(({ metadata }) => metadata.name),
   );
+
+/** Builds the complete report: the slow or failing services (`troubled`), most urgent first, and those of unknown state. */
+export function buildServiceReport(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ReportedServices {
+  const shutDownGuests = findShutDownGuests(pairs);
   const all = protectedVms.flatMap((protectedVm) => toMonitoredGuest(protectedVm, shutDownGuests) ?? []);
   const guests = new Map(all.sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1)).map((each) => [keyOf(each), each]));
   const roots = new Map<MonitoredGuest, MonitoredGuest>();
@@ -53,7 +62,25 @@ export function buildServiceReport(protectedVms: readonly MonitoredVm[], pairs: 
   const unclear = all
     .filter((guest) => hasProbes(guest) && isUnresolved(guest) && !reported.has(keyOf(guest)))
     .map(keyOf);
-  return { troubled: interleaveNamespaces(unhealthy), unclear, leftOutCount: 0 };
+  const urgent = unhealthy.toSorted((a, b) => Number(b.isFailing) - Number(a.isFailing));
+  return { troubled: interleaveNamespaces(urgent), unclear, leftOutCount: 0 };
+}
+
+/** Lists the probe warnings of the guests that are meant to run. */
+export function listReportedWarnings(
+  protectedVms: readonly MonitoredVm[],
+  pairs: readonly PairLike[],
+): ReportedProbeWarning[] {
+  const shutDownGuests = findShutDownGuests(pairs);
+  const warnings = protectedVms.flatMap((vm) => {
+    const monitored = toMonitoredGuest(vm, shutDownGuests);
+    if (monitored === undefined) {
+      return [];
+    }
+    const { namespace, name, guest, spec } = monitored;
+    return listProbeWarnings(spec, vm.status?.monitoring).map((warning) => ({ namespace, name, guest, ...warning }));
+  });
+  return interleaveNamespaces(warnings);
 }
 
 /** Guests with the same labels share an entry, so that hundreds of guests fit into one message. */
@@ -203,9 +230,8 @@ function reportSlowdown({ slowdown, probe }: MonitoredGuest): ServiceTexts {
 }
 
 /** Namespaces take turns, so that the many problems of one tenant do not push those of another out of the message. */
-function interleaveNamespaces(services: readonly ReportedService[]): ReportedService[] {
-  const urgent = services.toSorted((a, b) => Number(b.isFailing) - Number(a.isFailing));
-  return [...Map.groupBy(urgent, ({ namespace }) => namespace).values()]
+function interleaveNamespaces<Entry extends { readonly namespace: string }>(services: readonly Entry[]): Entry[] {
+  return [...Map.groupBy(services, ({ namespace }) => namespace).values()]
     .flatMap((members) => members.map((service, turn) => ({ service, turn })))
     .sort((a, b) => a.turn - b.turn)
     .map(({ service }) => service);

@@ -26,6 +26,7 @@ import {
   formatBreakdownTitle,
   type ShareView,
 } from "../../core/slowdown-text.ts";
+import { listProbeWarnings } from "../../../monitoring/core/slowdown/objective.ts";
 import { formatAgeOf } from "../../../lib/age.ts";
 import type { Palette } from "../../../lib/colors.ts";
 import { type Column, oneLine, formatTable } from "../../../lib/table.ts";
@@ -48,7 +49,7 @@ function prefixWithVmName({ metadata }: ProtectedVmView, sentence: string, style
   return style.paint.strong(nameOf(metadata, style)) + oneLine(rest);
 }
 
-/** Formats the notes below the service table: a sentence for each service that is not healthy, and the map. */
+/** Formats the notes below the service table: a sentence for each service that is not healthy, warnings, and the map. */
 export function formatServiceNotes(
   services: readonly ServiceView[],
   map: ServiceMap,
@@ -57,7 +58,12 @@ export function formatServiceNotes(
   const sentences = services
     .filter(({ summary }) => summary.state !== "Met")
     .map(({ vm, summary }) => prefixWithVmName(vm, summary.sentence, style));
-  return separate(sentences, formatMap("Service map:", listMapRows(map), style));
+  const warnings = services.flatMap(({ vm }) =>
+    listProbeWarnings(vm.spec?.monitoring, vm.status?.monitoring).map(({ probe, message }) =>
+      prefixWithVmName(vm, `Probe ${probe}: warning: ${message}`, style),
+    ),
+  );
+  return separate(sentences, warnings, formatMap("Service map:", listMapRows(map), style));
 }
 
 /** Formats the full report for one guest. */
