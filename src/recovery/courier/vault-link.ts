@@ -9,6 +9,7 @@ import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { type ClosedReason, FrameConnection } from "../../platform/net/frame-connection.ts";
 import type { TlsCredentials } from "../../platform/net/tls.ts";
 import type { Endpoint } from "../../lib/endpoint.ts";
+import { TPM_FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 import type { GuestLocation } from "../../replication/core/journal/recovery-spec.ts";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import {
@@ -16,6 +17,7 @@ import {
   type FromVault,
   HASH_BYTES,
   type ToVault,
+  VAULT_PROTOCOL_3,
   VAULT_PROTOCOLS,
   type VaultFrame,
   type VaultFrameParts,
@@ -51,6 +53,8 @@ export class VaultLink {
   onLocation: (location: GuestLocation | null) => void = () => undefined;
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #throttle: Throttle;
+  /** An older vault takes the state of a TPM for an ordinary disk, and stores it even without a key. */
+  readonly #supportsTpm: boolean;
   readonly #abortController = new AbortController();
   readonly #messages = new PendingReplies<FromVault>();
   readonly #pending: HashRequest[] = [];
@@ -59,9 +63,10 @@ export class VaultLink {
   /** When the last request was sent or data was received. */
   #lastActivityAtMs = 0;
 
-  private constructor(connection: FrameConnection<VaultFrame>, throttle: Throttle) {
+  private constructor(connection: FrameConnection<VaultFrame>, throttle: Throttle, supportsTpm: boolean) {
     this.#connection = connection;
     this.#throttle = throttle;
+    this.#supportsTpm = supportsTpm;
     connection.onFrame = (frame) => {
       this.#lastActivityAtMs = monotonicMs();
       this.#onFrame(frame);
@@ -84,7 +89,8 @@ export class VaultLink {
       signal,
     });
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
-    return new VaultLink(new FrameConnection({ socket, peer, decoder: new VaultDecoder("vault") }), throttle);
+    const connection = new FrameConnection({ socket, peer, decoder: new VaultDecoder("vault") });
+    return new VaultLink(connection, throttle, socket.alpnProtocol === VAULT_PROTOCOL_3);
   }
 
   /** Aborted with a {@link CourierFailure} when the connection ends. */
@@ -97,6 +103,11 @@ export class VaultLink {
   }
 
   handshake(hello: Extract<ToVault, { readonly tag: "hello" }>): Promise<MessageOf<"welcome">> {
+    if (!this.#supportsTpm && hello.disks.some(({ id }) => id === TPM_FIRMWARE_DISK)) {
+      this.#fail(
+        new CourierFailure({ code: "Refused" }, "the vault's release does not support a TPM: upgrade the vault"),
+      );
+    }
     return this.#request(hello, "welcome");
   }
 

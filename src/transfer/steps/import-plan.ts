@@ -5,6 +5,7 @@ import { readMemorySize } from "../../cluster/core/objects/guest-size.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import { listTemplateBlockers, formatBlockers } from "../../cluster/core/objects/template-blockers.ts";
 import { addFileSystemOverhead } from "../../cluster/core/objects/volume-overhead.ts";
+import { restoredStateClaimOf } from "../../cluster/core/objects/persistent-state.ts";
 import { parseSize } from "../../lib/size-flag.ts";
 import type { OvfMachine } from "../core/ovf.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
@@ -270,7 +271,7 @@ function planFirmwareVolume(options: ImportSpec, state: PlannedDisk): PlannedVol
   }
   const volume = planVolume({ ...options, sizeBytes: undefined }, state, {
     disk: "firmware",
-    claim: `${name}-firmware`,
+    claim: restoredStateClaimOf(name),
   });
   const uuid =
     readText(template, ...INSTANCE_PATH, "domain", "firmware", "uuid") ??

@@ -4,6 +4,9 @@ import { type Json, readObject, readPath } from "../../../lib/json-merge.ts";
 /** KubeVirt uses any claim of the namespace that has this label with the VMI's name, and otherwise creates one. */
 export const STATE_CLAIM_LABEL = "persistent-state-for";
 
+/** Up to 1.8, KubeVirt cannot live-migrate a VM unless the name of its claim has this prefix. */
+export const restoredStateClaimOf = (vm: string): string => `${STATE_CLAIM_LABEL}-${vm}-restored`;
+
 export function hasPersistentState(instanceSpec: Json): boolean {
   const { persistent, enabled } = readObject(instanceSpec, "domain", "devices", "tpm");
   return (

@@ -3,14 +3,18 @@
  * adopted VirtualMachine. For any other VMI it would delete the claim with the VMI, so the operator creates one first, on the
  * side's storage and with the lifetime of its disks.
  */
+import { readFirmwareSettings } from "../../../api/firmware-settings.ts";
 import { sideName } from "../../../api/guest-names.ts";
-import { readText } from "../../../lib/json-merge.ts";
+import { readObject, readText } from "../../../lib/json-merge.ts";
+import { listWritableVolumes } from "../guest/guest-source.ts";
 import type { PairSide } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { encodeGuestMetadata } from "../guest/replica-template.ts";
 import { type Claim, type ClusterObject, isTerminating, type ObjectName } from "../objects/cluster-objects.ts";
+import { parseNotes } from "../objects/guest-notes.ts";
 import { hasPersistentState, STATE_CLAIM_LABEL } from "../objects/persistent-state.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
+import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import { listSideVolumes, type VolumeInput, type VolumePlan } from "./volumes.ts";
 
 /** The state needs 1 MiB, but XFS needs 300. */
@@ -27,19 +31,26 @@ const stateClaimNameOf = ({ vmiName, suffix }: PairSide): ObjectName => ({
 const endsWithInstance = ({ metadata }: Claim): boolean =>
   metadata.ownerReferences?.some(({ kind }) => kind === "VirtualMachineInstance") === true;
 
+/** 0.1.0 refused a TPM, and left the claim for UEFI variables to KubeVirt, which deleted it with the VMI. */
+const mayPredateClaim = ({ observed: { pair }, source }: GuestContext, side: PairSide): boolean =>
+  !side.isVirtualMachine &&
+  !readFirmwareSettings(readObject(source.spec, "domain")).hasTpm &&
+  (pair && parseNotes(pair))?.claims?.[side.node]?.[STATE_VOLUME] === undefined;
+
 /**
  * Lists the claim that the side's VMI uses, with `claim` undefined if it is missing. Empty if the side has no state that outlives
  * its VMI, as under an earlier release.
  */
 export function listSideState(
-  { observed, source }: GuestContext,
+  context: GuestContext,
   side: PairSide,
 ): readonly { readonly name: ObjectName; readonly claim: Claim | undefined }[] {
+  const { observed, source } = context;
   if (!hasPersistentState(source.spec)) {
     return [];
   }
   const claims = observed.listStateClaims(side.vmiName).filter((each) => !isTerminating(each));
-  if (claims.length > 0 && claims.every(endsWithInstance)) {
+  if (claims.length === 0 ? mayPredateClaim(context, side) : claims.every(endsWithInstance)) {
     return [];
   }
   // KubeVirt creates and uses a second claim if it sees the VMI before the operator's claim.
@@ -84,8 +95,11 @@ function planStateClaim(observed: Observed, input: VolumeInput): StatePlan {
 }
 
 function encodeClaim(observed: Observed, input: VolumeInput): ClusterObject {
-  const { side, identity } = input;
-  const { labels, annotations } = encodeGuestMetadata(identity);
+  const { side, identity, source } = input;
+  const { labels: guestLabels, annotations } = encodeGuestMetadata(identity);
+  // The user's own disks outlive the VM, and may be unreadable without its TPM. Only claims with the guest's label are deleted.
+  const isRetained = side.isOrigin && listOriginalClaims(observed, source, listWritableVolumes(source)).length > 0;
+  const labels = isRetained ? {} : guestLabels;
   const { storageClassName = findDiskClass(observed, input) } = observed.protectedVm.spec.storage[side.slot];
   return {
     apiVersion: "v1",

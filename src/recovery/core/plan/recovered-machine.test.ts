@@ -1,6 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Json, readObject, readObjects } from "../../../lib/json-merge.ts";
 import { buildRecoveredVmSpec, type RecoveredVmSpec, toDiskNames, chooseFirmwareUuid } from "./recovered-machine.ts";
+import { toClaimNames } from "./recovery-names.ts";
 import type { StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 
@@ -210,6 +211,13 @@ describe("firmware state", () => {
         devices: { tpm: { persistent: true }, disks: [{ name: "system" }] },
       },
     });
+  });
+
+  test("is in a claim whose name KubeVirt needs for a live migration", () => {
+    expect(toClaimNames({ name: "web" }, ["ua-system", TPM_FIRMWARE_DISK])).toEqual([
+      "web-system",
+      "persistent-state-for-web-restored",
+    ]);
   });
 
   test("is restored only if it was persistent, and never under a UUID that is a path", () => {

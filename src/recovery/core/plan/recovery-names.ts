@@ -1,5 +1,7 @@
 /** Deterministic names for the objects of a recovery. */
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
+import { restoredStateClaimOf } from "../../../cluster/core/objects/persistent-state.ts";
+import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 import { sha256 } from "../../../lib/sha.ts";
 import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
@@ -14,8 +16,10 @@ export const TEST_LABEL = "twinrun.dev/recovery-test";
 export type RecoveryDisk = RecoveryStatus["disks"][number];
 
 /** Names the claims in the guest's namespace. A name collision is detected through the recovery annotation. */
-export function toClaimNames({ name }: GuestIdentity, disks: readonly string[]): readonly string[] {
-  return toDiskNames(disks).map((disk) => `${name.slice(0, 60)}-${disk}`);
+export function toClaimNames({ name }: Pick<GuestIdentity, "name">, disks: readonly string[]): readonly string[] {
+  return toDiskNames(disks).map((disk) =>
+    isFirmwareDisk(disk) ? restoredStateClaimOf(name) : `${name.slice(0, 60)}-${disk}`,
+  );
 }
 
 /**

@@ -85,10 +85,10 @@ test("an OVA carries Secure Boot, the TPM and their state to a VM of another nam
   const imported = readObject(cluster.objects.get("virtualmachines/shop/new"), "spec", "template", "spec");
   expect(imported).toMatchObject({ domain, volumes: [{ name: "disk" }] });
   expect(cluster.objects.get("protectedvms/shop/new")).toMatchObject({ spec: { virtualMachineRef: { name: "new" } } });
-  expect(cluster.objects.get("persistentvolumeclaims/shop/new-firmware")).toMatchObject({
+  expect(cluster.objects.get("persistentvolumeclaims/shop/persistent-state-for-new-restored")).toMatchObject({
     metadata: { labels: { "persistent-state-for": "new" } },
   });
-  const read = (path: string): Buffer => readFileSync(join(cluster.pathOf("new-firmware"), path));
+  const read = (path: string): Buffer => readFileSync(join(cluster.pathOf("persistent-state-for-new-restored"), path));
   expect(read("nvram/new_VARS.fd").equals(variables)).toBe(true);
   expect(read(`swtpm/${readText(imported, "domain", "firmware", "uuid") ?? ""}/tpm2/tpm2-00.permall`).equals(tpm)).toBe(
     true,
@@ -109,7 +109,9 @@ test("the images of a recovery point are imported with its firmware state, in an
     domain: { firmware: { bootloader: { efi: { secureBoot: true } } } },
     volumes: [{ name: "disk" }],
   });
-  expect(readFileSync(join(cluster.pathOf("copy-firmware"), "nvram/copy_VARS.fd")).equals(variables)).toBe(true);
+  expect(
+    readFileSync(join(cluster.pathOf("persistent-state-for-copy-restored"), "nvram/copy_VARS.fd")).equals(variables),
+  ).toBe(true);
 }, 120_000);
 
 test.each([
