@@ -28,7 +28,10 @@ export class FirmwareImageFailure extends Failure<{ readonly code: "BadFirmwareI
 /** The image's disk ids. The second shows a TPM to those who only see the list of disks. */
 export const FIRMWARE_DISK = "twinrun-firmware";
 export const TPM_FIRMWARE_DISK = "twinrun-firmware-tpm";
-export const isFirmwareDisk = (id: string): boolean => id === FIRMWARE_DISK || id === TPM_FIRMWARE_DISK;
+/** Variables that began as the defaults of a recovery site. A failback must not replace the VM's own with them. */
+export const INTERIM_FIRMWARE_DISK = "twinrun-firmware-interim";
+export const isFirmwareDisk = (id: string): boolean =>
+  [FIRMWARE_DISK, TPM_FIRMWARE_DISK, INTERIM_FIRMWARE_DISK].includes(id);
 
 export const IMAGE_VARIABLES_OFFSET = 256 * 1024;
 export const FIRMWARE_IMAGE_BYTES_MAX = 5 * 2 ** 20;

@@ -109,9 +109,13 @@ test("a UEFI VM that was shut down under 0.1.0, which left no claim and no recor
   listClaims(scenario).forEach(({ kind, metadata }) => scenario.cluster.erase(kind, metadata));
   const { metadata } = present(scenario.cluster.listKind("GuestPair")[0], "the pair");
   const notes = { ...(JSON.parse(metadata.annotations?.[NOTES_ANNOTATION] ?? "") as Json), claims: undefined };
-  scenario.cluster.patch("GuestPair", { namespace: metadata.namespace ?? "", name: metadata.name }, {
-    metadata: { annotations: { [NOTES_ANNOTATION]: JSON.stringify(notes) } },
-  });
+  scenario.cluster.patch(
+    "GuestPair",
+    { namespace: metadata.namespace ?? "", name: metadata.name },
+    {
+      metadata: { annotations: { [NOTES_ANNOTATION]: JSON.stringify(notes) } },
+    },
+  );
   await scenario.play("annotate web twinrun.dev/start true; wait 30");
   expectOnePerReplica(scenario);
 });

@@ -37,7 +37,7 @@ import { listDiffering, readDiskExtents, roundUpToSectors } from "./disk-shippin
 import { MARK_GRANULE_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
 import { restoreFirmware } from "../client/firmware-restore.ts";
 import { downloadFirmwareImage } from "../client/firmware-download.ts";
-import { isFirmwareDisk } from "../../lib/firmware-image.ts";
+import { INTERIM_FIRMWARE_DISK, isFirmwareDisk } from "../../lib/firmware-image.ts";
 import { messageOf } from "../../lib/failure.ts";
 
 export type DiskFailbackOptions = {
@@ -119,7 +119,7 @@ export class DiskFailback {
 
   async #restoreFirmware(vault: VaultReader, disks: readonly StoredDisk[], point: number): Promise<void> {
     const stored = disks.find(({ id }) => isFirmwareDisk(id));
-    if (stored === undefined) {
+    if (stored === undefined || stored.id === INTERIM_FIRMWARE_DISK) {
       return;
     }
     const { config, failback } = this.#options;

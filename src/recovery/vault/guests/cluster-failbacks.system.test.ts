@@ -11,6 +11,7 @@ import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
+import { encodeFirmwareImage, FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 import { filesOf } from "../../../platform/net/pki.ts";
 import { TlsCredentials } from "../../../platform/net/tls.ts";
 import type { GuestLocation, ClusterFailbackRequest } from "../../../replication/core/journal/recovery-spec.ts";
@@ -34,6 +35,7 @@ const disk = randomBytes(diskBytes);
 let generation = 0;
 
 const sitePath = (): string => join(bench.directory, "site", "root.raw");
+const variablesPath = (): string => join(bench.directory, "site", "variables.fd");
 
 beforeAll(async () => {
   bench = await VaultBench.create([home, cluster, operator]);
@@ -112,7 +114,7 @@ async function failBackTo(point: { readonly number: number; readonly id: string 
   const credentials = await TlsCredentials.open(tls);
   const disks = new DiskFailback({
     config: { order, node: "a", sourceSocket: join(bench.directory, "site", "none.sock") },
-    failback: { point, disks: [{ id: "root", path: sitePath() }] },
+    failback: { point, disks: [{ id: "root", path: sitePath() }], firmware: { files: { variables: variablesPath() } } },
     credentials,
     signal: new AbortController().signal,
     onProgress: () => undefined,
@@ -254,6 +256,25 @@ test("a site reads only the offered point, and with the disks that the guest had
   expect((await query(home, newer, "refused")).message).toEqual(textWith(varying(/\d+/)));
   expect(await failBackTo(offered)).not.toBeNull();
   expect(readFileSync(sitePath()).equals(disk)).toBe(true);
+});
+
+test.each([
+  { uid: "r6", previous: "r5", recovered: [], expected: "at home" },
+  { uid: "r7", previous: "r6", recovered: [{ id: FIRMWARE_DISK, sentAs: FIRMWARE_DISK }], expected: "cluster" },
+])("a cluster's UEFI variables replace a host's only if they were recovered: $expected", async (row) => {
+  writeFileSync(variablesPath(), "at home");
+  await cancel(row.previous);
+  const [request, hello] = [failbackRequest(row.uid), clusterHello(row.uid)];
+  await query(operator, { ...request, disks: [...request.disks, ...row.recovered] }, "returnProgress");
+  const image = Buffer.from(encodeFirmwareImage({ variables: Buffer.from("cluster"), needsSmm: false, isCrb: false }));
+  const courier = await bench.connect(cluster.service, cluster.name);
+  await courier.ask({ ...hello, disks: [...hello.disks, { id: FIRMWARE_DISK, bytes: image.length }] }, "welcome");
+  await courier.send(encodeBlocks(1, [{ offset: 0, bytes: image.length }], image));
+  await write(courier, 0);
+  await queryLocation(home, "web");
+  await pollPhase(row.uid);
+  await failBackTo(await findOffer());
+  expect(readFileSync(variablesPath(), "utf8")).toBe(row.expected);
 });
 
 test("an unknown failback is not mistaken for a new VM", async () => {

@@ -2,6 +2,7 @@
  * Server side of a courier's session (recovery/core/wire/vault-wire.ts). The received data becomes the guest's next
  * point, which is committed only if its counts match. All methods throw a {@link VaultRefusal} or a VaultStoreFailure.
  */
+import { FIRMWARE_DISK, INTERIM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { isFailbackId } from "../../../api/failback.ts";
@@ -332,8 +333,11 @@ async function admitSender(
       : `the failback of ${guest.name} was cancelled`;
     throw new VaultRefusal("NotAllowed", message);
   }
+  // A standalone host retains its variables, even if the cluster has not recovered them.
+  const isStandalone = guest.record.guest.manifest === undefined;
+  const toNewId = (id: string): string => (isStandalone && id === FIRMWARE_DISK ? INTERIM_FIRMWARE_DISK : id);
   const disks = hello.disks.map(({ id, bytes }) => ({
-    id: failback.disks.find(({ sentAs }) => sentAs === id)?.id ?? id,
+    id: failback.disks.find(({ sentAs }) => sentAs === id)?.id ?? toNewId(id),
     bytes,
   }));
   // Nodes of both sites may have the same name and term.
