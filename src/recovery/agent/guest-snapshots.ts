@@ -37,6 +37,7 @@ type Options = CourierEnvironment & {
 };
 
 const LIST_INTERVAL_MS = 300_000;
+const STOPPED_INTERVAL_MS = 30_000;
 const LIST_RETRY_MS = 30_000;
 
 const keyOf = (task: SnapshotTask | undefined): string => JSON.stringify([task?.id, task?.step]);
@@ -64,6 +65,12 @@ export class GuestSnapshots {
 
   get #task(): SnapshotTask | undefined {
     return this.#assignment.recovery?.snapshotTask;
+  }
+
+  /** The power cycle of a stopped VM; see recovery/vault/guests/planned-stop.ts. */
+  get #stoppedIn(): number | undefined {
+    const { power } = this.#assignment;
+    return power?.state === "Off" ? power.cycle : undefined;
   }
 
   get #isIncomplete(): boolean {
@@ -124,6 +131,9 @@ export class GuestSnapshots {
   tick(): void {
     const spec = this.#assignment.recovery;
     this.#courier?.check();
+    if (this.#stoppedIn !== undefined) {
+      this.#listDueAtMs = Math.min(this.#listDueAtMs, monotonicMs() + STOPPED_INTERVAL_MS);
+    }
     const isDue = this.#findOpenTask() !== undefined || monotonicMs() >= this.#listDueAtMs;
     if (spec !== undefined && !isFailbackSpec(spec) && isDue && !this.#isQuerying) {
       void this.#query(spec);
@@ -164,7 +174,10 @@ export class GuestSnapshots {
     const vault = await VaultReader.open({ target: spec.vault, credentials }).finally(() => credentials.close());
     try {
       const progress = task && (await advanceVaultTask(vault, task, { spec, point, isIncomplete: this.#isIncomplete }));
-      return { list: encodeSnapshotList(await vault.requestSnapshots(spec.guest)), progress };
+      return {
+        list: encodeSnapshotList(await vault.requestSnapshots(spec.guest, undefined, this.#stoppedIn)),
+        progress,
+      };
     } finally {
       vault.close();
     }

@@ -104,9 +104,13 @@ export class VaultReader {
   }
 
   /** Applies the change, if any, and returns the guest's snapshots. */
-  async requestSnapshots({ uid, name }: GuestRef, change?: SnapshotChange): Promise<VaultSnapshots> {
+  async requestSnapshots(
+    { uid, name }: GuestRef,
+    change?: SnapshotChange,
+    stoppedIn?: number,
+  ): Promise<VaultSnapshots> {
     this.#assertSnapshotSupport();
-    return this.#request({ tag: "snapshotsWanted", guest: uid, name, change }, "snapshots");
+    return this.#request({ tag: "snapshotsWanted", guest: uid, name, change, stoppedIn }, "snapshots");
   }
 
   /** Makes a snapshot or point readable for the guest's own site, and exempts it from retention meanwhile. */

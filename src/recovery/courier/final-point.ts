@@ -52,6 +52,7 @@ export async function sendFinalPoint(options: FinalPointOptions): Promise<void> 
     atMs,
     epoch: 0,
     kind: "Crash",
+    ...vault.finalMark,
     ...stream.takeTotals(),
   });
   status.onVaultUpdate(committed, readNow());

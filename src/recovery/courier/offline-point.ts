@@ -56,7 +56,8 @@ export async function sendOfflinePoint(vault: VaultLink, point: OfflinePoint): P
     await stream.addBlocks({ disk: announced.length - 1, offset, data });
   }
   await stream.flush();
-  await vault.commitPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...stream.takeTotals() });
+  const mark = job.task.action === "Take" ? vault.finalMark : {};
+  await vault.commitPoint({ tag: "pointEnd", id, atMs, epoch: 0, kind: "Crash", ...mark, ...stream.takeTotals() });
   return id;
 }
 

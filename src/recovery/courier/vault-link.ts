@@ -54,7 +54,7 @@ export class VaultLink {
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #throttle: Throttle;
   /** An older vault takes the state of a TPM for an ordinary disk, and stores it even without a key. */
-  readonly #supportsTpm: boolean;
+  readonly #isVersion3: boolean;
   readonly #abortController = new AbortController();
   readonly #messages = new PendingReplies<FromVault>();
   readonly #pending: HashRequest[] = [];
@@ -63,10 +63,10 @@ export class VaultLink {
   /** When the last request was sent or data was received. */
   #lastActivityAtMs = 0;
 
-  private constructor(connection: FrameConnection<VaultFrame>, throttle: Throttle, supportsTpm: boolean) {
+  private constructor(connection: FrameConnection<VaultFrame>, throttle: Throttle, isVersion3: boolean) {
     this.#connection = connection;
     this.#throttle = throttle;
-    this.#supportsTpm = supportsTpm;
+    this.#isVersion3 = isVersion3;
     connection.onFrame = (frame) => {
       this.#lastActivityAtMs = monotonicMs();
       this.#onFrame(frame);
@@ -103,7 +103,7 @@ export class VaultLink {
   }
 
   handshake(hello: Extract<ToVault, { readonly tag: "hello" }>): Promise<MessageOf<"welcome">> {
-    if (!this.#supportsTpm && hello.disks.some(({ id }) => id === TPM_FIRMWARE_DISK)) {
+    if (!this.#isVersion3 && hello.disks.some(({ id }) => id === TPM_FIRMWARE_DISK)) {
       this.#fail(
         new CourierFailure({ code: "Refused" }, "the vault's release does not support a TPM: upgrade the vault"),
       );
@@ -115,6 +115,11 @@ export class VaultLink {
   beginMemory(point: string): void {
     this.ended.throwIfAborted();
     this.#connection.send(encodeVaultMessage({ tag: "memoryOf", point }));
+  }
+
+  /** Marks the point of a VM that is off. An older vault would refuse the field. */
+  get finalMark(): { readonly isFinal?: true } {
+    return this.#isVersion3 ? { isFinal: true } : {};
   }
 
   /** Resolves once the point is complete and durable at the vault. */

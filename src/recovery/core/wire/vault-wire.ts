@@ -218,7 +218,13 @@ export const aMessageToVault = aVariant({
   pointHashesWanted: { ...diskRefFields, firstGranule: aNumber, count: aNumber },
   returned: { guest: aName, point: aNumber },
   /** `name` is the VM's. A tenant can influence the uid, but not the namespace in the name. */
-  snapshotsWanted: { guest: aName, name: aName, change: optional(aSnapshotChange) },
+  snapshotsWanted: {
+    guest: aName,
+    name: aName,
+    change: optional(aSnapshotChange),
+    /** The power cycle of a VM that is stopped on purpose. */
+    stoppedIn: optional(aNumber),
+  },
   /** `target`: the name of a snapshot, or the number of a point. */
   restoreWanted: { guest: aName, name: aName, target: aName },
   returnWanted: failbackRequestFields,
@@ -239,6 +245,8 @@ export const aMessageToVault = aVariant({
     kind: aPointKind,
     /** Absent for a point that was not cut together with a group. */
     group: optional(aPointGroup),
+    /** Since version 3: the VM is off, and the point has its last writes. */
+    isFinal: optional(aBoolean),
     /** Counts the frames of blocks and zeros since the previous point, or since hello. A point with wrong counts is refused. */
     frames: aNumber,
     bytes: aNumber,

@@ -153,6 +153,8 @@ export type GuestRecord = {
   readonly clusterReturns?: readonly ClusterFailback[] | undefined;
   /** The latest planned moves, so that a site that stopped the VM for a cancelled one can be released. */
   readonly movesBegunAt?: readonly string[] | undefined;
+  /** See planned-stop.ts. */
+  readonly finalPoint?: { readonly id: string; readonly cycle?: number } | undefined;
   /** See snapshot-records.ts. */
   readonly snapshots?: readonly SnapshotRecord[] | undefined;
   /** The point that the site last requested for a restore in place, and when (ISO 8601). */

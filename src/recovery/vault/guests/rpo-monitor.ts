@@ -7,6 +7,7 @@ import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { configOf, effectiveRpoSeconds } from "./machine-plan.ts";
+import { isStoppedAsPlanned } from "./planned-stop.ts";
 import type { VaultGuest } from "./vault-guest.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
@@ -21,7 +22,7 @@ const SKEW_MS_MAX = 5_000;
 
 /** A guest that was failed over has no source whose points could be late. */
 export function evaluatePointFreshness(config: VaultConfig, guest: VaultGuest, nowMs: number): Freshness {
-  if (configOf(config, guest)?.isWatched === false || guest.record.start !== null) {
+  if (configOf(config, guest)?.isWatched === false || guest.record.start !== null || isStoppedAsPlanned(guest)) {
     return "NotWatched";
   }
   return guest.ageMs(nowMs) > effectiveRpoSeconds(config, guest) * 1_000 ? "Late" : "Fresh";

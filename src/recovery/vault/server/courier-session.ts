@@ -33,6 +33,7 @@ import type { Hello, PointSink, ActiveCourier } from "../guests/point-sink.ts";
 import type { VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import { samplePoints } from "../guests/guest-summary.ts";
+import { recordFinalPoint } from "../guests/planned-stop.ts";
 import { isSnapshotPoint } from "../guests/snapshot-records.ts";
 
 /** The vault's services for this session. */
@@ -246,7 +247,7 @@ export class CourierSession {
     }
   }
 
-  async #commit({ id, atMs, epoch, kind, group, frames, bytes, lastOf }: PointEnd): Promise<void> {
+  async #commit({ id, atMs, epoch, kind, group, frames, bytes, lastOf, isFinal }: PointEnd): Promise<void> {
     if (frames !== this.#framesCount || bytes !== this.#bytes) {
       const message =
         `the point ends after ${frames} frames and ${bytes} bytes, but ${this.#framesCount} and ${this.#bytes} have arrived; ` +
@@ -272,6 +273,9 @@ export class CourierSession {
       { id, atMs, epoch, kind, group, bytes },
       { lastOf, incompressibleBytes },
     );
+    if (isFinal === true) {
+      await recordFinalPoint(this.guest, id);
+    }
     const { freeBytes } = await store.usage();
     const { number, at } = stored;
     const logMessage = this.#sink === this.guest ? "recovery point stored" : "memory of a recovery point stored";

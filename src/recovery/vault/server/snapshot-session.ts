@@ -1,6 +1,7 @@
 /** Server side of a site's snapshot and restore requests (recovery/core/wire/vault-wire.ts). Throws a {@link VaultRefusal}. */
 import { isPointNumber } from "../../../lib/snapshot-names.ts";
 import type { RestorePoint, SnapshotChange, VaultSnapshots, ToVault } from "../../core/wire/vault-wire.ts";
+import { confirmStop } from "../guests/planned-stop.ts";
 import { assertIntact } from "../guests/point-selection.ts";
 import { applySnapshotChange, listPointNames } from "../guests/snapshot-records.ts";
 import type { VaultGuest } from "../guests/vault-guest.ts";
@@ -21,6 +22,9 @@ export async function serveSnapshotRequest(
   }
   if (request.change !== undefined) {
     await changeSnapshots(guest, request.change);
+  }
+  if (request.stoppedIn !== undefined) {
+    await confirmStop(guest, request.stoppedIn);
   }
   const { record, points } = guest;
   const snapshots = points.flatMap(({ id, number, at, kind, damage }) =>
