@@ -42,14 +42,14 @@ ProtectedVM requests:
       - "true"
       - Boots a VM that was shut down from inside or through its VirtualMachine. Refused while `spec.runState` is `Stopped`.
     restart:
-      - "true"
-      - Shuts the VM down, and boots it in new pods.
+      - TEXT
+      - Shuts the VM down, and boots it in new pods. Needs a new value each time.
     force-stop:
       - "true"
       - Powers off a VM that is being stopped or restarted, without waiting for its guest OS.
     reset:
-      - "true"
-      - Reboots the VM at once, like a reset button.
+      - TEXT
+      - Reboots the VM at once, like a reset button. Needs a new value each time.
     resume:
       - "true"
       - Resumes a VM that was paused through KubeVirt.
@@ -165,6 +165,12 @@ Managed annotations:
     settled-for:
       - TEXT
       - On a GuestPair. The node maintenance for which this VM needs no further move.
+    last-restart:
+      - TEXT
+      - On a ProtectedVM. The last value of `twinrun.dev/restart`, which is ignored if it is set again.
+    last-reset:
+      - TEXT
+      - On a ProtectedVM. The last value of `twinrun.dev/reset`, which is ignored if it is set again.
     power-error:
       - TEXT
       - On a ProtectedVM. Why a start, restart or reset was refused.

@@ -26,6 +26,23 @@ export const powerAnnotations = {
   forceStop: "twinrun.dev/force-stop",
 } as const;
 
+/** Where the last value of a request is recorded. Otherwise a GitOps tool that reapplies it would reboot the VM forever. */
+export const lastRequestAnnotations: Readonly<Record<string, string>> = {
+  [powerAnnotations.restart]: "twinrun.dev/last-restart",
+  [powerAnnotations.reset]: "twinrun.dev/last-reset",
+};
+
+export function isRepeatedRequest(annotations: Readonly<Record<string, string>> | undefined, request: string): boolean {
+  const last = annotations?.[lastRequestAnnotations[request] ?? ""];
+  return last !== undefined && last === annotations?.[request];
+}
+
+/** Empty for a request that may be repeated. */
+export function encodeLastRequest<Value>(request: string, value: Value): Readonly<Record<string, Value>> {
+  const name = lastRequestAnnotations[request];
+  return name === undefined ? {} : { [name]: value };
+}
+
 /** ProtectedVM annotation: why a power request was refused. Clients remove it with their next request. */
 export const POWER_ERROR_ANNOTATION = "twinrun.dev/power-error";
 

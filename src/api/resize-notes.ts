@@ -14,6 +14,8 @@ const resizeNote = z.object({
   restartedAt: z.string().optional(),
   /** A request that was rolled back. It is not tried again until it changes. */
   failed: z.object({ request: hardwareSpec, message: z.string() }).optional(),
+  /** For each disk that was detached, the nodes that had it then, the owner first. */
+  detached: z.record(z.string(), z.array(z.string())).optional(),
   /** Disk sizes that a user has requested by expanding the VM's own claims. */
   expanded: z.record(z.string(), z.number()).optional(),
 });

@@ -34,14 +34,18 @@ async function performTwice(verb: "reset" | "pause", code?: "NotFound" | "Confli
 }
 
 test("one request resets the VM once", async () => {
-  expect(await performTwice("reset")).toEqual({ callsCount: 1, events: ["Reset"], annotations: [] });
+  expect(await performTwice("reset")).toEqual({
+    callsCount: 1,
+    events: ["Reset"],
+    annotations: ["twinrun.dev/last-reset"],
+  });
 });
 
 test("a reset that KubeVirt does not have is refused, and not repeated", async () => {
   expect(await performTwice("reset", "NotFound")).toEqual({
     callsCount: 1,
     events: ["PowerRefused"],
-    annotations: [POWER_ERROR_ANNOTATION],
+    annotations: [POWER_ERROR_ANNOTATION, "twinrun.dev/last-reset"],
   });
 });
 

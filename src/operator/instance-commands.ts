@@ -1,6 +1,6 @@
 /** Calls of KubeVirt's subresources of a VMI. */
 import type { ProtectedVm } from "../api/protected-vm.ts";
-import { POWER_ERROR_ANNOTATION, powerAnnotations } from "../api/requests.ts";
+import { encodeLastRequest, isRepeatedRequest, POWER_ERROR_ANNOTATION, powerAnnotations } from "../api/requests.ts";
 import type { Action, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
 import { cachedKinds } from "../cluster/informers/object-caches.ts";
 import { messageOf } from "../lib/failure.ts";
@@ -27,7 +27,8 @@ export async function commandInstance(
   const ref = { kind: cachedKinds.protectedVm, namespace, name };
   const isReset = command.verb === "reset";
   // A reset is not idempotent, and the cache may still have a request that was completed.
-  if (isReset && (await cluster.read<KubeObject>(ref))?.metadata.annotations?.[powerAnnotations.reset] === undefined) {
+  const request = isReset ? findResetRequest(await cluster.read<KubeObject>(ref)) : undefined;
+  if (isReset && request === undefined) {
     return;
   }
   const error = await send(cluster, command);
@@ -37,9 +38,18 @@ export async function commandInstance(
     record({ type: "Normal", reason: "Reset", message: "the VM was reset" });
   }
   if (isReset) {
-    const annotations = { [powerAnnotations.reset]: null, [POWER_ERROR_ANNOTATION]: error ?? null };
+    const annotations = {
+      [powerAnnotations.reset]: null,
+      [POWER_ERROR_ANNOTATION]: error ?? null,
+      ...encodeLastRequest(powerAnnotations.reset, request),
+    };
     await cluster.patch(ref, { metadata: { annotations } });
   }
+}
+
+function findResetRequest(vm: KubeObject | undefined): string | undefined {
+  const annotations = vm?.metadata.annotations;
+  return isRepeatedRequest(annotations, powerAnnotations.reset) ? undefined : annotations?.[powerAnnotations.reset];
 }
 
 /** Returns the error message, if any. */

@@ -8,7 +8,11 @@
 import { type DrPolicy, type DrPolicyStatus, parseDrPolicy } from "../../src/api/dr-policy.ts";
 import { type GuestPair, parseGuestPair } from "../../src/api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../../src/api/protected-vm.ts";
-import { POWER_ERROR_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../src/api/requests.ts";
+import {
+  lastRequestAnnotations,
+  POWER_ERROR_ANNOTATION,
+  REPLICATION_LINKS_ANNOTATION,
+} from "../../src/api/requests.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../../src/api/split-site-pair.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../src/api/vmi-contract.ts";
 import type { ClusterObject, ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
@@ -545,9 +549,12 @@ export class SimulatedCluster implements ProtectedVmCluster {
           POWER_ERROR_ANNOTATION,
           action.resultAnnotations?.[POWER_ERROR_ANNOTATION],
         );
+        Object.entries({ ...action.resultAnnotations })
+          .filter(([name]) => name === lastRequestAnnotations[action.annotation])
+          .forEach(([name, value]) => this.annotate(protectedVm.metadata.name, name, value));
         return;
       case "commandInstance":
-        runInstanceCommand(this, action, protectedVm.metadata.name);
+        runInstanceCommand(this, action, protectedVm.metadata);
         return;
       case "forgetReports":
         this.#forgetReports(guest, action.nodes);

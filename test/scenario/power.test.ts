@@ -177,6 +177,26 @@ describe.each([
     expect([scenario.listProtectedVms(), readStrategy()]).toEqual([[], "Halted"]);
   });
 
+  test.each([
+    ["annotate db twinrun.dev/restart true", "Always"],
+    [STOP, "Halted"],
+  ])("a VM that is unprotected during its shutdown ends as requested: %s", async (command, strategy) => {
+    await begin("vm db", ...ADOPT, "grace 5", command, "wait 3", "delete db", "wait 40");
+    expect([scenario.listProtectedVms(), readStrategy()]).toEqual([[], strategy]);
+  });
+
+  test.each([
+    ["restart", "guest shut down"],
+    ["reset", "reset VirtualMachineInstance"],
+  ] as const)("a %s that GitOps applies again is carried out once", async (action, effect) => {
+    const apply = (value: string): Promise<string> => run(`annotate db twinrun.dev/${action} ${value}`, "wait 25");
+    await begin("vm db", ...ADOPT);
+    expect(await apply("true")).toContain(effect);
+    expect(await apply("true")).not.toContain(effect);
+    expect(await request(action)).toContain(effect);
+    expect(await apply("again")).toContain(effect);
+  });
+
   test("a live protection switches back once, if requested", async () => {
     await begin("vm db lan", "wait 5", APPLY, 'spec db {"liveProtection":{"switchBack":true}}', "wait 70");
     expect(readVm().status).toMatchObject({ liveProtection: { phase: "Moved" }, primary: { vmi: name } });

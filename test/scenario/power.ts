@@ -32,10 +32,11 @@ export function runStateChanges(cluster: SimulatedCluster, { metadata }: Cluster
 export function runInstanceCommand(
   cluster: SimulatedCluster,
   { name, verb }: Extract<Action, { tag: "commandInstance" }>,
-  vm: string,
+  vm: ClusterObject["metadata"],
 ): void {
   if (verb === "reset") {
-    cluster.annotate(vm, powerAnnotations.reset, undefined);
+    cluster.annotate(vm.name, "twinrun.dev/last-reset", vm.annotations?.[powerAnnotations.reset]);
+    cluster.annotate(vm.name, powerAnnotations.reset, undefined);
   } else {
     cluster.setStatus("VirtualMachineInstance", name, { guest: verb === "pause" ? "paused" : null });
   }

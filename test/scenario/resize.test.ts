@@ -208,3 +208,40 @@ test.each(["template", "adopted", "adopted on KubeVirt 1.5"])("another instance 
   expect(listReplicas(scenario)).toMatchObject([large, large]);
   expect([countStops(scenario), readStatus(scenario).instancetype]).toEqual([1, "u1.large"]);
 });
+
+test("a detached disk is attached again only on the node that has its data", async () => {
+  const scenario = await start(SOURCES.template);
+  const [owner, peer] = scenario.cluster.listPairs()[0]?.spec.sides.map(({ node }) => node) ?? [];
+  const disks = [{ name: "data", size: "9Gi" }];
+  for (const hardware of [{ disks }, { disks: [] }]) {
+    resizeNow(scenario, hardware);
+    await reach(scenario, "Applied");
+  }
+  await scenario.play(`annotate web twinrun.dev/switchover-to ${String(peer)}; wait 20`);
+  resizeNow(scenario, { disks });
+  await reach(scenario, "Refused");
+  await scenario.play(`annotate web twinrun.dev/switchover-to ${String(owner)}`);
+  await reach(scenario, "Applied");
+  expect(readStatus(scenario).disks).toMatchObject(changed.disks);
+});
+
+test("a lost owner can be overridden during a rollback", async () => {
+  const scenario = await start(SOURCES.template);
+  const [owner, peer] = scenario.cluster.listPairs()[0]?.spec.sides.map(({ node }) => node) ?? [];
+  scenario.cluster.overQuota = "shop/";
+  resizeNow(scenario, { cpus: 4 });
+  await scenario.play(`wait 55; mute ${String(owner)}`);
+  await reach(scenario, "RollingBack");
+  scenario.cluster.overQuota = undefined;
+  await scenario.play(`power ${String(owner)} off; wait 100; force web ${String(peer)} certain; wait 20`);
+  expect([readStatus(scenario), scenario.readCondition("Running")]).toMatchObject([{ cpus: 1 }, { status: "True" }]);
+});
+
+test("the engines keep the grown size without the override, for a replica that has to catch up", async () => {
+  const scenario = await start(SOURCES.template);
+  scenario.edit("ProtectedVM", { hardware: growth });
+  await reach(scenario, "Applied");
+  scenario.edit("ProtectedVM", { hardware: null });
+  await scenario.play("wait 3");
+  expect(scenario.cluster.listPairs()[0]?.spec.diskSizes).toEqual([{ id: "system", bytes: 18 * GIB }]);
+});

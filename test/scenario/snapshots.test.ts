@@ -219,6 +219,59 @@ test("a restore is refused during a change of hardware, and works after it", asy
   await site.expectRestored(site.request(offerRestore, "good"));
 });
 
+test("a restore ends when another site takes over, so that it cannot roll the VM back after the failback", async () => {
+  const site = await Site.start();
+  const change = site.request(offerRestore, "good");
+  await site.until(() => site.vm.status?.snapshots?.request?.phase === "Copying");
+  await site.run("power node-a off; power node-b off; wait 8; vault superseded; power node-a on; power node-b on");
+  expect(await site.finish(change)).toBe("refused");
+  site.write("later");
+  await site.run("vault on; wait 30");
+  expect(site.contents).toEqual(["later", "later"]);
+});
+
+test("a restore of half-restored disks outlasts an outage of the vault, also when it is requested again", async () => {
+  const site = await Site.start();
+  const { stored } = site.agents.snapshots;
+  site.request(offerRestore, "good");
+  await site.until(() => site.contents[0] === "mixed");
+  site.agents.snapshots.failingStep = "Disks";
+  await site.run("wait 3");
+  const [change, good] = [site.request(offerRestore, "good"), present(stored.get("good"), "the snapshot")];
+  stored.delete("good"); // The simulated vault does not reply then.
+  await site.run("wait 130");
+  stored.set("good", good);
+  site.agents.snapshots.failingStep = undefined;
+  expect([await site.finish(change), site.contents[0]]).toEqual(["done", "good"]);
+});
+
+test("a restore after which the VM stays down is no success", async () => {
+  const site = await Site.start();
+  const change = site.request(offerRestore, "good");
+  await site.until(() => site.vm.status?.snapshots?.request?.phase === "Finishing");
+  site.cluster.overQuota = "shop/";
+  await site.run("wait 10; skip 900");
+  expect(await site.finish(change)).toBe("refused");
+});
+
+test("a restore does not wait forever for pods whose new hardware does not fit", async () => {
+  const site = await Site.start();
+  await site.run('spec db {"runState":"Stopped","hardware":{"cpus":4}}; wait 20');
+  site.cluster.overQuota = "shop/";
+  const change = site.request(offerRestore, "good");
+  await site.until(() => site.vm.status?.hardware?.phase === "RollingBack");
+  site.cluster.overQuota = undefined;
+  expect([await site.finish(change), site.contents[0], site.agents.snapshots.boots]).toEqual(["done", "good", []]);
+});
+
+test("a VM that is unprotected during its restore runs afterwards", async () => {
+  const site = await Site.start(ADOPTED);
+  site.request(offerRestore, "good");
+  await site.until(() => site.contents[0] === "mixed");
+  await site.run("delete db; wait 40");
+  expect([site.listProtectedVms(), site.agents.snapshots.boots]).toEqual([[], ["good"]]);
+});
+
 test("VMs that are recovered together boot in their start order", async () => {
   const site = new Site();
   await site.run(

@@ -1,5 +1,5 @@
 /** Power actions on a ProtectedVM, shared by the CLI and the console: preconditions, prompts, patches and progress. */
-import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../api/requests.ts";
+import { encodeLastRequest, POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../api/requests.ts";
 import {
   findMigration,
   findVmCondition,
@@ -153,7 +153,7 @@ function encodePatch({ metadata, spec }: ProtectedVmView, { runState, request }:
     runState === "Stopped" ? [requestAnnotations.start, powerAnnotations.restart, powerAnnotations.reset] : [];
   const annotations = {
     ...Object.fromEntries([POWER_ERROR_ANNOTATION, ...obsolete].map((name) => [name, null])),
-    ...(request === undefined ? {} : { [request]: "true" }),
+    ...(request === undefined ? {} : { [request]: "true", ...encodeLastRequest(request, null) }),
     ...(isForced ? { [powerAnnotations.forceStop]: "true" } : {}),
   };
   const isChanged = runState !== undefined && runState !== (spec?.runState ?? "Running");

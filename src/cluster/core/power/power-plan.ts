@@ -5,7 +5,13 @@
  * operator deletes the primary's VMI for that, once the engine knows that this is not the loss of a pod.
  */
 import type { PairPower, PowerStatus } from "../../../api/power.ts";
-import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../../api/requests.ts";
+import {
+  encodeLastRequest,
+  isRepeatedRequest,
+  POWER_ERROR_ANNOTATION,
+  powerAnnotations,
+  requestAnnotations,
+} from "../../../api/requests.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
@@ -49,7 +55,12 @@ export function planPower(
   const isStopping = stepped.state !== "Running";
   const pause = isStopping ? { actions: [] } : planPause(input);
   const power = { ...stepped, paused: pause.paused };
-  const outcomes = [...planStartRequests(input), ...planReset(input, isStopping), ...planCompleted(input, power)];
+  const outcomes = [
+    ...planStartRequests(input),
+    ...planReset(input, isStopping),
+    ...planCompleted(input, power),
+    ...planRepeated(observed),
+  ];
   const isUnused = view.pair.spec.power === undefined && !isStopping && pause.paused === undefined;
   const defined = Object.fromEntries(Object.entries(power).filter(([, value]) => value !== undefined)) as PairPower;
   return {
@@ -57,7 +68,11 @@ export function planPower(
     isStopping,
     status: reportPower(input, power),
     waitsFor: pause.waitsFor,
-    actions: [...pause.actions, ...outcomes.map(({ action }) => action), ...planInstances(input, power)],
+    actions: [
+      ...pause.actions,
+      ...outcomes.map(({ action }) => recordRequest(observed, action)),
+      ...planInstances(input, power),
+    ],
     events: [...listPowerEvents(input, power), ...outcomes.flatMap(({ event }) => event ?? [])],
   };
 }
@@ -101,6 +116,23 @@ const refuse = (annotation: string, message: string): Outcome => ({
   action: { tag: "clearRequest", annotation, resultAnnotations: { [POWER_ERROR_ANNOTATION]: message } },
   event: { type: "Warning", reason: "PowerRefused", message },
 });
+
+function recordRequest({ protectedVm: { metadata } }: Observed, action: Action): Action {
+  if (action.tag !== "clearRequest") {
+    return action;
+  }
+  const last = encodeLastRequest(action.annotation, metadata.annotations?.[action.annotation] ?? "");
+  return { ...action, resultAnnotations: { ...action.resultAnnotations, ...last } };
+}
+
+function planRepeated({ protectedVm: { metadata } }: Observed): readonly Outcome[] {
+  return Object.values(powerAnnotations)
+    .filter((each) => isRepeatedRequest(metadata.annotations, each))
+    .map((each) => {
+      const message = `${each} has the same value as last time, and was ignored: remove it from the manifest, or use a new value`;
+      return { ...clear(each), event: { type: "Warning", reason: "PowerRefused", message } };
+    });
+}
 
 /** A start that is not refused here is completed by pair-roles.ts. */
 function planStartRequests({ observed, view, startBlocker }: PowerInput): readonly Outcome[] {

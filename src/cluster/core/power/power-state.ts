@@ -9,20 +9,13 @@
  * that nothing holds.
  */
 import type { PairPower } from "../../../api/power.ts";
-import { powerAnnotations, requestAnnotations } from "../../../api/requests.ts";
+import { isRepeatedRequest, powerAnnotations, requestAnnotations } from "../../../api/requests.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import type { PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findCondition } from "../objects/cluster-objects.ts";
 import type { KubevirtRequest } from "./kubevirt-requests.ts";
-import {
-  findOwnerSide,
-  findRunningSide,
-  hasLiveInstance,
-  isSideDown,
-  listPoweredSides,
-  readPower,
-} from "./power-view.ts";
+import { findOwnerSide, findRunningSide, hasLiveInstance, hasStopped, isSideDown, readPower } from "./power-view.ts";
 import { needsOpenVolumes } from "../guest/snapshot-needs.ts";
 
 export type PowerInput = {
@@ -42,8 +35,8 @@ const FORCED_SECONDS_MAX = 1;
 /** A VM that has not started by then is down. */
 const START_TIMEOUT_SECONDS = 300;
 
-export const hasPowerRequest = ({ protectedVm }: Observed, annotation: string): boolean =>
-  protectedVm.metadata.annotations?.[annotation] !== undefined;
+export const hasPowerRequest = ({ protectedVm: { metadata } }: Observed, annotation: string): boolean =>
+  metadata.annotations?.[annotation] !== undefined && !isRepeatedRequest(metadata.annotations, annotation);
 
 export const isStoppedBySpec = ({ protectedVm }: Observed): boolean => protectedVm.spec.runState === "Stopped";
 
@@ -107,9 +100,7 @@ function decideState(input: PowerInput, isHeld: boolean): PairPower["state"] {
   const { view, startBlocker } = input;
   const { state } = readPower(view);
   if (state === "Off") {
-    // A lost owner is not waited for, because an override needs the other side's engine.
-    const isComplete = listPoweredSides(view).every(({ isUnresponsive }) => isUnresponsive);
-    return isComplete && !isHeld && startBlocker === undefined ? "Running" : "Off";
+    return hasStopped(view) && !isHeld && startBlocker === undefined ? "Running" : "Off";
   }
   if (state === "Running" && !isHeld) {
     return "Running";

@@ -43,6 +43,10 @@ export function listPoweredSides(view: PairView): readonly PairSide[] {
 export const isPoweredOff = (view: PairView): boolean =>
   readPower(view).state === "Off" && listPoweredSides(view).length === 0;
 
+/** Unlike {@link isPoweredOff} this does not wait for a lost owner, because an override needs the other replica's engine. */
+export const hasStopped = (view: PairView): boolean =>
+  readPower(view).state === "Off" && listPoweredSides(view).every(({ isUnresponsive }) => isUnresponsive);
+
 /** `hasEnded`: a side reports a shutdown. That report stays if its node is lost, even when a start has failed since. */
 export const isOffOnPurpose = ({ power, primary, conditions = [] }: ProtectedVmStatus, hasEnded: boolean): boolean =>
   power !== undefined ||

@@ -65,9 +65,10 @@ export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
       Number(readPath(view.notes.resize, "expanded", id) ?? 0),
       findExpandedBytes(disk, specified),
     );
-    const requested = Math.max(specified, expanded);
-    const plan = planDisk(disk, requested);
     const given = view.pair.spec.diskSizes?.find((each) => each.id === id)?.bytes ?? 0;
+    // A size that was reached outlives its override: a replica that missed it, or was recreated from the template, needs it.
+    const requested = Math.max(specified, expanded, given <= disk.bytes ? given : 0);
+    const plan = planDisk(disk, requested);
     return { ...plan, id, expanded, requested, bytes: plan.isReady === true ? requested : Math.min(given, requested) };
   });
   const expanded = plans.filter((plan) => plan.expanded > 0).map((plan) => [plan.id, plan.expanded] as const);

@@ -1,6 +1,7 @@
 /** The part of `spec.hardware` that waits for a restart, and the checks that it has to pass before the VM is stopped for it. */
 import { DISK_BYTES_MAX, POD_NETWORK } from "../../../api/hardware-limits.ts";
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
+import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { isSameJson, type Json, readText } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { findNetworkRefusal } from "../guest/guest-networks.ts";
@@ -14,6 +15,7 @@ import { expandSpec, hasPresets, pinPresets } from "../objects/spec-expansion.ts
 import { formatBlockers, listTemplateBlockers } from "../objects/template-blockers.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
+import { findStaleDisk, planDetachedNote } from "./detached-disks.ts";
 import { planAddedClaims } from "./added-claims.ts";
 
 export type PendingChange = {
@@ -21,6 +23,8 @@ export type PendingChange = {
   readonly changes: readonly string[];
   /** What is wrong with the request, and the fix. */
   readonly problem?: string | undefined;
+  /** The note after the change, if that detaches a disk. */
+  readonly detached?: ResizeNote["detached"];
   /** These create the claims of new disks. */
   readonly actions: readonly Action[];
 };
@@ -59,8 +63,10 @@ function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<Pe
     return { problem: result.message, actions: [] };
   }
   const next = readGuestSource(expandSpec(spec, result?.expansion ?? source.expansion), source.virtualMachine);
-  const problem = findBlocker(context, next) ?? findSmallNode(view, next);
-  return problem === undefined ? planAddedClaims(context, view, next) : { problem, actions: [] };
+  const problem = findBlocker(context, next) ?? findSmallNode(view, next) ?? findStaleDisk(view, source, next);
+  return problem === undefined
+    ? { ...planAddedClaims(context, view, next), detached: planDetachedNote(view, source, next) }
+    : { problem, actions: [] };
 }
 
 function findInvalidSize(spec: Json, { cpus, memory, instancetype }: HardwareSpec = {}): string | undefined {

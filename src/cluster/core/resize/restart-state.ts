@@ -17,7 +17,7 @@ import type { Observed } from "../guest/plan-types.ts";
 import { planVmRewrite } from "../guest/resized-spec.ts";
 import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
-import { findRunningSide, isPoweredOff, isSideDown, isStopRequested } from "../power/power-view.ts";
+import { findRunningSide, hasStopped, isPoweredOff, isSideDown, isStopRequested } from "../power/power-view.ts";
 import { findStartFailure } from "../sides/start-failure.ts";
 import type { PendingChange } from "./pending-change.ts";
 
@@ -49,7 +49,7 @@ export function stepRestart(input: RestartInput): ResizeNote {
     case "Starting":
       return stepStarting(input);
     case "Aborting":
-      return isPoweredOff(view) ? { ...enter(input, "Reverting"), applied: note.previous } : note;
+      return hasStopped(view) ? { ...enter(input, "Reverting"), applied: note.previous } : note;
     case "Reverting":
       return isRewritten() ? finish(note) : note;
   }
@@ -105,12 +105,16 @@ function stepStopping(input: RestartInput): ResizeNote {
   }
   if (canApply(input)) {
     const previous = note.previous ?? note.applied ?? {};
-    return { ...enter(input, "Applying"), applied: observed.protectedVm.spec.hardware, previous };
+    const detached = pending.detached ?? note.detached;
+    return { ...enter(input, "Applying"), applied: observed.protectedVm.spec.hardware, previous, detached };
   }
   // The restart is not wasted because an agent is being replaced.
   const isBrief = pending.changes.length > 0 && view.sides.some(isSideDown) && elapsedMs(input) < ERROR_TIMEOUT_MS;
   return isBrief ? note : finish(note);
 }
+
+/** Until then a restore waits for a pod, which it may get only after a rollback. */
+const isCopyingDisks = ({ report }: PairSide): boolean => report?.snapshots?.task?.step === "Disks";
 
 function stepStarting(input: RestartInput): ResizeNote {
   const { observed, view, note } = input;
@@ -120,7 +124,7 @@ function stepStarting(input: RestartInput): ResizeNote {
   if (isPoweredOff(view) && canApply(input)) {
     return stepStopping(input);
   }
-  if (isStopRequested(view) || view.sides.some(isSideDown) || isRestoring(observed.previous)) {
+  if (isStopRequested(view) || view.sides.some(isSideDown) || view.sides.some(isCopyingDisks)) {
     return { ...note, since: undefined };
   }
   const errors = view.sides.flatMap((side) => findInstanceError(observed, side) ?? []);

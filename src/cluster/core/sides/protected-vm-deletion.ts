@@ -39,6 +39,8 @@ import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
 import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, describeLastCopy } from "./last-copy.ts";
+import { isStoppedBySpec } from "../power/power-state.ts";
+import { isStopRequested, readPower } from "../power/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
@@ -227,15 +229,24 @@ function planHandBackToVm(observed: Observed, guest: string, view: PairView): De
   return planStopped(observed, view, { own, virtualMachine }) ?? planStarted(virtualMachine, view, { own, guest });
 }
 
-/** Undefined unless the VM is stopped, or being stopped. */
+/** If it were released now, a VM that is being stopped would boot, and one that is off for a restart would stay off. */
+function isPowerChanging(observed: Observed, view: PairView): boolean {
+  const { state, since, stoppedBy } = readPower(view);
+  const isChanging = state === "Off" ? stoppedBy === undefined && !isStoppedBySpec(observed) : since !== undefined;
+  return isChanging && !view.isNew && !view.sides.some(({ isUnresponsive }) => isUnresponsive);
+}
+
+/** Undefined unless the VM is stopped, or being stopped or restarted. */
 function planStopped(
   observed: Observed,
   view: PairView,
   { own, virtualMachine }: { own: PairSide; virtualMachine: VirtualMachine },
 ): DeletionStep | undefined {
-  const isStopRequested = (view.pair.spec.power?.state ?? "Running") !== "Running";
+  if (isPowerChanging(observed, view) && !isTerminating(virtualMachine) && !mayDiscard(observed)) {
+    return { tag: "handBack", node: own.node, message: "waiting for the VM to stop or restart" };
+  }
   if (!view.hasShutDown) {
-    return isStopRequested && !view.isNew
+    return isStopRequested(view) && !view.isNew
       ? { tag: "handBack", node: own.node, message: "waiting for the VM to stop" }
       : undefined;
   }

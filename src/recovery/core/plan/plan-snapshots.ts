@@ -23,15 +23,15 @@ import {
   snapshotRequestSchema,
   type SnapshotsStatus,
 } from "../../../api/snapshot-schemas.ts";
-import { findFailbackSpec } from "../../../cluster/core/guest/courier-view.ts";
+import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { hasLasted, isStoppedBySpec } from "../../../cluster/core/power/power-state.ts";
 import {
   findOwnerSide,
   findRunningSide,
+  hasStopped,
   isPoweredOff,
-  listPoweredSides,
   readPower,
 } from "../../../cluster/core/power/power-view.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
@@ -155,7 +155,7 @@ function advance(
   if (operation === undefined || view === undefined) {
     return operation;
   }
-  const next = { ...operation, ...STEPS[operation.phase]({ observed, view, operation }) };
+  const next = { ...operation, ...stepOperation({ observed, view, operation }) };
   const since = next.phase === operation.phase ? operation.since : new Date(observed.nowMs).toISOString();
   return omitUndefined({
     ...next,
@@ -176,9 +176,14 @@ const STEPS: Readonly<Record<SnapshotOperation["phase"], (context: Context) => C
   Failed: () => ({}),
 };
 
-/** A lost owner is not waited for, because an override needs the other replica's engine. */
-const hasStopped = (view: PairView): boolean =>
-  readPower(view).state === "Off" && listPoweredSides(view).every(({ isUnresponsive }) => isUnresponsive);
+/** A restore that outlived a disaster would continue after the failback, and undo all work at the other site. */
+function stepOperation(context: Context): Change {
+  const { view, operation } = context;
+  const courier = findCourier(view);
+  return isOperationActive(operation) && courier !== undefined && isSuperseded(courier)
+    ? { ...fail("the VM was started at another site"), result: undefined }
+    : STEPS[operation.phase](context);
+}
 
 function findReport(
   { report }: PairSide,
@@ -207,9 +212,17 @@ function stepPending(context: Context): Change {
   return error === undefined ? awaitVault(context, reports[0]) : fail(error);
 }
 
-function awaitVault({ observed, view, operation: { action, since } }: Context, report: TaskReport | undefined): Change {
+/** Half-restored disks need their restore, however long the vault is away. */
+const hasTimedOut = ({ observed, view, operation: { action, since } }: Context): boolean =>
+  hasLasted(since, TIMEOUT_SECONDS[action], observed) && !(action === "Restore" && hasIncompleteOwner(view));
+
+function awaitVault(context: Context, report: TaskReport | undefined): Change {
+  const {
+    view,
+    operation: { action },
+  } = context;
   const message = report?.message ?? "waiting for the VM's agents, which must be running and of the operator's version";
-  if (hasLasted(since, TIMEOUT_SECONDS[action], observed)) {
+  if (hasTimedOut(context)) {
     return fail(`not done after ${TIMEOUT_SECONDS[action] / 60} minutes: ${message}`);
   }
   // The vault's newest point may lack the last writes of a VM that was powered off.
@@ -257,25 +270,25 @@ function stepStarting(context: Context): Change {
   }
   const state = describeSettledState(context);
   return state === undefined
-    ? {}
+    ? awaitStart(context, message)
     : { phase: hasFailed ? "Failed" : "Succeeded", message: `${message}; ${state}`, result: undefined };
 }
 
 const hasIncompleteOwner = (view: PairView): boolean =>
   findRunningSide(view) === undefined && findOwnerSide(view).report?.snapshots?.isIncomplete === true;
 
-function describeSettledState({ observed, view, operation }: Context): string | undefined {
+function describeSettledState({ observed, view }: Context): string | undefined {
   const running = findRunningSide(view);
   if (running !== undefined) {
     return `the VM runs on ${running.node}`;
   }
-  if (isStoppedBySpec(observed) || readPower(view).stoppedBy !== undefined) {
-    return "the VM stays stopped";
-  }
-  return hasLasted(operation.since, START_TIMEOUT_SECONDS, observed)
-    ? "the VM has not started: check its conditions"
-    : undefined;
+  return isStoppedBySpec(observed) || readPower(view).stoppedBy !== undefined ? "the VM stays stopped" : undefined;
 }
+
+const awaitStart = ({ observed, operation }: Context, message: string): Change =>
+  hasLasted(operation.since, START_TIMEOUT_SECONDS, observed)
+    ? { phase: "Failed", message: `${message}; the VM has not started: check its conditions`, result: undefined }
+    : {};
 
 function planRestoredTask(
   { restoredTask }: SnapshotsStatus,
