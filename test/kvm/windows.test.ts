@@ -1,10 +1,20 @@
 /** A pair on KVM with what KubeVirt's Windows preferences ask for: Secure Boot, SMM, a TPM and Hyper-V's interfaces. */
-import { expect, test } from "@jest/globals";
+import { afterAll, expect, test } from "@jest/globals";
+import { readFileSync, writeFileSync } from "node:fs";
 import { expectUnnoticed, runInGuest, waitTimeoutMs, waitUntilOnB } from "../integration/guest-scenario.ts";
 import { sharePair } from "../integration/shared-pair.ts";
 import { expectSecret, storeSecret } from "../integration/windows-scenario.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { requestWindowsGuest } from "../lab/windows-guest.ts";
+
+// The QEMU that emulates this host aborts if a guest writes CR8 while an interrupt is pending. OVMF's timer handler does that when it
+// is overtaken by the next tick, so periodic timers are slowed down. Linux uses one-shot timers.
+if (process.env["TWINRUN_SLOWNESS"] !== undefined) {
+  const path = "/sys/module/kvm/parameters/min_timer_period_us";
+  const before = readFileSync(path);
+  writeFileSync(path, "500000");
+  afterAll(() => writeFileSync(path, before));
+}
 
 // It boots without checkpoints, which would add many minutes under nested emulation.
 const usePair = sharePair({ ...(await requestWindowsGuest({ secondMonitor: true })), mode: "HighAvailability" });

@@ -9,6 +9,7 @@
  * that they do not need; the benchmark sets `kubevirtDevices`.
  */
 import { statSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { assert, present } from "../../src/lib/assert.ts";
 import { accelerator } from "./accelerator.ts";
@@ -155,8 +156,15 @@ const hypervFeatures =
   "kvm=off,hv-time,hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv-vpindex,hv-runtime,hv-synic,hv-stimer,hv-stimer-direct," +
   "hv-reset,hv-frequencies,hv-reenlightenment,hv-tlbflush,hv-ipi";
 
+let tscHz: number | undefined;
+/** Re-enlightenment needs a fixed frequency, which must be the same on both hosts. */
+const readTscHz = (): number =>
+  (tscHz ??= Math.round(1e6 * Number(/^cpu MHz\s*: (.+)$/m.exec(readFileSync("/proc/cpuinfo", "utf8"))?.[1])));
+
 const formatCpu = ({ windows }: GuestOptions): string =>
-  windows === true && accelerator.name === "kvm" ? `${accelerator.cpuModel},${hypervFeatures}` : accelerator.cpuModel;
+  windows === true && accelerator.name === "kvm"
+    ? `${accelerator.cpuModel},${hypervFeatures},tsc-frequency=${readTscHz()}`
+    : accelerator.cpuModel;
 
 function listBootArguments(guest: GuestSpec): string[] {
   return guest.options.windows === true
