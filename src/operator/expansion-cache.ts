@@ -13,6 +13,8 @@ export const EXPANSION_RETRY_MS = 15_000;
 /** Of each request, during which the VM is not reconciled. */
 export const EXPANSION_TIMEOUT_MS = 5_000;
 
+const readStoredDigest = (pair: Observed["pair"]): string | undefined => pair && parseNotes(pair)?.expansion?.digest;
+
 /** Returns undefined if the VM has no presets, or its GuestPair has their current expansion. */
 export async function refreshExpansion(
   expand: SpecExpander,
@@ -26,7 +28,7 @@ export async function refreshExpansion(
     return undefined;
   }
   const digest = digestSpec(spec);
-  if (pair !== undefined && parseNotes(pair)?.expansion?.digest === digest) {
+  if (readStoredDigest(pair) === digest) {
     return undefined;
   }
   if (cached?.digest === digest && elapsedSince(cached.atMs, nowMs) < EXPANSION_RETRY_MS) {

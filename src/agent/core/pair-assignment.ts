@@ -56,21 +56,19 @@ export type PlannedGuest = {
   readonly request: RoleRequest;
 };
 
+type PairContext = {
+  readonly object: PairObject;
+  readonly annotations: Readonly<Record<string, string>>;
+  readonly recoveryDirectory: string;
+};
+
 /**
  * `annotations` and `object` come from the object's metadata. `recoveryDirectory` is an on-disk directory for data not
  * yet sent to the vault. Returns undefined if the node is not in the pair, or the pair is still pending.
  */
 export function planPair(
   { spec, status }: Pick<GuestPair, "spec" | "status">,
-  {
-    object,
-    annotations,
-    recoveryDirectory,
-  }: {
-    readonly object: PairObject;
-    readonly annotations: Readonly<Record<string, string>>;
-    readonly recoveryDirectory: string;
-  },
+  { object, annotations, recoveryDirectory }: PairContext,
   node: string,
 ): PlannedGuest | undefined {
   const own = spec.sides.find((side) => side.node === node);

@@ -34,15 +34,18 @@ export async function serveVolume({
 }: VolumeServerOptions): Promise<boolean> {
   const decoder = new VolumeFrameDecoder();
   const server = new VolumeServer(path, access);
+  const serve = async (request: VolumeFrame): Promise<void> => {
+    onRequest();
+    const payload = await server.respond(request);
+    if (request.type === "flush") {
+      await onFlush?.();
+    }
+    await send(output, { ...request, payload });
+  };
   try {
     for await (const part of input) {
       for (const request of decoder.push(part as Buffer)) {
-        onRequest();
-        const payload = await server.respond(request);
-        if (request.type === "flush") {
-          await onFlush?.();
-        }
-        await send(output, { ...request, payload });
+        await serve(request);
       }
     }
     return true;

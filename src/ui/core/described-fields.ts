@@ -6,7 +6,7 @@ import type { Palette } from "../../lib/colors.ts";
 import { round } from "../../lib/round.ts";
 import { isStatusBehind, type SideStatusView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { findVmState } from "./vm-state.ts";
-import { formatVmHardware } from "./resize-request.ts";
+import { formatVmHardware } from "./hardware-summary.ts";
 
 /** A field without a value is left out. */
 export type DescribedField = readonly [name: string, value: string | undefined];
@@ -33,7 +33,7 @@ export function listOverviewFields(vm: ProtectedVmView, nowMs: number): readonly
 
 const listHardwareFields = ({ hardware }: NonNullable<ProtectedVmView["status"]>): readonly DescribedField[] => [
   ["Hardware", hardware && formatVmHardware(hardware)],
-  ["Resize", hardware?.message && `${hardware.phase}: ${hardware.message}`],
+  ["Resize", hardware?.message === undefined ? undefined : `${hardware.phase}: ${hardware.message}`],
 ];
 
 function formatSource(vm: ProtectedVmView): string {

@@ -45,12 +45,13 @@ const waiting = (vm: ProtectedVmView): WaitStep => ({
 const UNACCEPTED: WaitStep = { tag: "waiting", message: "waiting for the operator" };
 
 function evaluateStart(vm: ProtectedVmView): WaitStep {
+  const { primary, power } = vm.status ?? {};
   if (isRunning(vm)) {
-    return done(vm, `runs on ${vm.status?.primary?.node ?? "its node"}`);
+    return done(vm, `runs on ${primary?.node ?? "its node"}`);
   }
   // A VM boots without its standby's node, so being stalled does not end a start that is in progress.
   const stalled = findVmCondition(vm, "Stalled");
-  return stalled?.status === "True" && (vm.status?.power === undefined || isStopped(vm))
+  return stalled?.status === "True" && (power === undefined || isStopped(vm))
     ? { tag: "refused", message: `action required: ${stalled.message ?? ""}` }
     : waiting(vm);
 }

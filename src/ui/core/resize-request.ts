@@ -6,6 +6,7 @@ import { isSameJson, type Json, mergeJson } from "../../lib/json-merge.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import { formatSize } from "../../lib/size.ts";
 import type { GuestChange } from "./guest-changes.ts";
+import { formatVmHardware } from "./hardware-summary.ts";
 import type { WaitStep } from "./requests.ts";
 
 type ByName = Readonly<Record<string, string>>;
@@ -145,7 +146,10 @@ function encodeChange(before: HardwareSpec, request: ResizeRequest): Json {
   const connected = Object.entries(nics).map(([name, network]) => ({ name, network }));
   const disks = mergeItems(before.disks, [...sized, ...removeDisks.map(encodeAbsent)]);
   const interfaces = mergeItems(before.interfaces, [...connected, ...removeNics.map(encodeAbsent)]);
-  return mergeJson({}, { cpus, memory: memory && encodeSize(memory), instancetype, disks, interfaces, restartAt });
+  return mergeJson(
+    {},
+    { cpus, memory: memory === undefined ? undefined : encodeSize(memory), instancetype, disks, interfaces, restartAt },
+  );
 }
 
 /** Sets each override to what the VM has. Removing it instead would undo an earlier resize. */
@@ -158,13 +162,9 @@ function encodeCancel(before: HardwareSpec, now: HardwareStatus): Json {
   const interfaces = before.interfaces?.map(({ name }) => findNamed(now.interfaces, name) ?? encodeAbsent(name));
   const { cpus, memory = "", instancetype } = now;
   // A size that is not whole MiB never came from an override.
-  const size =
-    instancetype === undefined
-      ? {
-          cpus: before.cpus && cpus,
-          memory: before.memory && (bytesOf(memory) % MIB === 0 ? encodeSize(memory) : null),
-        }
-      : { instancetype: before.instancetype && instancetype };
+  const wholeMemory = bytesOf(memory) % MIB === 0 ? encodeSize(memory) : null;
+  const current = instancetype === undefined ? { cpus, memory: wholeMemory } : { instancetype };
+  const size = Object.fromEntries(Object.entries(current).filter(([field]) => field in before));
   return { cpus: null, memory: null, instancetype: null, ...size, disks, interfaces, restartAt: null };
 }
 
@@ -216,13 +216,4 @@ function evaluateResize(vm: ProtectedVmView, waitsForRestart: boolean): WaitStep
     Refused: "refused",
   };
   return { tag: tags[phase], message };
-}
-
-export function formatVmHardware({ cpus, memory = "?", disks = [], interfaces = [] }: HardwareStatus): string {
-  return [
-    `${cpus} CPU${cpus === 1 ? "" : "s"}`,
-    `${memory} of memory`,
-    ...disks.map(({ name, bytes }) => `disk ${name}${bytes === undefined ? "" : ` (${formatSize(bytes)})`}`),
-    ...interfaces.map(({ name, network }) => `interface ${name} on ${network}`),
-  ].join(", ");
 }

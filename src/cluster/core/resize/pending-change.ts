@@ -71,7 +71,9 @@ function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<Pe
 
 function findInvalidSize(spec: Json, { cpus, memory, instancetype }: HardwareSpec = {}): string | undefined {
   if (spec["instancetype"] === undefined) {
-    return instancetype && "spec.hardware.instancetype: the VM has no instance type; set cpus and memory instead";
+    return instancetype === undefined
+      ? undefined
+      : "spec.hardware.instancetype: the VM has no instance type; set cpus and memory instead";
   }
   return (cpus ?? memory) === undefined
     ? undefined

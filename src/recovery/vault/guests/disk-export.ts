@@ -28,12 +28,7 @@ export async function openDiskExport(guest: VaultGuest, starts: GuestStarts, req
   const selector = run === undefined ? request.point : { ...request.point, number: run.record.point };
   const point = selectPoint(guest, selector, request.onProgress);
   const disk = chooseDisk(guest, point, request.disk);
-  if (run !== undefined && disk.id === TPM_FIRMWARE_DISK) {
-    throw new VaultRefusal(
-      "NotAllowed",
-      "the TPM state is exported only from a recovery point: select one with --point",
-    );
-  }
+  requireExportable(disk, run);
   const { store, release } = await guest.store.acquire();
   let unlock: (() => void) | undefined;
   try {
@@ -51,6 +46,15 @@ export async function openDiskExport(guest: VaultGuest, starts: GuestStarts, req
     unlock?.();
     release(error);
     throw error;
+  }
+}
+
+function requireExportable(disk: StoredDisk, run: StoredRun | undefined): void {
+  if (run !== undefined && disk.id === TPM_FIRMWARE_DISK) {
+    throw new VaultRefusal(
+      "NotAllowed",
+      "the TPM state is exported only from a recovery point: select one with --point",
+    );
   }
 }
 

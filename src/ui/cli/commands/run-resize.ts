@@ -67,7 +67,7 @@ export function parseResizeFlags({ texts, numbers, switches }: Invocation, nowMs
     removeDisks: list("remove-disk"),
     nics: pairs("nic", "backup=vlan20"),
     removeNics: list("remove-nic"),
-    restartAt: restart && parseRestartTime(restart, nowMs),
+    restartAt: restart === undefined ? undefined : parseRestartTime(restart, nowMs),
   };
   const cancel = switches.has("cancel");
   if (Object.values(request).some((value) => value !== undefined) === cancel) {
