@@ -77,6 +77,7 @@ function plan(given: Omit<Case, "when">) {
     ...other,
   }));
   const observed = {
+    protectedVm: { spec: {} },
     nodes,
     agents: [],
     others: summaries,
