@@ -13,6 +13,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { brotliDecompressSync } from "node:zlib";
 import { failureWith, varying } from "../../../../test/fixtures/messages.ts";
 import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-retention.ts";
@@ -319,6 +320,8 @@ describeWithS3(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` ($
     await guest.copy(undefined, duringUpload);
     const first = await expectNewestCopy(guest, good);
 
+    // A copy from a clock that is ahead is ordered by the time of the store, which has whole seconds.
+    await sleep(1_000);
     jest.spyOn(Date, "now").mockReturnValue(Date.now() + 300_000);
     await guest.copy();
     await guest.store.close();
