@@ -67,7 +67,7 @@ describeOnCluster(import.meta.filename)("a Windows VM's media", () => {
       runDirectory: join(directory, "run"),
       encryptionKeyPath: write("key", randomBytes(48).toString("base64")),
       tls: await issueShared("far", "vault"),
-      sites: { here: {} },
+      sites: { here: { restore: true } },
       operators: ["admin"],
       tests: { everyDays: 0 },
       logLevel: "warn",
@@ -152,6 +152,18 @@ describeOnCluster(import.meta.filename)("a Windows VM's media", () => {
       await store("second");
       await run("recovery failback moved --yes --timeout 4m");
       await expectStored("web", "second");
+    },
+    faultMsMax,
+  );
+
+  test(
+    "restoring a snapshot brings back its keys",
+    async () => {
+      await store("before-patch");
+      await run("snapshot web before-patch");
+      await store("after-patch");
+      await run("restore web before-patch --yes --timeout 4m");
+      await expectStored("web", "before-patch");
     },
     faultMsMax,
   );
