@@ -118,8 +118,9 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
 
     test.each(["--reuse-values", "--reset-then-reuse-values"])("equals a new one after %s, and rolls back", (flag) => {
       const before = findImage(readManifest());
-      // This flag also keeps a default that has changed since, as the release notes explain.
-      const reused = flag === "--reuse-values" && commit.startsWith("377fd027") ? { vault: { lockedFor: "10d" } } : {};
+      // This flag also keeps the defaults that have changed since, as the release notes explain.
+      const vault = { lockedFor: "10d", tests: { patienceSeconds: 300 } };
+      const reused = flag === "--reuse-values" && commit.startsWith("377fd027") ? { vault } : {};
       for (const values of [{}, added]) {
         helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
         const upgraded = readManifest();

@@ -980,7 +980,7 @@ async function waitForPolicies(): Promise<void> {
       expectSuccess(await change(renamed));
       await setStatus(ready("Unprotected"));
       const [volumesError, runningError] = [
-        /twinrun-guest-template.*kubectl twinrun export/,
+        /twinrun-guest-template.*kubectl twinrun resize/,
         /twinrun-guest-template.*twinrun.dev[/]start/,
       ];
       expectRefused(await change(larger), runningError);
