@@ -1,7 +1,7 @@
 /** A pair on KVM with what KubeVirt's Windows preferences ask for: Secure Boot, SMM, a TPM and Hyper-V's interfaces. */
 import { afterAll, expect, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
-import { expectUnnoticed, runInGuest, waitTimeoutMs, waitUntilOnB } from "../integration/guest-scenario.ts";
+import { expectUnnoticed, runInGuest, waitTimeoutMs, waitForPrimary } from "../integration/guest-scenario.ts";
 import { sharePair } from "../integration/shared-pair.ts";
 import { expectSecret, storeSecret } from "../integration/windows-scenario.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
@@ -30,8 +30,8 @@ test(
           const { blocks, differing } = await compareMemory(cluster, guest.name);
           expect(blocks.join()).toContain("synic");
           expect(differing).toEqual([]);
-          await cluster.killQemu("a", guest.name);
-          await waitUntilOnB(scenario);
+          await cluster.powerOff("a");
+          await waitForPrimary(scenario, "b");
           expect(await runInGuest(scenario, "clock-source")).toMatch(/^hyperv/);
           await expectSecret(scenario, "before");
           await storeSecret(scenario, "after"); // Only code in SMM can write a variable.
@@ -40,5 +40,12 @@ test(
       { mode: "FaultTolerant" },
     );
   },
+  waitTimeoutMs,
+);
+
+// Without clients, whose load would compete with the copy for the emulated host's only CPU.
+test(
+  "the VM is then protected again",
+  () => usePair((scenario) => expectSecret(scenario, "after"), { mode: "FaultTolerant" }),
   waitTimeoutMs,
 );
