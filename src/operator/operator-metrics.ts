@@ -10,7 +10,7 @@ import { findNodeBlocker, type NodeBlocker, isNodeReady } from "../cluster/core/
 import { listLatestReports, type PairLike, summarizePair } from "../cluster/core/objects/pair-summary.ts";
 import { findReportedMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
 import { type Gauge, MetricsRegistry } from "../platform/telemetry/metrics.ts";
-import { isOffOnPurpose } from "../cluster/core/power/power-view.ts";
+import { isOffOnPurpose } from "../cluster/core/guest/power-view.ts";
 
 type ProtectedVmView = {
   readonly metadata: { readonly namespace?: string | undefined; readonly name: string };

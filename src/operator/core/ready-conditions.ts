@@ -7,7 +7,7 @@ import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "./plan-findings.ts";
-import { findRunningSide } from "../../cluster/core/power/power-view.ts";
+import { findRunningSide } from "../../cluster/core/guest/power-view.ts";
 
 /** The VM has run before, but the operator has no GuestPair whose reports it can use. */
 const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [

@@ -4,7 +4,7 @@ import { isCold, type PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import type { PowerStatus } from "../../api/power.ts";
-import { findOwnerSide, findRunningSide, isSideDown } from "../../cluster/core/power/power-view.ts";
+import { findOwnerSide, findRunningSide, isSideDown } from "../../cluster/core/guest/power-view.ts";
 
 type Running = Verdict<ProtectedVmReason["Running"]>;
 

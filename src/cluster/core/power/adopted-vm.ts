@@ -7,7 +7,7 @@ import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { patchAnyVersion, planManualStrategy } from "../sides/adoption.ts";
 import { decideIdleStrategy, restartsAutomatically } from "../sides/run-strategy.ts";
 import { findAdoptedVm } from "./kubevirt-requests.ts";
-import { findRunningSide } from "./power-view.ts";
+import { findRunningSide } from "../guest/power-view.ts";
 
 /** Waits for a pass in which no `other` action patches the VirtualMachine. */
 export function planVmUpkeep(observed: Observed, view: PairView, other: readonly Action[]): readonly Action[] {

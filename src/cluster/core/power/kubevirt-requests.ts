@@ -18,7 +18,7 @@ import { isVmReplaced } from "../guest/replaced-vm.ts";
 import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
 import { isUnmanagedVmi } from "../sides/adoption.ts";
 import { readRunStrategy, restartsAutomatically } from "../sides/run-strategy.ts";
-import { hasLiveInstance, isStopRequested, readPower } from "./power-view.ts";
+import { hasLiveInstance, isStopRequested, readPower } from "../guest/power-view.ts";
 
 export type KubevirtRequest = {
   readonly action?: "stop" | "restart" | "start" | undefined;

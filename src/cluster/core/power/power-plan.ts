@@ -18,7 +18,7 @@ import { isTerminating } from "../objects/cluster-objects.ts";
 import { isUnmanagedVmi } from "../sides/adoption.ts";
 import { isStartPending, readKubevirtRequest } from "./kubevirt-requests.ts";
 import { listPowerEvents, reportPower } from "./power-report.ts";
-import { hasLasted, hasPowerRequest, isStoppedBySpec, type PowerInput, stepPower } from "./power-state.ts";
+import { hasLasted, hasPowerRequest, type PowerInput, stepPower } from "./power-state.ts";
 import {
   findRunningSide,
   hasLiveInstance,
@@ -26,7 +26,8 @@ import {
   isSideDown,
   isStopRequested,
   readPower,
-} from "./power-view.ts";
+  isStoppedBySpec,
+} from "../guest/power-view.ts";
 
 export type PowerPlan = {
   /** The GuestPair's spec.power. */

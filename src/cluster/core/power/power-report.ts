@@ -1,8 +1,15 @@
 /** The status and events of a stop or start. */
 import type { PairPower, PowerStatus } from "../../../api/power.ts";
 import type { PlannedEvent } from "../guest/plan-types.ts";
-import { hasLasted, isStoppedBySpec, type PowerInput } from "./power-state.ts";
-import { findRunningSide, isPoweredOff, isSideDown, listPoweredSides, readPower } from "./power-view.ts";
+import { hasLasted, type PowerInput } from "./power-state.ts";
+import {
+  findRunningSide,
+  isPoweredOff,
+  isSideDown,
+  listPoweredSides,
+  readPower,
+  isStoppedBySpec,
+} from "../guest/power-view.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /** Completes "the VM is stopped". */

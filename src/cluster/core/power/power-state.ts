@@ -15,7 +15,15 @@ import type { PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findCondition } from "../objects/cluster-objects.ts";
 import type { KubevirtRequest } from "./kubevirt-requests.ts";
-import { findOwnerSide, findRunningSide, hasLiveInstance, hasStopped, isSideDown, readPower } from "./power-view.ts";
+import {
+  findOwnerSide,
+  findRunningSide,
+  hasLiveInstance,
+  hasStopped,
+  isSideDown,
+  readPower,
+  isStoppedBySpec,
+} from "../guest/power-view.ts";
 import { needsOpenVolumes } from "../guest/snapshot-needs.ts";
 
 export type PowerInput = {
@@ -37,8 +45,6 @@ const START_TIMEOUT_SECONDS = 300;
 
 export const hasPowerRequest = ({ protectedVm: { metadata } }: Observed, annotation: string): boolean =>
   metadata.annotations?.[annotation] !== undefined && !isRepeatedRequest(metadata.annotations, annotation);
-
-export const isStoppedBySpec = ({ protectedVm }: Observed): boolean => protectedVm.spec.runState === "Stopped";
 
 export const hasLasted = (since: string | undefined, seconds: number, { nowMs }: Observed): boolean =>
   since !== undefined && elapsedSince(Date.parse(since), nowMs) >= seconds * 1_000;

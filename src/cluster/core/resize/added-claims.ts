@@ -11,7 +11,7 @@ import { type Claim, isTerminating } from "../objects/cluster-objects.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import { claimBytesFor, encodeMebibytes } from "../objects/volume-overhead.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { findOwnerSide } from "../power/power-view.ts";
+import { findOwnerSide } from "../guest/power-view.ts";
 import { listSideVolumes, type SideVolume } from "../sides/volumes.ts";
 
 /** On the claim of an added disk: the guest for which it was created. */

@@ -13,7 +13,7 @@ import type { PairReport } from "../objects/cluster-objects.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { claimBytesFor, diskBytesFor, encodeMebibytes } from "../objects/volume-overhead.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { findOwnerSide } from "../power/power-view.ts";
+import { findOwnerSide } from "../guest/power-view.ts";
 import { type DiskClaim, listDiskClaims } from "./added-claims.ts";
 
 export type GrowthPlan = {

@@ -6,7 +6,7 @@ import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { type GuestSource, listWritableVolumes } from "../guest/guest-source.ts";
 import { type PairView, peerOf } from "../guest/pair-view.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
-import { findOwnerSide } from "../power/power-view.ts";
+import { findOwnerSide } from "../guest/power-view.ts";
 
 const listNames = (source: GuestSource): readonly string[] => listWritableVolumes(source).map(readItemName);
 
@@ -27,5 +27,7 @@ export function findStaleDisk(view: PairView, current: GuestSource, next: GuestS
   const detached = new Map(Object.entries(view.notes.resize?.detached ?? {}));
   const hasReplica = (node: string): boolean => view.sides.some((side) => side.node === node);
   const stale = listOnlyIn(next, current).find((name) => detached.get(name)?.find(hasReplica) === standby);
-  return stale && `the data of detached disk ${stale} is on ${standby}; switch over to that node first`;
+  return stale === undefined
+    ? undefined
+    : `the data of detached disk ${stale} is on ${standby}; switch over to that node first`;
 }

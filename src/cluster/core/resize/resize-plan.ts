@@ -9,7 +9,7 @@ import { buildResizedSpec, planVmRewrite } from "../guest/resized-spec.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext, PairResize } from "../pair/pair-spec.ts";
-import { isPoweredOff, isStopRequested } from "../power/power-view.ts";
+import { isPoweredOff, isStopRequested } from "../guest/power-view.ts";
 import { type GrowthPlan, planGrowth, readDiskBytes } from "./claim-growth.ts";
 import { findPendingChange } from "./pending-change.ts";
 import { findRestartDelayMs, type RestartInput, stepRestart } from "./restart-state.ts";

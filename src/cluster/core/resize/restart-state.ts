@@ -17,7 +17,7 @@ import type { Observed } from "../guest/plan-types.ts";
 import { planVmRewrite } from "../guest/resized-spec.ts";
 import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
-import { findRunningSide, hasStopped, isPoweredOff, isSideDown, isStopRequested } from "../power/power-view.ts";
+import { findRunningSide, hasStopped, isPoweredOff, isSideDown, isStopRequested } from "../guest/power-view.ts";
 import { findStartFailure } from "../sides/start-failure.ts";
 import type { PendingChange } from "./pending-change.ts";
 

@@ -39,8 +39,7 @@ import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
 import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, describeLastCopy } from "./last-copy.ts";
-import { isStoppedBySpec } from "../power/power-state.ts";
-import { isStopRequested, readPower } from "../power/power-view.ts";
+import { isStopRequested, readPower, isStoppedBySpec } from "../guest/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 
 export const FINALIZER = "twinrun.dev/protection";

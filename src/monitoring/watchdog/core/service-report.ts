@@ -14,7 +14,7 @@ import type {
 import { listLatestReports, type PairLike } from "../../../cluster/core/objects/pair-summary.ts";
 import { listProbeWarnings } from "../../core/slowdown/objective.ts";
 import { formatNameList } from "./guest-impact.ts";
-import { isOffOnPurpose } from "../../../cluster/core/power/power-view.ts";
+import { isOffOnPurpose } from "../../../cluster/core/guest/power-view.ts";
 
 export type MonitoredVm = {
   readonly metadata: { readonly namespace?: string | undefined; readonly name: string };

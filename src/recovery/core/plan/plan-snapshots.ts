@@ -26,14 +26,15 @@ import {
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { hasLasted, isStoppedBySpec } from "../../../cluster/core/power/power-state.ts";
+import { hasLasted } from "../../../cluster/core/power/power-state.ts";
 import {
   findOwnerSide,
   findRunningSide,
   hasStopped,
   isPoweredOff,
   readPower,
-} from "../../../cluster/core/power/power-view.ts";
+  isStoppedBySpec,
+} from "../../../cluster/core/guest/power-view.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT } from "../../../lib/snapshot-names.ts";
 

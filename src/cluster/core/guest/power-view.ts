@@ -1,8 +1,11 @@
 /** Predicates on the progress of a stop. */
 import type { PairPower } from "../../../api/power.ts";
-import { isCold, type PairSide, type PairView } from "../guest/pair-view.ts";
+import { isCold, type PairSide, type PairView } from "./pair-view.ts";
+import type { Observed } from "./plan-types.ts";
 import { isFinal } from "../objects/cluster-objects.ts";
 import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
+
+export const isStoppedBySpec = ({ protectedVm }: Observed): boolean => protectedVm.spec.runState === "Stopped";
 
 export const readPower = ({ pair }: PairView): PairPower => pair.spec.power ?? { state: "Running", cycle: 0 };
 
