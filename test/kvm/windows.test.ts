@@ -12,7 +12,7 @@ import { requestWindowsGuest } from "../lab/windows-guest.ts";
 if (process.env["TWINRUN_SLOWNESS"] !== undefined) {
   const path = "/sys/module/kvm/parameters/min_timer_period_us";
   const before = readFileSync(path);
-  writeFileSync(path, "500000");
+  writeFileSync(path, "10000000");
   afterAll(() => writeFileSync(path, before));
 }
 
