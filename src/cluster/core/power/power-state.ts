@@ -138,8 +138,11 @@ function findGraceSeconds(view: PairView): number {
   return known.length === 0 ? GRACE_SECONDS_DEFAULT : Math.min(...known);
 }
 
-function isStartOver({ observed, view }: PowerInput): boolean {
-  const { order, waitSeconds } = observed.protectedVm.spec.start;
-  const timeoutSeconds = START_TIMEOUT_SECONDS + (order > 0 ? waitSeconds : 0);
-  return findRunningSide(view) !== undefined || hasLasted(readPower(view).since, timeoutSeconds, observed);
+/** Includes the time that the VM may wait for those before it in the start order. */
+export function findStartTimeoutSeconds({ protectedVm }: Observed): number {
+  const { order, waitSeconds } = protectedVm.spec.start;
+  return START_TIMEOUT_SECONDS + (order > 0 ? waitSeconds : 0);
 }
+
+const isStartOver = ({ observed, view }: PowerInput): boolean =>
+  findRunningSide(view) !== undefined || hasLasted(readPower(view).since, findStartTimeoutSeconds(observed), observed);

@@ -18,6 +18,7 @@ import { planVmRewrite } from "../guest/resized-spec.ts";
 import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { findRunningSide, hasStopped, isPoweredOff, isSideDown, isStopRequested } from "../guest/power-view.ts";
+import { findStartTimeoutSeconds } from "../power/power-state.ts";
 import { findStartFailure } from "../sides/start-failure.ts";
 import type { PendingChange } from "./pending-change.ts";
 
@@ -25,7 +26,6 @@ import type { PendingChange } from "./pending-change.ts";
 const RESTART_WINDOW_MS = 3_600_000;
 /** An error may be transient, such as a quota that still counts the previous pods. */
 const ERROR_TIMEOUT_MS = 60_000;
-const START_TIMEOUT_MS = 300_000;
 
 export type RestartInput = {
   readonly observed: Observed;
@@ -137,9 +137,8 @@ const elapsedMs = ({ observed: { nowMs, leadingSinceMs = 0 }, note }: RestartInp
 
 function checkTimeout(input: RestartInput, found: string | undefined): ResizeNote {
   const { observed, note } = input;
-  const { order, waitSeconds } = observed.protectedVm.spec.start;
   const error = found ?? observed.refusal;
-  const timeoutMs = error === undefined ? START_TIMEOUT_MS + (order > 0 ? waitSeconds * 1_000 : 0) : ERROR_TIMEOUT_MS;
+  const timeoutMs = error === undefined ? findStartTimeoutSeconds(observed) * 1_000 : ERROR_TIMEOUT_MS;
   const message = (error ?? `it did not run within ${timeoutMs / 1_000} s`).slice(0, 1_024);
   return elapsedMs(input) < timeoutMs
     ? note
