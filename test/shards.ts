@@ -221,7 +221,7 @@ const long: readonly Shard[] = [
   onCluster("cluster-resize", ["long/resize"]),
   onCluster("cluster-snapshots", ["long/snapshots"], ["for-demo", "for-system"]),
   onCluster("cluster-restore", ["long/backup-restore"]),
-  onCluster("cluster-windows-media", ["long/windows-media"], ["for-windows"]),
+  onCluster("cluster-windows-media", ["long/windows-{media,installer}"], ["for-windows"]),
   onCluster("cluster-tenants", ["long/tenant-*"]),
   onCluster("cluster-sites", ["long/split-site", "../lab/kubernetes/lab-command"], ["for-demo", "for-prometheus"]),
   onCluster("cluster-chart", ["long/{chart,hook-plugin}"]),

@@ -40,7 +40,7 @@ list_members() {
     for-oldest-api) echo for-api oldest_api ;;
     for-lab) echo for-hosts for-api npm nftables curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
-    for-windows) echo for-hosts swtpm strace windows_guest ;;
+    for-windows) echo for-hosts swtpm strace xorriso windows_guest ;;
     for-qemu10) echo qemu10 ;;
     for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin strace qemu10 glibc launcher ;;
     for-browser) echo pages chromium openssl qemu-utils ;;
@@ -93,6 +93,7 @@ requirements=(
   "sbsign sbsigntool"
   "objcopy binutils"
   "sfdisk fdisk"
+  "xorriso xorriso"
   "go golang-go"
   "etcd etcd-server"
   "psql postgresql-client"

@@ -1,7 +1,7 @@
 /** VMs as KubeVirt's tools create them. One has the hardware of Windows, and a secret in its TPM from before it was protected. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -20,6 +20,14 @@ const name = "records";
 const address = "10.77.0.61";
 const waitTimeoutMs = 300_000;
 const protectFlags = "--selector kubernetes.io/os=linux --detection-timeout 5s --wait --timeout 5m";
+const [firstSecret, firstVariable] = ["sealed-to-the-tpm", "stored-in-a-variable"];
+
+/** How a log or an object could hold `secret`: as text, in hex, as a Buffer's JSON, or in base64 at any alignment. */
+function listEncodings(secret: string): readonly string[] {
+  const bytes = Buffer.from(secret);
+  const inBase64 = [0, 1, 2].map((start) => bytes.subarray(start, start + 12).toString("base64"));
+  return [secret, bytes.toString("hex"), bytes.join(), ...inBase64];
+}
 
 describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
   let platform: Platform;
@@ -55,6 +63,14 @@ describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
     ]);
   }
 
+  async function expectNoKeysInBundle(): Promise<void> {
+    const path = join(directory, "bundle.tar");
+    await runTwinrun(`support-bundle ${name} -f ${path}`);
+    const bundle = readFileSync(path, "latin1");
+    expect(bundle).toMatch(/\/logs\/twinrun\/twinrun-agent-/);
+    expect([firstSecret, firstVariable].flatMap(listEncodings).filter((each) => bundle.includes(each))).toEqual([]);
+  }
+
   beforeAll(async () => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-windows-"));
     const disk = join(directory, windowsImageName);
@@ -73,16 +89,16 @@ describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
     "u1.medium with windows.2k22 has its secret after live protection, a replaced replica and unprotect",
     async () => {
       await applyManifest();
-      await writeFirmware("first", "one");
+      await writeFirmware(firstSecret, firstVariable);
       log(await runTwinrun(`protect ${name} ${protectFlags} --max-pause 5s`));
       const { status } = await platform.waitUntilReady(name);
       expect(status?.liveProtection?.phase).toBe("Moved");
-      await expectFirmware("first", "one");
+      await expectFirmware(firstSecret, firstVariable);
       await applyManifest();
 
       const lost = present(status?.primary?.node, "the node of the second replica");
       await platform.lab.powerOff(lost);
-      await expectFirmware("first", "one");
+      await expectFirmware(firstSecret, firstVariable);
       await platform.waitForProtectedVm(
         name,
         (vm) => isReady(vm) && vm.status?.primary?.node !== lost && vm.status?.standby?.node !== lost,
@@ -90,7 +106,8 @@ describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
       );
       await platform.lab.powerOn(lost);
       log(await runTwinrun(`switchover ${name}`));
-      await expectFirmware("first", "one");
+      await expectFirmware(firstSecret, firstVariable);
+      await expectNoKeysInBundle();
       await writeFirmware("second", "two");
 
       // The preference's grace period is an hour, which a standby must not use.
@@ -103,6 +120,19 @@ describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
       await runKubectl(`delete vm ${name}`);
     },
     2 * faultMsMax,
+  );
+
+  test(
+    "u1.medium with windows.2k19 is protected, and given back unchanged",
+    async () => {
+      const older = buildWindowsMachine("archive", "Manual", "windows.2k19");
+      await platform.apply(older);
+      log(await runTwinrun(`protect archive ${protectFlags}`));
+      log(await runTwinrun("unprotect archive --yes --timeout 5m"));
+      expect(await readSpec("archive")).toEqual(readObject(older, "spec"));
+      await runKubectl("delete vm archive");
+    },
+    faultMsMax,
   );
 
   test(

@@ -26,10 +26,10 @@ const listFilesWith = (directory: string, secrets: readonly string[]): readonly 
     .map(({ parentPath, name }) => join(parentPath, name))
     .filter((path) => secrets.some((secret) => readFileSync(path).includes(secret)));
 
-test(
-  "the vault boots with Secure Boot and unseals, stores no key in the clear, and returns new keys",
-  async () => {
-    await runGuestScenario({ ...(await requestWindowsGuest()), mode: "HighAvailability" }, async (scenario) => {
+test.each(["HighAvailability", "FaultTolerant"] as const)(
+  "%s: the vault boots with Secure Boot and unseals, stores no key in the clear, and returns new keys",
+  async (mode) => {
+    await runGuestScenario({ ...(await requestWindowsGuest()), mode }, async (scenario) => {
       const { lab, cluster, guest } = scenario;
       const atSite: Query = (line) => runInGuest(scenario, line);
       const atVault: Query = (line) =>

@@ -206,6 +206,7 @@ function encodeDisk(vmi: Vmi, disk: VmiDisk, { letters, formats }: DiskContext):
     element("source", isBlock ? { dev: devicePathOf(disk.name) } : { file: locateVolume(vmi, disk.name, volume) }),
     element("target", { bus, dev: nextDevice(bus, letters), tray: isCdrom ? "closed" : undefined }),
     element("driver", { ...driverOf(volume, disk), name: "qemu", type: isQcow2(volume) ? "qcow2" : "raw" }),
+    ...(disk.bootOrder === undefined ? [] : [element("boot", { order: disk.bootOrder })]),
     ...(disk.serial === undefined ? [] : [element("serial", {}, [escapeText(disk.serial)])]),
     ...(isCdrom || disk.disk?.readonly === true ? [element("readonly")] : []),
     element("alias", { name: `ua-${disk.name}` }),

@@ -32,6 +32,7 @@ export type VmiDisk = {
   readonly name: string;
   readonly disk?: { readonly bus?: string; readonly readonly?: boolean };
   readonly cdrom?: { readonly bus?: string };
+  readonly bootOrder?: number;
   readonly serial?: string;
   readonly dedicatedIOThread?: boolean;
   readonly cache?: string;
