@@ -35,7 +35,6 @@ import { changeGuestKey } from "./guests/key-change.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { serveSnapshotRequest } from "./server/snapshot-session.ts";
 import { findRestoreGrant } from "./guests/snapshot-records.ts";
-import { assertTpmEncrypted } from "./guests/point-firmware.ts";
 
 const GIB = 1024 ** 3;
 const FULL_WARNING_DAYS = 7;
@@ -121,7 +120,6 @@ export class Vault implements VaultHost {
     if (limits === undefined) {
       throw new VaultRefusal("NotAllowed", `site ${site} may not send: add it to sites in the vault's configuration`);
     }
-    assertTpmEncrypted(hello, this.#config.encryptionKeyPath);
     const key = `${site}/${uid}`;
     const problem = this.#unreadable.get(key);
     if (problem !== undefined) {
@@ -178,6 +176,10 @@ export class Vault implements VaultHost {
     const hasFailback = ({ record }: VaultGuest): boolean =>
       record.clusterReturns?.some(({ site }) => site === name) === true;
     return this.#config.sites[name] !== undefined || [...this.#guests.values()].some(hasFailback);
+  }
+
+  get isEncrypted(): boolean {
+    return this.#config.encryptionKeyPath !== undefined;
   }
 
   acceptsMemory(site: string): boolean {

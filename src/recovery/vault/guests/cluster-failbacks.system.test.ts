@@ -11,7 +11,7 @@ import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
-import { encodeFirmwareImage, FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
+import { encodeFirmwareImage, FIRMWARE_DISK, TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 import { filesOf } from "../../../platform/net/pki.ts";
 import { TlsCredentials } from "../../../platform/net/tls.ts";
 import type { GuestLocation, ClusterFailbackRequest } from "../../../replication/core/journal/recovery-spec.ts";
@@ -275,6 +275,13 @@ test.each([
   await pollPhase(row.uid);
   await failBackTo(await findOffer());
   expect(readFileSync(variablesPath(), "utf8")).toBe(row.expected);
+});
+
+test("a vault without a key refuses a TPM that was added in the cluster", async () => {
+  const hello = clusterHello("r7");
+  const withTpm = { ...hello, disks: [...hello.disks, { id: TPM_FIRMWARE_DISK, bytes: MIB }] };
+  const { message } = await query(cluster, withTpm, "refused");
+  expect(message).toContain("encryptionKeyPath");
 });
 
 test("an unknown failback is not mistaken for a new VM", async () => {

@@ -16,8 +16,8 @@ import type { Hello } from "./point-sink.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 /** A readable TPM state would unlock the encrypted disks that are stored next to it. */
-export function assertTpmEncrypted({ guest, disks }: Hello, keyPath: string | undefined): void {
-  if (keyPath === undefined && disks.some(({ id }) => id === TPM_FIRMWARE_DISK)) {
+export function assertTpmEncrypted({ guest, disks }: Hello, isEncrypted: boolean): void {
+  if (!isEncrypted && disks.some(({ id }) => id === TPM_FIRMWARE_DISK)) {
     const message = `${guest.name} has a TPM, whose keys a vault stores only encrypted: use a vault with encryptionKeyPath (in the chart: vault.encryptionSecret)`;
     throw new VaultRefusal("NotAllowed", message).withSubcode("NotEncrypted");
   }

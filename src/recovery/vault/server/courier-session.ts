@@ -33,11 +33,13 @@ import type { Hello, PointSink, ActiveCourier } from "../guests/point-sink.ts";
 import type { VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import { samplePoints } from "../guests/guest-summary.ts";
+import { assertTpmEncrypted } from "../guests/point-firmware.ts";
 import { recordFinalPoint } from "../guests/planned-stop.ts";
 import { isSnapshotPoint } from "../guests/snapshot-records.ts";
 
 /** The vault's services for this session. */
 export interface CourierHost {
+  readonly isEncrypted: boolean;
   /** Finds the guest, or creates it within its site's limit. Throws a {@link VaultRefusal}. */
   admit(site: string, hello: Hello): Promise<VaultGuest>;
   /** The guest that this site's cluster fails back under this uid, now or in the past. */
@@ -322,6 +324,7 @@ async function admitSender(
   { site, hello, isMemoryStream }: CourierHandshake,
 ): Promise<{ readonly guest: VaultGuest; readonly hello: Hello }> {
   assertHello(hello);
+  assertTpmEncrypted(hello, host.isEncrypted);
   const found = host.findFailback(site, hello.guest.uid);
   if (found === undefined) {
     // If admitted as a new guest, it would resume in its cluster although its source site may already run it.
