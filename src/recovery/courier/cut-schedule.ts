@@ -13,7 +13,7 @@ export type Backlog = {
   readonly isLogFilling?: boolean | undefined;
 };
 
-/** Whether the log is about to overflow, or already lacks writes. Outside a log, a write of 4 KiB costs a granule of 64 KiB. */
+/** Whether the log is about to overflow, or has already missed writes. Outside a log, a write of 4 KiB costs a granule of 64 KiB. */
 export const isCutUrgent = ({ markedBytes, isLogFilling = false }: Backlog): boolean => markedBytes > 0 || isLogFilling;
 
 /** Moving averages of recent points: the time from the cut to the vault's confirmation, and the size. */
@@ -56,7 +56,7 @@ export function updateTransferEstimate(estimate: TransferEstimate, point: Transf
   return { tookMs: smooth(estimate.tookMs, point.tookMs), bytes: smooth(estimate.bytes, point.bytes) };
 }
 
-/** The log of a segment that is being sent, or was sent last. Copied granules say nothing about the rate of writes. */
+/** The log of a segment that is being sent, or was sent last. Copied granules do not indicate the write rate. */
 export type InFlightSegment = {
   /** The time between the previous cut and this one. */
   readonly writtenForMs: number;
