@@ -6,7 +6,14 @@ import type { JestStep, Shard } from "./runner/shard.ts";
 
 /** Groups of paths that a shard can ignore. */
 const manual = ["docs/", "CHANGELOG.md", "README.md", "CONTRIBUTING.md", "SECURITY.md", "charts/twinrun/README.md"];
-const tooling = [".ci/", ".github/", "config/tools/eslint.mjs", "test/bench/", "test/bugs/"];
+const tooling = [
+  ".ci/",
+  ".github/",
+  "config/tools/eslint.mjs",
+  "test/bench/",
+  "test/bugs/",
+  "test/monitoring/recordings/",
+];
 const kvmMachine = ["test/kvm/"];
 const webPages = ["src/ui/web/", "test/console/"];
 const clusterTests = ["test/e2e/"];
