@@ -1,5 +1,6 @@
 /** Hotplug and unplug that bypass the policies, in the cases that a takeover alone does not resolve. */
 import { expect, test } from "@jest/globals";
+import { hasProblem } from "../../lab/cluster.ts";
 import {
   runInGuest,
   waitTimeoutMs,
@@ -69,16 +70,26 @@ test(
 );
 
 test(
-  "a disk that the guest releases is gone on either side; clients notice nothing, and the missing standby is explained",
+  "clients do not notice an unplugged disk; the guest survives the next failover, or the missing standby is explained",
   async () => {
     await withClients(
       async (scenario) => {
         const { cluster, guest, primary, standby } = scenario;
         await runHmp(scenario, primary, "device_del disk2-device");
         await waitForFault(scenario, primary);
-        // If QEMU's event comes first, the standby takes over and the disk goes there; if a checkpoint fails first, it stays.
-        await cluster.waitForProblem(standby, guest.name, refusal, waitTimeoutMs);
-        await expectDevices(scenario, "vda vdb eth0 1");
+        // If a checkpoint fails first, the guest stays. Otherwise the standby takes over, and its QEMU loses the disk only if
+        // the last checkpoint is from between the request and the guest's eject.
+        const [view] = await cluster.waitFor(
+          "the standby is refused, or runs the guest with protection",
+          ([each]) => hasProblem(each?.sides[standby], refusal) || (each?.primary === standby && each.isProtected),
+          waitTimeoutMs,
+        );
+        if (view?.isProtected === true) {
+          await cluster.killQemu(standby, guest.name);
+          await waitUntilOn(scenario, primary);
+        } else {
+          await expectDevices(scenario, "vda vdb eth0 1");
+        }
       },
       { consumes: true },
     );
