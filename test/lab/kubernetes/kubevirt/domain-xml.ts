@@ -206,13 +206,16 @@ function encodeDisk(vmi: Vmi, disk: VmiDisk, { letters, formats }: DiskContext):
     element("source", isBlock ? { dev: devicePathOf(disk.name) } : { file: locateVolume(vmi, disk.name, volume) }),
     element("target", { bus, dev: nextDevice(bus, letters), tray: isCdrom ? "closed" : undefined }),
     element("driver", { ...driverOf(volume, disk), name: "qemu", type: isQcow2(volume) ? "qcow2" : "raw" }),
-    ...(disk.bootOrder === undefined ? [] : [element("boot", { order: disk.bootOrder })]),
+    ...encodeBootOrder(disk),
     ...(disk.serial === undefined ? [] : [element("serial", {}, [escapeText(disk.serial)])]),
     ...(isCdrom || disk.disk?.readonly === true ? [element("readonly")] : []),
     element("alias", { name: `ua-${disk.name}` }),
     ...(volume?.containerDisk === undefined ? [] : [encodeBacking(vmi, disk.name, formats.get(disk.name) ?? "raw")]),
   ]);
 }
+
+const encodeBootOrder = ({ bootOrder }: VmiDisk): string[] =>
+  bootOrder === undefined ? [] : [element("boot", { order: bootOrder })];
 
 const isQcow2 = (volume: VmiVolume | undefined): boolean =>
   volume?.containerDisk !== undefined || volume?.emptyDisk !== undefined;
