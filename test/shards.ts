@@ -235,7 +235,8 @@ const long: readonly Shard[] = [
   onCluster("cluster-console", ["long/{console,newcomer}"], ["for-browser"], notInProduct),
   onCluster("upgrade-ffce80a", ["long/upgrade-ffce80a"]),
   onCluster("upgrade-377fd027", ["long/upgrade-377fd027"]),
-  onCluster("upgrade-protocol", ["long/upgrade-*-protocol"]),
+  onCluster("protocol-ffce80a", ["long/upgrade-ffce80a-protocol"]),
+  onCluster("protocol-377fd027", ["long/upgrade-377fd027-protocol"]),
   onCluster("release", ["long/first-install"], ["for-images"], [...tooling, ...kvmMachine]),
 ];
 
