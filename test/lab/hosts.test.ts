@@ -140,6 +140,35 @@ test("a destroyed lab leaves no namespace, no process and no file", async () => 
   expect(namespaces().filter((name) => name.startsWith(`${id}-`))).toEqual([]);
 });
 
+test("a destroyed lab leaves no process that had yet to enter its host", async () => {
+  const children: ChildProcess[] = [];
+  try {
+    await withLab({}, async (lab) => {
+      for (let count = 0; count < 10; count += 1) {
+        const child = lab.spawn("a", ["sleep", "1000"], { stdio: "ignore" });
+        child.kill("SIGSTOP");
+        children.push(child);
+      }
+      await sleep(0);
+    });
+    const hasExited = ({ pid }: ChildProcess): boolean =>
+      !existsSync(`/proc/${pid}`) || readFileSync(`/proc/${pid}/cmdline`, "utf8") === "";
+    expect(children.filter((child) => !hasExited(child)).map(({ pid }) => pid)).toEqual([]);
+  } finally {
+    children.forEach((child) => child.kill("SIGKILL"));
+  }
+});
+
+test("a destroyed lab leaves no loop device on a host's disk", async () => {
+  const image = await withLab({}, (lab) => {
+    const path = join(lab.diskDirectory("a"), "guest/disk.image");
+    lab.run("a", ["sh", "-c", 'mkdir -p "${0%/*}" && truncate -s 1M "$0"', path]);
+    expect(spawnSync("losetup", ["--find", path]).status).toBe(0);
+    return Promise.resolve(path);
+  });
+  expect(spawnSync("losetup", ["--list"], { encoding: "utf8" }).stdout).not.toContain(image);
+});
+
 describe("another process's lab", () => {
   const script = `
     import { withLab } from ${JSON.stringify(new URL("hosts.ts", import.meta.url).href)};

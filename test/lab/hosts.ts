@@ -23,10 +23,8 @@ import {
   mkdirSync,
   readFileSync,
   readdirSync,
-  readlinkSync,
   rmdirSync,
   rmSync,
-  statSync,
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
@@ -34,6 +32,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Failure } from "../../src/lib/failure.ts";
 import { collectOutput } from "./command-output.ts";
+import { deleteNamespace, listNamespaceProcesses } from "./namespace-processes.ts";
 
 export type HostName = "a" | "b" | "q" | "c";
 export type NetworkName = "guest" | "replication1" | "replication2" | "management";
@@ -253,8 +252,7 @@ export class Lab {
       runCommand(["ip", "-netns", switchName(this.id), "link", "set", portName(host, network), "down"]);
     }
     this.#poweredOff.add(host);
-    await killNamespace(this.namespaceOf(host));
-    runCommand(["ip", "netns", "delete", this.namespaceOf(host)]);
+    await deleteNamespace(this.namespaceOf(host));
     rmSync(this.runDirectory(host), { recursive: true, force: true });
   }
 
@@ -526,11 +524,7 @@ function readRecord(path: string): LabRecord | undefined {
 
 /** Removes the recorded resources, then the record. */
 export async function removeLeftovers(record: LabRecord): Promise<void> {
-  const present = record.namespaces.filter((name) => existsSync(`/run/netns/${name}`));
-  await Promise.all(present.map(killNamespace));
-  for (const name of present) {
-    spawnSync("ip", ["netns", "delete", name]);
-  }
+  await Promise.all(record.namespaces.map(deleteNamespace));
   for (const directory of record.directories) {
     unmountVolumes(directory);
     detachLoops(listVolumes(directory));
@@ -551,9 +545,9 @@ function unmountVolumes(directory: string): void {
   }
 }
 
-/** Lists the volumes of a Kubernetes lab (kubernetes/storage.ts). */
+/** Lists the volumes of a Kubernetes lab (kubernetes/storage.ts), and the backing files of guests' block devices. */
 function listVolumes(directory: string): string[] {
-  return globSync(join(directory, "*/var-lib/lab-volumes/*"));
+  return globSync(["*/var-lib/lab-volumes/*", "*/*/*.image"].map((pattern) => join(directory, pattern)));
 }
 
 type Loop = { readonly name: string; readonly "back-maj:min": string; readonly "back-ino": number };
@@ -625,47 +619,6 @@ function removeEmptyDirectories(path: string): void {
 function removeEmptyNamespaceMount(): void {
   if (existsSync("/run/netns") && readdirSync("/run/netns").length === 0) {
     spawnSync("umount", ["/run/netns"], { stdio: "ignore" });
-  }
-}
-
-/** Kills repeatedly, to catch processes that fork during a scan. */
-async function killNamespace(netns: string): Promise<void> {
-  for (let round = 0; round < 200; round += 1) {
-    const pids = listNamespaceProcesses(netns);
-    if (pids.length === 0) {
-      return;
-    }
-    for (const pid of pids) {
-      try {
-        process.kill(pid, "SIGKILL");
-      } catch {
-        // Gone already.
-      }
-    }
-    await sleep(round < 20 ? 5 : 50);
-  }
-  throw new LabFailure(
-    { code: "LabCommandFailed", command: `kill ${netns}` },
-    `processes in ${netns} do not die: ${listNamespaceProcesses(netns).join(" ")} (look at them in /proc; state D waits for a device)`,
-  );
-}
-
-function listNamespaceProcesses(netns: string): number[] {
-  const path = `/run/netns/${netns}`;
-  if (!existsSync(path)) {
-    return []; // Two runs may be removing the same dead one.
-  }
-  const target = `net:[${statSync(path).ino}]`;
-  return readdirSync("/proc")
-    .filter((name) => /^[0-9]+$/.test(name) && readNamespace(name) === target)
-    .map(Number);
-}
-
-function readNamespace(pid: string): string | undefined {
-  try {
-    return readlinkSync(`/proc/${pid}/ns/net`);
-  } catch {
-    return undefined; // Gone, or a zombie: those have no namespace any more.
   }
 }
 

@@ -1,10 +1,10 @@
 /**
- * Leak detection after a test run: its remaining processes, and orphaned labs, namespaces and QEMUs.
+ * Leak detection after a test run: its remaining processes, and orphaned namespaces, loop devices and QEMUs.
  *
  * The run's processes are identified by an inherited environment variable. QEMU gets its environment from the agent
  * instead. That names the run directory, and a QEMU whose run directory is gone is an orphan.
  */
-import { existsSync, readFileSync, readdirSync } from "node:fs";
+import { existsSync, globSync, readFileSync, readdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
 export const runMarker = "TWINRUN_TEST_RUN";
@@ -13,7 +13,11 @@ const runDirectory = "TWINRUN_RUN_DIRECTORY";
 const graceMs = 5_000;
 
 /** Lists the current leftovers, one line each. */
-export const listCurrentLeftovers = (run: string): string[] => [...listProcesses(run), ...listNamespaces()];
+export const listCurrentLeftovers = (run: string): string[] => [
+  ...listProcesses(run),
+  ...listNamespaces(),
+  ...listLoopDevices(),
+];
 
 /** Lists the leftovers after a grace period, except those that existed `before` the run. */
 export async function listLeftovers(run: string, before: readonly string[]): Promise<readonly string[]> {
@@ -64,6 +68,14 @@ function listNamespaces(): string[] {
     const creatorPid = /^tr([0-9a-z]+)-(a|b|q|c|switch|plane|l[0-9]+-.+)$/.exec(name)?.[1];
     const isLeftover = creatorPid !== undefined && !existsSync(`/proc/${Number.parseInt(creatorPid, 36)}`);
     return isLeftover ? [`network namespace ${name}`] : [];
+  });
+}
+
+/** A device that is marked for autoclear has been detached, and disappears with its last user. */
+function listLoopDevices(): string[] {
+  return globSync("/sys/block/loop*/loop").flatMap((path) => {
+    const [file = "", autoclear] = ["backing_file", "autoclear"].map((name) => readLines(`${path}/${name}`)[0]?.trim());
+    return /twinrun.* [(]deleted[)]$/.test(file) && autoclear === "0" ? [`loop device on ${file}`] : [];
   });
 }
 
