@@ -162,6 +162,12 @@ describe("a symptom is charged to its cause", () => {
     expect(find({ latencyMs: 140, pathMs: 101, diskMs: 300 }).causes).toEqual(["ClientLink"]);
   });
 
+  test("time that may be a longer hold is not charged to a slower disk while checkpoints are not measured", () => {
+    const slow = { latencyMs: 200, pagesCount: 4_000, copyMs: 20, acknowledgeMs: 60, holdMs: 120, diskMs: 23 };
+    expect(find(slow).causes).toEqual(["GuestMemory"]);
+    expect(find(slow, { alter: ABLATIONS.GuestMemory }).causes).toEqual([]);
+  });
+
   test("a checkpoint that waits for disk requests is the disk's", () => {
     expect(find({ latencyMs: 340, diskMs: 83, stopMs: 52, holdMs: 64 }).shares).toMatchObject([
       { layer: "Disk", ms: 300 },

@@ -92,7 +92,10 @@ const SIGNIFICANT_LATENCY_FACTOR = 3;
  * `further` is the additional time that a clearly slower disk may cost.
  */
 export function chargeDisks(comparison: Comparison): Claims {
+  const { now, before, isOutputBuffered } = comparison;
   const { likely, most } = spansOf(comparison.usual);
+  // Long checkpoints also slow disk requests. Without their stats, the remainder may as well be a longer hold.
+  const isHoldKnown = !isOutputBuffered || (now.checkpoint !== undefined && before.checkpoint !== undefined);
   const disks = [...splitDiskRequests(comparison)].map(([disk, parts]) => {
     const { ms = 0, perMs = 0 } = comparison.usual.primary.disks?.get(disk) ?? {};
     return { parts, perMs, isClearlySlower: totalMsOf(parts) >= SIGNIFICANT_LATENCY_FACTOR * ms };
@@ -100,7 +103,7 @@ export function chargeDisks(comparison: Comparison): Claims {
   return {
     likely: disks.flatMap(({ parts, perMs }) => scaleParts(parts, perMs * likely)),
     further: disks.flatMap(({ parts, perMs, isClearlySlower }) =>
-      isClearlySlower ? scaleParts(parts, perMs * (most - likely)) : [],
+      isClearlySlower && isHoldKnown ? scaleParts(parts, perMs * (most - likely)) : [],
     ),
   };
 }
