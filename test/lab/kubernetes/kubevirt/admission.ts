@@ -28,7 +28,27 @@ const gates =
   "has(params.spec.configuration.developerConfiguration.featureGates) ? " +
   "params.spec.configuration.developerConfiguration.featureGates : [])";
 
+/** Disks and interfaces share one boot order. */
+function validateBootOrder(spec: string): readonly Rule[] {
+  const orders = ["disks", "interfaces"]
+    .map((kind) => `${spec}.?domain.?devices.?${kind}.orValue([]).map(each, has(each.bootOrder), each.bootOrder)`)
+    .join(" + ");
+  return [
+    { expression: `(${orders}).all(order, order > 0)`, message: "a device must have a boot order > 0, if supplied" },
+    {
+      expression: `[${orders}].all(orders, orders.all(order, orders.exists_one(other, other == order)))`,
+      message: "Boot order already set for a different device.",
+    },
+  ];
+}
+
 const policies: readonly Policy[] = [
+  {
+    name: "virtualmachines-boot-order.kubevirt.io",
+    operations: ["CREATE", "UPDATE"],
+    resources: ["virtualmachines"],
+    rules: validateBootOrder("object.?spec.?template.?spec"),
+  },
   {
     name: "virtualmachines-instancetype.kubevirt.io",
     operations: ["CREATE", "UPDATE"],
@@ -68,6 +88,7 @@ const policies: readonly Policy[] = [
         expression: "has(object.spec.domain) && has(object.spec.domain.devices)",
         message: "spec.domain.devices is a required field",
       },
+      ...validateBootOrder("object.spec"),
     ],
   },
   {

@@ -349,4 +349,22 @@ describeLab("KubeVirt of the lab", () => {
     const probed = aVmi("probed", "10.77.0.53", { startStrategy: "Paused", livenessProbe: {} });
     expect(await send("POST", vmis, probed)).toMatchObject({ status: 403 });
   });
+
+  test.each([
+    { disk: 0, nic: 1, error: "boot order > 0" },
+    { disk: 1, nic: 1, error: "already set for a different device" },
+    { disk: 1, nic: 2, error: undefined },
+  ])("validates the boot orders $disk and $nic of a disk and an interface", async ({ disk, nic, error }) => {
+    const devices = { disks: [{ name: "data", bootOrder: disk }], interfaces: [{ name: "lan", bootOrder: nic }] };
+    const vmi = aVmi("ordered", "10.77.0.56", { domain: { devices } }) as { spec: object };
+    const vm = { ...vmi, kind: "VirtualMachine", spec: { runStrategy: "Halted", template: { spec: vmi.spec } } };
+    for (const [path, object] of [
+      [vmis, vmi],
+      [vmis.replace(/instances$/, "s"), vm],
+    ] as const) {
+      const response = await send("POST", `${path}?dryRun=All`, object);
+      expect(response.status).toBe(error === undefined ? 201 : 403);
+      expect(JSON.stringify(response)).toContain(error ?? "ordered");
+    }
+  });
 });
