@@ -155,7 +155,7 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     nowMs.mockRestore();
     const broken = write("broken", config({ exec: { ...exec, args: [join(directory, "missing")] } }));
     await expect(openKubeconfigs([broken]).read()).rejects.toThrow(
-      failureWith("AccessUnusable", "kubectl get nodes", varying(/\S*\/\S+/)),
+      failureWith("AccessUnusable", "kubectl get nodes", varying(/\/\S+/)),
     );
   });
 
