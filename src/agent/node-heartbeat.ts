@@ -42,6 +42,8 @@ export type NodeHeartbeatsOptions = {
 
 const INTERVAL_MS = 1_000;
 const SILENCE_MS_MAX = 3_000;
+/** After an outage, TCP's retransmission backoff keeps a connection silent for up to two minutes; a new one works at once. */
+const RECONNECT_AFTER_MS = 8_000;
 const WINDOW_SAMPLES = 60;
 const RECENT_SAMPLES = 5;
 const LISTEN_RETRY_MS = 1_000;
@@ -57,6 +59,7 @@ class PeerLink {
   connection: Connection | undefined;
   problem: string | undefined;
   problemCode: string | undefined;
+  connectedAtMs = -Infinity;
   lastSeenAtMs = -Infinity;
   /** The peer ended the last connection itself. */
   wasClosed = false;
@@ -264,14 +267,14 @@ export class NodeHeartbeats {
   #attach(peerLink: PeerLink, connection: Connection): void {
     peerLink.connection?.destroy();
     peerLink.connection = connection;
+    peerLink.connectedAtMs = monotonicMs();
     peerLink.wasClosed = false;
     connection.onFrame = (heartbeat) => this.#onHeartbeat(peerLink, connection, heartbeat);
     connection.addCloseListener((reason) => {
       if (peerLink.connection === connection) {
         peerLink.connection = undefined;
         peerLink.wasClosed = wasClosedByPeer(reason);
-        peerLink.problem =
-          reason.tag === "failed" ? reason.failure.message : `the agent of ${peerLink.peer} closed the connection`;
+        peerLink.problem = describeClose(reason, peerLink.peer);
         this.#options.log.warn({ peer: peerLink.peer, link: peerLink.link.name, reason: reason.tag }, "link lost");
       }
     });
@@ -294,7 +297,11 @@ export class NodeHeartbeats {
   }
 
   #pingAll(): void {
-    for (const peerLink of this.#links.values()) {
+    for (const [key, peerLink] of this.#links) {
+      const silentMs = monotonicMs() - Math.max(peerLink.connectedAtMs, peerLink.lastSeenAtMs);
+      if (this.#dialers.has(key) && silentMs > RECONNECT_AFTER_MS) {
+        peerLink.connection?.destroy();
+      }
       this.#ping(peerLink);
     }
   }
@@ -322,6 +329,14 @@ export class NodeHeartbeats {
       );
     }
   }
+}
+
+/** Undefined if this side closed the connection, because it was silent. */
+function describeClose(reason: ClosedReason, peer: string): string | undefined {
+  if (reason.tag === "failed") {
+    return reason.failure.message;
+  }
+  return reason.tag === "closedByPeer" ? `the agent of ${peer} closed the connection` : undefined;
 }
 
 /** A live host resets the connections of a dead process; a dead host does not. */
