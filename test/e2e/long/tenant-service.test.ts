@@ -82,6 +82,8 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
   let client: Client;
   /** The nodes that had a ready endpoint at any time since the last change of the primary. */
   const seenNodes = new Set<unknown>();
+  /** The Services that had no ready endpoint at some time since then. */
+  const emptyServices = new Set<unknown>();
 
   const create = (apiVersion: string, kind: string, name: string, spec: Json): Promise<KubeObject> =>
     platform.apply({ apiVersion, kind, metadata: { namespace, name }, spec } as KubeObject);
@@ -124,9 +126,8 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     client = startClient(client.hosts, pace);
   }
 
-  const listEndpointNodes = (): unknown[] =>
-    slices
-      .list()
+  const listEndpointNodes = (from = slices.list()): unknown[] =>
+    from
       .flatMap((slice) => readObjects(slice, "endpoints"))
       .filter((endpoint) => readPath(endpoint, "conditions", "ready") === true)
       .map(({ nodeName }) => nodeName);
@@ -147,6 +148,7 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     const expected = client.hosts.map(() => node).join();
     await waitUntil(`each Service has one endpoint, on ${node}`, () => listEndpointNodes().join() === expected);
     seenNodes.clear();
+    emptyServices.clear();
   }
 
   const listAttempts = (sinceMs: number): ConnectionAttempt[] =>
@@ -220,6 +222,9 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     slices = new Reflector({ cluster: platform.cluster, kind, scope: { namespace } });
     slices.onChange(() => {
       listEndpointNodes().forEach((node) => seenNodes.add(node));
+      for (const slice of slices.list().filter((each) => listEndpointNodes([each]).length === 0)) {
+        emptyServices.add(slice.metadata.labels?.["kubernetes.io/service-name"]);
+      }
     });
     slices.start();
   }, setUpMsMax);
@@ -262,6 +267,7 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
         await waitForProtection(name);
         await waitForReplies();
         expect([...seenNodes]).toEqual(["node-b"]);
+        expect([...emptyServices]).toEqual([]);
         expect(listAttempts(sinceMs).filter(({ isAnswered }) => !isAnswered)).toEqual([]);
         log(`${name}: ${listAttempts(sinceMs).length} requests were answered while the standby was replaced`);
       },
