@@ -9,7 +9,12 @@
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
-export type ConnectionAttempt = { readonly host: string; readonly startedAtMs: number; readonly isAnswered: boolean };
+export type ConnectionAttempt = {
+  readonly host: string;
+  readonly startedAtMs: number;
+  readonly isAnswered: boolean;
+  readonly error: string | undefined;
+};
 
 const INTERVAL_MS = 200;
 /** Long, so that a slow VM does not count as a wrong endpoint: retransmissions go to the same endpoint. */
@@ -29,7 +34,12 @@ async function request(host: string): Promise<void> {
   socket.on("error", () => undefined);
   const closed: Promise<unknown> = new Promise((resolve) => socket.on("close", resolve));
   await closed;
-  const attempt: ConnectionAttempt = { host, startedAtMs, isAnswered: socket.bytesRead > 0 };
+  const attempt: ConnectionAttempt = {
+    host,
+    startedAtMs,
+    isAnswered: socket.bytesRead > 0,
+    error: socket.errored?.message,
+  };
   process.stdout.write(`${JSON.stringify(attempt)}\n`);
 }
 
