@@ -209,6 +209,26 @@ describe("a symptom is charged to its cause", () => {
     expect(find({ ...LATE_ACK, standbyDiskMs: 10 }).causes).toEqual(["ReplicationLink"]);
   });
 
+  test.each([
+    { what: "completes nothing", counters: () => ({ count: 3_600, ms: 7_200 }) },
+    {
+      what: "has completed only a part of a stall",
+      counters: (count: number) => ({ count: 3_600 + count / 10, ms: 7_200 + 10 * count }),
+    },
+  ])("the link is not blamed while the standby's disk $what", ({ counters }) => {
+    const alter: Alter = (round) => {
+      const { standby } = round;
+      const [disk] = standby?.side.disks ?? [];
+      return standby === undefined || disk === undefined || disk.count <= 3_600
+        ? round
+        : {
+            ...round,
+            standby: { ...standby, side: { ...standby.side, disks: [{ ...disk, ...counters(disk.count - 3_600) }] } },
+          };
+    };
+    expect(find(LATE_ACK, { alter })).toMatchObject({ causes: [], unexplainedMs: 200 });
+  });
+
   test("each round trip includes the link's delay", () => {
     const { shares } = find({ latencyMs: 220, pathMs: 51 }, {}, { latencyMs: 70, roundTripsCount: 3 });
     expect(shares).toMatchObject([{ layer: "ClientLink", ms: 150 }]);

@@ -21,9 +21,20 @@ function layerOfLink(comparison: Comparison): Layer | undefined {
 
 export const chargeLink = (comparison: Comparison, ms: number): TimePart => ({ layer: layerOfLink(comparison), ms });
 
+/** On a busy node, a disk that keeps up can be six times slower than usual. */
+const STALLED_LATENCY_FACTOR = 10;
+
+/** Disk requests are counted on completion, so a stall of several seconds shows in a window only in part, or not at all. */
+const mayStandbyDiskStall = ({ now, before }: Comparison): boolean =>
+  [...(before.standby.disks ?? [])].some(([id, usual]) => {
+    const { ms = 0, perMs = 0 } = now.standby.disks?.get(id) ?? {};
+    return usual.ms > 0 && (perMs === 0 || ms > STALLED_LATENCY_FACTOR * usual.ms);
+  });
+
 /** Returns true if every other source of acknowledgement delay is measured, so that the remainder is due to the link. */
-export const isRemainderDueToLink = ({ now, before }: Comparison): boolean =>
-  [now, before].every(
+export const isRemainderDueToLink = (comparison: Comparison): boolean =>
+  !mayStandbyDiskStall(comparison) &&
+  [comparison.now, comparison.before].every(
     ({ primary, standby }) =>
       primary.engine !== undefined && standby.engine !== undefined && standby.disks !== undefined,
   );
