@@ -28,6 +28,7 @@ import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 const PORT = 7700;
 const HOSTNAME = "kubernetes.io/hostname";
 const ID = "vmi.kubevirt.io/id";
+const VMI_COUNT = "count/virtualmachineinstances.kubevirt.io";
 const guest = { kind: "busybox", address: "10.0.2.2", role: "twinrun.ledger" } as const;
 const protection = { placement: { nodes: ["node-a", "node-b"] }, detectionTimeoutMs: 1_500 };
 const kinds = { pod: kindOf("v1", "Pod"), vmi: kindOf("kubevirt.io/v1", "VirtualMachineInstance") };
@@ -215,8 +216,11 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     const archive = await provideContainerDisk("busybox");
     await Promise.all(protection.placement.nodes.map((node) => platform.lab.importImage(node, archive)));
     await platform.setNamespaceIsolation(true);
-    await create("v1", "ResourceQuota", "tenant", {
-      hard: { pods: "2", "count/virtualmachineinstances.kubevirt.io": "2" },
+    await create("v1", "ResourceQuota", "tenant", { hard: { pods: "2", [VMI_COUNT]: "2" } });
+    // The API server refuses every VMI until the quota controller has discovered the CRD and counted its objects.
+    await waitUntil("the quota counts VMIs", async () => {
+      const quota = await platform.cluster.read({ kind: kindOf("v1", "ResourceQuota"), namespace, name: "tenant" });
+      return readText(quota, "status", "used", VMI_COUNT);
     });
     const kind = kindOf("discovery.k8s.io/v1", "EndpointSlice");
     slices = new Reflector({ cluster: platform.cluster, kind, scope: { namespace } });
