@@ -36,6 +36,7 @@ const systemFiles = withoutLab.map((pattern) => `${pattern}.system`);
 export const unitTests: JestStep = { name: "unit", files: withoutLab, except: systemFiles, env: { TWINRUN_UNIT: "1" } };
 
 const essentialFiles = [
+  "src/replication/engine/session/checkpoint-pages.system",
   "test/sim/sim.system",
   "test/contract/qemu-checkpoint",
   "test/integration/{held-output,standby-memory}",
