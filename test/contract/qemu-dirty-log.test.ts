@@ -1,6 +1,7 @@
 /** QEMU's dirty log, which the shim reads through internal QEMU functions without a stable API. */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -94,7 +95,12 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
         "--ctrl",
         `type=unixio,path=${socket}`,
       ]);
-      cleanUps.push(() => tpm.kill("SIGKILL"));
+      const exited = once(tpm, "exit");
+      cleanUps.push(async () => {
+        tpm.kill("SIGKILL");
+        // On a late SIGCHLD, Linux would stop growing the next test's huge page pool and report no error.
+        await exited;
+      });
       while (!existsSync(socket)) {
         await sleep(10);
       }
