@@ -16,7 +16,7 @@ function listPages(runs: PageRuns): number[] {
   return allPages.filter((page) => set.has(page));
 }
 
-/** Each page starts with its own number. As in QEMU, a scan clears the dirty log. */
+/** Each page is filled with its own number. As in QEMU, a scan clears the dirty log. */
 function setUp() {
   const dirty = new PageSet(PAGES);
   const missingPages = new PageSet(PAGES);
@@ -27,14 +27,14 @@ function setUp() {
       dirty.clear();
     }),
     read: jest.fn((runs: PageRuns, target: Buffer) => {
-      listPages(runs).forEach((page, index) => target.writeUInt8(page, index * PAGE_BYTES));
+      listPages(runs).forEach((page, index) => target.set(Buffer.alloc(PAGE_BYTES, page), index * PAGE_BYTES));
     }),
   };
   const collector = new CheckpointPages({ memory } as unknown as Guest, missingPages, new CheckpointMeter());
 
   function checkpointAfter(written: number[], pagesMax = PAGES) {
     written.forEach((page) => dirty.addRun(page, 1));
-    const slot = new EpochSlots().acquire();
+    const slot = { ...new EpochSlots().acquire(), pages: Buffer.alloc(0) };
     const runs = collector.copy(slot, pagesMax);
     const pages = runs && listPages(runs);
     expect(pages?.map((_, index) => slot.pages[index * PAGE_BYTES])).toEqual(pages);
