@@ -203,4 +203,17 @@ describe.each([
     await run("annotate db twinrun.dev/switchover-to node-b", "wait 40");
     expect([readState(), readVm().status?.primary?.node]).toEqual(["Protected", "node-b"]);
   });
+
+  test("a switch back does not wait for an unrelated VM to be protected", async () => {
+    await begin("vm db lan", "wait 5", APPLY, 'spec db {"liveProtection":{"switchBack":true}}');
+    await run("apply web nodes=node-a,node-b", 'spec web {"failover":{"reprotect":"Manual"}}', "wait 12");
+    const standby = scenario.cluster.listPairs().find(({ spec }) => spec.guest.startsWith("web"))?.spec.sides[1]?.vmi;
+    scenario.cluster.remove("VirtualMachineInstance", present(standby, "the standby of web"));
+    await run("wait 60");
+    expect(scenario.listProtectedVms().map((vm) => findVmState(vm as ProtectedVmView))).toEqual([
+      "Protected",
+      "Unprotected",
+    ]);
+    expect(readVm().status?.primary?.vmi).toEqual(name);
+  });
 });

@@ -34,8 +34,11 @@ const TURN_TIMEOUT_MS = 600_000;
 export type WorkRequest =
   /** Starts a replica's successor; see sides/namespace-move.ts. */
   | { readonly tag: "prepare"; readonly reason: string; readonly actions: readonly Action[] }
-  /** Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. */
-  | { readonly tag: "switchover"; readonly reason: string; readonly isUrgent?: boolean }
+  /**
+   * Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. One that a user
+   * made for this guest bypasses the queue, as a manual switchover does.
+   */
+  | { readonly tag: "switchover"; readonly reason: string; readonly isUrgent?: boolean; readonly isManual?: boolean }
   /** Moves the standby to another node, although it is in sync. */
   | { readonly tag: "relocateStandby"; readonly reason: string }
   /** Recreates the standby's VMI. */
@@ -71,6 +74,9 @@ export function planWork(observed: Observed, view: PairView, { substitute, mispl
   const blocker = findBlocker(observed, view, request);
   if (blocker !== undefined) {
     return { ...noWork, message: `${request.reason}; it waits ${blocker}`, settledFor };
+  }
+  if (request.tag === "switchover" && request.isManual === true) {
+    return { request, turnAt: undefined, message: request.reason, settledFor };
   }
   const turnAt = isFresh(view.notes.turnAt, observed.nowMs)
     ? view.notes.turnAt
@@ -142,7 +148,7 @@ function findSwitchBack(
   const isAtTarget =
     notes.running !== undefined && standby.isVirtualMachine && standby.report?.lastTakeover === undefined;
   return isRequested && isAtTarget && standby.state.blocker === undefined
-    ? { tag: "switchover", reason: `its VirtualMachine is on ${standby.node}` }
+    ? { tag: "switchover", reason: `its VirtualMachine is on ${standby.node}`, isManual: true }
     : undefined;
 }
 
@@ -164,7 +170,7 @@ function findBlocker(observed: Observed, view: PairView, request: WorkRequest): 
   if (unmet !== undefined) {
     return `for ${unmet}`;
   }
-  return request.tag === "switchover" && request.isUrgent === true
+  return request.tag === "switchover" && (request.isUrgent === true || request.isManual === true)
     ? undefined
     : findClusterBlocker(observed, view, request);
 }
