@@ -128,22 +128,22 @@ const liveProtectionFaults: readonly FaultRow[] = [
   {
     fault: "the target or the link fails in the copy",
     response: "the VM continues at the source",
-    tests: ["live-target-qemu-disks", "live-target-qemu-memory", "live-target-agent", "live-links-cut"],
+    tests: ["live-early-kills", "live-model-outcomes"],
   },
   {
     fault: "the target's QEMU dies in the switch",
     response: "the source resumes, also after the hand-over",
-    tests: ["live-target-qemu-stopped", "live-target-qemu-loaded", "live-target-qemu-granted"],
+    tests: ["live-early-kills", "live-target-qemu-frozen", "live-target-qemu-granted"],
   },
   {
     fault: "the source's agent dies early",
     response: "the VM continues; the next agent cleans up",
-    tests: ["live-source-agent-memory", "live-source-agent-stopped", "live-source-agent-loaded"],
+    tests: ["live-early-kills"],
   },
   {
     fault: "the source's agent dies in the freeze",
     response: "the VM waits for the next agent, or continues at the target",
-    tests: ["live-source-agent-frozen", "live-source-agent-granted"],
+    tests: ["live-early-kills", "live-source-agent-late"],
   },
   {
     fault: "the source's node is lost",

@@ -30,6 +30,6 @@ export const AGENT_PROGRAM = {
     successor: { help: "wait until the agent that uses the run directory exits, then take over" },
     // A port cannot show this, because the previous agent listens on the same one.
     "started-link": { value: "PATH", help: "a symbolic link that resolves only while this is the node's active agent" },
-    "unready-file": { value: "PATH", help: "a file that exists while a rollback waits for this agent to be replaced" },
+    "unready-file": { value: "PATH", help: "ignored; accepted for the pods of earlier charts" },
   },
 } as const satisfies ProgramSpec;

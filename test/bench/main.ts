@@ -38,6 +38,7 @@ import { measureResync } from "./resync.ts";
 import { formatTable, type BenchResult } from "./row.ts";
 import { measureScans } from "./scan.ts";
 import { measureSizes } from "./size.ts";
+import { measureSlowdownCauses } from "./slowdown-causes.ts";
 import { measureConcurrent, measureIdle } from "./steady-state.ts";
 import { measureStorm } from "./storm.ts";
 import { measureSwitchovers } from "./switchover.ts";
@@ -77,6 +78,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   watchdog: measureWatchdog,
   monitoring: measureMonitoring,
   "monitoring-turns": measureMonitoringTurns,
+  "slowdown-causes": measureSlowdownCauses,
   console: measureConsole,
   operator: measureOperator,
   cluster: measureCluster,

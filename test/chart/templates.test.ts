@@ -196,8 +196,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     const { containers, initContainers } = findPodSpec(renderChart(), "DaemonSet twinrun-agent");
     expect(containers[0]).not.toHaveProperty("ports");
     expect(containers[0]).toMatchObject({
-      args: expect.arrayContaining(["--successor", "--started-link=/tmp/started", "--unready-file=/tmp/unready"]),
-      readinessProbe: { exec: { command: ["test", "!", "-e", "/tmp/unready"] } },
+      args: expect.arrayContaining(["--successor", "--started-link=/tmp/started"]),
       startupProbe: { exec: { command: ["test", "-e", "/tmp/started"] } },
     });
     expect(initContainers?.[0]).toMatchObject({ ports: [{ name: "heartbeat" }, { name: "metrics" }] });

@@ -1,4 +1,7 @@
-/** Faults for a live migration that is halted at a fail point, with the behavior expected during each. */
+/**
+ * Faults for a live migration that is halted at a fail point, with the behavior expected during each. These need a cluster;
+ * test/integration/long/migration-faults.test.ts kills processes at the other points.
+ */
 import { expect } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { MigrationAbortReason } from "../../src/lib/migration-abort-reasons.ts";
@@ -36,25 +39,6 @@ export const listAgents = ({ lab }: Platform, node: string): NodeProcess[] =>
 
 export const listQuorumReplicas = ({ lab }: Platform): NodeProcess[] =>
   lab.nodeNames.flatMap((node) => NodeProcess.list(lab, node, /src\/main\/quorum[.]ts$/));
-
-/** Kills a node's agent. The kubelet is stopped meanwhile, so that `check` cannot observe the work of a restarted agent. */
-async function withoutAgent(
-  { platform, release }: MigrationContext,
-  node: string,
-  check: () => Promise<void>,
-): Promise<void> {
-  await platform.lab.stopKubelet(node);
-  try {
-    const agent = present(listAgents(platform, node)[0], `an agent on ${node}`);
-    const migrator = present(NodeProcess.list(platform.lab, node, /migrator[.]ts$/)[0], `a migrator on ${node}`);
-    await agent.signal("KILL");
-    await waitUntil("the migrator has ended with its agent", () => migrator.state === "ended");
-    release();
-    await check();
-  } finally {
-    await platform.lab.startKubelet(node);
-  }
-}
 
 /** All replicas are frozen, so requests get no response, and may be carried out late. */
 export async function withoutQuorum(platform: Platform, check: () => Promise<void>): Promise<void> {
@@ -106,33 +90,6 @@ async function killTargetQemu({ machine, release }: MigrationContext): Promise<v
   release();
 }
 
-const waitForStay = ({ watch }: MigrationContext): Promise<unknown> =>
-  watch.waitForReport("Stayed", ({ phase }) => phase === "Stayed");
-
-async function cutLinks(context: MigrationContext): Promise<void> {
-  const {
-    platform: { lab },
-    machine: { source, target },
-  } = context;
-  const networks = ["management", "replication"] as const;
-  for (const network of networks) {
-    lab.cutLink(source, network, target);
-  }
-  try {
-    await context.witness.waitForReplies(); // The guest's writes do not wait for the mirror.
-    context.release();
-    await waitForStay(context);
-    await context.witness.waitForReplies();
-  } finally {
-    for (const network of networks) {
-      lab.restoreLink(source, network, target);
-    }
-  }
-}
-
-const killSourceAgent = (context: MigrationContext): Promise<void> =>
-  withoutAgent(context, context.machine.source, () => context.witness.waitForReplies());
-
 /** The source cannot know whether the target's guest was seen. */
 function decideForSource(context: MigrationContext): Promise<void> {
   const { platform, machine, witness } = context;
@@ -153,65 +110,10 @@ function decideForSource(context: MigrationContext): Promise<void> {
 /** Faults after which the guest continues in its ordinary VMI. `reason` is the source's report, if only one is valid. */
 export const faultsEndingAtSource: readonly (MigrationFault & { readonly reason?: MigrationAbortReason })[] = [
   {
-    what: "[live-target-qemu-disks] the target's QEMU dies while disks are copied",
-    at: "disks",
-    inject: killTargetQemu,
-    reason: "TargetLost",
-  },
-  {
-    what: "[live-target-qemu-memory] the target's QEMU dies while memory is copied",
-    at: "memory",
-    inject: killTargetQemu,
-    reason: "TargetLost",
-  },
-  {
-    what: "[live-target-agent] the target's agent dies while memory is copied",
-    at: "memory",
-    inject: (context) => withoutAgent(context, context.machine.target, () => context.witness.waitForReplies()),
-    reason: "TargetLost",
-  },
-  { what: "[live-links-cut] the links fall silent while disks are copied", at: "disks", inject: cutLinks },
-  {
-    what: "[live-target-qemu-stopped] the target's QEMU dies when the guest has stopped",
-    at: "preSwitchover",
-    inject: killTargetQemu,
-    reason: "TargetLost",
-  },
-  {
-    what: "[live-target-qemu-loaded] the target's QEMU dies when it has everything",
-    at: "loaded",
-    inject: killTargetQemu,
-    reason: "TargetLost",
-  },
-  {
     what: "[live-target-qemu-granted] the target's QEMU dies after the hand-over",
     at: "granted",
     inject: killTargetQemu,
     reason: "TargetLost",
-  },
-  {
-    what: "[live-source-agent-memory] the source's agent dies while memory is copied",
-    at: "memory",
-    inject: killSourceAgent,
-    reason: "Interrupted",
-  },
-  {
-    what: "[live-source-agent-stopped] the source's agent dies when the guest has stopped",
-    at: "preSwitchover",
-    inject: killSourceAgent,
-    reason: "Interrupted",
-  },
-  {
-    what: "[live-source-agent-loaded] the source's agent dies when the target has everything",
-    at: "loaded",
-    inject: killSourceAgent,
-    reason: "Interrupted",
-  },
-  {
-    what: "[live-source-agent-frozen] the source's agent dies when the source is frozen",
-    at: "frozen",
-    inject: (context) => withoutAgent(context, context.machine.source, () => expectSilence(context)),
-    reason: "Interrupted",
   },
   {
     what: "[live-target-power] the target's node loses power after the hand-over, and a user decides",
@@ -222,15 +124,6 @@ export const faultsEndingAtSource: readonly (MigrationFault & { readonly reason?
 
 /** After these the guest is protected, and runs at the target. */
 export const faultsEndingAtTarget: readonly MigrationFault[] = [
-  {
-    what: "[live-source-agent-granted] the source's agent dies after the hand-over",
-    at: "handedOver",
-    inject: (context) =>
-      withoutAgent(context, context.machine.source, async () => {
-        await context.witness.waitForReplies();
-        expect(context.machine.qemu.state).toBe("frozen");
-      }),
-  },
   {
     // Either side may win when the quorum is back. If the source does, the next attempt moves the guest.
     what: "[live-quorum-switch] the quorum is down during the switch",

@@ -21,7 +21,15 @@ import { buildProtectedGuest, type ManifestOptions } from "./guest-manifests.ts"
 import { chart, type Platform, startPlatform, systemNamespace, tenantNamespace } from "./platform.ts";
 import { ProtectionWatch, type UnprotectedInterval } from "./protection-watch.ts";
 import { provideEarlierRelease, provideNextProtocol, type Release } from "./releases.ts";
-import { componentOf, pods, type TwinrunPod, waitForRollout } from "./rollout.ts";
+import {
+  componentNames,
+  componentOf,
+  components,
+  pods,
+  type TwinrunPod,
+  waitForRollout,
+  watchReadiness,
+} from "./rollout.ts";
 import { diskOf } from "./side-files.ts";
 import { vmis } from "./cluster-faults.ts";
 import { waitUntil } from "./wait-until.ts";
@@ -258,7 +266,10 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     test(
       "[upgrade-protected] to this one: every guest is protected until all new agents run",
       async () => {
-        const seen = await change("upgrade", upgrade, isOf(target.tag));
+        const readiness = watchReadiness(platform);
+        const seen = await change("upgrade", upgrade, isOf(target.tag)).finally(readiness.stop);
+        const least = await readiness.stop();
+        expect(componentNames.filter((name) => (least[name] ?? 0) < components[name].readyMin)).toEqual([]);
         await expectAgentsAhead(seen);
         // The two moves come last, one after the other.
         const first = present(seen.at(-2), "a move");
@@ -312,7 +323,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     );
 
     test(
-      "[rollback-protocol] helm rollback also works, although the earlier operator is unaware of protocol versions",
+      "[rollback-protocol] helm rollback also works",
       async () => {
         const rollBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
         await change("rollback of the protocol", rollBack, isOf(earlier.tag), 3);

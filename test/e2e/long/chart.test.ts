@@ -1,5 +1,5 @@
 /**
- * Chart lifecycle on a cluster: `helm test`, a refused uninstall, upgrade and rollback under load, access without a
+ * Chart lifecycle on a cluster: `helm test`, a refused uninstall, a refused upgrade, access without a
  * certificate, uninstall, and reinstall. One guest is protected meanwhile, with one client that never reconnects.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -7,8 +7,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kindOf, type KubeObject, type ResourceKind } from "../../../src/platform/kube/kube-object.ts";
-import { hookImage, twinrunImage } from "../../lab/kubernetes/images.ts";
-import { containerdSocket } from "../../lab/kubernetes/node.ts";
+import { twinrunImage } from "../../lab/kubernetes/images.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import {
   chart,
@@ -19,34 +18,12 @@ import {
   systemNamespace,
   tenantNamespace,
 } from "../platform.ts";
-import {
-  componentNames,
-  componentOf,
-  components,
-  pods,
-  type TwinrunPod,
-  waitForRollout,
-  watchReadiness,
-} from "../rollout.ts";
+import { componentNames, componentOf, pods, type TwinrunPod } from "../rollout.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
 const guest = "counter";
 const address = "10.77.0.61";
-const vmis = kindOf("kubevirt.io/v1", "VirtualMachineInstance");
 const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
-
-/** Gives the images of the lab another name on every node: by digest, as releases are named. */
-async function nameByDigest(platform: Platform, image: string): Promise<{ readonly digest: string }> {
-  const repository = image.replace(/:[^:/]*$/, "");
-  const ctr = ["ctr", "--address", containerdSocket, "--namespace", "k8s.io", "images"];
-  let digest = "";
-  for (const node of platform.lab.nodeNames) {
-    const listed = await platform.lab.nodeExec(node, [...ctr, "list", `name==${image}`]);
-    digest = /sha256:[0-9a-f]{64}/.exec(listed)?.[0] ?? "";
-    await platform.lab.nodeExec(node, [...ctr, "tag", "--force", image, `${repository}@${digest}`]);
-  }
-  return { digest };
-}
 
 async function listPodUids(platform: Platform): Promise<string[]> {
   const { items } = await platform.cluster.list<TwinrunPod>(pods, { namespace: systemNamespace });
@@ -66,32 +43,6 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   afterAll(async () => {
     await platform.stop();
   }, faultMsMax);
-
-  async function listVmis(): Promise<string[]> {
-    const { items } = await platform.cluster.list(vmis);
-    return items.map(({ metadata: { namespace = "", name, uid = "" } }) => `${namespace}/${name} ${uid}`).sort();
-  }
-
-  /** Replaces all Twinrun pods. The client must not notice, and the pair must end up in sync. */
-  async function rollUnderLoad(what: string, change: () => Promise<unknown>, matches: (pod: TwinrunPod) => boolean) {
-    log(`${what}: ${(await listVmis()).join(", ")}`);
-    const watch = watchReadiness(platform);
-    try {
-      await change();
-      log(`${what}: Helm is done`);
-      await waitForRollout(platform, matches);
-    } finally {
-      await watch.stop();
-    }
-    const least = await watch.stop();
-    log(`${what}: every pod is new; the fewest ready ones were ${JSON.stringify(least)}`);
-    await platform.waitUntilReady(guest, faultMsMax / 2);
-    log(`${what}: protected; ${(await listVmis()).join(", ")}`);
-    await witness.waitForReplies();
-    for (const name of componentNames) {
-      expect({ name, enough: (least[name] ?? 0) >= components[name].readyMin, least }).toMatchObject({ enough: true });
-    }
-  }
 
   test(
     "helm test finds nothing wrong",
@@ -133,46 +84,6 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
       const responses = output.split("\n").map((line) => /^(\S+) ([^:]+): (.*)$/.exec(line)?.slice(1) ?? []);
       expect(responses.length).toBe(targets.length * 4);
       expect(responses.filter(([, , what]) => what !== "0 bytes")).toEqual([]);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "an upgrade replaces every pod, and the client sees nothing",
-    async () => {
-      const [image, hook] = [await nameByDigest(platform, twinrunImage), await nameByDigest(platform, hookImage)];
-      const resources = { requests: { cpu: "60m", memory: "96Mi" }, limits: { memory: "512Mi" } };
-      const logLevel = "debug";
-      const next = {
-        image,
-        hook: { image: hook },
-        operator: { logLevel },
-        agent: { logLevel },
-        quorum: { ...values.quorum, logLevel, etcd: { ...values.quorum.etcd, resources } },
-      };
-      await rollUnderLoad(
-        "upgrade",
-        () => platform.helm(["upgrade", "twinrun", chart], next),
-        (pod) =>
-          componentOf(pod) === "etcd"
-            ? JSON.stringify(pod.spec.containers[0]?.resources).includes("60m")
-            : pod.spec.containers[0]?.image.endsWith(image.digest) === true,
-      );
-    },
-    faultMsMax,
-  );
-
-  test(
-    "so does a rollback",
-    async () => {
-      await rollUnderLoad(
-        "rollback",
-        () => platform.helm(["rollback", "twinrun"]),
-        (pod) =>
-          componentOf(pod) === "etcd"
-            ? !JSON.stringify(pod.spec.containers[0]?.resources).includes("60m")
-            : pod.spec.containers[0]?.image === twinrunImage,
-      );
     },
     faultMsMax,
   );

@@ -1,10 +1,10 @@
 /**
- * Disk faults (errors, no space, hangs, latency) and a disconnected uplink. A client that never reconnects sees none of
- * them. Users see the failed component, its node and the fix.
+ * A failed disk and a disconnected uplink. A client that never reconnects sees neither. Users see the failed component, its
+ * node and the fix. test/integration/disk-faults.test.ts has the other disk faults.
  *
  * The volumes are file systems on devices with fault injection (test/lab/kubernetes/faulty-volumes.ts).
  */
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "@jest/globals";
+import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FaultStatus } from "../../../src/api/fault.ts";
@@ -13,7 +13,6 @@ import { UPLINKS_ANNOTATION } from "../../../src/api/requests.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
-import { guestPorts } from "../../lab/guests.ts";
 import type { FaultyVolumes } from "../../lab/kubernetes/faulty-volumes.ts";
 import { forceOwner, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
@@ -98,77 +97,15 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     await witness.waitForReplies();
   }
 
-  /** Makes the guest read uncached sectors that its client had written. */
-  async function readDisk(): Promise<number> {
-    const script = `exec 3<>/dev/tcp/${address}/${guestPorts.sectors}; echo 'vda 0 8' >&3; wc -c <&3`;
-    return Number(await platform.lab.execute("c", ["bash", "-c", script]));
-  }
-
-  describe("under the primary", () => {
-    test.each([
-      { fault: "write", what: "a write fails", code: "DiskFailed" },
-      { fault: "read", what: "a read fails", code: "DiskFailed" },
-      { fault: "full", what: "there is no space left", code: "DiskFull" },
-    ] as const)(
-      "$what: the guest fails over without seeing an error, and the record has the fix",
-      async ({ fault, what, code }) => {
-        const context = await witness.readContext();
-        await volumes.inject(context.primary, fault);
-        log(`${what} on ${context.primary}`);
-        const reading = fault === "read" ? readDisk() : Promise.resolve(4096);
-        await waitForMove(context);
-        expect(await reading).toBe(4096);
-        await waitForFault(context.primary, "disk/disk", code);
-        await volumes.repair(context.primary);
-        await expectRecovered(context.primary);
-      },
-      faultMsMax,
-    );
-
-    test(
-      "slow requests are reported without isolating the disk, until it recovers",
-      async () => {
-        const context = await witness.readContext();
-        await volumes.inject(context.primary, "slow");
-        log(`few requests a second on ${context.primary}`);
-        await waitForFault(context.primary, "disk/disk", "DiskSlow");
-        expect((await witness.readContext()).primary).toBe(context.primary);
-        await volumes.repair(context.primary);
-        await expectRecovered(context.primary);
-      },
-      faultMsMax,
-    );
-
-    test(
-      "the disk hangs: the guest fails over instead of waiting",
-      async () => {
-        const context = await witness.readContext();
-        await volumes.inject(context.primary, "hang");
-        log(`the disk of ${context.primary} hangs`);
-        await waitForMove(context);
-        await waitForFault(context.primary, "disk/disk", "DiskFailed");
-        await volumes.repair(context.primary);
-        await expectRecovered(context.primary);
-      },
-      faultMsMax,
-    );
-  });
-
-  test.each([
-    { fault: "write", what: "a write fails", reason: "DiskFailed", code: "DiskFailed" },
-    { fault: "full", what: "there is no space left", reason: "VolumeFull", code: "DiskFull" },
-  ] as const)(
-    "under the standby $what: the guest continues without it, and is protected again when it works",
-    async ({ fault, what, reason, code }) => {
-      const { primary, standby } = await witness.readContext();
-      await volumes.inject(standby, fault);
-      log(`${what} on ${standby}`);
-      await waitForReason("DisksHealthy", reason);
-      await waitForFault(standby, "disk/disk", code);
-      await witness.waitForReplies();
-      await volumes.repair(standby);
-      await expectRecovered(standby);
-      expect((await witness.readContext()).primary).toBe(primary);
+  test(
+    "a write fails under the primary: the guest fails over without seeing an error, and the record has the fix",
+    async () => {
+      const context = await witness.readContext();
+      await volumes.inject(context.primary, "write");
+      await waitForMove(context);
+      await waitForFault(context.primary, "disk/disk", "DiskFailed");
+      await volumes.repair(context.primary);
+      await expectRecovered(context.primary);
     },
     faultMsMax,
   );

@@ -2,23 +2,20 @@
  * A HighAvailability guest on a cluster. A fault of the primary causes a reboot on the other node, with every
  * acknowledged write. Clients notice nothing else, in particular no planned work or mode change.
  *
- * The tests run in order on one pair. The last one adopts an existing VirtualMachine in this mode and releases it.
+ * The tests run in order on one pair. test/integration/long/high-availability.test.ts has the other faults.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../../src/api/requests.ts";
-import { vmiAnnotations } from "../../../src/api/vmi-contract.ts";
 import { kindOf } from "../../../src/platform/kube/kube-object.ts";
 import { assert } from "../../../src/lib/assert.ts";
 import { type Client, startClient } from "../../lab/clients/client-process.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
-import { buildMachine, buildProtection, type ManifestOptions } from "../guest-manifests.ts";
-import { buildProtectedGuest } from "../guest-manifests.ts";
+import { buildProtectedGuest, type ManifestOptions } from "../guest-manifests.ts";
 import { kubectl } from "../kubectl.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
-import { diskOf, qemuOf, SerialLog } from "../side-files.ts";
-import { vmis } from "../cluster-faults.ts";
+import { diskOf, SerialLog } from "../side-files.ts";
 import { describeOnCluster, faultMsMax, log, type FaultContext, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const guest = "mailbox";
@@ -93,66 +90,15 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   }
 
   test(
-    "one instance runs it, the other waits, and what it writes is on both disks",
+    "its node loses power: it boots on the other node",
     async () => {
-      const { id, primary, standby } = await readContext();
-      expect([primary, standby]).toEqual(["node-a", "node-b"]);
-      const { items } = await platform.cluster.list(vmis, { labelSelector: `twinrun.dev/guest=${id}` });
-      expect(items.map(({ metadata }) => metadata.annotations?.[vmiAnnotations.startedAs]).sort()).toEqual([
-        "primary",
-        "standby",
-      ]);
-      const witness = await ClusterWitness.watch(platform, options);
-      await platform.waitForProtectedVm(guest, ({ status }) =>
-        (status?.conditions ?? []).some(
-          ({ type, status: value, message }) =>
-            type === "LatencyWithinBound" && value === "True" && message.includes("HighAvailability"),
-        ),
-      );
-      await witness.expectNothingLost();
-      const { differingOffsets } = await compareDisks(diskOf(id, primary), diskOf(id, standby), 10_000);
-      expect(differingOffsets).toEqual([]);
-    },
-    faultMsMax,
-  );
-
-  test.each(["its node loses power", "the other one, where it runs now, does too"])(
-    "%s: it boots on the other node",
-    async (what) => {
       const { primary } = await readContext();
-      await expectBoot(what, (context) => platform.lab.powerOff(context.primary));
+      await expectBoot("power loss", (context) => platform.lab.powerOff(context.primary));
       await platform.lab.powerOn(primary);
       await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === primary);
       const { id, standby } = await readContext();
       const { differingOffsets } = await compareDisks(diskOf(id, primary), diskOf(id, standby), 10_000);
       expect(differingOffsets).toEqual([]);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "its QEMU is killed: it boots on the other node",
-    async () => {
-      const { primary, standby } = await readContext();
-      await expectBoot("QEMU killed", (context) => process.kill(qemuOf(context.id, context.primary), "SIGKILL"));
-      await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === primary);
-      expect((await readContext()).primary).toBe(standby);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "the standby's node loses power: it is paused until the quorum responds, and no connection breaks",
-    async () => {
-      const { primary, standby } = await readContext();
-      const witness = await ClusterWitness.watch(platform, options);
-      await platform.lab.powerOff(standby);
-      await witness.waitForReplies();
-      const { faults } = await witness.stop();
-      expect(faults).toEqual([]);
-      await platform.lab.powerOn(standby);
-      await platform.waitForProtectedVm(guest, ({ status }) => status?.standby?.node === standby);
-      expect((await readContext()).primary).toBe(primary);
     },
     faultMsMax,
   );
@@ -186,43 +132,6 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
       await witness.waitForReplies();
       await kubectl(platform, "uncordon", first.standby);
       expect(await readContext()).toMatchObject({ primary: first.primary });
-      await witness.expectNothingLost();
-    },
-    faultMsMax,
-  );
-
-  test(
-    "changed to FaultTolerant it survives the loss of its node unnoticed",
-    async () => {
-      await platform.cluster.patch(
-        { kind: protectedVms, namespace: tenantNamespace, name: guest },
-        { spec: { mode: "FaultTolerant" } },
-      );
-      const { primary } = await readContext();
-      const witness = await ClusterWitness.watch(platform, options);
-      await platform.lab.powerOff(primary);
-      await witness.waitForReplies();
-      await platform.lab.powerOn(primary);
-      await witness.expectNothingLost();
-    },
-    faultMsMax,
-  );
-
-  test(
-    "a VirtualMachine created at the same time gets this mode, and keeps running when its ProtectedVM is deleted",
-    async () => {
-      const machine = { name: "till", kind: "busybox", address: "10.77.0.72" } as const;
-      await platform.apply(buildMachine(machine));
-      // KubeVirt may be the first to choose a node, any of them, and that is where its volume is then.
-      const placement = { nodeSelector: { "kubernetes.io/os": "linux" } };
-      await platform.apply(buildProtection({ name: machine.name, placement, mode: "HighAvailability" }));
-      await platform.waitUntilReady(machine.name, faultMsMax / 2);
-      const witness = await ClusterWitness.watch(platform, machine);
-      await platform.cluster.remove({ kind: protectedVms, namespace: tenantNamespace, name: machine.name });
-      while ((await platform.readProtectedVm(machine.name)) !== undefined) {
-        await sleep(200);
-      }
-      await witness.waitForReplies();
       await witness.expectNothingLost();
     },
     faultMsMax,

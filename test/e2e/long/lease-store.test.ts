@@ -1,4 +1,4 @@
-/** The faults of a cluster again, with the quorum's records in Leases of the API server: a failover needs it, and waits for it. */
+/** The quorum's records in Leases of the API server: a failover needs that server, and waits for it. */
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -26,14 +26,6 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   afterAll(async () => {
     await platform.stop();
   }, faultMsMax);
-
-  test.each(coreFaults)(
-    "$what",
-    async (fault) => {
-      await witness.injectAndRecover(fault);
-    },
-    faultMsMax,
-  );
 
   test(
     "without the API server a failover waits: the guest is silent until it is back, and then resumes",

@@ -30,10 +30,6 @@ type Context = MigrationContext & { readonly senders: SenderWatch; readonly orig
 type ClientOptions = Parameters<typeof ClusterWitness.watch>[2];
 
 const quorumReplicasCount = 2;
-/** QEMU keeps copying while the migrator is halted, and must not finish the memory before the fault is injected. */
-const slowLink = { checkpoint: { resyncMiBPerSecond: 2 } };
-/** The usual client dirties the disks faster than that link copies them. */
-const slowClient = { thinkMs: 400 };
 /** These connections write to sectors that no earlier test has filled with the same numbers. */
 const freshSectors = { firstConnection: 4 };
 
@@ -106,7 +102,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
 
   async function protectUpTo(context: Context, point: HaltPoint): Promise<void> {
     const halt = arm(context, point);
-    await context.machine.protect(point === "memory" ? slowLink : {});
+    await context.machine.protect();
     await waitUntil(`the migrator is halted at ${point}`, () => halt.isReached);
     log(`${context.machine.name} is halted at ${point}`);
   }
@@ -149,7 +145,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   test.each(faultsEndingAtSource.map((fault) => [fault.what, fault] as const))(
     "%s: the guest continues at the source",
     async (_, { at, inject, reason }) => {
-      const context = await prepare(at === "memory" ? slowClient : {});
+      const context = await prepare();
       await protectUpTo(context, at);
       const released = Promise.withResolvers<undefined>();
       const release = (): void => {

@@ -17,7 +17,7 @@ const replaceAgent = async (scenario: MigrationScenario, host: "a" | "b" = "a") 
 describe("one guest, until it has moved", () => {
   const withGuest = shareFixture<MigrationScenario>(runMigrationScenario);
 
-  test("a guest that runs ahead at the target reaches no client, and the source resumes instead", () =>
+  test("[live-target-qemu-frozen] a guest that runs ahead at the target reaches no client, and the source resumes instead", () =>
     withGuest(async (scenario) => {
       const { cluster } = scenario;
       const { sentCount } = scenario.countPackets("b");
@@ -35,7 +35,7 @@ describe("one guest, until it has moved", () => {
       expect(await scenario.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
     }));
 
-  test("a guest continues at the source when the target or the source's agent dies before the record has changed", () =>
+  test("[live-early-kills] a guest continues at the source when the target or the source's agent dies before the record has changed", () =>
     withGuest(async (scenario) => {
       const untouched = await scenario.readLeftovers();
       const rows: readonly Row[] = [
@@ -60,18 +60,20 @@ describe("one guest, until it has moved", () => {
       expect(await scenario.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });
     }));
 
-  test.each(["declared", "handedOver"])("the target continues when the source's agent dies at %s", (point) =>
-    withGuest(
-      async (scenario) => {
-        const { cluster } = scenario;
-        await scenario.injectAt("a", point, () => scenario.killAgent("a"));
-        await scenario.waitForReplies();
-        cluster.agents.a.start();
-        expect(await scenario.readOutcome()).toMatchObject({ phase: "Moved" });
-        await cluster.waitUntilProtected("b", MIGRATION_TIMEOUT_MS);
-      },
-      { consumes: true },
-    ),
+  test.each(["declared", "handedOver"])(
+    "[live-source-agent-late] the target continues when the source's agent dies at %s",
+    (point) =>
+      withGuest(
+        async (scenario) => {
+          const { cluster } = scenario;
+          await scenario.injectAt("a", point, () => scenario.killAgent("a"));
+          await scenario.waitForReplies();
+          cluster.agents.a.start();
+          expect(await scenario.readOutcome()).toMatchObject({ phase: "Moved" });
+          await cluster.waitUntilProtected("b", MIGRATION_TIMEOUT_MS);
+        },
+        { consumes: true },
+      ),
   );
 
   test("the target's next agent starts the guest that the record has given it", () =>

@@ -75,7 +75,7 @@ test.each(whileDown)("%s %s, and stays down: the guest %j", (...row) => {
   expect(listGuestOutcomes({ ...once(row), isPermanent: true })).toEqual(row[2]);
 });
 
-test.each(afterRecovery)("%s %s: in the end the guest %j", (...row) => {
+test.each(afterRecovery)("[live-model-outcomes] %s %s: in the end the guest %j", (...row) => {
   expect(listGuestOutcomes(once(row))).toEqual(row[2]);
 });
 
