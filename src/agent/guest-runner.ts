@@ -459,6 +459,8 @@ export class GuestRunner {
       case "switchoverAnswered":
         this.#switchovers.onResponse(message.requestId, message);
         break;
+      case "candidateChecked":
+        break;
       case "exiting":
         this.#log.info({ reason: message.reason, says: message.message }, "the engine is exiting");
         break;
