@@ -9,8 +9,6 @@ export type FileResult = {
   readonly file: string;
   readonly seconds: number;
   readonly tests: readonly TestResult[];
-  /** The failures of the first run, if the file then passed alone. */
-  readonly flaky?: readonly TestResult[];
 };
 
 const fileSchema = z.object({
@@ -24,8 +22,6 @@ const fileSchema = z.object({
   ),
 });
 const summarySchema = z.object({ testResults: z.array(fileSchema) });
-
-export const listFailures = ({ tests }: FileResult): TestResult[] => tests.filter(({ status }) => status === "failed");
 
 /** A skipped test does not pass: it would hide a missing program. */
 export const hasPassed = ({ tests }: FileResult): boolean => tests.every(({ status }) => status === "passed");

@@ -37,23 +37,31 @@ async function runSamples(samples: Record<string, string>) {
   };
 }
 
-test("a failed file runs once more and is named as flaky if it passes; a skipped test fails", async () => {
-  const { passed, runs, report } = await runSamples({
+test("a failed, skipped or unloadable test fails the run", async () => {
+  const { passed, report } = await runSamples({
     good: `test("a", () => {});`,
-    flaky: `test("b", () => expect(fs.statSync(__filename + ".runs").size).toBe(2));`,
     bad: `test("c", () => expect(1).toBe(2));`,
     skipping: `test.skip("d", () => {});`,
     unloadable: `throw new Error("e");`,
   });
-  expect(passed).toEqual([true, true, false, false, false]);
-  expect(runs).toEqual([1, 2, 2, 1, 2]);
+  expect(passed).toEqual([true, false, false, false]);
   expect(report.flatMap((line) => /^[A-Z]+ \w+/.exec(line) ?? [])).toEqual([
-    "FLAKY flaky",
     "FAILED bad",
     "SKIPPED skipping",
     "FAILED unloadable",
   ]);
-  expect(report.at(-1)).toBe("2 passed, 3 failed");
+  expect(report.at(-1)).toBe("1 passed, 3 failed");
+});
+
+test("data that is lost only in the first run fails the run, however the loss shows", async () => {
+  const once = (failure: string): string =>
+    `test("a", () => { if (fs.statSync(__filename + ".runs").size === 1) { ${failure} } });`;
+  const { passed, runs } = await runSamples({
+    memory: once(`throw new Error("the replicas differ in 1 page");`),
+    disk: once(`expect([4096]).toEqual([]);`),
+    reply: once(`throw new Error("timed out");`),
+  });
+  expect({ passed, runs }).toEqual({ passed: [false, false, false], runs: [1, 1, 1] });
 });
 
 test("a Jest that exits without results fails, also with status 0", async () => {

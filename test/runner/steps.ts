@@ -1,8 +1,11 @@
-/** Runs one step of a shard. */
+/**
+ * Runs one step of a shard. Nothing is retried: a lost page, write or reply may show in only one run of many, and no rule
+ * can tell it from a harmless failure, because it can appear as any failed assertion or as a timeout.
+ */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type FileResult, hasPassed, listFailures, parseJestResults, resultOfCheck } from "./jest-results.ts";
+import { type FileResult, hasPassed, parseJestResults, resultOfCheck } from "./jest-results.ts";
 import type { RunCommand } from "./processes.ts";
 import type { JestStep, ScriptStep } from "./shard.ts";
 
@@ -11,29 +14,13 @@ const jest = [
   ...["node_modules/jest/bin/jest.js", "-c", "config/tools/jest.mjs"],
 ];
 
-/** A script is not run again: a violation that the soak or the simulation found once is a bug. */
 export async function runScript({ name, script }: ScriptStep, run: RunCommand): Promise<FileResult> {
   const exit = await run([process.execPath, ...script]);
   const error = `node ${script.join(" ")} exited with status ${exit.status}`;
   return resultOfCheck(name, exit.seconds, exit.status === 0 ? undefined : error);
 }
 
-/** Runs `files` together, and then each failed one once more, alone. */
 export async function runTestFiles(step: JestStep, files: readonly string[], run: RunCommand): Promise<FileResult[]> {
-  const results: FileResult[] = [];
-  for (const first of await runJest(step, files, run)) {
-    const flaky = listFailures(first);
-    if (flaky.length === 0 || !files.includes(first.file)) {
-      results.push(first);
-      continue;
-    }
-    const second = await runJest(step, [first.file], run);
-    results.push(...(second.every(hasPassed) ? second.map((result) => ({ ...result, flaky })) : [first]));
-  }
-  return results;
-}
-
-async function runJest(step: JestStep, files: readonly string[], run: RunCommand): Promise<FileResult[]> {
   const scratch = mkdtempSync(join(tmpdir(), "twinrun-jest-"));
   const summary = join(scratch, "summary.json");
   const program = step.onKvm ? ["bash", "test/kvm/machine/run.sh"] : [...jest, `--maxWorkers=${step.workers ?? 2}`];
