@@ -87,6 +87,16 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(stderr).toContain(place);
   });
 
+  test.each([
+    ["the chart's etcd", {}],
+    ["Leases", { store: "lease" }],
+    ["Leases, and an etcd that is not used", { store: "lease", etcd: { endpoints: ["https://10.0.0.9:2379"] } }],
+  ])("refuses external quorum servers beside a quorum with %s, which they cannot share", (_store, quorum) => {
+    const { status, stderr } = templateChart({ quorum: { ...quorum, externalEndpoints: ["10.0.0.9:7000"] } });
+    expect(status).toBe(1);
+    expect(stderr).toMatch(/quorum[.]externalEndpoints .*split brain.*quorum[.]install=false/);
+  });
+
   test("[chart-quantities] accepts the quantities that Kubernetes accepts", () => {
     const values = {
       global: { imageRegistry: "registry.example:5000/mirror/" },
@@ -242,7 +252,8 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     };
     const externalEndpoints = ["10.0.0.9:7000"];
     expect(quorumOf({})).toEqual(["twinrun-quorum"]);
-    expect(quorumOf({ externalEndpoints })).toEqual(["twinrun-quorum", "10.0.0.9"]);
+    const sharedEtcd = { endpoints: ["https://10.0.0.9:2379"] };
+    expect(quorumOf({ externalEndpoints, etcd: sharedEtcd })).toEqual(["twinrun-quorum", "10.0.0.9"]);
     expect(quorumOf({ install: false, store: "lease", externalEndpoints })).toEqual([undefined, "10.0.0.9"]);
     expect(quorumOf({ store: "lease" })).toEqual([undefined]);
     const lease = argsOf({ quorum: { store: "lease" } }, "Deployment twinrun-quorum");

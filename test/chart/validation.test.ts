@@ -88,7 +88,10 @@ describeWith(["helm"], import.meta.filename)("values", () => {
     ["vault.sites.far", { gibMax: 1e9, guests: { "shop/web": { proof: { port: 80, address: "10.0.0.1" } } } }],
     ["watchdog", { alertmanagers: [], webhook: { url: "https://user:secret@chat_1.example.org/a?b#c" } }],
     ["console", { address: "https://10.0.0.1:4430", clusters: [{ ...cluster, server: "https://[fd00::1]:6443" }] }],
-    ["quorum", { externalEndpoints: ["[fd00::9]:65535"], etcd: { prefix: "/a: b/" } }],
+    [
+      "quorum",
+      { externalEndpoints: ["[fd00::9]:65535"], etcd: { endpoints: ["https://10.0.0.9:2379"], prefix: "/a: b/" } },
+    ],
     ["image.pullPolicy", ""],
     ["namespaceOverride", "123"],
   ])("Helm and the program accept %s: %j", (field, value) => {
