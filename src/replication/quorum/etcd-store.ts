@@ -84,6 +84,7 @@ const EXHAUSTED_STATUS = 429;
 const ALARMS_AGE_MS = 30_000;
 
 export class EtcdStore implements RecordStore {
+  readonly identity: string;
   readonly #urls: readonly URL[];
   readonly #prefix: string;
   readonly #attemptTimeoutMs: number;
@@ -100,6 +101,7 @@ export class EtcdStore implements RecordStore {
   constructor({ urls, tls, user, prefix, attemptTimeoutMs, timeoutMs }: EtcdOptions) {
     this.#urls = urls.map((url) => new URL(url));
     this.#prefix = prefix ?? PREFIX;
+    this.identity = `etcd ${this.#prefix}`;
     this.#attemptTimeoutMs = attemptTimeoutMs ?? ATTEMPT_TIMEOUT_MS;
     this.#timeoutMs = timeoutMs ?? TIMEOUT_MS;
     this.#tls = tls ?? {};

@@ -17,6 +17,7 @@
  * A record with a wrong checksum fails every request for its guest, but does not affect other guests.
  */
 import { createHash } from "node:crypto";
+import { randomUUID } from "node:crypto";
 import { mkdir } from "node:fs/promises";
 import { parseQuorumRecord } from "./client/quorum-wire.ts";
 import type { QuorumRecord } from "../core/quorum-record.ts";
@@ -51,6 +52,8 @@ export type FileStoreOptions = {
 type LoadOptions = FileStoreOptions & { readonly onClose?: (() => Promise<void>) | undefined };
 
 export class FileStore implements RecordStore {
+  /** The directory's lock admits one server. */
+  readonly identity = `files ${randomUUID()}`;
   readonly #files: StoreFiles;
   readonly #options: LoadOptions;
   readonly #entries: Map<string, Entry>;

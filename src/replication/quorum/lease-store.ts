@@ -75,6 +75,7 @@ export function leaseNameOf(guest: string): string {
 }
 
 export class LeaseStore implements RecordStore {
+  readonly identity = "Leases";
   readonly #leases: LeaseAccess;
   readonly #attemptTimeoutMs: number;
   readonly #timeoutMs: number;

@@ -20,6 +20,7 @@ import { silentLog } from "../../platform/telemetry/log.ts";
 import { FileStore } from "./file-store.ts";
 import { LeaseStore } from "./lease-store.ts";
 import { QuorumServer, type QuorumServerOptions } from "./quorum-server.ts";
+import { QuorumService } from "./quorum-service.ts";
 import { StoreFailure, type RecordStore } from "./record-store.ts";
 
 let directory = "";
@@ -114,6 +115,31 @@ async function until(condition: () => boolean, what: string): Promise<void> {
     await new Promise((resolve) => setTimeout(resolve, 2));
   }
 }
+
+describe("a list of servers", () => {
+  async function connect(stores: readonly RecordStore[]): Promise<QuorumConnection> {
+    const servers = await Promise.all(stores.map((store) => serve(store)));
+    const health = jest.spyOn(QuorumService.prototype, "respond");
+    const ports = servers.map(({ port }) => port);
+    const client = openClient("a", ports, { timing: { healthIntervalMs: 20 } });
+    await until(() => health.mock.calls.length > 20 && client.reachable, "all servers have responded");
+    return client;
+  }
+
+  test.each<[string, () => RecordStore | Promise<RecordStore>]>([
+    ["another directory", newStore],
+    ["Leases", () => new LeaseStore({ leases: new FakeLeases() })],
+  ])("is reported if one has a directory and the other %s", async (_, openOther) => {
+    const client = await connect([await newStore(), await openOther()]);
+    await until(() => client.problem !== undefined, "a problem is reported");
+    expect(client.problem).toMatch(/different stores.*split brain/);
+  });
+
+  test("is accepted if they share their store", async () => {
+    const store = await newStore();
+    expect((await connect([store, store])).problem).toBeUndefined();
+  });
+});
 
 describe("the rules over the wire", () => {
   test("a pair's lifecycle: created, in sync, taken over; the old owner learns the new owner", async () => {

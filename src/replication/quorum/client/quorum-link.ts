@@ -71,6 +71,7 @@ export class QuorumLink {
   #isHealthy = false;
   #failure: QuorumFailure | NetFailure | undefined;
   #latencyMs: number | undefined;
+  #store: string | undefined;
   #nextId = 1;
 
   constructor(options: QuorumLinkOptions) {
@@ -107,6 +108,11 @@ export class QuorumLink {
   /** Duration of the last health check, including the store. */
   get latencyMs(): number | undefined {
     return this.#isHealthy ? this.#latencyMs : undefined;
+  }
+
+  /** The identity of the server's store, while the link is healthy. */
+  get store(): string | undefined {
+    return this.#isHealthy ? this.#store : undefined;
   }
 
   call(call: QuorumCall, timeoutMs: number): Promise<QuorumReply> {
@@ -194,6 +200,7 @@ export class QuorumLink {
     if (reply.tag === "answered" && connection === this.#connection) {
       this.#latencyMs = performance.now() - sentAtMs;
       const isStoreHealthy = reply.response.tag === "health" && reply.response.storeAnswers;
+      this.#store = reply.response.tag === "health" ? reply.response.store : undefined;
       this.#setState(true, isStoreHealthy, isStoreHealthy ? undefined : healthFailure(reply.response));
     }
   }
