@@ -111,7 +111,12 @@ function listDiskBlockers(disk: XmlElement, name: string): readonly DomainBlocke
 
 function listFormatBlockers(disk: XmlElement, name: string): readonly DomainBlocker[] {
   const format = readAttribute(findChild(disk, "driver"), "type") ?? "raw";
-  const message = `${name} is ${format}; only raw images and block devices can be protected: put it on a volume (PVC)`;
+  // For changed block tracking, KubeVirt puts an overlay on top of the volume, which becomes its data store.
+  const remedy =
+    findChild(findChild(disk, "source"), "dataStore") === undefined
+      ? "put it on a volume (PVC)"
+      : "exclude the VM from KubeVirt's changed block tracking (changedBlockTrackingLabelSelectors)";
+  const message = `${name} is ${format}; only raw images and block devices can be protected: ${remedy}`;
   return format === "raw" || isPodImage(disk) ? [] : [{ code: "DiskNotRaw", message }];
 }
 

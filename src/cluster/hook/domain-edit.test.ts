@@ -176,6 +176,11 @@ describe("refusals", () => {
     [domain("", disk("", "<shareable/>")), "DiskIsShared", "data"],
     [domain("", disk("", "<driver type='qcow2'/>")), "DiskNotRaw", ["data", "qcow2"]],
     [domain("", ephemeral), "DiskNotRaw", ["data", "qcow2"]],
+    [
+      domain("", disk("", "<driver type='qcow2'/><source file='/cbt/data.qcow2'><dataStore type='file'/></source>")),
+      "DiskNotRaw",
+      ["data", "changed block tracking"],
+    ],
   ])("%s", (xml, code, message) => {
     expect(() => edit(xml)).toThrow(
       expect.objectContaining({
