@@ -19,6 +19,7 @@
 #   minio          a second S3 server and its client, for the shard s3; requires micromamba
 #   glibc          glibc 2.34 as in KubeVirt's launcher image, to test the shim with; requires micromamba
 #   launcher       the root file system of the lab's virt-launcher: Debian 13 with libvirt and QEMU 10
+#   older_launcher the same from Debian 12, with QEMU 7.2, for the tests of a KubeVirt upgrade
 #
 # Slow steps are cached in ${TWINRUN_CACHE:-~/.cache/twinrun}, which all clones share. Installing packages requires root and apt.
 # `modules` must also work on macOS: bash 3.2, no GNU tools.
@@ -52,7 +53,7 @@ list_members() {
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
     for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace ;;
-    for-all) echo for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
+    for-all) echo older_launcher for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
     host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
@@ -61,7 +62,7 @@ list_members() {
     pages) echo modules ;;
     busybox_guest) echo modules debian-archive-keyring cpio xz-utils ;;
     windows_guest) echo modules debian-archive-keyring cpio xz-utils openssl binutils sbsigntool mtools fdisk swtpm-tools ;;
-    debian_guest | launcher) echo modules bootstrap ;;
+    debian_guest | launcher | older_launcher) echo modules bootstrap ;;
     qemu10) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
     control_plane | kubernetes | oldest_api | helm | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
@@ -390,12 +391,15 @@ setup_oldest_api() {
     report "the oldest Kubernetes was not installed: tests with TWINRUN_KUBERNETES=oldest are skipped"
 }
 
-setup_launcher() {
+build_launcher() {
   local line
-  "$node" test/lab/kubernetes/kubevirt/launcher-image.ts base | while IFS= read -r line; do
+  "$node" test/lab/kubernetes/kubevirt/launcher-image.ts "$1" | while IFS= read -r line; do
     report "$line"
   done
 }
+
+setup_launcher() { build_launcher base; }
+setup_older_launcher() { build_launcher older-base; }
 
 # Serializes concurrent runs, which would both write node_modules. Slow steps have their own locks. macOS has no flock.
 take_turns() {
@@ -453,5 +457,5 @@ fi
 if is_needed modules && ! has_modules; then
   run_step modules
 fi
-run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
+run_in_parallel launcher older_launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
 run_in_parallel kvm windows_guest helm actionlint

@@ -18,6 +18,7 @@ import { collectOutput } from "../lab/command-output.ts";
 import { etcdImage, provideTwinrunImages } from "../lab/kubernetes/images.ts";
 import { type LabKubevirt, startKubevirt } from "../lab/kubernetes/kubevirt/lab-kubevirt.ts";
 import {
+  type LauncherImage,
   type LauncherProfile,
   provideKernelImage,
   provideLauncherImage,
@@ -29,6 +30,7 @@ import type { GuestKind } from "../lab/guests.ts";
 import { provideImage } from "../lab/images.ts";
 import type { Release } from "./releases.ts";
 import type { SharedCluster, SharedOptions } from "./shared-cluster.ts";
+import { waitUntil } from "./wait-until.ts";
 
 export type PlatformOptions = {
   readonly store: "etcd" | "lease";
@@ -44,6 +46,8 @@ export type PlatformOptions = {
   readonly releases?: readonly Release[];
   /** Default: strict. */
   readonly launcherProfile?: LauncherProfile;
+  /** The nodes also get the launcher with QEMU 7.2; see {@link Platform.setKubevirtRelease}. */
+  readonly hasOlderLauncher?: true;
   /** The cluster has what hook.mode=Plugin needs. */
   readonly hasPlugins?: true;
   readonly log: (line: string) => void;
@@ -83,9 +87,9 @@ export async function sharePlatform(options: SharedOptions): Promise<Platform> {
 export async function startPlatform(options: PlatformOptions): Promise<Platform> {
   await sharedCluster?.stop(); // Even an idle cluster takes CPU time.
   const { kinds, releases = [], log } = options;
-  const launcher = await provideLauncherImage(log, options.launcherProfile);
+  const launchers = await provideLaunchers(options);
   const own = options.images ?? (await provideTwinrunImages(log));
-  const images = [launcher.archive, ...own, ...releases.flatMap((each) => each.images)];
+  const images = [...launchers.map(({ archive }) => archive), ...own, ...releases.flatMap((each) => each.images)];
   const disks: Record<string, string> = { ...options.webImages };
   for (const kind of kinds) {
     images.push(await provideKernelImage(kind, log));
@@ -103,7 +107,7 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
   try {
     kubevirt = await startKubevirt({
       plane: lab.plane,
-      launcher,
+      launchers,
       // Earlier releases know KubeVirt's controller only by the chart's value.
       namespace: releases.length === 0 ? kubevirtNamespace : "kubevirt",
       address: lab.network.machineAddress,
@@ -117,6 +121,11 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
     await platform.stop();
     throw cause;
   }
+}
+
+async function provideLaunchers({ log, launcherProfile, hasOlderLauncher }: PlatformOptions): Promise<LauncherImage[]> {
+  const current = await provideLauncherImage(log, launcherProfile);
+  return hasOlderLauncher === true ? [current, await provideLauncherImage(log, launcherProfile, "7.2")] : [current];
 }
 
 const listFeatureGates = ({ hasPlugins }: PlatformOptions): readonly string[] =>
@@ -239,6 +248,17 @@ export class Platform extends Installation {
   async stop(): Promise<void> {
     this.cluster.close();
     await this.#release();
+  }
+
+  /** Upgrades or downgrades KubeVirt to a tag of `launcherTagOf`. Resolves when new pods get that launcher. */
+  async setKubevirtRelease(imageTag: string): Promise<void> {
+    type Kubevirt = KubeObject & { readonly status?: { readonly observedKubeVirtVersion?: string } };
+    const ref = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace: kubevirtNamespace, name: "kubevirt" };
+    await this.cluster.patch(ref, { spec: { imageTag } });
+    await waitUntil(
+      `KubeVirt is ${imageTag}`,
+      async () => (await this.cluster.read<Kubevirt>(ref))?.status?.observedKubeVirtVersion === imageTag,
+    );
   }
 
   /** Sets Multus's `namespaceIsolation` for pods that start from now on. */

@@ -5,8 +5,8 @@
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
-import { OUTDATED_LABEL } from "../../../src/api/vmi-contract.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
+import { launcherTagOf } from "../../lab/kubernetes/kubevirt/launcher-image.ts";
 import { spawnTwinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform } from "../platform.ts";
 import { rollAgents, vmis } from "../cluster-faults.ts";
@@ -43,6 +43,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
   }, setUpMsMax);
 
   afterAll(async () => {
+    await platform.setKubevirtRelease(launcherTagOf("10.0", "plain"));
     await platform.stop();
   }, faultMsMax);
 
@@ -80,11 +81,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
     async () => {
       const { primary } = await witness.readContext();
       const before = await listOwnVmis();
-      // As KubeVirt's controller does when it is of another version.
-      for (const { metadata } of before) {
-        const ref = { kind: vmis, namespace: metadata.namespace, name: metadata.name };
-        await platform.cluster.patch(ref, { metadata: { labels: { [OUTDATED_LABEL]: "" } } });
-      }
+      await platform.setKubevirtRelease(launcherTagOf("10.0", "v3"));
       const old = new Set(before.map(({ metadata }) => metadata.uid));
       while ((await listOwnVmis()).some(({ metadata }) => old.has(metadata.uid))) {
         await sleep(500);

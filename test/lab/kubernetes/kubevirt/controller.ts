@@ -14,6 +14,7 @@ import { DataVolumeReconciler } from "./data-volume-reconciler.ts";
 import type { LauncherImage } from "./launcher-image.ts";
 import type { LauncherCommand } from "./launcher-link.ts";
 import { type LabNodeObject, NodeReconciler } from "./node-reconciler.ts";
+import { type KubevirtObject, type Release, ReleaseReconciler } from "./release-reconciler.ts";
 import type { Vm } from "./vm-plan.ts";
 import { VmReconciler } from "./vm-reconciler.ts";
 import type { LauncherPod } from "./vmi-status.ts";
@@ -22,14 +23,14 @@ import type { Vmi } from "./vmi.ts";
 
 export type ControllerOptions = {
   readonly cluster: Cluster;
-  readonly launcherImage: string;
   readonly images: Readonly<Record<string, string>>;
-  readonly launcher: LauncherImage;
+  readonly launchers: readonly LauncherImage[];
   readonly log: (line: string) => void;
 };
 
 /** Watch caches shared by the reconcilers. */
 export type Caches = {
+  readonly kubevirts: Reflector<KubevirtObject>;
   readonly vmis: Reflector<Vmi & KubeObject>;
   readonly vms: Reflector<Vm & KubeObject>;
   readonly dataVolumes: Reflector<DataVolume & KubeObject>;
@@ -61,6 +62,7 @@ export class Controller {
     const watch = <T extends KubeObject>(apiVersion: string, kind: string, labelSelector?: string): Reflector<T> =>
       new Reflector<T>({ cluster, kind: kindOf(apiVersion, kind), scope: { labelSelector } });
     this.#caches = {
+      kubevirts: watch("kubevirt.io/v1", "KubeVirt"),
       vmis: watch("kubevirt.io/v1", "VirtualMachineInstance"),
       vms: watch("kubevirt.io/v1", "VirtualMachine"),
       dataVolumes: watch("cdi.kubevirt.io/v1beta1", "DataVolume"),
@@ -71,10 +73,12 @@ export class Controller {
     const request = (): void => {
       this.#request();
     };
-    const hasSeccomp = options.launcher.profile === "strict";
-    this.#vmiReconciler = new VmiReconciler({ ...options, hasSeccomp, caches: this.#caches, onChange: request });
+    const releases = new ReleaseReconciler(cluster, this.#caches, options.launchers);
+    const readRelease = (): Release => releases.current;
+    this.#vmiReconciler = new VmiReconciler({ ...options, readRelease, caches: this.#caches, onChange: request });
     this.#reconcilers = [
-      new NodeReconciler(cluster, this.#caches, options.launcher),
+      releases,
+      new NodeReconciler(cluster, this.#caches, readRelease),
       new DataVolumeReconciler(cluster, this.#caches),
       new VmReconciler(cluster, this.#caches),
       this.#vmiReconciler,

@@ -108,11 +108,14 @@ export async function createLayer(directory: string, root: string, name: string)
   return { name, hash: await hashFile(path) };
 }
 
-/** `image.tar` in the directory that has the layers. */
-export function writeArchive(directory: string, name: string, layers: readonly Layer[]): void {
-  const config = { Env: ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"] };
+type Image = { readonly name: string; readonly environment?: readonly string[] };
+
+/** `image.tar` in the directory that has the layers, which all images share. */
+export function writeArchive(directory: string, images: readonly Image[], layers: readonly Layer[]): void {
+  const path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+  const configured = images.map(({ name, environment = [] }) => ({ name, config: { Env: [path, ...environment] } }));
   const parts = layers.map((layer) => ({ path: join(directory, layer.name), sha256: layer.hash }));
-  writeDockerArchive(join(directory, "image.tar"), [{ name, config }], parts);
+  writeDockerArchive(join(directory, "image.tar"), configured, parts);
 }
 
 export async function hashFile(path: string): Promise<string> {

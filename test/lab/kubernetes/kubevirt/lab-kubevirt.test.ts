@@ -176,7 +176,7 @@ describeLab("KubeVirt of the lab", () => {
     lab = await startLab({ nodes: [node], images });
     kubevirt = await startKubevirt({
       plane: lab.plane,
-      launcher,
+      launchers: [launcher],
       address: lab.network.machineAddress,
       log,
     });

@@ -15,14 +15,17 @@ import { controllerUserIn, listAdmissionPolicies } from "./admission.ts";
 import { cdiPolicies } from "./cdi-admission.ts";
 import { Controller } from "./controller.ts";
 import { customResourceDefinitions } from "./custom-resources.ts";
-import { launcherImageName, type LauncherImage } from "./launcher-image.ts";
+import type { LauncherImage } from "./launcher-image.ts";
 import { serverNameIn, SubresourceServer } from "./subresource-server.ts";
 import { commonPresetObjects } from "./preset-store.ts";
 
 export type KubevirtOptions = {
   readonly plane: ControlPlane;
-  /** Made by `provideLauncherImage`; the caller gives its archive to every node. */
-  readonly launcher: LauncherImage;
+  /**
+   * Made by `provideLauncherImage`; the caller gives their archives to every node. The first is in use until `spec.imageTag` of
+   * the KubeVirt resource selects another.
+   */
+  readonly launchers: readonly LauncherImage[];
   /**
    * Address at which the API server reaches this host. Required for pause, unpause, start, stop, restart and the
    * eviction webhook.
@@ -39,14 +42,14 @@ export type KubevirtOptions = {
 
 /** Resolves when VMIs can be created. */
 export async function startKubevirt(options: KubevirtOptions): Promise<LabKubevirt> {
-  const { plane, launcher, address, namespace = "kubevirt", images = {}, log = () => undefined } = options;
+  const { plane, launchers, address, namespace = "kubevirt", images = {}, log = () => undefined } = options;
   const certificate = await plane.ca.issue({
     name: `kubevirt-${randomUUID().slice(0, 8)}`,
     subject: `/O=system:masters/CN=${controllerUserIn(namespace)}`,
   });
   const cluster = Cluster.fromKubeconfig(plane.writeKubeconfig("kubevirt", certificate));
   await install(cluster, namespace, options.featureGates ?? ["Sidecar"]);
-  const controller = new Controller({ cluster, launcherImage: launcherImageName, images, launcher, log });
+  const controller = new Controller({ cluster, images, launchers, log });
   await controller.start();
   if (address === undefined) {
     return new LabKubevirt(cluster, controller, undefined);
@@ -96,7 +99,6 @@ async function install(cluster: Cluster, namespace: string, featureGates: readon
       },
     },
   };
-  const status = { phase: "Deployed", observedKubeVirtVersion: "v1.9.0", operatorVersion: "v1.9.0" };
   const objects = [
     { apiVersion: "v1", kind: "Namespace", metadata: { name: namespace } },
     ...(customResourceDefinitions as KubeObject[]),
@@ -113,8 +115,6 @@ async function install(cluster: Cluster, namespace: string, featureGates: readon
     await createOnce(cluster, object);
   }
   await Promise.all(commonPresetObjects.map((object) => createOnce(cluster, object)));
-  const ref = { kind: kindOf("kubevirt.io/v1", "KubeVirt"), namespace, name: "kubevirt" };
-  await cluster.patch(ref, { status }, { subresource: "status" });
 }
 
 async function createOnce(cluster: Cluster, object: KubeObject): Promise<void> {

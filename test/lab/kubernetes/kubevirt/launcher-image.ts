@@ -5,7 +5,7 @@
  * the program is a matter of seconds.
  *
  * Run directly (`node test/lab/kubernetes/kubevirt/launcher-image.ts`) it provides them and prints where they are; with `base` only
- * that file system, and in silence when it is there.
+ * that file system, and in silence when it is there. `older-base` does the same for the launcher with QEMU 7.2.
  */
 import { execFile, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -28,6 +28,7 @@ import {
   renameFirst,
   writeArchive,
 } from "./image-archive.ts";
+import { type DeviceLayout, deviceLayouts, layoutVariable } from "./launcher/device-layout.ts";
 import { podPaths } from "./vmi.ts";
 
 const run = promisify(execFile);
@@ -40,7 +41,23 @@ export class LauncherImageFailure extends Failure<{ readonly code: "LauncherImag
  */
 export type LauncherProfile = "strict" | "permissive";
 
+/** The Debian suite that has each QEMU, and the KubeVirt release that it stands for. KubeVirt 1.8 changed the QEMU version. */
+const releases = {
+  "7.2": { suite: "bookworm", version: "v1.7.0" },
+  "10.0": { suite: "trixie", version: "v1.9.0" },
+} as const;
+
+type QemuVersion = keyof typeof releases;
+
+/** The value for `spec.imageTag` of the KubeVirt resource that selects a launcher. */
+export const launcherTagOf = (qemu: QemuVersion, layout: DeviceLayout): string =>
+  `${releases[qemu].version}${layout === "plain" ? "" : `-pci-${layout}`}`;
+
+export const launcherNameOf = (tag: string): string => `docker.io/lab/virt-launcher:${tag}`;
+
 export type LauncherImage = {
+  /** One for each device layout, `plain` first. */
+  readonly tags: readonly string[];
   readonly profile: LauncherProfile;
   /** The docker-archive. */
   readonly archive: string;
@@ -50,8 +67,6 @@ export type LauncherImage = {
 };
 
 type LogLine = (line: string) => void;
-
-export const launcherImageName = "docker.io/lab/virt-launcher:1";
 
 /** An image with a guest's kernel, for kernelBoot: {@link kernelPaths} are inside. */
 export const kernelImageOf = (kind: GuestKind): string => `docker.io/lab/guest-${kind}:1`;
@@ -66,12 +81,18 @@ const programPath = "usr/share/virt-launcher";
 export async function provideLauncherImage(
   log: LogLine = () => undefined,
   profile: LauncherProfile = "strict",
+  qemu: QemuVersion = "10.0",
 ): Promise<LauncherImage> {
-  const { path: base, hash: baseHash } = await provideBase(log);
+  const tags = deviceLayouts.map((layout) => launcherTagOf(qemu, layout));
+  const images = deviceLayouts.map((layout) => ({
+    name: launcherNameOf(launcherTagOf(qemu, layout)),
+    environment: [`${layoutVariable}=${layout}`],
+  }));
+  const { path: base, hash: baseHash } = await provideBase(log, qemu);
   const files = await listProgramFiles();
   const efi = listEfiFiles();
   const hashes = [baseHash, ...(await hashFiles(files)), ...(await Promise.all([...efi.values()].map(hashFile)))];
-  const archive = await provideArchive("virt-launcher", [profile, ...hashes], async (directory) => {
+  const archive = await provideArchive(`virt-launcher-${qemu}`, [profile, ...tags, ...hashes], async (directory) => {
     const program = join(directory, "program");
     await writeProgram(program, files);
     for (const [path, source] of efi) {
@@ -83,9 +104,10 @@ export async function provideLauncherImage(
     }
     await link(join(base, "base.tar"), join(directory, "base.tar"));
     const layer = await createLayer(directory, program, "program.tar");
-    writeArchive(directory, launcherImageName, [{ name: "base.tar", hash: baseHash }, layer]);
+    writeArchive(directory, images, [{ name: "base.tar", hash: baseHash }, layer]);
   });
-  return { profile, archive, machineTypes: await readMachineTypes(base), cpuModels: await readCpuModels(base) };
+  const [machineTypes, cpuModels] = await Promise.all([readMachineTypes(base), readCpuModels(base)]);
+  return { tags, profile, archive, machineTypes, cpuModels };
 }
 
 /** This machine's OVMF, by the paths that KubeVirt's image has for it. Without it guests with UEFI do not start. */
@@ -115,7 +137,7 @@ export async function provideKernelImage(kind: GuestKind, log: LogLine = () => u
     await cp(initrd, join(root, kernelPaths.initrdPath));
     await cp(join(debian, "bin/busybox"), join(root, "bin/busybox"));
     await run("chmod", ["-R", "a+rX", root]);
-    writeArchive(directory, kernelImageOf(kind), [await createLayer(directory, root, "layer.tar")]);
+    writeArchive(directory, [{ name: kernelImageOf(kind) }], [await createLayer(directory, root, "layer.tar")]);
   });
 }
 
@@ -132,7 +154,7 @@ export async function provideContainerDisk(kind: GuestKind): Promise<string> {
     await run("qemu-img", ["convert", "-f", "raw", "-O", "qcow2", raw, join(root, "disk/disk.img")]);
     await cp(join(requireDebian(), "bin/busybox"), join(root, "bin/busybox"));
     await run("chmod", ["-R", "a+rX", root]);
-    writeArchive(directory, containerDiskImage, [await createLayer(directory, root, "layer.tar")]);
+    writeArchive(directory, [{ name: containerDiskImage }], [await createLayer(directory, root, "layer.tar")]);
   });
 }
 
@@ -148,27 +170,31 @@ function requireDebian(): string {
 }
 
 /** Returns the directory with base.tar and QEMU's capabilities, running recipe.sh if it is not cached. */
-export async function provideBase(log: LogLine): Promise<{ readonly path: string; readonly hash: string }> {
+export async function provideBase(
+  log: LogLine,
+  qemu: QemuVersion = "10.0",
+): Promise<{ readonly path: string; readonly hash: string }> {
+  const { suite } = releases[qemu];
   const hash = createHash("sha256")
     .update(await readFile(recipe))
     .digest("hex")
     .slice(0, 16);
-  const final = join(imageDirectory(), `virt-launcher-base-${hash}`);
+  const final = join(imageDirectory(), `virt-launcher-${suite}-${hash}`);
   if (!existsSync(final)) {
     const building = `${final}.${process.pid}`;
-    log(`building the file system of virt-launcher (once; cached in ${final})`);
+    log(`building the file system of virt-launcher with QEMU ${qemu} (once; cached in ${final})`);
     await rm(building, { recursive: true, force: true });
     await mkdir(building, { recursive: true });
-    await runRecipe(building, log);
+    await runRecipe(building, suite, log);
     await writeFile(join(building, "base.sha256"), await hashFile(join(building, "base.tar")));
     await renameFirst(building, final);
   }
   return { path: final, hash: await readFile(join(final, "base.sha256"), "utf8") };
 }
 
-function runRecipe(target: string, log: LogLine): Promise<void> {
+function runRecipe(target: string, suite: string, log: LogLine): Promise<void> {
   return new Promise((resolve, reject) => {
-    const child = spawn("bash", [recipe, target], { stdio: ["ignore", "pipe", "pipe"] });
+    const child = spawn("bash", [recipe, target, suite], { stdio: ["ignore", "pipe", "pipe"] });
     for (const stream of [child.stdout, child.stderr]) {
       stream.setEncoding("utf8").on("data", (text: string) => {
         text.split("\n").filter(Boolean).forEach(log);
@@ -239,12 +265,12 @@ async function main(target: string | undefined): Promise<void> {
   const log = (line: string): void => {
     process.stdout.write(`${line}\n`);
   };
-  if (target === "base") {
-    await provideBase(log);
+  if (target === "base" || target === "older-base") {
+    await provideBase(log, target === "base" ? "10.0" : "7.2");
     return;
   }
   const image = await provideLauncherImage(log);
-  log(`${launcherImageName}: ${image.archive}`);
+  log(`virt-launcher ${image.tags.join(", ")}: ${image.archive}`);
   log(`${image.machineTypes.at(-1) ?? ""}, ${image.cpuModels.join(" ")}`);
   for (const kind of ["busybox", "debian"] as const) {
     log(`${kernelImageOf(kind)}: ${await provideKernelImage(kind, log)}`);

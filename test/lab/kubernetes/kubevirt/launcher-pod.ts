@@ -19,6 +19,7 @@ import { listNetworkSelections } from "./interfaces.ts";
 import { planStateMounts, planStateVolumes } from "./backend-storage.ts";
 
 export const schedulableLabel = "kubevirt.io/schedulable";
+export const machineTypeLabel = "machine-type.node.kubevirt.io/";
 export const unpausedGate = "kubevirt.io/virtual-machine-unpaused";
 
 type Mount = { readonly name: string; readonly mountPath: string; readonly subPath?: string; readonly readOnly?: true };
@@ -78,7 +79,12 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
       enableServiceLinks: false,
       hostname: spec.hostname ?? metadata.name,
       terminationGracePeriodSeconds: (spec.terminationGracePeriodSeconds ?? 30) + 15,
-      nodeSelector: { ...spec.nodeSelector, ...encodeTscLabels([hintOf(vmi)]), [schedulableLabel]: "true" },
+      nodeSelector: {
+        ...spec.nodeSelector,
+        ...encodeTscLabels([hintOf(vmi)]),
+        [`${machineTypeLabel}${spec.domain.machine?.type ?? "q35"}`]: "true",
+        [schedulableLabel]: "true",
+      },
       affinity: spec.affinity,
       tolerations: spec.tolerations,
       priorityClassName: spec.priorityClassName,

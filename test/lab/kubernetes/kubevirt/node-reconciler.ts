@@ -2,9 +2,9 @@
 import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf } from "../../../../src/platform/kube/kube-object.ts";
 import type { Caches } from "./controller.ts";
-import type { LauncherImage } from "./launcher-image.ts";
-import { schedulableLabel } from "./launcher-pod.ts";
+import { machineTypeLabel, schedulableLabel } from "./launcher-pod.ts";
 import { planMergePatch } from "./merge-patch.ts";
+import type { Release } from "./release-reconciler.ts";
 import { planTscLabels, tscFrequencyLabel } from "./topology-hints.ts";
 import type { Condition, ObjectMeta } from "./vmi.ts";
 
@@ -15,6 +15,7 @@ export type LabNodeObject = {
   readonly status?: { readonly conditions?: readonly Condition[] };
 };
 
+const cpuModelLabel = "cpu-model.node.kubevirt.io/";
 const heartbeatAnnotation = "kubevirt.io/heartbeat";
 /** An emulated node has no frequency of its own. A test may set another. */
 const tscFrequency = "2100000000";
@@ -25,15 +26,12 @@ const heartbeatTimeoutMs = 300_000;
 export class NodeReconciler {
   readonly #cluster: Cluster;
   readonly #caches: Caches;
-  readonly #labels: Readonly<Record<string, string>>;
+  readonly #readRelease: () => Release;
 
-  constructor(cluster: Cluster, caches: Caches, { machineTypes, cpuModels }: LauncherImage) {
+  constructor(cluster: Cluster, caches: Caches, readRelease: () => Release) {
     this.#cluster = cluster;
     this.#caches = caches;
-    this.#labels = Object.fromEntries([
-      ...machineTypes.map((name) => [`machine-type.node.kubevirt.io/${name}`, "true"] as const),
-      ...cpuModels.map((name) => [`cpu-model.node.kubevirt.io/${name}`, "true"] as const),
-    ]);
+    this.#readRelease = readRelease;
   }
 
   async reconcile(): Promise<void> {
@@ -62,7 +60,17 @@ export class NodeReconciler {
     return {
       ...metadata,
       annotations,
-      labels: { [tscFrequencyLabel]: tscFrequency, ...metadata.labels, ...this.#labels, [schedulableLabel]: "true" },
+      labels: { [tscFrequencyLabel]: tscFrequency, ...this.#relabel(metadata), [schedulableLabel]: "true" },
     };
+  }
+
+  /** The node labeller queries the QEMU of the current launcher image, and removes what an earlier one offered. */
+  #relabel({ labels = {} }: ObjectMeta): Record<string, string> {
+    const { machineTypes, cpuModels } = this.#readRelease().launcher;
+    return Object.fromEntries([
+      ...Object.entries(labels).filter(([key]) => !key.startsWith(machineTypeLabel) && !key.startsWith(cpuModelLabel)),
+      ...machineTypes.map((name) => [`${machineTypeLabel}${name}`, "true"] as const),
+      ...cpuModels.map((name) => [`${cpuModelLabel}${name}`, "true"] as const),
+    ]);
   }
 }

@@ -11,6 +11,7 @@ import { planMergePatch } from "./merge-patch.ts";
 import { prepareNode } from "./node-setup.ts";
 import { readPluginSockets } from "./plugins.ts";
 import type { LauncherProcess } from "./pod-processes.ts";
+import type { Release } from "./release-reconciler.ts";
 import { findLowestFrequency, isHintMissing } from "./topology-hints.ts";
 import {
   type ClaimInfo,
@@ -18,6 +19,7 @@ import {
   isFinal,
   isPodFinished,
   type LauncherPod,
+  planVmiLabels,
   planVmiStatus,
 } from "./vmi-status.ts";
 import { claimNameOf, type Vmi, type VmiVolume } from "./vmi.ts";
@@ -27,14 +29,12 @@ import { findStateClaim, needsStateClaim, planBackendClaim } from "./backend-sto
 export type VmiReconcilerOptions = {
   readonly cluster: Cluster;
   readonly caches: Caches;
-  readonly launcherImage: string;
-  readonly hasSeccomp: boolean;
+  readonly readRelease: () => Release;
   readonly images: Readonly<Record<string, string>>;
   readonly onChange: () => void;
 };
 
 const finalizer = "kubevirt.io/foregroundDeleteVirtualMachine";
-const nodeNameLabel = "kubevirt.io/nodeName";
 
 const keyOf = ({ metadata }: Vmi): string => `${metadata.namespace}/${metadata.name}`;
 const refOf = ({ metadata }: Vmi): ObjectRef => ({
@@ -113,7 +113,7 @@ export class VmiReconciler {
 
   /** The pod's name is derived from the VMI, so repeated reconciles cannot create two pods. */
   async #createPod(vmi: Vmi): Promise<void> {
-    const { cluster, caches, launcherImage, hasSeccomp } = this.#options;
+    const { cluster, caches, readRelease } = this.#options;
     if (isHintMissing(vmi)) {
       const tscFrequency = findLowestFrequency(caches.nodes.list(), caches.vmis.list());
       await cluster.patch(refOf(vmi), { status: { topologyHints: { tscFrequency } } });
@@ -134,9 +134,10 @@ export class VmiReconciler {
       const claims = this.#findClaims(vmi);
       const suffix = createHash("sha256").update(vmi.metadata.uid).digest("hex").slice(0, 5);
       const pluginSockets = await readPluginSockets(cluster, vmi);
+      const { imageName, launcher } = readRelease();
       const pod = planLauncherPod(vmi, {
-        launcherImage,
-        hasSeccomp,
+        launcherImage: imageName,
+        hasSeccomp: launcher.profile === "strict",
         suffix,
         bindingSidecars,
         pluginSockets,
@@ -252,10 +253,9 @@ export class VmiReconciler {
     const now = new Date().toISOString().replace(/[.][0-9]+Z$/, "Z");
     const status = planVmiStatus({ vmi, pod, report, error, claims: this.#findClaims(vmi), now });
     const isNew = vmi.metadata.deletionTimestamp === undefined && vmi.metadata.finalizers?.includes(finalizer) !== true;
+    const labels = planVmiLabels(vmi, status, this.#options.readRelease().imageName);
     const metadata = {
-      ...(status.nodeName === undefined
-        ? {}
-        : { labels: { ...vmi.metadata.labels, [nodeNameLabel]: status.nodeName } }),
+      ...(Object.keys(labels).length === 0 ? {} : { labels }),
       ...(isNew ? { finalizers: [...(vmi.metadata.finalizers ?? []), finalizer] } : {}),
     };
     const current = { status: vmi.status, metadata: pick(vmi.metadata, Object.keys(metadata)) };

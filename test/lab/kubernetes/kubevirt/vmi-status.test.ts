@@ -1,7 +1,14 @@
 import { describe, expect, test } from "@jest/globals";
 import type { DomainReport } from "./domain-report.ts";
 import { planMergePatch } from "./merge-patch.ts";
-import { decidePhase, type LauncherPod, type ObservedVmi, planVmiStatus } from "./vmi-status.ts";
+import {
+  decidePhase,
+  type LauncherPod,
+  type ObservedVmi,
+  outdatedLabel,
+  planVmiLabels,
+  planVmiStatus,
+} from "./vmi-status.ts";
 import type { Condition, Vmi, VmiPhase } from "./vmi.ts";
 
 const now = "2026-01-01T00:00:00Z";
@@ -79,6 +86,17 @@ test("the address on a Multus network is known once the guest has run, and stays
   const status = planVmiStatus(observe(vmi, aPod("Running"), running));
   expect(status.interfaces).toMatchObject([{ name: "lan", ipAddress: "10.77.0.61" }]);
   expect(planVmiStatus(observe({ ...vmi, status }, aPod("Running"), paused)).interfaces).toEqual(status.interfaces);
+});
+
+test("a VMI is labelled outdated while its pod has another image than new pods get", () => {
+  const pod = { ...aPod("Running"), spec: { containers: [{ name: "compute", image: "launcher:v1.9.0" }] } };
+  const vmi = aVmi("Running");
+  const status = planVmiStatus(observe(vmi, pod, running));
+  expect(status).toMatchObject({ launcherContainerImageVersion: "launcher:v1.9.0" });
+  const labels = planVmiLabels(vmi, status, "launcher:v1.7.0");
+  expect(labels).toEqual({ [outdatedLabel]: "" });
+  expect(planVmiLabels({ ...vmi, metadata: { ...vmi.metadata, labels } }, status, "launcher:v1.9.0")).toEqual({});
+  expect(planVmiLabels(aVmi(), planVmiStatus(observe(aVmi())), "launcher:v1.7.0")).toEqual({});
 });
 
 describe("conditions", () => {

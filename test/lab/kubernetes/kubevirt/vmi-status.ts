@@ -6,7 +6,10 @@ export type LauncherPod = {
   readonly apiVersion: string;
   readonly kind: string;
   readonly metadata: ObjectMeta;
-  readonly spec: { readonly nodeName?: string };
+  readonly spec: {
+    readonly nodeName?: string;
+    readonly containers?: readonly { readonly name: string; readonly image: string }[];
+  };
   readonly status?: {
     readonly phase?: string;
     readonly podIP?: string;
@@ -32,6 +35,9 @@ export type ObservedVmi = {
   readonly claims: ReadonlyMap<string, ClaimInfo>;
   readonly now: string;
 };
+
+export const outdatedLabel = "kubevirt.io/outdatedLauncherImage";
+const nodeNameLabel = "kubevirt.io/nodeName";
 
 export const isFinal = ({ status }: Vmi): boolean => status?.phase === "Succeeded" || status?.phase === "Failed";
 
@@ -86,6 +92,22 @@ export function planVmiStatus(observed: ObservedVmi): VmiStatus {
     ...(claims.size === 0 ? {} : { volumeStatus: planVolumeStatus(observed) }),
     ...(phase === "Running" ? { interfaces: listInterfaces(observed) } : {}),
     ...describeMachine(observed),
+    ...describeLauncher(pod),
+  };
+}
+
+function describeLauncher(pod: LauncherPod | undefined): object {
+  const image = pod?.spec.containers?.find(({ name }) => name === "compute")?.image;
+  return image === undefined ? {} : { launcherContainerImageVersion: image };
+}
+
+/** `launcherImage` is the image that new pods get. */
+export function planVmiLabels({ metadata }: Vmi, status: VmiStatus, launcherImage: string): Record<string, string> {
+  const { nodeName, launcherContainerImageVersion: own = launcherImage } = status;
+  return {
+    ...Object.fromEntries(Object.entries(metadata.labels ?? {}).filter(([key]) => key !== outdatedLabel)),
+    ...(nodeName === undefined ? {} : { [nodeNameLabel]: nodeName }),
+    ...(own === launcherImage ? {} : { [outdatedLabel]: "" }),
   };
 }
 

@@ -1,22 +1,24 @@
 #!/bin/bash
-# Builds the file system of the virt-launcher image: Debian 13 with QEMU 10, libvirt and swtpm, laid out as KubeVirt's image is
+# Builds the file system of the virt-launcher image: Debian with QEMU, libvirt and swtpm, laid out as KubeVirt's image is
 # (cmd/virt-launcher/BUILD.bazel and rpm/BUILD.bazel there).
 #
-# usage: recipe.sh OUT      OUT is an empty directory; the caller renames it when this script ends well. Needs root.
+# usage: recipe.sh OUT SUITE      OUT is an empty directory; the caller renames it when this script ends well. Needs root.
+#                                 SUITE is trixie (QEMU 10.0) or bookworm (QEMU 7.2).
 # Leaves in OUT: base.tar, manifest.txt (every package with its version), machines.txt and cpu-models.json (what this QEMU offers
 # under emulation). The launcher's program is a layer of its own, see launcher-image.ts. Also permissive.tar, a layer with a
-# QEMU that has no file capability, and compiler/, the root in which ../../image-shim.ts builds the shim.
+# QEMU that has no file capability, and for trixie compiler/, the root in which ../../image-shim.ts builds the shim.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(cd "$1" && pwd)
+suite=$2
 root=$out/root
 
 [ "$(id -u)" = 0 ] || { echo "the launcher image can only be built by root (debootstrap, chroot)" >&2; exit 1; }
 command -v debootstrap >/dev/null || { echo "missing debootstrap: apt-get install debootstrap" >&2; exit 1; }
 mirror=$("$here/../../../debian-mirror.sh")
 
-echo "  debootstrap trixie from $mirror"
-debootstrap --variant=minbase trixie "$root" "$mirror" >"$out/setup.log" 2>&1 || { tail -n 20 "$out/setup.log" >&2; exit 1; }
+echo "  debootstrap $suite from $mirror"
+debootstrap --variant=minbase "$suite" "$root" "$mirror" >"$out/setup.log" 2>&1 || { tail -n 20 "$out/setup.log" >&2; exit 1; }
 # There are no services in a chroot: maintainer scripts are kept from starting any.
 printf '#!/bin/sh\nexit 101\n' >"$root/usr/sbin/policy-rc.d"
 chmod 755 "$root/usr/sbin/policy-rc.d"
@@ -25,12 +27,16 @@ if [ -d /etc/apt/apt.conf.d ]; then # A proxy that the machine needs is needed i
   grep -rhi '^ *acquire::.*proxy' /etc/apt/apt.conf /etc/apt/apt.conf.d 2>/dev/null >"$root/etc/apt/apt.conf.d/90proxy" || true
 fi
 
-echo "  QEMU, libvirt, and the compiler for the shim"
+install_compiler() {
+  cp -a "$root" "$out/compiler" &&
+    DEBIAN_FRONTEND=noninteractive chroot "$out/compiler" apt-get install --yes --no-install-recommends gcc libc6-dev &&
+    chroot "$out/compiler" apt-get clean
+}
+
+echo "  QEMU and libvirt"
 {
   DEBIAN_FRONTEND=noninteractive chroot "$root" apt-get -q update &&
-    cp -a "$root" "$out/compiler" &&
-    DEBIAN_FRONTEND=noninteractive chroot "$out/compiler" apt-get install --yes --no-install-recommends gcc libc6-dev &&
-    chroot "$out/compiler" apt-get clean &&
+    { [ "$suite" != trixie ] || install_compiler; } &&
     DEBIAN_FRONTEND=noninteractive chroot "$root" apt-get -q -y --no-install-recommends install \
       qemu-system-x86 qemu-system-common qemu-system-data qemu-utils seabios ipxe-qemu \
       libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients xorriso libcap2-bin swtpm swtpm-tools

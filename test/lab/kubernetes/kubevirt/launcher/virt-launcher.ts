@@ -23,6 +23,7 @@ import { parseArgs } from "node:util";
 import { encodeDisks, encodeDomain } from "../domain-xml.ts";
 import { type DomainChoices, type DomainReport, parseChoices } from "../domain-report.ts";
 import { type Vmi, domainNameOf, migrationTargetAnnotation, podPaths } from "../vmi.ts";
+import { defineDomain, deviceLayouts, layoutVariable } from "./device-layout.ts";
 import { HookSidecars } from "./hook-sidecars.ts";
 import { readDomainState, runVirsh, startLibvirt, watchDomainEvents } from "./libvirt.ts";
 import { mutateDomain } from "./plugin-hooks.ts";
@@ -44,6 +45,7 @@ const log = (msg: string, fields: object = {}): void => {
 };
 
 const domain = `${flags.namespace}_${flags.name}`;
+const layout = deviceLayouts.find((each) => each === process.env[layoutVariable]) ?? "plain";
 const defaultGraceSeconds = 30;
 const shutdownRetryMs = 2_000;
 
@@ -157,21 +159,31 @@ class Launcher {
       log("waiting for a migration");
       return;
     }
-    let xml = await this.#hooks.onDefineDomain(encodeDomain(vmi, formats), body);
-    if (isCalledAgain(vmi)) {
-      xml = await this.#hooks.onDefineDomain(xml, body);
-    }
-    const path = `${podPaths.private}/${domainNameOf(vmi)}.xml`;
-    writeFileSync(path, await mutateDomain(flags["plugin-socket"], xml, body));
+    await defineDomain(encodeDomain(vmi, formats), layout, {
+      define: (xml) => this.#define(xml, vmi, body),
+      readBack: () => runVirsh("dumpxml", domain, "--inactive"),
+    });
     const isPaused = vmi.spec.startStrategy === "Paused";
     this.#isPauseRequested = isPaused;
-    await runVirsh("define", path);
     this.#choices = parseChoices(await runVirsh("dumpxml", domain));
     this.#disks = new Set(encodeDisks(vmi).keys());
     await runVirsh("start", domain, ...(isPaused ? ["--paused"] : []));
     this.#isStarted = true;
     log("domain started", { domain, isPaused });
     this.#readState();
+  }
+
+  /** Defines the domain as the hooks edit it, and returns that. */
+  async #define(original: string, vmi: Vmi, body: string): Promise<string> {
+    let xml = await this.#hooks.onDefineDomain(original, body);
+    if (isCalledAgain(vmi)) {
+      xml = await this.#hooks.onDefineDomain(xml, body);
+    }
+    xml = await mutateDomain(flags["plugin-socket"], xml, body);
+    const path = `${podPaths.private}/${domainNameOf(vmi)}.xml`;
+    writeFileSync(path, xml);
+    await runVirsh("define", path);
+    return xml;
   }
 
   /** Receives a libvirt lifecycle event. */
