@@ -207,6 +207,9 @@ Managed annotations:
     running-machine:
       - TEXT
       - On a VMI. The virtual hardware of the running VM, which this VMI must match.
+    cpu:
+      - TEXT
+      - On a VMI. The CPU model of both replicas, and the features that are enabled (`+`) and disabled (`-`).
     tsc-frequency:
       - NUMBER
       - On a VMI. The TSC frequency of the running VM in Hz, which overrides KubeVirt's value.

@@ -42,6 +42,7 @@ import { vmAddresses } from "./vm-addresses.ts";
 import { verification } from "./verification.ts";
 import { snapshotsStatus } from "./snapshot-schemas.ts";
 import { powerStatus, runState } from "./power.ts";
+import { cpuStatus } from "./cpu-status.ts";
 import { hardwareSpec, hardwareStatus } from "./hardware-spec.ts";
 
 const virtualMachineRef = withTransitionRule(
@@ -337,6 +338,7 @@ const status = struct({
     .optional()
     .describe("The group that failover.group names; absent without a group."),
   hardware: hardwareStatus.optional(),
+  cpu: cpuStatus.optional(),
   liveProtection: liveProtectionStatus.optional(),
   recovery: recoveryStatus.optional(),
   faults: atomicList(fault, { max: 32 })

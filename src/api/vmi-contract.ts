@@ -16,6 +16,8 @@ export const vmiAnnotations = {
   protectedVm: "twinrun.dev/protected-vm",
   /** The hardware that the VMI must match, because the guest was started with it elsewhere (running-machine.ts). */
   runningMachine: "twinrun.dev/running-machine",
+  /** The CPU of both replicas, which replaces that of the node (pinned-cpu.ts). `runningMachine` overrides it. */
+  cpu: "twinrun.dev/cpu",
   /** The TSC frequency of the running VM in Hz, which replaces the one that KubeVirt gives this instance. */
   tscFrequency: "twinrun.dev/tsc-frequency",
 } as const;

@@ -644,6 +644,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await patch({ labels: { "twinrun.dev/hook": "plugin" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/running-machine": "{}" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/tsc-frequency": "1000" } }), byPolicy("guest-marks"));
+      expectRefused(await patch({ annotations: { "twinrun.dev/cpu": "EPYC" } }), byPolicy("guest-marks"));
       expectSuccess(await patch({ annotations: { note: "mine" } }));
       expectSuccess(await send(administrator, "DELETE", `${vmis(shop)}/web-y`));
     });

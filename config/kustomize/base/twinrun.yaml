@@ -4655,6 +4655,33 @@ spec:
                     - phase
                     - cpus
                   description: The hardware that the VM has now, and the progress of a change.
+                cpu:
+                  type: object
+                  properties:
+                    model:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                      description: The CPU model of both replicas.
+                    lostModel:
+                      description: The model that the VM would have without protection, on the node of its start; absent
+                        if it is the same.
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    lostFeatures:
+                      description: The features of that node which the VM does not have, because its other node lacks
+                        them.
+                      maxItems: 256
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                      x-kubernetes-list-type: atomic
+                  required:
+                    - model
+                  description: The VM's CPU; absent if KubeVirt's node labels name no model.
                 liveProtection:
                   type: object
                   properties:
@@ -7973,6 +8000,10 @@ spec:
         variables.after.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
       message: "annotation twinrun.dev/tsc-frequency is reserved for Twinrun: set minimumClusterTSCFrequency in KubeVirt instead"
+      reason: Forbidden
+    - expression: >-
+        variables.after.?annotations[?'twinrun.dev/cpu'].orValue('') == variables.before.?annotations[?'twinrun.dev/cpu'].orValue('')
+      message: "annotation twinrun.dev/cpu is reserved for Twinrun: set the model and features in spec.domain.cpu instead"
       reason: Forbidden
     - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')

@@ -9,6 +9,7 @@
  *   disk driver error_policy stop                an I/O error pauses the guest, which resumes on the healthy side
  *   disk and controller without iothread         QEMU can abort when the mirror of such a disk starts or stops
  *   pm suspend-to-mem, suspend-to-disk off       a guest that sleeps when idle is unreachable; explicit settings are preserved
+ *   cpu model and features                       those that both nodes have (cpu-edit.ts)
  *   clock timer tsc frequency                    that of the running VM: QEMU rejects a state with another one
  *   -chardev, -mon twinrun                       a second monitor, for the engine
  *   -global migration.send-configuration=off     the saved device state has no such section; both sides must agree
@@ -24,6 +25,7 @@
  */
 import { QMP_PATH_IN_POD, qemuEnvironment } from "../../api/vmi-contract.ts";
 import { Failure } from "../../lib/failure.ts";
+import { planCpuEdit } from "./cpu-edit.ts";
 import { listDomainBlockers, type DomainBlocker } from "./domain-blockers.ts";
 import type { HookedVmi } from "./hooked-vmi.ts";
 import { planMachineEdit } from "./machine-edit.ts";
@@ -60,7 +62,7 @@ const QEMU_COPY_DIRECTORY = "/var/run/kubevirt-private/twinrun-qemu";
 export function planDomainEdit(originalXml: string, request: DomainEditRequest): string {
   requireProtectable(parseXml(originalXml));
   const { runningMachine } = request;
-  const xml = runningMachine === undefined ? originalXml : planMachineEdit(originalXml, runningMachine);
+  const xml = editMachine(originalXml, request);
   const domain = parseXml(xml);
   const edits = new XmlEdits(xml);
   editMemory(domain, edits);
@@ -74,6 +76,13 @@ export function planDomainEdit(originalXml: string, request: DomainEditRequest):
   const hasStartScript = editEmulator(xml, domain, request, edits);
   editCommandLine(domain, request, hasStartScript, edits);
   return edits.apply();
+}
+
+function editMachine(xml: string, { runningMachine, cpu }: DomainEditRequest): string {
+  if (runningMachine !== undefined) {
+    return planMachineEdit(xml, runningMachine);
+  }
+  return cpu === undefined ? xml : planCpuEdit(xml, cpu);
 }
 
 function requireProtectable(domain: XmlElement): void {

@@ -75,9 +75,9 @@ function editDomain(decode: () => DomainRequest, { shimPath, emulatorPath, log }
     const { domainXml, vmi } = decode();
     const hooked = parseVmi(vmi);
     const edited = planDomainEdit(domainXml, { ...hooked, shimPath, emulatorPath });
-    const { runningMachine, ...instance } = hooked;
+    const { runningMachine, cpu, ...instance } = hooked;
     log.info(
-      { ...instance, runningMachine: runningMachine?.type, changed: edited !== domainXml },
+      { ...instance, runningMachine: runningMachine?.type, cpu: cpu?.model, changed: edited !== domainXml },
       "the domain was prepared",
     );
     return encodeDomainResponse(edited);

@@ -1,4 +1,5 @@
 /** Parser for the VMI JSON that KubeVirt passes to the hook. */
+import { parsePinnedCpu, type PinnedCpu } from "../../api/pinned-cpu.ts";
 import { parseRunningMachine, type RunningMachine } from "../../api/running-machine.ts";
 import { GUEST_NAME_PATTERN, VMI_SHAPES, vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";
 import { Failure, messageOf } from "../../lib/failure.ts";
@@ -10,6 +11,8 @@ export type HookedVmi = {
   readonly startedAs: VmiShape;
   /** The machine that the guest runs as, if it was started without the hook. */
   readonly runningMachine?: RunningMachine | undefined;
+  /** The CPU of a first start, unless the spec says all of it. */
+  readonly cpu?: PinnedCpu | undefined;
   /** In Hz, if the VM already runs with a configured frequency. */
   readonly tscFrequency?: number | undefined;
 };
@@ -70,8 +73,18 @@ export function parseVmi(json: string): HookedVmi {
     node,
     startedAs,
     runningMachine: readRunningMachine(annotations),
+    cpu: readPinnedCpu(annotations),
     tscFrequency: readTscFrequency(annotations),
   };
+}
+
+function readPinnedCpu(annotations: unknown): PinnedCpu | undefined {
+  const text = readField(annotations, vmiAnnotations.cpu);
+  const cpu = parsePinnedCpu(text);
+  if (text !== undefined && cpu === undefined) {
+    throw invalidAnnotation(vmiAnnotations.cpu, "must be a CPU model and its features, such as EPYC,+svm,-pku", text);
+  }
+  return cpu;
 }
 
 function readTscFrequency(annotations: unknown): number | undefined {

@@ -12,6 +12,7 @@ import type { ProtectedVmSpec, ProtectedVmStatus } from "../../api/protected-vm.
 import { isSameJson, readText } from "../../lib/json-merge.ts";
 import type { PairReport } from "../../cluster/core/objects/cluster-objects.ts";
 import { evaluateComponents, listFaultEvents } from "./fault-report.ts";
+import { summarizeCpu } from "../../cluster/core/objects/cpu-summary.ts";
 import { addHardwareVerdict, listHardwareEvents } from "../../monitoring/hardware/core/hardware-report.ts";
 import { listLiveEvents, reportMoved } from "../../live-protection/core/plan/live-status.ts";
 import { viewMigration } from "../../live-protection/core/plan/migration-view.ts";
@@ -190,7 +191,7 @@ function encodePairStatus(view: PairView, previous: ProtectedVmStatus | undefine
     ...encodeRoles(view),
     ...(report === undefined ? {} : encodeReport(report)),
     ...encodeVerification(report?.verification, previous?.verification, report?.reportedAt),
-    ...omitUndefined({ lastFailover }),
+    ...omitUndefined({ lastFailover, cpu: summarizeCpu(view.notes.machine) }),
   };
 }
 

@@ -5,6 +5,7 @@ import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import type { Palette } from "../../lib/colors.ts";
 import { round } from "../../lib/round.ts";
 import { isStatusBehind, type SideStatusView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { formatCpuSummary } from "../../cluster/core/objects/cpu-summary.ts";
 import { findVmState } from "./vm-state.ts";
 import { formatVmHardware } from "./hardware-summary.ts";
 
@@ -31,8 +32,9 @@ export function listOverviewFields(vm: ProtectedVmView, nowMs: number): readonly
   ];
 }
 
-const listHardwareFields = ({ hardware }: NonNullable<ProtectedVmView["status"]>): readonly DescribedField[] => [
+const listHardwareFields = ({ hardware, cpu }: NonNullable<ProtectedVmView["status"]>): readonly DescribedField[] => [
   ["Hardware", hardware && formatVmHardware(hardware)],
+  ["CPU", cpu && formatCpuSummary(cpu)],
   ["Resize", hardware?.message === undefined ? undefined : `${hardware.phase}: ${hardware.message}`],
 ];
 

@@ -1672,6 +1672,33 @@ spec:
                     - phase
                     - cpus
                   description: The hardware that the VM has now, and the progress of a change.
+                cpu:
+                  type: object
+                  properties:
+                    model:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                      description: The CPU model of both replicas.
+                    lostModel:
+                      description: The model that the VM would have without protection, on the node of its start; absent
+                        if it is the same.
+                      type: string
+                      minLength: 1
+                      maxLength: 256
+                    lostFeatures:
+                      description: The features of that node which the VM does not have, because its other node lacks
+                        them.
+                      maxItems: 256
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                      x-kubernetes-list-type: atomic
+                  required:
+                    - model
+                  description: The VM's CPU; absent if KubeVirt's node labels name no model.
                 liveProtection:
                   type: object
                   properties:

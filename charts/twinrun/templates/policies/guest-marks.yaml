@@ -71,6 +71,10 @@ spec:
       message: "annotation twinrun.dev/tsc-frequency is reserved for Twinrun: set minimumClusterTSCFrequency in KubeVirt instead"
       reason: Forbidden
     - expression: >-
+        variables.after.?annotations[?'twinrun.dev/cpu'].orValue('') == variables.before.?annotations[?'twinrun.dev/cpu'].orValue('')
+      message: "annotation twinrun.dev/cpu is reserved for Twinrun: set the model and features in spec.domain.cpu instead"
+      reason: Forbidden
+    - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')
         == (oldObject == null ? '' : oldObject.metadata.?annotations[?variables.original].orValue(''))
       message: >-

@@ -1,5 +1,5 @@
 /** Original spec of an adopted VirtualMachine, which is modified while the guest is protected (adoption.ts). */
-import { isJson, type Json, mergeJson } from "../../../lib/json-merge.ts";
+import { isJson, type Json, mergeJson, readPath } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 
 /** On the VirtualMachine: the merge patch for its spec that undoes the adoption. */
@@ -16,3 +16,18 @@ export function parseOriginal(text: string | undefined): Json {
 
 export const readOriginalSpec = ({ spec = {}, metadata }: VirtualMachine): Json =>
   mergeJson(spec, parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]));
+
+/**
+ * The spec with the CPU model that its owner requested, in place of one that the adoption wrote. Where the adoption has replaced an
+ * instance type by its settings, the model may be that of the instance type, and stays.
+ */
+export function restoreCpuModel(virtualMachine: VirtualMachine): Json {
+  const { spec = {} } = virtualMachine;
+  const original = readOriginalSpec(virtualMachine);
+  const readModel = (each: Json): unknown => readPath(each, "template", "spec", "domain", "cpu", "model");
+  const model = readModel(original);
+  const isInlined = isJson(original["instancetype"]) && !isJson(spec["instancetype"]);
+  return model === readModel(spec) || (isInlined && model === undefined)
+    ? spec
+    : mergeJson(spec, { template: { spec: { domain: { cpu: { model: model ?? null } } } } });
+}

@@ -41,7 +41,7 @@ describe("the machine two nodes have in common", () => {
         types: ["pc-q35-rhel9.6.0", "pc-q35-rhel9.10.0"],
       },
       second: { models: ["Penryn", "Haswell"], host: "Haswell", types: ["pc-q35-rhel9.4.0", "pc-q35-rhel9.6.0"] },
-      machine: { type: "pc-q35-rhel9.6.0", cpuModel: "Haswell" },
+      machine: { type: "pc-q35-rhel9.6.0", hostModel: "Haswell" },
     },
     {
       when: "an emulating node lists 32-bit CPU models",
@@ -51,8 +51,8 @@ describe("the machine two nodes have in common", () => {
     },
     {
       when: "models are listed with their versions",
-      first: { models: ["Westmere-v1", "Haswell", "Haswell-v2", "Penryn-v1"], host: "EPYC" },
-      second: { models: ["Westmere-v1", "Haswell", "Haswell-v2", "Penryn-v1"], host: "EPYC" },
+      first: { models: ["Westmere-v1", "Haswell", "Haswell-v2", "Penryn-v1"] },
+      second: { models: ["Westmere-v1", "Haswell", "Haswell-v2", "Penryn-v1"] },
       machine: { cpuModel: "Haswell-v2" },
     },
     {
@@ -66,7 +66,7 @@ describe("the machine two nodes have in common", () => {
       first: { models: [], types: [] },
       second: { models: [], types: [] },
       domain: { machine: { type: "q35" } },
-      machine: { type: "q35", cpuModel: undefined },
+      machine: { type: "q35" },
     },
     {
       when: "host-model means another model on each",

@@ -1,0 +1,26 @@
+/** The CPU model and features that the spec of a VMI requests. */
+import { type Json, mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
+
+export const readCpuModel = (instanceSpec: Json): string | undefined =>
+  readText(instanceSpec, "domain", "cpu", "model") || undefined;
+
+/** False for `host-model`, which is also the default, and `host-passthrough`. */
+export const isNamedCpuModel = (model: string | undefined): boolean =>
+  model !== undefined && !model.startsWith("host-");
+
+/** KubeVirt takes a feature without a policy as required. */
+export function listRequestedFeatures(instanceSpec: Json, ...policies: readonly string[]): readonly string[] {
+  return readObjects(instanceSpec, "domain", "cpu", "features")
+    .filter((feature) => policies.includes(readText(feature, "policy") || "require"))
+    .flatMap((feature) => readText(feature, "name") ?? []);
+}
+
+/** The model that KubeVirt's own resource gives to every VMI that names none. */
+export const readDefaultCpuModel = (kubevirt: unknown): string | undefined =>
+  readText(kubevirt, "spec", "configuration", "cpuModel") || undefined;
+
+/** KubeVirt has no models on arm64, and ignores the default there. */
+export function applyDefaultCpuModel(instanceSpec: Json, model: string | undefined): Json {
+  const applies = readCpuModel(instanceSpec) === undefined && instanceSpec["architecture"] !== "arm64";
+  return model !== undefined && applies ? mergeJson(instanceSpec, { domain: { cpu: { model } } }) : instanceSpec;
+}
