@@ -1703,6 +1703,27 @@ spec:
                           - attempt
                           - phase
                         description: The migration of the VM from an unprotected VMI, as this replica sees it.
+                      machine:
+                        type: object
+                        properties:
+                          digest:
+                            description: A hash of the description. Replicas with the same hardware have the same one.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                          description:
+                            description: The CPU and devices. Only the primary reports them, and only until the operator has
+                              stored them.
+                            type: string
+                            minLength: 1
+                            maxLength: 32768
+                          problem:
+                            description: Why the hardware cannot be described.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                        description: The virtual hardware of this replica's QEMU; absent without a QEMU that libvirt has
+                          started.
                       conditions:
                         maxItems: 16
                         type: array

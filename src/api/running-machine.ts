@@ -1,5 +1,5 @@
 /**
- * Hardware description of a running VM, from which the hook configures an identical VMI (live protection).
+ * Hardware description of a running VM, from which the hook configures an identical VMI.
  *
  * Two instances of one template differ: a disk that was plugged in has another address than one that was there at the start,
  * host-model is a different CPU on each node, and KubeVirt changes its defaults. QEMU loads a state only into the same machine.
@@ -22,6 +22,9 @@ import {
 
 /** The longest description of a running machine, in characters. */
 export const RUNNING_MACHINE_TEXT_MAX = 32_768;
+
+/** How the hook begins its refusal of a VMI that cannot be made into the described machine. The operator looks for it. */
+export const MACHINE_DIFFERS_MESSAGE = "this VMI does not match the running VM";
 
 export type RunningMachine = {
   /** The machine type with its version, such as `pc-q35-rhel9.6.0`. */
@@ -48,7 +51,23 @@ const CPU_SET_PATTERN = /^[0-9,^-]{1,256}$/;
 export function describeRunningMachine(domainXml: string): string {
   const domain = parseXml(domainXml);
   requireMigratable(domain);
-  const facts = collectFacts(domainXml, domain, DOMAIN_FACTS);
+  return describeDomain(domainXml, domain);
+}
+
+/**
+ * Describes the domain in libvirt's status file of a replica. The hook has accepted its devices, so one that has no facts is left
+ * to KubeVirt. Throws as {@link describeRunningMachine} does.
+ */
+export function describeReplicaMachine(statusXml: string): string {
+  const domain = findChild(parseXml(statusXml), "domain");
+  if (domain === undefined) {
+    throw notDescribable("libvirt's status file has no domain");
+  }
+  return describeDomain(statusXml, domain);
+}
+
+function describeDomain(xml: string, domain: XmlElement): string {
+  const facts = collectFacts(xml, domain, DOMAIN_FACTS);
   const text = JSON.stringify(facts);
   const problem = findLengthProblem(text) ?? findMachineProblem(facts);
   if (problem !== undefined) {

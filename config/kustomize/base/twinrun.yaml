@@ -2905,6 +2905,27 @@ spec:
                           - attempt
                           - phase
                         description: The migration of the VM from an unprotected VMI, as this replica sees it.
+                      machine:
+                        type: object
+                        properties:
+                          digest:
+                            description: A hash of the description. Replicas with the same hardware have the same one.
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                          description:
+                            description: The CPU and devices. Only the primary reports them, and only until the operator has
+                              stored them.
+                            type: string
+                            minLength: 1
+                            maxLength: 32768
+                          problem:
+                            description: Why the hardware cannot be described.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                        description: The virtual hardware of this replica's QEMU; absent without a QEMU that libvirt has
+                          started.
                       conditions:
                         maxItems: 16
                         type: array
@@ -7834,9 +7855,9 @@ spec:
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-devices.yaml
-# Denies device, CPU and memory changes to a protected VM: they would reach only one replica, and be lost in a failover. Every
-# hotplug changes the VMI's spec. Edits to a running VirtualMachine are denied too, so that the user sees the error. Writes to a
-# VirtualMachine by KubeVirt's controller do not themselves trigger a hotplug.
+# Denies changes to a protected VM that would reach only one replica. While the VM runs, only listed fields may change, so that a
+# field of a later KubeVirt is denied too. Every hotplug changes the VMI's spec. Edits to a VirtualMachine are denied as well, so that
+# the user sees the error. Writes to a VirtualMachine by KubeVirt's controller do not themselves trigger a hotplug.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7870,12 +7891,14 @@ spec:
     - name: not-kubevirt-writing-a-machine
       expression: "!((request.userInfo.username == 'system:serviceaccount:kubevirt:kubevirt-controller' || (request.userInfo.username.matches('^system:serviceaccount:[^:]+:kubevirt-controller$') && authorizer.group('').resource('pods').check('create').allowed())) && request.resource.resource == 'virtualmachines')"
   variables:
+    - name: isInstance
+      expression: request.resource.resource == 'virtualmachineinstances'
     - name: before
       expression: >-
-        request.resource.resource == 'virtualmachineinstances' ? oldObject.spec : oldObject.spec.?template.?spec.orValue({})
+        variables.isInstance ? oldObject.spec : oldObject.spec.?template.?spec.orValue({})
     - name: after
       expression: >-
-        request.resource.resource == 'virtualmachineinstances' ? object.spec : object.spec.?template.?spec.orValue({})
+        variables.isInstance ? object.spec : object.spec.?template.?spec.orValue({})
     - name: volumesBefore
       expression: >-
         variables.before.?volumes.orValue([]).map(each, each.name + ' ' + each.?persistentVolumeClaim.?claimName.orValue('')
@@ -7900,6 +7923,46 @@ spec:
         dyn(variables.after.?domain.?cpu.?threads.orValue(0)), dyn(variables.after.?domain.?memory.?guest.orValue('')),
         dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({})),
         dyn(variables.after.?domain.?resources.?requests.?memory.orValue(''))]
+    # The operator replaces a host CPU model, an alias of a machine type, rebootPolicy and the capacity for hotplug in every replica, so
+    # a manifest may set them back. An edit of accessCredentials or resources waits for the next restart. The other free fields
+    # concern only the pod.
+    - name: changedSettings
+      expression: >-
+        (dyn(variables.after).filter(key, key in dyn(variables.before) ? dyn(variables.after)[key] != dyn(variables.before)[key] : !variables.isInstance || dyn(variables.after)[key] != {}) + dyn(variables.before).filter(key, !variables.isInstance && !(key in dyn(variables.after)))).filter(key, !(key in ["affinity","nodeSelector","tolerations","topologySpreadConstraints","priorityClassName","schedulerName","evictionStrategy","startStrategy","terminationGracePeriodSeconds","readinessProbe","livenessProbe","accessCredentials","domain","networks","volumes"])).map(key, '' + string(key))
+        + (dyn(variables.after.?domain.orValue({})).filter(key, key in dyn(variables.before.?domain.orValue({})) ? dyn(variables.after.?domain.orValue({}))[key] != dyn(variables.before.?domain.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.orValue({}))[key] != {}) + dyn(variables.before.?domain.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.orValue({}))))).filter(key, !(key in ["cpu","devices","machine","memory","rebootPolicy","resources"])).map(key, 'domain.' + string(key))
+        + (dyn(variables.after.?domain.?cpu.orValue({})).filter(key, key in dyn(variables.before.?domain.?cpu.orValue({})) ? dyn(variables.after.?domain.?cpu.orValue({}))[key] != dyn(variables.before.?domain.?cpu.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?cpu.orValue({}))[key] != {}) + dyn(variables.before.?domain.?cpu.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?cpu.orValue({}))))).filter(key, !(key in ["maxSockets","model"])).map(key, 'domain.cpu.' + string(key))
+        + (dyn(variables.after.?domain.?memory.orValue({})).filter(key, key in dyn(variables.before.?domain.?memory.orValue({})) ? dyn(variables.after.?domain.?memory.orValue({}))[key] != dyn(variables.before.?domain.?memory.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?memory.orValue({}))[key] != {}) + dyn(variables.before.?domain.?memory.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?memory.orValue({}))))).filter(key, !(key in ["maxGuest"])).map(key, 'domain.memory.' + string(key))
+        + (dyn(variables.after.?domain.?machine.orValue({})).filter(key, key in dyn(variables.before.?domain.?machine.orValue({})) ? dyn(variables.after.?domain.?machine.orValue({}))[key] != dyn(variables.before.?domain.?machine.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?machine.orValue({}))[key] != {}) + dyn(variables.before.?domain.?machine.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?machine.orValue({}))))).filter(key, !(key in ["type"])).map(key, 'domain.machine.' + string(key))
+        + (dyn(variables.after.?domain.?devices.orValue({})).filter(key, key in dyn(variables.before.?domain.?devices.orValue({})) ? dyn(variables.after.?domain.?devices.orValue({}))[key] != dyn(variables.before.?domain.?devices.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?devices.orValue({}))[key] != {}) + dyn(variables.before.?domain.?devices.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?devices.orValue({}))))).filter(key, !(key in ["disks","interfaces"])).map(key, 'domain.devices.' + string(key))
+        + (variables.isInstance ? [] : (dyn(object.spec).filter(key, key in dyn(oldObject.spec) ? dyn(object.spec)[key] != dyn(oldObject.spec)[key] : !variables.isInstance || dyn(object.spec)[key] != {}) + dyn(oldObject.spec).filter(key, !variables.isInstance && !(key in dyn(object.spec)))).filter(key, !(key in ["dataVolumeTemplates","running","runStrategy","template","updateVolumesStrategy"])).map(key, 'spec.' + string(key)))
+    # A manifest may lack what the operator has added: the disks of volumes that no disk names, MAC addresses and its network binding.
+    # It may have hotpluggable volumes, which the operator attaches from the start.
+    - name: isUnchanged
+      expression: >-
+        {'domain.cpu.model': variables.after.?domain.?cpu.?model.orValue('host-model') in
+        ['host-model', 'host-passthrough', string(variables.before.?domain.?cpu.?model.orValue(''))],
+        'domain.machine.type': !variables.after.?domain.?machine.?type.orValue('').matches('[0-9][.][0-9]')
+        || variables.after.domain.machine.type == variables.before.?domain.?machine.?type.orValue(''),
+        'networks': variables.after.?networks.orValue([]) == variables.before.?networks.orValue([]),
+        'domain.devices.disks': variables.after.?domain.?devices.?disks.orValue([])
+        == variables.before.?domain.?devices.?disks.orValue([]).filter(old, size(dyn(old)) > 1
+        || variables.after.?domain.?devices.?disks.orValue([]).exists(each, each.name == old.name)),
+        'domain.devices.interfaces': variables.after.?domain.?devices.?interfaces.orValue([]).all(each,
+        variables.before.?domain.?devices.?interfaces.orValue([]).exists(old, old.name == each.name
+        && (dyn(each).filter(key, key in dyn(old) ? dyn(each)[key] != dyn(old)[key] : !variables.isInstance || dyn(each)[key] != {}) + dyn(old).filter(key, !variables.isInstance && !(key in dyn(each)))).filter(key, !(key in ["name"])).map(key, '' + string(key)).all(field,
+        field == 'macAddress' ? !has(each.macAddress) : field in ['binding', 'bridge']
+        && old.?binding.?name.orValue('') == 'twinrun' && has(each.bridge)))),
+        'volumes': variables.after.?volumes.orValue([]).all(each, variables.before.?volumes.orValue([]).exists(old, old.name == each.name
+        && (dyn(each).filter(key, key in dyn(old) ? dyn(each)[key] != dyn(old)[key] : !variables.isInstance || dyn(each)[key] != {}) + dyn(old).filter(key, !variables.isInstance && !(key in dyn(each)))).filter(key, !(key in ["name"])).map(key, '' + string(key)).all(kind,
+        kind in ['persistentVolumeClaim', 'dataVolume'] && kind in dyn(old) && kind in dyn(each)
+        && (dyn(dyn(each)[kind]).filter(key, key in dyn(dyn(old)[kind]) ? dyn(dyn(each)[kind])[key] != dyn(dyn(old)[kind])[key] : !variables.isInstance || dyn(dyn(each)[kind])[key] != {}) + dyn(dyn(old)[kind]).filter(key, !variables.isInstance && !(key in dyn(dyn(each)[kind])))).filter(key, !(key in ["hotpluggable"])).map(key, '' + string(key)) == [])))}
+    - name: changed
+      expression: variables.changedSettings + variables.isUnchanged.filter(field, !variables.isUnchanged[field])
+    # The VirtualMachine's own status describes only the first replica.
+    - name: isStopped
+      expression: >-
+        !variables.isInstance && oldObject.?status.?printableStatus.orValue('') == 'Stopped'
+        && !('twinrun.dev/primary-node' in oldObject.metadata.?annotations.orValue({}))
   validations:
     # KubeVirt also deletes the claim with the VM's keys when a VMI no longer needs it.
     - expression: >-
@@ -7925,6 +7988,11 @@ spec:
       message: >-
         CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
         use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
+      reason: Forbidden
+    - expression: variables.isStopped || variables.changed == []
+      messageExpression: >-
+        variables.changed.join(', ') + ' cannot be changed while the protected VM runs, because both replicas must match:
+        use kubectl twinrun resize, or stop the VM (kubectl twinrun stop), change it and start it again'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-marks.yaml

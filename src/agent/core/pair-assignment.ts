@@ -8,6 +8,8 @@
  * were deleted, that would boot a second guest while the first runs on the other node.
  */
 import type { GuestPair } from "../../api/guest-pair.ts";
+import { parsePin } from "../../api/pinned-machine.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../api/requests.ts";
 import { credentialFileName, RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
 import { qemuDeviceOf } from "../../api/vmi-contract.ts";
@@ -29,6 +31,8 @@ export type PairObject = {
   readonly generation: number;
   /** The RPO; undefined without disaster recovery. */
   readonly recoveryObjectiveSeconds?: number | undefined;
+  /** The digest of the hardware description that the operator has stored. */
+  readonly pinnedDigest?: string | undefined;
 };
 
 /** Requests for a guest that are not part of its engine's startup configuration. */
@@ -119,7 +123,11 @@ export function planPair(
     },
     request: {
       guest,
-      object: { ...object, recoveryObjectiveSeconds: spec.recovery?.objectiveSeconds },
+      object: {
+        ...object,
+        recoveryObjectiveSeconds: spec.recovery?.objectiveSeconds,
+        ...omitUndefined({ pinnedDigest: parsePin(annotations).digest }),
+      },
       roles,
       failoverFrom: annotations[requestAnnotations.failoverFrom],
       isStartRequested: annotations[requestAnnotations.start] === "true",

@@ -40,6 +40,14 @@ test("the engines' protocol version is reported, and a change is written at once
   expect(decideWrite(side, { ...side, protocol: undefined }, { sinceMs: 0 })).toBe("atOnce");
 });
 
+test("only the primary reports its description, at once and only until the operator has stored it", () => {
+  const machine = { digest: "d1", description: "{}" };
+  const [fresh, stored] = [plan({ machine }), plan({ machine, pinnedDigest: "d1" })];
+  const standby = plan({ machine, report: buildReport({ role: "standby" }) });
+  expect([fresh.machine, stored.machine, standby.machine]).toEqual([machine, { digest: "d1" }, { digest: "d1" }]);
+  expect(decideWrite(fresh, stored, { sinceMs: 0 })).toBe("atOnce");
+});
+
 test("a hardware fault is written at once, and stays out of the list that earlier releases read", () => {
   const fault = { node: "node-a", part: "disk/sda@Slot_04", code: "DiskFailing", predictsLoss: true, since: EARLY };
   const hardwareFaults = [{ ...fault, message: "it fails its own check of health", remedy: "replace the disk" }];

@@ -17,6 +17,7 @@ import { PROTOCOL_VERSION } from "../../replication/core/messages.ts";
 import type { MigrationReport } from "../../replication/core/migration-spec.ts";
 import type { CourierReport } from "../../replication/core/journal/recovery-spec.ts";
 import type { SideLiveProtection } from "../../api/live-protection.ts";
+import type { SideMachine } from "../../api/pinned-machine.ts";
 import type { HardwareFault } from "../../api/hardware-fault.ts";
 import type { FaultRecord } from "../../cluster/core/faults/fault-log.ts";
 import type { RecordedTakeover } from "../../cluster/core/faults/takeover-tracker.ts";
@@ -51,6 +52,9 @@ export type SideView = {
   readonly snapshots?: SideSnapshots | undefined;
   /** The report of the live protection migration. */
   readonly migration?: MigrationReport | undefined;
+  readonly machine?: SideMachine | undefined;
+  /** The digest of the hardware description that the operator has stored. */
+  readonly pinnedDigest?: string | undefined;
   /** The RPO. */
   readonly recoveryObjectiveSeconds?: number | undefined;
   /** Takeovers by this side that `before` does not contain yet. The last one has the time at which the guest resumed. */
@@ -99,6 +103,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     ...planCourier(view, before),
     ...omitUndefined({ snapshots: view.snapshots }),
     ...planMigration(view, before),
+    ...planMachine(view),
     conditions: planConditions(view, before, now),
   };
 }
@@ -122,6 +127,15 @@ function planMigration({ migration }: SideView, before: SideStatus | undefined):
   const all = { ...migration, machine: migration.machine ?? machine, pauseMs: migration.pauseMs ?? pauseMs };
   const definedEntries = Object.entries(all).filter(([field, value]) => value !== undefined && field !== "override");
   return { liveProtection: Object.fromEntries(definedEntries) as SideLiveProtection };
+}
+
+/** A description has 5 to 20 KB, which every write of the status would send to all agents. */
+function planMachine({ machine, pinnedDigest, report }: SideView): Pick<SideStatus, "machine"> {
+  if (machine === undefined) {
+    return {};
+  }
+  const { description: _description, ...summary } = machine;
+  return { machine: report?.role === "primary" && machine.digest !== pinnedDigest ? machine : summary };
 }
 
 const planHardware = ({ hardwareFaults = [] }: SideView): Pick<SideStatus, "hardwareFaults"> =>
@@ -423,6 +437,7 @@ function encodeActionable(side: SideStatus): string {
     courierKey(side),
     { ...side.snapshots, listedAt: undefined },
     migrationKey(side),
+    [side.machine?.digest, side.machine?.problem, side.machine?.description === undefined],
   ]);
 }
 

@@ -69,6 +69,15 @@ export async function listPodQemus(pods: PodSelector, findPod: FindPod): Promise
 export const readDomainName = (pid: number): string | undefined =>
   /\0-name\0guest=([\w.-]{1,251})[,\0]/.exec(readProcText(`/proc/${pid}/cmdline`) ?? "")?.[1];
 
+/** For non-root and root (KubeVirt's Root feature gate). */
+const LIBVIRT_STATUS_DIRECTORIES = ["/var/run/libvirt/qemu/run", "/var/run/libvirt/qemu"];
+
+/** Where libvirt may have the status file of a QEMU's domain. The directories are not listed, because the pod can fill them. */
+export function listDomainStatusPaths(pid: number, root: string): readonly string[] {
+  const domain = readDomainName(pid);
+  return domain === undefined ? [] : LIBVIRT_STATUS_DIRECTORIES.map((directory) => `${root}${directory}/${domain}.xml`);
+}
+
 /** Finds the QEMU of an ordinary VirtualMachineInstance in its launcher pod, by the name that KubeVirt gives its domain. */
 export function findInstanceQemu(instance: PodName & PodSelector, findPod: FindPod): ProcessIdentity | undefined {
   const isSelected = selectQemus(instance, findPod);

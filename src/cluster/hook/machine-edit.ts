@@ -9,7 +9,7 @@
  * each call drops the placeholders and all other ports.
  */
 import { DOMAIN_FACTS, listFacts, readFact, type FactRule, type MachineFacts } from "../../api/machine-facts.ts";
-import { collectFacts, type RunningMachine } from "../../api/running-machine.ts";
+import { collectFacts, MACHINE_DIFFERS_MESSAGE, type RunningMachine } from "../../api/running-machine.ts";
 import { Failure } from "../../lib/failure.ts";
 import {
   escapeXml,
@@ -32,7 +32,7 @@ export function planMachineEdit(originalXml: string, { facts }: RunningMachine):
   const differences = [...listSizeDifferences(collectFacts(xml, domain, DOMAIN_FACTS), facts), ...edit.differences];
   if (differences.length > 0) {
     const message =
-      `this VMI does not match the running VM: ${differences.join(" · ")}. ` +
+      `${MACHINE_DIFFERS_MESSAGE}: ${differences.join(" · ")}. ` +
       "Its VirtualMachine was changed after the VM started; revert the change or restart the VM";
     throw new MachineEditFailure({ code: "MachineDiffers" }, message);
   }

@@ -1,0 +1,47 @@
+/** Schemas for machine pinning: what an agent reports of its QEMU's hardware, and what the operator stores in the GuestPair. */
+import type { z } from "zod";
+import { isJson, type Json, readPath, readText } from "../lib/json-merge.ts";
+import { struct, text } from "./fields.ts";
+import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
+
+export const sideMachine = struct({
+  digest: text(64).optional().describe("A hash of the description. Replicas with the same hardware have the same one."),
+  description: text(RUNNING_MACHINE_TEXT_MAX)
+    .optional()
+    .describe("The CPU and devices. Only the primary reports them, and only until the operator has stored them."),
+  problem: text(1_024).optional().describe("Why the hardware cannot be described."),
+}).describe("The virtual hardware of this replica's QEMU; absent without a QEMU that libvirt has started.");
+
+export type SideMachine = z.output<typeof sideMachine>;
+
+/** On a GuestPair: a {@link MachinePin} as JSON. It is not in the notes, which are parsed far more often. */
+export const PIN_ANNOTATION = "twinrun.dev/pinned-machine";
+
+export type MachinePin = {
+  /** The VMI template from which the VM was started; see cluster/core/guest/pinned-template.ts. */
+  readonly template?: Json | undefined;
+  /** The VM already ran when the template was stored, so the template may have been edited since the start. */
+  readonly isAssumed?: true | undefined;
+  /** The VM has run since it was last stopped. */
+  readonly hasRun?: true | undefined;
+  /** The digest and the description that the primary reported; see running-machine.ts. */
+  readonly digest?: string | undefined;
+  readonly description?: string | undefined;
+};
+
+/** Empty if the annotation is missing or corrupt. */
+export function parsePin(annotations: Readonly<Record<string, string>> | undefined): MachinePin {
+  try {
+    const parsed: unknown = JSON.parse(annotations?.[PIN_ANNOTATION] ?? "{}");
+    const template = readPath(parsed, "template");
+    return {
+      template: isJson(template) ? template : undefined,
+      isAssumed: readPath(parsed, "isAssumed") === true || undefined,
+      hasRun: readPath(parsed, "hasRun") === true || undefined,
+      digest: readText(parsed, "digest"),
+      description: readText(parsed, "description"),
+    };
+  } catch {
+    return {};
+  }
+}
