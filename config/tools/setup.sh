@@ -53,7 +53,8 @@ list_members() {
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
     for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace ;;
-    for-all) echo older_launcher for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
+    for-kubevirt-upgrade) echo older_launcher ;;
+    for-all) echo for-kubevirt-upgrade for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
     host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
@@ -457,5 +458,5 @@ fi
 if is_needed modules && ! has_modules; then
   run_step modules
 fi
-run_in_parallel launcher older_launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
-run_in_parallel kvm windows_guest helm actionlint
+run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
+run_in_parallel older_launcher kvm windows_guest helm actionlint
