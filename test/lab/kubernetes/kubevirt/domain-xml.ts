@@ -3,6 +3,7 @@
  *
  * Same names, models, aliases and order as there (test/golden/hook/kubevirt.xml is a real one); always emulated.
  */
+import { isNamedModel } from "./cpu-scheduling.ts";
 import {
   type Vmi,
   type VmiDisk,
@@ -93,22 +94,22 @@ function encodeEfi(name: string, efi: { readonly secureBoot?: boolean } | undefi
       ];
 }
 
+/** The host modes become `maximum`, because emulation has no host CPU. */
 function encodeCpu({ spec }: Vmi): string[] {
-  const { model, sockets = 1, cores = 1, threads = 1, maxSockets } = spec.domain.cpu ?? {};
+  const { model, sockets = 1, cores = 1, threads = 1, maxSockets, features = [] } = spec.domain.cpu ?? {};
   const [currentCount, maxCount] = [countVcpus(spec), Math.max(maxSockets ?? sockets, sockets) * cores * threads];
   const topology = element("topology", { sockets: Math.max(maxSockets ?? sockets, sockets), cores, threads });
+  // An emulated CPU has no invtsc, so that feature only decides about the TSC hint.
+  const emulated = features.filter(({ name }) => name !== "invtsc");
+  const children = [...emulated.map(({ name, policy }) => element("feature", { name, policy })), topology];
   const attributes = { placement: "static", current: maxCount > currentCount ? currentCount : undefined };
   return [
     isNamedModel(model)
-      ? element("cpu", { mode: "custom" }, [element("model", {}, [escapeText(model)]), topology])
-      : element("cpu", { mode: "maximum" }, [topology]),
+      ? element("cpu", { mode: "custom" }, [element("model", {}, [escapeText(model)]), ...children])
+      : element("cpu", { mode: "maximum" }, children),
     element("vcpu", attributes, [String(maxCount)]),
   ];
 }
-
-/** Emulation has no host CPU model. */
-const isNamedModel = (model: string | undefined): model is string =>
-  model !== undefined && model !== "host-model" && model !== "host-passthrough";
 
 function encodeDevices(vmi: Vmi, formats: ImageFormats): string[] {
   const { spec, metadata } = vmi;

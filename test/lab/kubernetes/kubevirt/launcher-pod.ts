@@ -14,6 +14,7 @@ import {
   podPaths,
   readMemoryBytes,
 } from "./vmi.ts";
+import { encodeCpuAffinity, encodeCpuSelector } from "./cpu-scheduling.ts";
 import { encodeTscLabels, hintOf } from "./topology-hints.ts";
 import { listNetworkSelections } from "./interfaces.ts";
 import { planStateMounts, planStateVolumes } from "./backend-storage.ts";
@@ -81,11 +82,12 @@ export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
       terminationGracePeriodSeconds: (spec.terminationGracePeriodSeconds ?? 30) + 15,
       nodeSelector: {
         ...spec.nodeSelector,
+        ...encodeCpuSelector(vmi),
         ...encodeTscLabels([hintOf(vmi)]),
         [`${machineTypeLabel}${spec.domain.machine?.type ?? "q35"}`]: "true",
         [schedulableLabel]: "true",
       },
-      affinity: spec.affinity,
+      affinity: encodeCpuAffinity(vmi),
       tolerations: spec.tolerations,
       priorityClassName: spec.priorityClassName,
       readinessGates: [{ conditionType: unpausedGate }],

@@ -71,6 +71,8 @@ export class NodeReconciler {
       ...Object.entries(labels).filter(([key]) => !key.startsWith(machineTypeLabel) && !key.startsWith(cpuModelLabel)),
       ...machineTypes.map((name) => [`${machineTypeLabel}${name}`, "true"] as const),
       ...cpuModels.map((name) => [`${cpuModelLabel}${name}`, "true"] as const),
+      // A node with a TSC frequency has this feature, and a VMI that requires it is scheduled by the label.
+      ["cpu-feature.node.kubevirt.io/invtsc", "true"] as const,
     ]);
   }
 }

@@ -100,7 +100,6 @@ export type VmiSpec = {
       readonly cores?: number;
       readonly threads?: number;
       readonly maxSockets?: number;
-      /** These and Hyper-V's features only decide about the TSC hint: an emulated CPU has neither. */
       readonly features?: readonly { readonly name: string; readonly policy?: string }[];
     };
     readonly clock?: { readonly timer?: { readonly hpet?: { readonly present?: boolean } } };
