@@ -33,9 +33,10 @@ data:
       return health
     end
     health.message = ready.message
+    local degraded = { Unprotected = true, FailoverBlocked = true, NotConverging = true, NotRunning = true }
     if ready.status == "True" then
       health.status = "Healthy"
-    elseif ready.reason == "Unprotected" or ready.reason == "NotConverging" or ready.reason == "NotRunning" then
+    elseif degraded[ready.reason] then
       health.status = "Degraded"
     end
     return health
@@ -47,6 +48,11 @@ data:
     for _, side in ipairs(obj.status.sides) do
       if side.trouble ~= nil then
         return { status = "Degraded", message = side.node .. ": " .. side.trouble }
+      end
+      for _, condition in ipairs(side.conditions or {}) do
+        if condition.type == "QuorumReachable" and condition.status == "False" then
+          return { status = "Degraded", message = side.node .. ": " .. condition.message }
+        end
       end
       if side.role == "primary" then
         local isProtected = side.state == "protected"

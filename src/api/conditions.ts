@@ -91,8 +91,10 @@ const NOT_REPORTED = "NotReported";
 export const PROTECTED_VM_REASONS = {
   /** Whether the guest runs and would survive the loss of either side. */
   Ready: [
-    /** The guest runs and its standby is in sync. */
+    /** The guest runs, its standby is in sync, and nothing is known to block a failover. */
     "Protected",
+    /** The standby is in sync, but a side cannot use the quorum, or the standby's uplink is down. */
+    "FailoverBlocked",
     /** Volumes, VMIs and the pair are being created. Nothing runs yet, except the source VMI of a live protection. */
     "Creating",
     /** The guest runs and its standby is receiving a full copy. */

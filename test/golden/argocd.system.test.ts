@@ -53,6 +53,11 @@ const withPower = (phase: string): Json => ({
       "Degraded: Unprotected.",
     ],
     [
+      "one that cannot fail over",
+      { status: { conditions: [condition("Ready", "False", "FailoverBlocked"), settled] } },
+      "Degraded: FailoverBlocked.",
+    ],
+    [
       "one that changes too much memory",
       { status: { conditions: [condition("Ready", "False", "NotConverging"), settled] } },
       "Degraded: NotConverging.",
@@ -87,6 +92,22 @@ const withPower = (phase: string): Json => ({
 
   test.each<[string, Json, string]>([
     ["a new one", {}, "Progressing: no agent has reported yet"],
+    [
+      "one without a quorum",
+      {
+        status: {
+          sides: [
+            {
+              node: "a",
+              role: "primary",
+              state: "protected",
+              conditions: [condition("QuorumReachable", "False", "Unreachable")],
+            },
+          ],
+        },
+      },
+      "Degraded: a: Unreachable.",
+    ],
     [
       "a protected one",
       {

@@ -5,6 +5,7 @@ import { isPausedForFailback } from "../../api/failback.ts";
 import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
+import { findFailoverProblem } from "./failover-readiness.ts";
 import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "./plan-findings.ts";
 import { findRunningSide } from "../../cluster/core/guest/power-view.ts";
@@ -116,7 +117,7 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
     return { status: "False", reason: "NotConverging", message };
   }
   if (view.isInSync) {
-    return decideReadyInSync(view, primary, findings);
+    return findFailoverProblem(view, primary) ?? decideReadyInSync(view, primary, findings);
   }
   if (found?.reason === "Synchronising") {
     // The message has no percentage, because an event would be sent with every change.

@@ -32,6 +32,11 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
     { tone: "needsAttention", word: "Failover blocked", remedy: "no replica answers" },
   ],
   [
+    "a pair whose standby has no uplink",
+    buildVmView({ conditions: [buildCondition("Ready", "False", "FailoverBlocked", "repair that uplink")] }),
+    { tone: "needsAttention", word: "Failover blocked", remedy: "repair that uplink" },
+  ],
+  [
     "a copy under way",
     buildVmView({ conditions: [notReady], status: { resync: { percent: 62.9, leftBytes: 1, secondsLeft: 74 } } }),
     {

@@ -96,8 +96,12 @@ const formatTest = (vm: ProtectedVmView): string =>
   toSentence(findVmCondition(vm, "Ready")?.message ?? "waiting for the operator");
 
 function describeGuest(vm: ProtectedVmView, remedy: string | undefined): Description {
-  if (findVmCondition(vm, "Ready")?.status === "True") {
-    return describeReady(vm);
+  const ready = findVmCondition(vm, "Ready");
+  if (findVmState(vm) === "Protected") {
+    return describeProtected(vm);
+  }
+  if (ready?.status === "True" || ready?.reason === "FailoverBlocked") {
+    return describeBlocked(vm);
   }
   const { name } = vm.metadata;
   const node = vm.status?.primary?.node;
@@ -112,13 +116,18 @@ function describeGuest(vm: ProtectedVmView, remedy: string | undefined): Descrip
 
 type Description = Pick<ProtectionSummary, "tone" | "word" | "sentence"> & { readonly remedy?: string | undefined };
 
-function describeReady(vm: ProtectedVmView): Description {
-  const { name } = vm.metadata;
+function describeBlocked(vm: ProtectedVmView): Description {
   const quorum = findVmCondition(vm, "QuorumReachable");
-  if (quorum?.status === "False") {
-    const sentence = `${name} is running and in sync, but cannot fail over while the quorum is unreachable.`;
-    return { tone: "needsAttention", word: "Failover blocked", sentence, remedy: quorum.message };
-  }
+  const [cause, remedy] =
+    quorum?.status === "False"
+      ? [" while the quorum is unreachable", quorum.message]
+      : ["", findVmCondition(vm, "Ready")?.message];
+  const sentence = `${vm.metadata.name} is running and in sync, but cannot fail over${cause}.`;
+  return { tone: "needsAttention", word: "Failover blocked", sentence, remedy };
+}
+
+function describeProtected(vm: ProtectedVmView): Description {
+  const { name } = vm.metadata;
   const outcome =
     vm.spec?.mode === "HighAvailability"
       ? "boots on the other one with no disk writes lost"

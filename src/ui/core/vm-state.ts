@@ -14,7 +14,7 @@ export function findVmState(vm: ProtectedVmView): VmState {
   return status === "True" ? findReadyState(vm) : findUnreadyState(vm);
 }
 
-/** Without the quorum the standby cannot take over. */
+/** Operators up to version 0.2.0 report Ready although the quorum is unreachable. */
 const findReadyState = (vm: ProtectedVmView): VmState =>
   findVmCondition(vm, "QuorumReachable")?.status === "False" ? "Unprotected" : "Protected";
 

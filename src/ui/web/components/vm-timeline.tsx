@@ -27,7 +27,7 @@ const RIGHT = 12;
 const LANE_LABELS: Readonly<Record<LaneState, string>> = {
   primary: "primary",
   standby: "standby",
-  syncing: "standby, syncing",
+  syncing: "standby, not ready",
   lost: "down",
 };
 

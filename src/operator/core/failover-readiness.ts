@@ -1,0 +1,42 @@
+/**
+ * Checks of a standby that the primary reports as in sync. The primary knows neither what the standby can reach, nor what has
+ * happened since its own last report.
+ */
+import type { ReadyReason } from "../../api/conditions.ts";
+import { type PairSide, type PairView, peerOf } from "../../cluster/core/guest/pair-view.ts";
+import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
+import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
+import { findQuorumFailure, findUplinkFault } from "../../cluster/core/objects/switchover-preconditions.ts";
+
+/** Returns the condition Ready if a failover would not work, and otherwise undefined. */
+export function findFailoverProblem(view: PairView, primary: PairSide): Verdict<ReadyReason> | undefined {
+  const standby = peerOf(view, primary);
+  const loss = explainLoss(primary, standby);
+  if (loss !== undefined) {
+    return { status: "False", reason: "Unprotected", message: `the standby on ${standby.node} ${loss}` };
+  }
+  const blocker = explainQuorumFailure(primary) ?? explainQuorumFailure(standby) ?? explainUplinkFault(standby);
+  return blocker === undefined
+    ? undefined
+    : { status: "False", reason: "FailoverBlocked", message: `the VM is in sync, but cannot fail over: ${blocker}` };
+}
+
+function explainLoss(primary: PairSide, { vmi, report }: PairSide): string | undefined {
+  if (vmi !== undefined && isTerminating(vmi)) {
+    return "is being deleted";
+  }
+  if (report === undefined) {
+    return "has not reported yet";
+  }
+  const isNewer = Date.parse(report.reportedAt) > Date.parse(primary.report?.reportedAt ?? "");
+  return isNewer && report.role !== "standby" ? "reports that it is not in sync" : undefined;
+}
+
+/** Both need it: the standby to take over, and the primary to continue without the standby. */
+const explainQuorumFailure = ({ node, report }: PairSide): string | undefined =>
+  findQuorumFailure(report) && `${node} cannot use the quorum; see the condition QuorumReachable`;
+
+function explainUplinkFault({ node, report }: PairSide): string | undefined {
+  const fault = findUplinkFault(report);
+  return fault && `clients could not reach it on ${node} (${fault.message}); repair that uplink`;
+}
