@@ -156,6 +156,12 @@ export class SimulatedAgents {
     }
   }
 
+  /** True if the agent of `node` waits for a QEMU of another shape than this VMI has. */
+  wantsOtherShape({ metadata: { annotations = {} } }: Pick<Vmi, "metadata">, node: string): boolean {
+    const wanted = this.#sides.get(`${annotations[vmiAnnotations.guest] ?? ""} ${node}`)?.wanted;
+    return wanted !== undefined && wanted !== annotations[vmiAnnotations.startedAs];
+  }
+
   #reaches(node: string, seat: QuorumName): boolean {
     return !this.#cluster.isOff(node) && !this.unreachableQuorums.has(`${node} ${seat}`);
   }

@@ -51,6 +51,7 @@ import { stateKeysOf } from "../../src/cluster/informers/cache-indexes.ts";
 import { hasPersistentState } from "../../src/cluster/core/objects/persistent-state.ts";
 import { findStateClaim, planBackendClaim } from "../lab/kubernetes/kubevirt/backend-storage.ts";
 import type { Vmi as LabVmi } from "../lab/kubernetes/kubevirt/vmi.ts";
+import { SimulatedDomainStarts } from "./domain-starts.ts";
 import { SimulatedPresets } from "./presets.ts";
 import { SimulatedStorage } from "./storage.ts";
 
@@ -74,6 +75,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly #poweredOff = new Set<string>();
   readonly storage = new SimulatedStorage(this);
   readonly recoverySite = new SimulatedRecoverySite(this);
+  readonly domainStarts = new SimulatedDomainStarts(this);
   readonly presets = new SimulatedPresets();
   #counter = 0;
   readonly #secondSuffixes = new Set<string>();
@@ -812,12 +814,19 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.#createPod(vmi, name);
     } else if (phase === "Scheduling" && this.startFailure !== undefined) {
       this.#failStart(vmi, this.startFailure);
-    } else if (phase === "Scheduling") {
-      this.#setStatus(vmi, { phase: "Running", nodeName: node, activePods: { [podUidOf(vmi)]: node }, qemu: "fresh" });
-      this.log("kubevirt", `${name} runs on ${node}`);
+    } else if (["Scheduling", "Scheduled"].includes(phase)) {
+      this.#startDomain(vmi, name, node);
     } else if (phase === "Running" && readText(vmi.status, "qemu") === "dead") {
       this.#setStatus(vmi, { phase: "Failed" });
       this.log("kubevirt", `${name} failed`);
+    }
+  }
+
+  #startDomain(vmi: Stored, name: string, node: string): void {
+    if (this.domainStarts.step(vmi, node)) {
+      const activePods = { [podUidOf(vmi)]: node };
+      this.#setStatus(vmi, { phase: "Running", nodeName: node, activePods, conditions: null, qemu: "fresh" });
+      this.log("kubevirt", `${name} runs on ${node}`);
     }
   }
 

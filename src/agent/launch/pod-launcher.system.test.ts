@@ -181,20 +181,23 @@ describe("an engine that requests a QEMU", () => {
     expect((await start("standby", { ...wait, onWaiting: wait.cancel })).found.pid).toBe(pod.pid);
   });
 
-  test("gets another standby if the first one hangs before any engine has had it", async () => {
-    const hung = startPod("standby");
-    await waitForMonitor(hung, "stop");
-    hung.process.kill("SIGSTOP");
-    const wait = newWait();
-    const starting = start("standby", wait);
-    await until("it waits", () => wait.waitsCount > 0 || undefined);
-    expect(hung.hasExited).toBe(false);
-    const now = performance.now.bind(performance);
-    jest.spyOn(performance, "now").mockImplementation(() => now() + 30_000);
-    await until("the QEMU is killed", () => hung.hasExited || undefined);
-    const pod = startPod("standby");
-    expect((await starting).found.pid).toBe(pod.pid);
-  });
+  test.each(["standby", "primary"] as const)(
+    "gets a %s if a standby hangs before any engine has had it",
+    async (as) => {
+      const hung = startPod("standby");
+      await waitForMonitor(hung, "stop");
+      hung.process.kill("SIGSTOP");
+      const wait = newWait();
+      const starting = start(as, wait);
+      await until("it waits", () => wait.waitsCount > 0 || undefined);
+      expect(hung.hasExited).toBe(false);
+      const now = performance.now.bind(performance);
+      jest.spyOn(performance, "now").mockImplementation(() => now() + 30_000);
+      await until("the QEMU is killed", () => hung.hasExited || undefined);
+      const pod = startPod(as);
+      expect((await starting).found.pid).toBe(pod.pid);
+    },
+  );
 
   test("stops waiting when the request is cancelled", async () => {
     const wait = newWait();
@@ -212,6 +215,25 @@ describe("an engine that requests a QEMU", () => {
     await until("the wrong one is gone", () => wrong.hasExited || undefined);
     const right = startPod("primary");
     expect((await starting).found.pid).toBe(right.pid);
+  });
+
+  test.each([
+    ["standby", "primary"],
+    ["primary", "standby"],
+  ] as const)("kills a %s of the wrong shape only once libvirt has started it", async (shape, as) => {
+    const status = "<domstatus state='paused' reason='starting up' pid='7'>";
+    const wrong = startPod(shape, { prepare: `echo "${status}" >/run/libvirt/qemu/run/shop_web.xml` });
+    await waitForMonitor(wrong, "stop");
+    const wait = newWait();
+    const starting = start(as, wait);
+    await until("it has polled repeatedly", () => wait.waitsCount > 5 || undefined);
+    const wasKilledEarly = wrong.hasExited;
+    if (!wasKilledEarly) {
+      writeFileSync(wrong.pathOf("run/libvirt/qemu/run/shop_web.xml"), "<domstatus state='paused' reason='user'>");
+    }
+    await until("the wrong one is gone", () => wrong.hasExited || undefined);
+    const right = startPod(as);
+    expect([(await starting).found.pid, wasKilledEarly]).toEqual([right.pid, false]);
   });
 
   test("never gets the same one twice", async () => {

@@ -46,7 +46,10 @@ test("an adopted VirtualMachine loses the hook of the mode that Twinrun was inst
     identity: { guest: "db-1", uid: "uid-1", name: "db", namespace: "shop" },
   } as unknown as GuestContext;
   const side = { node: "node-a", vmiName: { namespace: "shop", name: "db" }, suffix: "a", state: {} };
-  const view = { notes: { first: "node-a", machine: {} } } as unknown as PairView;
+  const view = {
+    sides: [side],
+    notes: { first: "node-a", machine: {}, owner: { node: "node-a" } },
+  } as unknown as PairView;
   const adopted = { side: side as unknown as PairSide, shape: undefined };
   const [action] = planAdoptedInstance(context, view, adopted).actions;
   const patch = action?.tag === "patchObject" ? action.patch : {};

@@ -18,6 +18,7 @@ import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
+import { findOwnerSide } from "../guest/power-view.ts";
 import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/replica-template.ts";
 import { decideIdleStrategy, restartsAutomatically } from "./run-strategy.ts";
@@ -132,15 +133,17 @@ const autoStarts = (spec: Json): boolean =>
 
 type Adopted = { readonly side: PairSide; readonly shape: VmiShape | undefined };
 
-/** `shape` is undefined if the VMI exists, in which case no start is requested. */
+/**
+ * `shape` is undefined if the VMI exists, in which case no start is requested. The template then gets the shape of the next
+ * start, because after `virtctl start` or `restart` KubeVirt creates the VMI without the operator.
+ */
 export function planAdoptedInstance(context: GuestContext, view: PairView, { side, shape }: Adopted): SidePlan {
   const { virtualMachine } = context.source;
   if (virtualMachine === undefined) {
     return { actions: [] };
   }
-  const startedAs = readText(virtualMachine.spec, "template", "metadata", "annotations", vmiAnnotations.startedAs);
-  const currentShape = startedAs === "standby" ? "standby" : "primary";
-  const desired = encodeAdopted(context, view, { side, shape: shape ?? currentShape });
+  const nextShape = findOwnerSide(view).node === side.node ? "primary" : "standby";
+  const desired = encodeAdopted(context, view, { side, shape: shape ?? nextShape });
   const patch = planPatch(
     virtualMachine,
     desired,

@@ -329,8 +329,11 @@ function planRelease(view: PairView, own: PairSide): DeletionStep {
   if (primary === own) {
     return { tag: "release", message: "the VM is being released from protection" };
   }
-  const where = primary === undefined ? "the VM is not running" : `the VM runs on ${primary.node}`;
-  const message = `${where} and must move back to ${own.node}, where its VirtualMachine is${formatWaitSuffix(view)}`;
+  // The VM may well run without a reported primary: during the switchover back, or while an agent restarts.
+  const message =
+    primary === undefined
+      ? `waiting for the replica on ${own.node}, where the VirtualMachine is, to report that it runs the VM`
+      : `the VM runs on ${primary.node} and must move back to ${own.node}, where its VirtualMachine is${formatWaitSuffix(view)}`;
   // The owner may have been told to release the guest, and may have moved since.
   return pair.spec.intent === "Release" && primary === undefined
     ? { tag: "release", message }
@@ -338,9 +341,6 @@ function planRelease(view: PairView, own: PairSide): DeletionStep {
 }
 
 function formatWaitSuffix(view: PairView): string {
-  if (view.primary === undefined) {
-    return "";
-  }
   const unmet = findSwitchoverBlocker(view);
   const waits = unmet === undefined ? "" : `; it waits for ${unmet}`;
   return view.isInSync ? waits : "; that replica has to be in sync first";
