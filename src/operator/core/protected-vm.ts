@@ -30,6 +30,7 @@ import { noWork } from "../../cluster/core/pair/planned-work.ts";
 import { planRoles } from "../../cluster/core/pair/pair-roles.ts";
 import { encodePair, isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { listFaults, type PairView, viewPair } from "../../cluster/core/guest/pair-view.ts";
+import { findReportExpiry } from "../../cluster/core/guest/stale-report.ts";
 import { planClear } from "./fault-report.ts";
 import { planRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { planFailback, type FailbackPlan } from "../../recovery/core/plan/plan-failback.ts";
@@ -199,7 +200,12 @@ function buildPlan(
     status,
     events: [...clear.events, ...events],
     changes: planStatusEvents(observed, status),
-    recheckAfterMs: minDelay(minDelay(decideRecheck(findings), decideResizeRecheck(findings)), recovery?.settlesInMs),
+    recheckAfterMs: [
+      decideRecheck(findings),
+      decideResizeRecheck(findings),
+      recovery?.settlesInMs,
+      findReportExpiry(findings.view, observed.nowMs),
+    ].reduce(minDelay),
   };
   return addSnapshotPlan(plan, observed, findings.view);
 }

@@ -32,11 +32,6 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
     { tone: "needsAttention", word: "Failover blocked", remedy: "no replica answers" },
   ],
   [
-    "a pair whose standby has no uplink",
-    buildVmView({ conditions: [buildCondition("Ready", "False", "FailoverBlocked", "repair that uplink")] }),
-    { tone: "needsAttention", word: "Failover blocked", remedy: "repair that uplink" },
-  ],
-  [
     "a copy under way",
     buildVmView({ conditions: [notReady], status: { resync: { percent: 62.9, leftBytes: 1, secondsLeft: 74 } } }),
     {
@@ -89,6 +84,15 @@ describe("protection summary", () => {
       );
     },
   );
+
+  test("a pair whose standby has no uplink cannot fail over", () => {
+    const conditions = [buildCondition("Ready", "False", "FailoverBlocked", "repair that uplink")];
+    expect(summarizeProtection(buildVmView({ conditions }))).toMatchObject({
+      tone: "needsAttention",
+      word: "Failover blocked",
+      remedy: "repair that uplink",
+    });
+  });
 
   test("the worst comes first, and is counted", () => {
     const machines = cases.map(([, vm], index) => {

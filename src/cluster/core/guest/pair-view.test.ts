@@ -7,7 +7,7 @@ import type { PairReport } from "../objects/cluster-objects.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
 import { type PairView, viewPair } from "./pair-view.ts";
 import type { Observed } from "./plan-types.ts";
-import { explainStaleReport } from "./stale-report.ts";
+import { explainStaleReport, findReportExpiry } from "./stale-report.ts";
 
 const nowMs = Date.parse("2026-11-27T13:00:00Z");
 const at = (offsetMs: number): string => new Date(nowMs + offsetMs).toISOString();
@@ -137,4 +137,12 @@ test("the report from a node that is not Ready is current only if it was written
 test("a node that is marked as not Ready right after an outage of the API server does not make its report stale", () => {
   const seen = view([report("node-a", {}, 90_000)], false, 2_000);
   expect(explainStaleReport(seen, { nowMs, leadingSinceMs: nowMs - 5_000 })).toBeUndefined();
+});
+
+test("a report is checked again at the moment when it becomes stale", () => {
+  const seen = view([report("node-a", {}, 90_000)]);
+  const expiresAtMs = nowMs + (findReportExpiry(seen, nowMs) ?? NaN);
+  expect(explainStaleReport(seen, { nowMs: expiresAtMs - 1 })).toBeUndefined();
+  expect(explainStaleReport(seen, { nowMs: expiresAtMs })).toContain("last reported");
+  expect(findReportExpiry(seen, expiresAtMs)).toBeUndefined();
 });
