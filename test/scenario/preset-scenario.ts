@@ -34,7 +34,7 @@ export class PresetScenario extends OperatorScenario {
   }
 
   async addLargeNode(name: string): Promise<void> {
-    await this.play(`node ${name} zone=red ${tscFrequencyLabel}=2100000000`);
+    await this.play(`node ${name} zone=red kubevirt.io/cpumanager=true ${tscFrequencyLabel}=2100000000`);
     const allocatable = { memory: "1Ti", "hugepages-2Mi": "1Ti", "hugepages-1Gi": "1Ti" };
     this.cluster.setStatus("Node", { name }, { allocatable });
   }

@@ -6407,13 +6407,13 @@ rules:
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances]
     verbs: [get, list, watch, create, update, patch, delete]
-  # The default eviction strategy, for VMs that specify none.
+  # The settings that KubeVirt applies to all VMs, such as node selectors and the default eviction strategy.
   - apiGroups: [kubevirt.io]
     resources: [kubevirts]
-    verbs: [list]
-  # To report why a VM's pod does not start.
+    verbs: [list, watch]
+  # To evaluate pod affinity, whose terms may select namespaces by label, and to report why a VM's pod does not start.
   - apiGroups: [""]
-    resources: [pods]
+    resources: [pods, namespaces]
     verbs: [list, watch]
   # A kubelet reports errors of a pod's network and volumes only as events.
   - apiGroups: [""]

@@ -24,6 +24,7 @@ import {
 } from "../core/objects/cluster-objects.ts";
 import { summarizeInstance } from "../core/objects/instance-summary.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
+import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-topology.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
 import { PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
@@ -115,7 +116,11 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
   const relevant = VMI_CONDITION_TYPES.flatMap(
     (type) => conditions?.find((condition) => condition.type === type) ?? [],
   );
-  const trimmed = relevant.map(({ type, status, message }): AllFields<VmiCondition> => ({ type, status, message }));
+  const trimmed = relevant.map(({ type, status, message, lastTransitionTime: at }): VmiCondition =>
+    type === "PodScheduled" && status === "False"
+      ? { type, status, message, lastTransitionTime: at }
+      : { type, status, message },
+  );
   const isProtected = object.metadata.labels?.[GUEST_LABEL] !== undefined;
   const interfaces = isProtected ? readObjects(object, "status", "interfaces").flatMap(trimInterface) : undefined;
   return {
@@ -233,14 +238,14 @@ export function trimVolume(object: RawObject): Trimmed<Volume> {
 
 /** Drops heartbeat times, so that they do not count as changes. */
 export function trimNode(object: RawObject): Trimmed<ClusterNode> {
-  const { unschedulable } = (object as ClusterNode).spec ?? {};
+  const { unschedulable, taints } = (object as ClusterNode).spec ?? {};
   const { conditions, addresses, allocatable } = (object as ClusterNode).status ?? {};
   const metadata = trimMetadata(object);
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
     metadata: { ...metadata, annotations: pick(metadata.annotations, (name) => name.startsWith("twinrun.dev/")) },
-    spec: { unschedulable },
+    spec: { unschedulable, taints },
     status: {
       conditions: trimConditions(conditions, isNodeProblem),
       addresses,
@@ -263,6 +268,15 @@ const trimConditions = (
   (conditions ?? [])
     .filter((condition) => condition.type === "Ready" || shouldRetain(condition))
     .map(({ type, status, lastTransitionTime }) => ({ type, status, lastTransitionTime }));
+
+export const trimScheduledPod = ({ metadata, spec }: RawObject): ScheduledPod => ({
+  namespace: metadata.namespace ?? "",
+  name: metadata.name,
+  labels: metadata.labels ?? {},
+  node: readText(spec, "nodeName") ?? "",
+  isTerminating: metadata.deletionTimestamp !== undefined,
+  antiAffinity: listAntiAffinityTerms(spec),
+});
 
 export function trimPod(object: RawObject): Trimmed<Pod> {
   const { nodeName } = (object as Pod).spec ?? {};

@@ -41,6 +41,7 @@ import {
 } from "./cache-transforms.ts";
 import { choosePair, newGuestName } from "../core/objects/vm-identity.ts";
 import { findLatestWarning, trimPodWarning, POD_WARNINGS, type PodWarning } from "./pod-warnings.ts";
+import { SchedulingCaches } from "./scheduling-caches.ts";
 import type { FindAttachment } from "../../api/network-blockers.ts";
 import {
   type WithMetadata,
@@ -115,6 +116,7 @@ export class ObjectCaches {
   readonly volumes: Reflector<RawObject, Volume>;
   readonly nodes: Reflector<RawObject, ClusterNode>;
   readonly agents: Reflector<RawObject, Pod>;
+  readonly scheduling: SchedulingCaches;
   readonly #attachments: Reflector<RawObject, Pick<RawObject, "spec">>;
   readonly #podWarnings: Reflector<RawObject, PodWarning>;
   #isStopped = false;
@@ -187,6 +189,7 @@ export class ObjectCaches {
       onChange: this.#nodeChanged,
     });
     this.agents = this.#openAgents(namespace);
+    this.scheduling = new SchedulingCaches((config) => this.#open({ ...config, onChange: () => undefined }));
     this.#attachments = this.#openAttachments();
     this.#podWarnings = this.#openPodWarnings();
   }
@@ -244,7 +247,9 @@ export class ObjectCaches {
     required.forEach((each) => each.start());
     const started = optional.flatMap(([, { reflector }], index) => (present[index] === true ? [reflector] : []));
     // Launcher pods and their events only improve messages, so the start does not wait for their caches.
-    const awaited = [...required, ...started].filter((each) => each !== this.launchers && each !== this.#podWarnings);
+    // Nor for namespaces, which an earlier chart does not let the operator list.
+    const skipped: readonly Startable[] = [this.launchers, this.#podWarnings, this.scheduling.namespaces];
+    const awaited = [...required, ...started].filter((each) => !skipped.includes(each));
     await Promise.all(awaited.map((each) => each.synced()));
   }
 

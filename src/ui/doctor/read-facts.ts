@@ -29,6 +29,8 @@ import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/c
 import { tryReadPair } from "../../cluster/informers/guest-reading.ts";
 import type { DoctorContext } from "./doctor-context.ts";
 import { readMonitoringFacts } from "./monitoring-facts.ts";
+import { readPlacementFacts } from "./placement-facts.ts";
+import { isUnplaced } from "./core/placement-checks.ts";
 import { readIncidents } from "./watchdog-pod.ts";
 import { expandGuestFacts } from "./expanded-facts.ts";
 
@@ -192,6 +194,7 @@ export async function readGuestFacts(
     namespace: await readNamespace(context, namespace, claims),
     networks: await readNetworks(context, guest),
     boundVolumes: await readBoundVolumes(context, guest),
+    placement: isUnplaced(guest) ? await readPlacementFacts(context, vm) : undefined,
   };
 }
 

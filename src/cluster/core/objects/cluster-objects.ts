@@ -27,8 +27,11 @@ type ReadyCondition = {
   readonly lastTransitionTime?: string | null | undefined;
 };
 
+export type Taint = { readonly key: string; readonly value?: string | undefined; readonly effect: string };
+
 export type ClusterNode = ObjectHead & {
-  readonly spec?: { readonly unschedulable?: boolean | undefined } | undefined;
+  readonly spec?:
+    { readonly unschedulable?: boolean | undefined; readonly taints?: readonly Taint[] | undefined } | undefined;
   readonly status?: {
     readonly conditions?: readonly ReadyCondition[] | undefined;
     readonly addresses?: readonly { readonly type: string; readonly address: string }[] | undefined;
@@ -105,6 +108,8 @@ export type VmiCondition = {
   readonly type: (typeof VMI_CONDITION_TYPES)[number];
   readonly status: string;
   readonly message?: string | undefined;
+  /** Cached only for a PodScheduled that is False. */
+  readonly lastTransitionTime?: string | null | undefined;
 };
 
 export type VmiInterface = {

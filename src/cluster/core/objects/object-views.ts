@@ -6,7 +6,7 @@ import type { DrPolicy, DrPolicyStatus } from "../../../api/dr-policy.ts";
 import type { ObjectMeta } from "../../../api/object-meta.ts";
 import type { SplitSitePair, SplitSitePairStatus } from "../../../api/split-site-pair.ts";
 import type { Json } from "../../../lib/json-merge.ts";
-import type { ClusterObject } from "./cluster-objects.ts";
+import type { ClusterObject, Taint } from "./cluster-objects.ts";
 import type { UsageSample } from "../../../api/usage-history.ts";
 
 /** The fields that every object has. */
@@ -21,7 +21,7 @@ export type KubeCondition = {
 };
 
 export type Node = ObjectHead & {
-  readonly spec?: { readonly unschedulable?: boolean };
+  readonly spec?: { readonly unschedulable?: boolean; readonly taints?: readonly Taint[] };
   readonly status?: {
     readonly conditions?: readonly KubeCondition[];
     readonly capacity?: Readonly<Record<string, string>>;

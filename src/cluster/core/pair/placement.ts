@@ -1,6 +1,7 @@
 /**
  * Node selection for a new guest or a replacement side.
  *
+ * `prepareEligibility` decides which nodes may host a replica, for the operator and for the checks of `protect` and the console.
  * The choice is made once and stored in the GuestPair; later passes only validate it. The eligible nodes with the
  * fewest sides win, which spreads guests. Ties are broken by name, so the result is deterministic.
  */
@@ -10,6 +11,8 @@ import type { ClusterNode, Pod } from "../objects/cluster-objects.ts";
 import { canHostStandby, chooseMachine, type MachineModel } from "../objects/common-machine.ts";
 import { readMemorySize } from "../objects/guest-size.ts";
 import { type NodeState, readNodeState } from "../objects/node-eligibility.ts";
+import { findLabelMismatch, findUntoleratedTaint } from "../objects/node-rules.ts";
+import { prepareTopologyCheck, type ReplicaPod } from "../objects/pod-topology.ts";
 import { findProbeBlocker } from "../objects/node-reports.ts";
 import {
   canPair,
@@ -22,10 +25,15 @@ import {
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { MOVE_REMEDY } from "./volume-affinity.ts";
 
-export type PlacementInput = {
-  readonly rule: PlacementRule;
+export type SchedulingInput = {
   readonly instanceSpec: Json;
   readonly nodes: readonly ClusterNode[];
+  /** Without it, only the rules that depend on a node alone apply. */
+  readonly pod?: ReplicaPod | undefined;
+};
+
+export type PlacementInput = SchedulingInput & {
+  readonly rule: PlacementRule;
   readonly agents: readonly Pod[];
   /** Number of sides on each node. */
   readonly load: ReadonlyMap<string, number>;
@@ -56,7 +64,64 @@ export type Placement =
     }
   | { readonly tag: "stalled"; readonly reason: StalledReason; readonly message: string };
 
+/** The input of a decision that knows of no other protected VMs, faults or volumes. */
+export const NO_CONSTRAINTS: Omit<PlacementInput, keyof SchedulingInput | "rule" | "agents"> = {
+  load: new Map(),
+  isolated: new Set(),
+  isolatedForOthers: new Set(),
+  current: undefined,
+  unreachable: new Map(),
+  avoided: new Map(),
+  saturatedLinks: new Map(),
+};
+
+/** Describes the first scheduling rule that a replica would break on `node`, with the other replica on `peer`. */
+export function prepareRuleCheck({
+  instanceSpec,
+  nodes,
+  pod,
+}: SchedulingInput): (node: ClusterNode, peer?: ClusterNode) => string | undefined {
+  const checkTopology = pod && prepareTopologyCheck(instanceSpec, pod, nodes);
+  return (node, peer) =>
+    findLabelMismatch(instanceSpec, node, pod?.kubevirt) ??
+    findUntoleratedTaint(instanceSpec, node) ??
+    findMemoryBlocker(node, instanceSpec) ??
+    checkTopology?.(node, peer);
+}
+
+/** Describes why the named node cannot host a replica, with the other replica on `peer`. */
+type Eligibility = (name: string, peer?: ClusterNode) => string | undefined;
+
+/** The CPU is a matter of both nodes, and is checked when they are paired. */
+export function prepareEligibility(input: PlacementInput): Eligibility {
+  const { nodes, agents } = input;
+  const checkRules = prepareRuleCheck(input);
+  return (name, peer) => {
+    const { node, blocker } = readNodeState(name, nodes, agents);
+    return (
+      blocker ??
+      findProbeBlocker(name, agents) ??
+      findIsolationBlocker(input, name) ??
+      findAffinityBlocker(input, name) ??
+      input.saturatedLinks.get(name) ??
+      input.fullNodes?.get(name) ??
+      (node && checkRules(node, peer))
+    );
+  };
+}
+
+/** Nodes that keep the VM's topology spread are preferred even where the scheduler would not insist; see ReplicaPod. */
+const spreadWidely = (input: PlacementInput): PlacementInput => ({
+  ...input,
+  pod: input.pod && { ...input.pod, spreadsWidely: true },
+});
+
 export function decidePlacement(input: PlacementInput): Placement {
+  const preferred = decideNodes(spreadWidely(input));
+  return preferred.tag === "placed" ? preferred : decideNodes(input);
+}
+
+function decideNodes(input: PlacementInput): Placement {
   const { rule } = input;
   if (rule.tag === "unknown") {
     return { tag: "stalled", ...describeMissingSitePair(rule.pair) };
@@ -64,13 +129,14 @@ export function decidePlacement(input: PlacementInput): Placement {
   if (rule.tag === "sites" && rule.latencyProblem !== undefined) {
     return { tag: "stalled", reason: "SitesTooFar", message: rule.latencyProblem };
   }
-  const candidates = listCandidates(input);
+  const check = prepareEligibility(input);
+  const candidates = listNames(input).map((name) => ({ name, node: findNode(input, name), blocker: check(name) }));
   const eligible = candidates.filter(({ blocker }) => blocker === undefined);
   const nodes = eligible.flatMap(({ node }) => (node === undefined ? [] : [node]));
   if (!nodes.some((one) => nodes.some((other) => one !== other && canPair(rule, one, other)))) {
     return { tag: "stalled", ...explainUnplaceable(input, candidates, eligible) };
   }
-  return decidePair(input, nodes);
+  return decidePair(input, nodes, check);
 }
 
 function explainUnplaceable(
@@ -98,31 +164,44 @@ export const describeMissingSitePair = (
   message: `there is no SplitSitePair ${pair}: create it, or reference another one in spec.placement.splitSitePairRef`,
 });
 
-/** Selects the first two nodes with a common machine model, preferring the guest's current node as primary. */
+/** Selects the first two nodes that may host the replicas together, preferring the guest's current node as primary. */
 function decidePair(
   { rule, instanceSpec, current, group, unreachable }: PlacementInput,
   eligible: readonly ClusterNode[],
+  check: Eligibility,
 ): Placement {
   const bootable = eligible.filter(({ metadata }) => !unreachable.has(metadata.name));
   if (bootable.length === 0) {
     return { tag: "stalled", reason: "StorageUnusable", message: formatUnreachable(unreachable, eligible) };
   }
   const own = bootable.find(({ metadata }) => metadata.name === (group?.first ?? current));
-  const differences: string[] = [];
+  const [differences, conflicts]: [string[], string[]] = [[], []];
   const primaryCandidates = own === undefined ? bootable : [own];
   for (const [index, first] of primaryCandidates.entries()) {
     const tried = primaryCandidates.slice(0, index + 1);
     for (const second of eligible.filter((other) => !tried.includes(other) && canPair(rule, first, other))) {
+      const conflict = check(second.metadata.name, first);
       const choice = chooseMachine(instanceSpec, first, second);
-      if (choice.tag === "chosen") {
+      if (choice.tag === "none") {
+        differences.push(choice.message);
+      } else if (conflict === undefined) {
         return { tag: "placed", first, second, machine: choice.machine };
+      } else {
+        conflicts.push(`${second.metadata.name}: ${conflict}`);
       }
-      differences.push(choice.message);
     }
   }
-  const message = [...new Set(differences)].slice(0, 3).join("; ");
+  return explainUnpaired(differences, conflicts);
+}
+
+function explainUnpaired(differences: readonly string[], conflicts: readonly string[]): Placement {
+  const details = [...new Set([...conflicts, ...differences])].slice(0, 3).join("; ");
+  if (conflicts.length > 0) {
+    const message = `${details}: both replicas follow the VM's scheduling rules, so choose other nodes or change the rule`;
+    return { tag: "stalled", reason: "NodesMissing", message };
+  }
   const remedy = "choose similar nodes, or set an older CPU model or machine type in the VM's spec";
-  return { tag: "stalled", reason: "NodesDiffer", message: `${message}: ${remedy}` };
+  return { tag: "stalled", reason: "NodesDiffer", message: `${details}: ${remedy}` };
 }
 
 function formatUnreachable(unreachable: ReadonlyMap<string, string>, eligible: readonly ClusterNode[]): string {
@@ -131,41 +210,51 @@ function formatUnreachable(unreachable: ReadonlyMap<string, string>, eligible: r
   return `${[...message].join("; ")}, and the VM cannot be started on ${names}: ${MOVE_REMEDY}`;
 }
 
+type ReplacedSides = { readonly lost: string; readonly survivor: string };
+
 /** Finds a node for a lost side; the other side stays on its node. */
 export function decideReplacement(
   input: PlacementInput,
-  { lost, survivor }: { readonly lost: string; readonly survivor: string },
+  sides: ReplacedSides,
   machine: MachineModel,
   excluded: readonly string[] = [],
 ): ClusterNode | undefined {
-  const { rule, nodes } = input;
-  const peer = nodes.find(({ metadata }) => metadata.name === survivor);
-  return listCandidates(input)
-    .filter(({ blocker, name }) => blocker === undefined && ![lost, survivor, ...excluded].includes(name))
-    .flatMap(({ node }) => (node === undefined ? [] : [node]))
-    .filter((node) => canHostStandby(node, peer, input.instanceSpec, machine))
-    .find((node) => (peer === undefined ? rule.tag !== "sites" : canPair(rule, peer, node)));
+  const find = (each: PlacementInput): ClusterNode | undefined =>
+    listReplacements(each, sides, machine).find(
+      ({ name, blocker }) => blocker === undefined && !excluded.includes(name),
+    )?.node;
+  return find(spreadWidely(input)) ?? find(input);
 }
 
-type Candidate = NodeState;
+/** Explains why {@link decideReplacement} finds no node; empty if the placement names no other. */
+export const formatRejectedReplacements = (
+  input: PlacementInput,
+  sides: ReplacedSides,
+  machine: MachineModel,
+): string => formatBlockers(listReplacements(input, sides, machine));
 
-function listCandidates(input: PlacementInput): readonly Candidate[] {
-  const { nodes, agents, instanceSpec } = input;
-  return listNames(input).map((name) => {
-    const state = readNodeState(name, nodes, agents);
-    return {
-      ...state,
-      blocker:
-        state.blocker ??
-        findProbeBlocker(name, agents) ??
-        findIsolationBlocker(input, name) ??
-        findAffinityBlocker(input, name) ??
-        input.saturatedLinks.get(name) ??
-        input.fullNodes?.get(name) ??
-        findMemoryBlocker(state.node, instanceSpec),
-    };
-  });
+function listReplacements(
+  input: PlacementInput,
+  { lost, survivor }: ReplacedSides,
+  machine: MachineModel,
+): readonly Candidate[] {
+  const { rule, instanceSpec } = input;
+  const [check, peer] = [prepareEligibility(input), findNode(input, survivor)];
+  const findCpuBlocker = (node: ClusterNode | undefined): string | undefined =>
+    node === undefined || canHostStandby(node, peer, instanceSpec, machine)
+      ? undefined
+      : "it cannot provide the VM's CPU or machine type";
+  return listNames(input)
+    .filter((name) => name !== lost && name !== survivor)
+    .map((name) => ({ name, node: findNode(input, name) }))
+    .filter(({ node }) => (peer === undefined || node === undefined ? rule.tag !== "sites" : canPair(rule, peer, node)))
+    .map(({ name, node }) => ({ name, node, blocker: check(name, peer) ?? findCpuBlocker(node) }));
 }
+
+type Candidate = Pick<NodeState, "name" | "node" | "blocker">;
+
+const findNode = ({ nodes }: PlacementInput, name: string): ClusterNode | undefined =>
+  nodes.find(({ metadata }) => metadata.name === name);
 
 function findAffinityBlocker({ avoided, group }: PlacementInput, name: string): string | undefined {
   const other = avoided.get(name);
@@ -201,14 +290,19 @@ function listNames({ rule, nodes, load }: PlacementInput): readonly string[] {
 }
 
 /** Checks only allocatable memory. Current free capacity is left to the scheduler. */
-function findMemoryBlocker(node: ClusterNode | undefined, instanceSpec: Json): string | undefined {
+function findMemoryBlocker(node: ClusterNode, instanceSpec: Json): string | undefined {
   const needed = readMemorySize(instanceSpec) ?? "";
   // Kubernetes counts huge pages apart from a node's other memory.
   const pageSize = readText(instanceSpec, "domain", "memory", "hugepages", "pageSize");
   const resource = pageSize === undefined ? "memory" : `hugepages-${pageSize}`;
-  const allocatable = readText(node?.status, "allocatable", resource) ?? "";
+  const allocatable = readText(node.status, "allocatable", resource) ?? "";
   const isInsufficient = (parseQuantity(needed) ?? 0) > (parseQuantity(allocatable) ?? Infinity);
   return isInsufficient ? `its ${allocatable} of ${resource} are less than the VM's ${needed}` : undefined;
+}
+
+function formatBlockers(candidates: readonly Candidate[]): string {
+  const blockers = candidates.flatMap(({ name, blocker }) => (blocker === undefined ? [] : [`${name}: ${blocker}`]));
+  return (blockers.length > 4 ? [...blockers.slice(0, 4), `and ${blockers.length - 4} more`] : blockers).join("; ");
 }
 
 function formatMissingNodes(
@@ -216,9 +310,7 @@ function formatMissingNodes(
   candidates: readonly Candidate[],
   eligible: readonly Candidate[],
 ): string {
-  const blockers = candidates.flatMap(({ name, blocker }) => (blocker === undefined ? [] : [`${name}: ${blocker}`]));
-  const listed = blockers.length > 4 ? [...blockers.slice(0, 4), `and ${blockers.length - 4} more`] : blockers;
-  const details = listed.length === 0 ? "label more nodes" : listed.join("; ");
+  const details = formatBlockers(candidates) || "label more nodes";
   switch (rule.tag) {
     case "nodes":
       return `the VM needs both of its nodes: ${details}`;

@@ -4,10 +4,11 @@
  *
  * https://kubernetes.io/docs/concepts/storage/persistent-volumes/#node-affinity
  */
-import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
-import type { Claim, ClusterNode } from "../objects/cluster-objects.ts";
+import { readObjects, readText } from "../../../lib/json-merge.ts";
+import type { Claim, ClusterNode, Volume } from "../objects/cluster-objects.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import type { Observed } from "../guest/plan-types.ts";
+import { matchesNodeTerm } from "../objects/selectors.ts";
 import { hasPersistentState } from "../objects/persistent-state.ts";
 
 /** The scheduler writes this annotation on a claim whose volume is provisioned on the node of its first pod. */
@@ -55,35 +56,13 @@ function isReachable(observed: Observed, claim: Claim, node: ClusterNode): boole
     const selected = readSelectedNode(claim);
     return selected === undefined || selected === node.metadata.name;
   }
-  const terms = readObjects(observed.findVolume(volumeName)?.spec, "nodeAffinity", "required", "nodeSelectorTerms");
-  return terms.length === 0 || terms.some((term) => matchesTerm(node, term));
+  return canAccessVolume(node, observed.findVolume(volumeName));
 }
 
-function matchesTerm({ metadata }: ClusterNode, term: Json): boolean {
-  const labels = readObjects(term, "matchExpressions").map((each) => ({ each, value: metadata.labels?.[keyOf(each)] }));
-  const fields = readObjects(term, "matchFields").map((each) => ({ each, value: metadata.name }));
-  const all = [...labels, ...fields];
-  // An empty selector term matches no node.
-  return all.length > 0 && all.every(({ each, value }) => meets(value, each));
-}
-
-const keyOf = (requirement: Json): string => readText(requirement, "key") ?? "";
-
-type Test = (value: string | undefined, values: readonly string[]) => boolean;
-
-const OPERATORS: Readonly<Record<string, Test>> = {
-  In: (value, values) => value !== undefined && values.includes(value),
-  NotIn: (value, values) => value === undefined || !values.includes(value),
-  Exists: (value) => value !== undefined,
-  DoesNotExist: (value) => value === undefined,
-  Gt: (value, [bound]) => value !== undefined && Number(value) > Number(bound),
-  Lt: (value, [bound]) => value !== undefined && Number(value) < Number(bound),
-};
-
-function meets(value: string | undefined, requirement: Json): boolean {
-  const values = requirement["values"];
-  const test = OPERATORS[readText(requirement, "operator") ?? ""];
-  return test?.(value, Array.isArray(values) ? values.map(String) : []) ?? true;
+/** A volume that is not known counts as accessible. */
+export function canAccessVolume(node: ClusterNode, volume: Volume | undefined): boolean {
+  const terms = readObjects(volume?.spec, "nodeAffinity", "required", "nodeSelectorTerms");
+  return terms.length === 0 || terms.some((term) => matchesNodeTerm(node, term));
 }
 
 /** The remedy if none of the allowed nodes can use the claims. */

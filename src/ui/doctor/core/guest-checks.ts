@@ -43,7 +43,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkLaterDrain(cluster, guest),
     ...checkGuestSpec(cluster, guest),
     ...checkEmulation(cluster, guest),
-    ...checkPlacement(cluster, guest.vm),
+    ...checkPlacement(cluster, guest),
     ...checkVolumes(cluster, guest),
     ...checkNetworks(guest),
     ...checkNamespace(cluster, guest),

@@ -6,6 +6,9 @@ import { valueOr } from "../../../lib/known.ts";
 import { summarizeInstance } from "../../../cluster/core/objects/instance-summary.ts";
 import { readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { findLiveBlocker } from "../../../live-protection/core/plan/live-blockers.ts";
+import { decideLiveNodes } from "../../../live-protection/core/plan/live-start.ts";
+import { decidePlacement } from "../../../cluster/core/pair/placement.ts";
+import { encodeDraftInput } from "./placement-checks.ts";
 import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
 import { findMaxPauseMs, formatMigrationProgress } from "../../core/live-progress.ts";
 import type { VmiView } from "../../../cluster/core/objects/object-views.ts";
@@ -31,14 +34,15 @@ export function checkLiveProtection(cluster: ClusterFacts, guest: GuestFacts): r
   // After a refusal the condition Stalled has the operator's reason and its remedies.
   return running === undefined || vm.status?.primary !== undefined || awaitsRestart(vm)
     ? []
-    : [checkRunning(guest, running)];
+    : [checkRunning(cluster, guest, running)];
 }
 
-function checkRunning(guest: GuestFacts, instance: VmiView): Finding {
+function checkRunning(cluster: ClusterFacts, guest: GuestFacts, instance: VmiView): Finding {
   if (isRestartAllowed(guest.vm)) {
     return note(RESTART_CHECK, "the VM is running and will be restarted once to enable replication");
   }
-  const blocker = findBlocker(guest, instance) ?? findOtherNode(guest.vm, instance);
+  const blocker =
+    findBlocker(guest, instance) ?? findOtherNode(guest.vm, instance) ?? findNodeProblem(cluster, guest, instance);
   return blocker === undefined
     ? note(
         RESTART_CHECK,
@@ -69,6 +73,18 @@ function findOtherNode({ spec }: ProtectedVmView, { status }: VmiView): string |
   return node === undefined || nodes === undefined || nodes.includes(node)
     ? undefined
     : `it runs on ${node}, which is neither ${nodes.join(" nor ")}; name ${node} as one of its two nodes`;
+}
+
+/** A placement that fails after a restart too is reported by the check Placement. */
+function findNodeProblem(
+  cluster: ClusterFacts,
+  guest: GuestFacts,
+  { spec = {}, status = {} }: VmiView,
+): string | undefined {
+  const input = encodeDraftInput(cluster, guest);
+  const usual = decidePlacement(input);
+  const live = usual.tag === "placed" ? decideLiveNodes(input, usual.first, summarizeInstance(spec, status)) : usual;
+  return "tag" in live ? undefined : live.message;
 }
 
 function checkMigration(vm: ProtectedVmView, message: string, nowMs: number): Finding {

@@ -1,97 +1,133 @@
-/** Doctor's placement checks: the guest's nodes are eligible and compatible, and the quorum has a replica elsewhere. */
-import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
-import { type ClusterFacts, isVersioned, listCommonCapabilities, listNodeCapabilities } from "./facts.ts";
-import { componentOf } from "../../../cluster/core/objects/workloads.ts";
-import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";
-import type { Node } from "../../../cluster/core/objects/object-views.ts";
-import { valueOr } from "../../../lib/known.ts";
-import { findNodeIneligibility } from "./node-checks.ts";
+/** Doctor's placement checks: the operator's own decision on the VM's nodes, and whether the quorum has a replica elsewhere. */
+import { readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
+import { readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
+import { HOSTNAME_LABEL } from "../../../cluster/core/objects/node-rules.ts";
+import { resolvePlacement } from "../../../cluster/core/objects/placement-rule.ts";
+import { describeReplicaPod } from "../../../cluster/core/objects/replica-pod.ts";
 import { listNodes, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { componentOf } from "../../../cluster/core/objects/workloads.ts";
+import {
+  decidePlacement,
+  NO_CONSTRAINTS,
+  type PlacementInput,
+  prepareEligibility,
+  prepareRuleCheck,
+} from "../../../cluster/core/pair/placement.ts";
+import { canAccessVolume } from "../../../cluster/core/pair/volume-affinity.ts";
+import { readText } from "../../../lib/json-merge.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { type ClusterFacts, findGuestTemplate, type GuestFacts } from "./facts.ts";
+import { unknownFinding, failure, type Finding, note, ok, warning } from "./findings.ts";
+import { findNodeIneligibility } from "./node-checks.ts";
 
-export function checkPlacement({ nodes, pods }: ClusterFacts, vm: ProtectedVmView): readonly Finding[] {
-  const placement = vm.spec?.placement;
-  if (placement === undefined || nodes.tag !== "known") {
-    return placement === undefined
-      ? []
-      : [unknownFinding("Placement", nodes as Exclude<typeof nodes, { tag: "known" }>, "nodes")];
-  }
-  const isEligible = (node: Node): boolean => findNodeIneligibility(node, valueOr(pods, [])) === undefined;
-  if (placement.nodes !== undefined) {
-    const found = placement.nodes.flatMap((name) => nodes.value.filter(({ metadata }) => metadata.name === name));
-    return [...checkNamedNodes(placement.nodes, nodes.value, valueOr(pods, [])), ...checkCompatibility(found)];
-  }
-  const selector = placement.nodeSelector ?? {};
-  const matching = nodes.value.filter((node) => hasLabels(node, selector)).filter(isEligible);
-  const labels = Object.entries(selector).map(([key, value]) => `${key}=${value}`);
-  return matching.length < 2
-    ? [
-        failure(
-          "Placement",
-          `${matching.length} eligible nodes have the labels ${labels.join(",")}, and two are needed`,
-          "label more nodes, or fix the node problems above",
-        ),
-      ]
-    : [
-        ok(
-          "Placement",
-          `${matching.length} eligible nodes: ${matching.map(({ metadata }) => metadata.name).join(", ")}`,
-        ),
-        ...checkAnyCompatiblePair(matching),
-      ];
-}
+const CHECK = "Placement";
+const RULE_REMEDY = "choose other nodes, or change the rule: both replicas follow the VM's scheduling rules";
 
-function checkNamedNodes(
-  names: readonly string[],
-  nodes: readonly Node[],
-  pods: Parameters<typeof findNodeIneligibility>[1],
-): readonly Finding[] {
-  return names.map((name) => {
-    const node = nodes.find(({ metadata }) => metadata.name === name);
-    if (node === undefined) {
-      const remedy = `name two of: ${nodes.map(({ metadata }) => metadata.name).join(", ")}`;
-      return failure("Placement", `spec.placement.nodes names ${name}, and there is no such node`, remedy);
-    }
-    const ineligibility = findNodeIneligibility(node, pods);
-    return ineligibility === undefined
-      ? ok("Placement", `${name} is eligible`)
-      : failure("Placement", ineligibility.why, ineligibility.remedy);
-  });
-}
+export const isUnplaced = ({ vm, pair }: GuestFacts): boolean =>
+  pair.tag === "absent" && vm.status?.primary === undefined;
 
-/**
- * Both sides need the same machine type and CPU model. Nodes without these labels, as under emulation, count as compatible.
- */
-function checkCompatibility(nodes: readonly Node[]): readonly Finding[] {
-  if (nodes.length < 2) {
+export function checkPlacement(cluster: ClusterFacts, guest: GuestFacts): readonly Finding[] {
+  if (guest.vm.spec?.placement === undefined) {
     return [];
   }
-  const names = nodes.map(({ metadata }) => metadata.name).join(" and ");
-  const machineTypes = listCommonCapabilities(nodes, "machine").filter(isVersioned);
-  const models = listCommonCapabilities(nodes, "model");
-  const hasLabelsFor = (what: "machine" | "model"): boolean =>
-    nodes.some((node) => listNodeCapabilities(node, what).length > 0);
-  const missing = [
-    ...(machineTypes.length === 0 && hasLabelsFor("machine") ? ["machine type"] : []),
-    ...(models.length === 0 && hasLabelsFor("model") ? ["CPU model"] : []),
+  if (cluster.nodes.tag !== "known") {
+    return [unknownFinding(CHECK, cluster.nodes, "nodes")];
+  }
+  const input = encodeDraftInput(cluster, guest);
+  const named = input.rule.tag === "nodes" ? input.rule.names.map((name) => checkNode(cluster, guest, name)) : [];
+  const isSettled = input.rule.tag === "unknown" || named.some(({ level }) => level !== "ok");
+  return [
+    ...named,
+    ...(isSettled ? [] : checkDecision(input)),
+    ...(input.rule.tag === "nodes" || isUnplaced(guest) ? [] : checkReplicas(input, guest.vm)),
+    ...checkHostname(guest),
   ];
-  return missing.length === 0
-    ? [ok("NodesAlike", `${names} have ${machineTypes.length} machine types and ${models.length} CPU models in common`)]
-    : [
-        failure(
-          "NodesAlike",
-          `${names} have no ${missing.join(" and no ")} in common`,
-          "use nodes with the same CPUs and the same KubeVirt: kubectl get nodes --show-labels lists cpu-model.node.kubevirt.io and machine-type.node.kubevirt.io",
-        ),
-      ];
 }
 
-function checkAnyCompatiblePair(nodes: readonly Node[]): readonly Finding[] {
-  const isCompatible = nodes.some((one, index) =>
-    nodes.slice(index + 1).some((other) => checkCompatibility([one, other]).every(({ level }) => level === "ok")),
+/** The operator also knows the load, faults and links of other protected VMs, and may choose other nodes by them. */
+export function encodeDraftInput(cluster: ClusterFacts, guest: GuestFacts): PlacementInput {
+  const { vm, placement: facts = {}, boundVolumes = [] } = guest;
+  const [nodes, vmis] = [valueOr(cluster.nodes, []), valueOr(guest.vmis, [])];
+  const machine = valueOr(guest.virtualMachine, undefined);
+  const template = readGuestSource({ template: findGuestTemplate(guest) }, machine);
+  const { namespace = "", name } = (machine ?? vm).metadata;
+  const subject = { namespace, name, guest: vm.status?.guest ?? name, template, vmis };
+  const unreachable = (isUnplaced(guest) ? boundVolumes : []).flatMap(({ claim, volume }) =>
+    nodes
+      .filter((node) => !canAccessVolume(node, valueOr(volume, undefined)))
+      .map(({ metadata }) => [metadata.name, `volume ${claim} is elsewhere`] as const),
   );
-  return isCompatible
-    ? [ok("NodesAlike", "two of them have a machine type and a CPU model in common")]
-    : checkCompatibility(nodes);
+  return {
+    ...NO_CONSTRAINTS,
+    rule: resolvePlacement(vm.spec?.placement ?? {}, facts.splitSitePair),
+    instanceSpec: template.spec,
+    nodes,
+    agents: valueOr(cluster.pods, []).filter((pod) => componentOf(pod) === "agent"),
+    pod: describeReplicaPod(subject, { ...facts, kubevirt: valueOr(cluster.kubevirts, [])[0] }, nodes),
+    current: vmis[0]?.status?.nodeName,
+    unreachable: new Map(unreachable),
+  };
+}
+
+function checkNode(cluster: ClusterFacts, guest: GuestFacts, name: string): Finding {
+  const nodes = valueOr(cluster.nodes, []);
+  const node = nodes.find(({ metadata }) => metadata.name === name);
+  if (node === undefined) {
+    const remedy = `name two of: ${nodes.map(({ metadata }) => metadata.name).join(", ")}`;
+    return failure(CHECK, `spec.placement.nodes names ${name}, and there is no such node`, remedy);
+  }
+  const ineligibility = findNodeIneligibility(node, valueOr(cluster.pods, []));
+  if (ineligibility !== undefined) {
+    return failure(CHECK, ineligibility.why, ineligibility.remedy);
+  }
+  const blocker = prepareEligibility(encodeDraftInput(cluster, guest))(name);
+  if (blocker === undefined) {
+    return ok(CHECK, `${name} is eligible`);
+  }
+  return isUnplaced(guest)
+    ? failure(CHECK, `${name} cannot host a replica: ${blocker}`, RULE_REMEDY)
+    : warnOfStart(name, blocker);
+}
+
+const warnOfStart = (node: string, blocker: string): Finding =>
+  warning(CHECK, `the replica on ${node} could not start there again: ${blocker}`, RULE_REMEDY);
+
+function checkReplicas(input: PlacementInput, vm: ProtectedVmView): readonly Finding[] {
+  const check = prepareRuleCheck(input);
+  return input.nodes
+    .filter(({ metadata }) => listNodes(vm).includes(metadata.name))
+    .flatMap((node) => {
+      const blocker = check(node);
+      return blocker === undefined ? [] : [warnOfStart(node.metadata.name, blocker)];
+    });
+}
+
+function checkDecision(input: PlacementInput): readonly Finding[] {
+  const placement = decidePlacement(input);
+  if (placement.tag === "stalled") {
+    const check = placement.reason === "NodesDiffer" ? "NodesAlike" : CHECK;
+    const remedy = "kubectl get nodes --show-labels lists their labels, CPU models and machine types";
+    return [failure(check, placement.message, remedy)];
+  }
+  const names = `${placement.first.metadata.name} and ${placement.second.metadata.name}`;
+  return [
+    ...(input.rule.tag === "nodes" ? [] : [ok(CHECK, `${names} can host the replicas`)]),
+    ok("NodesAlike", `${names} have a machine type and a CPU in common`),
+  ];
+}
+
+function checkHostname(guest: GuestFacts): readonly Finding[] {
+  const machine = valueOr(guest.virtualMachine, undefined);
+  const template = machine === undefined ? findGuestTemplate(guest) : readOriginalSpec(machine)["template"];
+  const hostname = readText(template, "spec", "nodeSelector", HOSTNAME_LABEL);
+  return hostname === undefined || !isUnplaced(guest)
+    ? []
+    : [
+        note(
+          CHECK,
+          `its nodeSelector names the host ${hostname}; while it is protected, spec.placement applies instead`,
+        ),
+      ];
 }
 
 /** If all replicas of the quorum are on the two nodes of a guest, they are lost together with the guest. */

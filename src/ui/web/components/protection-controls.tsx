@@ -4,6 +4,8 @@ import { MODE_LABELS } from "../../core/guest-changes.ts";
 import { summarizeNode } from "../../core/node-summary.ts";
 import { type ProtectionFields, defaultProtectionFields } from "../../core/protection-fields.ts";
 import type { Node, ObjectHead } from "../../../cluster/core/objects/object-views.ts";
+import { prepareRuleCheck } from "../../../cluster/core/pair/placement.ts";
+import type { Json } from "../../../lib/json-merge.ts";
 import { useFeed } from "../live.tsx";
 import { type Form, RadioField, SelectField, TextField } from "./form-controls.tsx";
 
@@ -14,8 +16,8 @@ type ProtectionChoices = {
   readonly nodes: readonly string[];
   readonly sites: readonly string[];
   readonly policies: readonly string[];
-  /** Returns the defaults of untouched fields. */
-  readonly getDefaults: (given: Partial<ProtectionFields>) => ProtectionFields;
+  /** Returns the defaults of untouched fields, with nodes that the scheduling rules in `instanceSpec` allow. */
+  readonly getDefaults: (given: Partial<ProtectionFields>, instanceSpec?: Json) => ProtectionFields;
 };
 
 export function useProtectionChoices(): ProtectionChoices {
@@ -26,8 +28,13 @@ export function useProtectionChoices(): ProtectionChoices {
   const nodes = listNames(eligible);
   const sites = listNames(useFeed<ObjectHead>("SplitSitePair").objects);
   const policies = listNames(useFeed<ObjectHead>("DRPolicy").objects);
-  const getDefaults = ({ first = nodes[0] ?? "" }: Partial<ProtectionFields>): ProtectionFields =>
-    defaultProtectionFields([first, ...nodes.filter((name) => name !== first)], sites[0]);
+  const getDefaults = (given: Partial<ProtectionFields>, instanceSpec: Json = {}): ProtectionFields => {
+    const check = prepareRuleCheck({ instanceSpec, nodes: eligible });
+    const allowed = listNames(eligible.filter((node) => check(node) === undefined));
+    const [preferred = "", ...others] = [...allowed, ...nodes];
+    const { first = preferred } = given;
+    return defaultProtectionFields([...new Set([first, preferred, ...others])], sites[0]);
+  };
   return { nodes, sites, policies, getDefaults };
 }
 

@@ -71,8 +71,9 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
   const form = useForm<Fields>(
     (entered) => {
       const machine = entered.machine ?? (requested || (keys[0] ?? ""));
+      const chosen = unprotected.find((each) => keyOf(each) === machine);
       return {
-        ...choices.getDefaults(entered),
+        ...choices.getDefaults(entered, readObject(chosen, "spec", "template", "spec")),
         machine,
         name: machine.split("/")[1] ?? "",
         mayRestart: "",
