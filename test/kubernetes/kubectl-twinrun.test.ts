@@ -140,7 +140,10 @@ const labels = (component: string): Json => ({
 });
 
 async function createNode(name: string, differences: Json = {}): Promise<void> {
-  const offers = { "machine-type.node.kubevirt.io/pc-q35-10.0": "true", "cpu-model.node.kubevirt.io/Skylake": "true" };
+  const offers = {
+    "machine-type.node.kubevirt.io/pc-q35-10.0": "true",
+    "cpu-model.node.kubevirt.io/Skylake-Client": "true",
+  };
   await send("POST", "/api/v1/nodes", {
     metadata: { name, labels: { "kubevirt.io/schedulable": "true", ...offers, ...differences } },
   });

@@ -4,6 +4,7 @@ import { readGuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { HOSTNAME_LABEL } from "../../../cluster/core/objects/node-rules.ts";
 import { resolvePlacement } from "../../../cluster/core/objects/placement-rule.ts";
 import { describeReplicaPod } from "../../../cluster/core/objects/replica-pod.ts";
+import { applyDefaultCpuModel, readDefaultCpuModel } from "../../../cluster/core/objects/requested-cpu.ts";
 import { listNodes, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
 import {
@@ -16,6 +17,7 @@ import {
 import { canAccessVolume } from "../../../cluster/core/pair/volume-affinity.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
+import { checkCpu } from "./cpu-checks.ts";
 import { type ClusterFacts, findGuestTemplate, type GuestFacts } from "./facts.ts";
 import { unknownFinding, failure, type Finding, note, ok, warning } from "./findings.ts";
 import { findNodeIneligibility } from "./node-checks.ts";
@@ -38,7 +40,7 @@ export function checkPlacement(cluster: ClusterFacts, guest: GuestFacts): readon
   const isSettled = input.rule.tag === "unknown" || named.some(({ level }) => level !== "ok");
   return [
     ...named,
-    ...(isSettled ? [] : checkDecision(input)),
+    ...(isSettled ? [] : checkDecision(input, guest)),
     ...(input.rule.tag === "nodes" || isUnplaced(guest) ? [] : checkReplicas(input, guest.vm)),
     ...checkHostname(guest),
   ];
@@ -51,6 +53,7 @@ export function encodeDraftInput(cluster: ClusterFacts, guest: GuestFacts): Plac
   const machine = valueOr(guest.virtualMachine, undefined);
   const template = readGuestSource({ template: findGuestTemplate(guest) }, machine);
   const { namespace = "", name } = (machine ?? vm).metadata;
+  const [kubevirt] = valueOr(cluster.kubevirts, []);
   const subject = { namespace, name, guest: vm.status?.guest ?? name, template, vmis };
   const unreachable = (isUnplaced(guest) ? boundVolumes : []).flatMap(({ claim, volume }) =>
     nodes
@@ -60,10 +63,10 @@ export function encodeDraftInput(cluster: ClusterFacts, guest: GuestFacts): Plac
   return {
     ...NO_CONSTRAINTS,
     rule: resolvePlacement(vm.spec?.placement ?? {}, facts.splitSitePair),
-    instanceSpec: template.spec,
+    instanceSpec: applyDefaultCpuModel(template.spec, readDefaultCpuModel(kubevirt)),
     nodes,
     agents: valueOr(cluster.pods, []).filter((pod) => componentOf(pod) === "agent"),
-    pod: describeReplicaPod(subject, { ...facts, kubevirt: valueOr(cluster.kubevirts, [])[0] }, nodes),
+    pod: describeReplicaPod(subject, { ...facts, kubevirt }, nodes),
     current: vmis[0]?.status?.nodeName,
     unreachable: new Map(unreachable),
   };
@@ -102,17 +105,19 @@ function checkReplicas(input: PlacementInput, vm: ProtectedVmView): readonly Fin
     });
 }
 
-function checkDecision(input: PlacementInput): readonly Finding[] {
+function checkDecision(input: PlacementInput, guest: GuestFacts): readonly Finding[] {
   const placement = decidePlacement(input);
   if (placement.tag === "stalled") {
     const check = placement.reason === "NodesDiffer" ? "NodesAlike" : CHECK;
     const remedy = "kubectl get nodes --show-labels lists their labels, CPU models and machine types";
     return [failure(check, placement.message, remedy)];
   }
-  const names = `${placement.first.metadata.name} and ${placement.second.metadata.name}`;
+  const [first, second] = [placement.first.metadata.name, placement.second.metadata.name];
+  const names = `${first} and ${second}`;
   return [
     ...(input.rule.tag === "nodes" ? [] : [ok(CHECK, `${names} can host the replicas`)]),
     ok("NodesAlike", `${names} have a machine type and a CPU in common`),
+    ...(isUnplaced(guest) ? checkCpu(input.instanceSpec, placement.machine, [first, second]) : []),
   ];
 }
 
