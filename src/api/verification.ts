@@ -1,5 +1,5 @@
 /** The result of verifying a standby against its primary, in the status of GuestPairs and ProtectedVMs. */
-import type { z } from "zod";
+import { z } from "zod";
 import { counter, measurement, struct, text, time } from "./fields.ts";
 
 const asked = text(253)
@@ -22,6 +22,12 @@ export const verification = struct({
     differingBytes: counter().describe("How many bytes differed at the standby. They were copied again."),
     leftBytes: counter().describe("How many of these bytes still differed after they were copied again."),
     unknownBytes: counter().describe("How many bytes could not be compared, because the VM wrote there all the time."),
+    isLoadChecked: z
+      .boolean()
+      .optional()
+      .describe(
+        "True if the standby's QEMU was shown to load the VM's device state. A HighAvailability standby has none.",
+      ),
     asked,
   })
     .optional()

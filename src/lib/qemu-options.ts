@@ -1,6 +1,16 @@
-/** QEMU option values, in either documented syntax: `key=value,...` or JSON. */
+/** QEMU's command line options, and their values in either documented syntax: `key=value,...` or JSON. */
 
 export type QemuValues = Readonly<Record<string, string>>;
+
+export type QemuOption = { readonly name: string; readonly value: string };
+
+/** `command` begins with the program. One or two dashes begin an option's name; what follows without any is its value. */
+export const listQemuOptions = (command: readonly string[]): readonly QemuOption[] =>
+  command.flatMap((arg, index) => {
+    const next = command[index + 1] ?? "-";
+    const isName = index > 0 && /^--?[A-Za-z]/.test(arg);
+    return isName ? [{ name: arg.replace(/^--?/, ""), value: next.startsWith("-") ? "" : next }] : [];
+  });
 
 /** `impliedKey` is the implied key of a leading value that has none. Malformed JSON yields no values. */
 export function parseQemuValues(text: string, impliedKey: string): QemuValues {

@@ -34,6 +34,7 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
           const equal = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
           const first = await verify(scenario, `first-${mode}`);
           expect(first).toMatchObject(equal);
+          expect(first.isLoadChecked ?? false).toBe(hasMemory);
           expect(first.comparedBytes).toBeGreaterThan((hasMemory ? 250 : 120) * 2 ** 20);
 
           const disk = present(specs[standby].disks[0], "a disk");

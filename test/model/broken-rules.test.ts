@@ -1,6 +1,7 @@
 /** Mutation tests: each breaks one rule on purpose, and the model must detect it. */
 import { describe, expect, test } from "@jest/globals";
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import { assumeResponse } from "../../src/replication/core/revision.ts";
 import { step } from "../../src/replication/core/side.ts";
 import type { Effect, Side, SideEvent, Step } from "../../src/replication/core/side-state.ts";
 import { type Configuration, runConfiguration } from "./configurations.ts";
@@ -41,7 +42,35 @@ function runAloneWithoutQuorum(done: Step): Step {
   return { side, effects: [...done.effects.filter(({ tag }) => tag !== "askQuorum"), { tag: "openOutput" }] };
 }
 
+/** The primary takes the response to its request for granted, as it does with a standby of an earlier release. */
+const withoutWaitingFor =
+  (request: "checkLoad" | "loadState"): Rules["step"] =>
+  (side, event) => {
+    const done = step(side, event);
+    const sent = done.effects.find((effect) => effect.tag === "send" && effect.message.tag === request);
+    const message = sent?.tag === "send" ? assumeResponse(sent.message, 0) : undefined;
+    if (sent?.tag !== "send" || message === undefined) {
+      return done;
+    }
+    const next = step(done.side, { tag: "received", link: sent.link, message });
+    return { side: next.side, effects: [...done.effects.filter((effect) => effect !== sent), ...next.effects] };
+  };
+
 const brokenRules: readonly Broken[] = [
+  {
+    rule: "a standby is declared in sync without a load check",
+    from: "nothing",
+    faults: ["otherMachine"],
+    rules: { step: withoutWaitingFor("checkLoad") },
+    finds: /cannot load its state/,
+  },
+  {
+    rule: "a guest is handed over before the standby has loaded its state",
+    budget: { ...small.budget, switchovers: 1 },
+    faults: ["loadFails"],
+    rules: { step: withoutWaitingFor("loadState") },
+    finds: /its memory is lost/,
+  },
   ...(["lost", "restored"] as const).map((store): Broken => ({
     rule: `the quorum's store is ${store}, and replicas do not store their generation`,
     store,

@@ -47,6 +47,21 @@ export const configurations: readonly Configuration[] = [
     faults: [...crashes, ...quorum, "earlyTimer", "applyFailed", "guestFailed", "handOverCancelled"],
   },
   {
+    name: "a standby that is another machine",
+    from: "nothing",
+    links: 1,
+    budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 1, releases: 0, modes: 0 },
+    faults: ["otherMachine"],
+  },
+  ...(["FaultTolerant", "HighAvailability"] as const).map((mode): Configuration => ({
+    name: `${mode}, a switchover whose load fails`,
+    from: "protected",
+    mode,
+    links: 1,
+    budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 1, releases: 0, modes: 0 },
+    faults: ["loadFails", "handOverCancelled"],
+  })),
+  {
     name: "release",
     from: "protected",
     mayBootCold: true,

@@ -110,16 +110,17 @@ function encodeRecord(record: QuorumRecord | null): string {
 }
 
 function encodeSide(side: Side): string {
-  const { record, ask, links, timers, shape, epoch, state, nonce, isImpaired, mode } = side;
+  const { record, ask, links, timers, shape, epoch, state, nonce, isImpaired, mode, hasLoaded, loadProblem } = side;
   const flags = `${ask?.inFlight === true ? "u" : ""}${ask?.mayBeDelivered === true ? "m" : ""}`;
   const pending = ask === null ? "-" : `${requestMarks(ask.request.requestId)}${flags}`;
   const head = `${nonceMark(nonce)}${isImpaired ? "!" : ""}${encodeRecord(record)}|${pending}|${links.join("")}|${timers.join(",")}`;
-  return `${head}|${mode.charAt(0)}${shape === null ? "" : "s"}${mark(EPOCH, epoch)}|${encodeValue(state)}`;
+  const load = `${hasLoaded === true && "role" in state && state.role === "standby" ? "L" : ""}${loadProblem ?? ""}`;
+  return `${head}|${load}${mode.charAt(0)}${shape === null ? "" : "s"}${mark(EPOCH, epoch)}|${encodeValue(state)}`;
 }
 
 function encodeEngine(engine: Engine): string {
-  const { side, opens, replication, base, reception, starting, activating, isDeathUndetected } = engine;
-  const flags = `${opens ?? "-"}${starting ?? "-"}${activating ? "!" : ""}${isDeathUndetected ? "?" : ""}`;
+  const { side, opens, replication, base, reception, starting, activating, loading, isDeathUndetected } = engine;
+  const flags = `${opens ?? "-"}${starting ?? "-"}${activating ? "!" : ""}${isDeathUndetected ? "?" : ""}${encodeValue(loading)}`;
   return `${encodeSide(side)}|${flags}|${encodeValue(replication)}|${encodeValue(base)}|${encodeValue(reception)}`;
 }
 

@@ -11,13 +11,14 @@ import { startSide } from "../../src/replication/core/side.ts";
 import type { QuorumRecord, QuorumRequest, QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
 import type { TimerName } from "../../src/replication/core/side-state.ts";
 import { Violation } from "./search.ts";
-import { Shell, type Rules } from "./shell.ts";
+import { newIncarnation, Shell, type Rules } from "./shell.ts";
 import {
   type Budget,
   type Call,
   type Content,
   copyWorld,
   type Engine,
+  type Host,
   HOSTS,
   type HostIndex,
   type Item,
@@ -42,6 +43,10 @@ export type Fault =
   | "earlyTimer"
   | "applyFailed"
   | "guestFailed"
+  /** The QEMU of a new standby is another machine, which its load check shows. */
+  | "otherMachine"
+  /** A standby's QEMU cannot load the state, although it has passed its load check. */
+  | "loadFails"
   | "shutDown"
   /** A node has a fault, so it yields to its peer. */
   | "impaired"
@@ -154,7 +159,7 @@ function hasEarlier({ calls }: World, index: number, { requestId }: QuorumReques
 type HostFaults = { readonly host: HostIndex; readonly faults: ReadonlySet<Fault> };
 
 function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFaults): void {
-  const { engine, guest, isShutDown } = world.hosts[host];
+  const { engine, isShutDown } = world.hosts[host];
   const node = NODES[host];
   if (engine === null) {
     if (!isShutDown) {
@@ -180,12 +185,7 @@ function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFault
       shell.exitWithPosition(host);
     });
   }
-  if (engine.activating && guest !== null) {
-    fair(moves, `${node}: activated`, (shell) => {
-      activate(shell, host);
-      shell.post(host, { tag: "activated" });
-    });
-  }
+  addLoadMoves(moves, world.hosts[host], host);
   if (engine.side.mode !== world.mode) {
     fair(moves, `${node}: learns that the mode is ${world.mode}`, (shell) => {
       shell.post(host, { tag: "modeAsked", mode: world.mode });
@@ -212,6 +212,7 @@ function foundState(world: World, host: HostIndex): "none" | "incoming" | "runni
     case "incoming":
       return "incoming";
     case "running":
+    case "loaded":
     case "paused":
       return "running";
     case "prelaunch":
@@ -240,6 +241,7 @@ function startEngine(shell: Shell, host: HostIndex): void {
     reception: null,
     starting: null,
     activating: false,
+    loading: null,
     isDeathUndetected: false,
   };
   const found = foundState(world, host);
@@ -323,16 +325,48 @@ function provideGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): vo
 
 const toPosition = (holds: Content): StandbyPosition | null => holds && { session: holds.session, epoch: holds.epoch };
 
-function newIncarnation(world: World): string {
-  world.incarnationsCount += 1;
-  return "pqrstuvwxyz".charAt(world.incarnationsCount - 1);
+function activate(shell: Shell, host: HostIndex): void {
+  shell.setEngine(host, { activating: false, loading: null, reception: null });
+  shell.runHeldState(host);
 }
 
-function activate(shell: Shell, host: HostIndex): void {
-  const past = shell.world.hosts[host].guest?.holds?.past ?? "";
-  shell.setEngine(host, { activating: false, reception: null });
-  const life = newIncarnation(shell.world);
-  shell.setGuest(host, { mode: "running", life, past, gate: "held", consumed: past.length, holds: null });
+function killQemu(shell: Shell, host: HostIndex): void {
+  shell.setGuest(host, null);
+  if (shell.world.hosts[host].engine !== null) {
+    shell.setEngine(host, { isDeathUndetected: true });
+  }
+}
+
+function addLoadMoves(moves: Move[], { engine, guest }: Host, host: HostIndex): void {
+  const node = NODES[host];
+  if (engine === null || guest === null) {
+    return;
+  }
+  const { kind, session = "" } = engine.loading ?? {};
+  if (guest.unloadable !== undefined && (kind === "load" || engine.activating)) {
+    fair(moves, `${node}: QEMU cannot load the state, and exits`, (shell) => killQemu(shell, host));
+  } else if (engine.activating) {
+    fair(moves, `${node}: activated`, (shell) => {
+      activate(shell, host);
+      shell.post(host, { tag: "activated" });
+    });
+  } else if (kind === "load") {
+    fair(moves, `${node}: QEMU has loaded the state`, (shell) => {
+      shell.setEngine(host, { loading: null });
+      shell.changeGuest(host, { mode: "loaded" });
+      shell.post(host, { tag: "stateLoaded", session });
+    });
+  } else if (kind === "check") {
+    const problem = guest.unloadable === "detected" ? "unloadable" : null;
+    // The check only delays a message, which the link can do as well.
+    eager(moves, `${node}: the load check ${problem === null ? "passes" : "fails"}`, (shell) => {
+      shell.setEngine(host, { loading: null });
+      shell.post(host, { tag: "loadChecked", session, problem });
+    });
+  }
+  if (engine.side.loadProblem !== undefined) {
+    fair(moves, `${node}: the refused QEMU is replaced`, (shell) => killQemu(shell, host));
+  }
 }
 
 function addReplicationMoves(moves: Move[], world: World, host: HostIndex): void {
@@ -418,7 +452,7 @@ function addTimerMoves(moves: Move[], world: World, { host, faults }: HostFaults
 /** Timers that are so long that they fire only when something else is broken. */
 function isTooEarly(world: World, host: HostIndex, timer: TimerName): boolean {
   // A lease expires before the other side's timeout.
-  if (timer === "ackOverdue" || world.hosts[other(host)].guest?.gate === "leased") {
+  if (timer === "ackOverdue" || timer === "loadOverdue" || world.hosts[other(host)].guest?.gate === "leased") {
     return true;
   }
   // An owner without its guest waits as long as the standby can still be granted a takeover.
@@ -482,11 +516,17 @@ function addHostFaults(moves: Move[], world: World, { host, faults }: HostFaults
   }
   if (guest !== null && faults.has("guestCrash")) {
     fault(moves, `${node}: QEMU dies`, (shell) => {
-      shell.setGuest(host, null);
-      if (engine !== null) {
-        shell.setEngine(host, { isDeathUndetected: true });
-      }
+      killQemu(shell, host);
     });
+  }
+  if (guest?.mode === "incoming" && guest.unloadable === undefined) {
+    const isNew = engine?.side.state.tag === "waiting" && guest.holds === null;
+    if (faults.has("otherMachine") && isNew) {
+      fault(moves, `${node}: QEMU is another machine`, (shell) => shell.changeGuest(host, { unloadable: "detected" }));
+    }
+    if (faults.has("loadFails")) {
+      fault(moves, `${node}: QEMU will not load`, (shell) => shell.changeGuest(host, { unloadable: "undetected" }));
+    }
   }
   if (engine !== null && guest !== null && faults.has("hostCrash")) {
     fault(moves, `${node}: the host dies`, (shell) => {

@@ -42,6 +42,11 @@ export const hasConflict = ({ recordConflict, state }: Side): boolean =>
 /** From then on the record cannot prevent a second history. What remains is that neither history is overwritten. */
 export const isStoreLost = ({ storeLoss }: World): boolean => storeLoss?.hasHappened === true;
 
+export function newIncarnation(world: World): string {
+  world.incarnationsCount += 1;
+  return "pqrstuvwxyz".charAt(world.incarnationsCount - 1);
+}
+
 export class Shell {
   readonly world: World;
   readonly #rules: Rules;
@@ -107,6 +112,16 @@ export class Shell {
     }
   }
 
+  /** Starts a new incarnation of the guest from what a standby's QEMU holds. */
+  runHeldState(host: HostIndex): void {
+    const past = this.#content(host)?.past ?? "";
+    if (!past.startsWith(this.world.released) && !isStoreLost(this.world)) {
+      throw new Violation(`${NODES[host]} resumes at "${past}" after "${this.world.released}" was seen`);
+    }
+    const life = newIncarnation(this.world);
+    this.setGuest(host, { mode: "running", life, past, gate: "held", consumed: past.length, holds: null });
+  }
+
   setReplication(host: HostIndex, change: Partial<Replication>): void {
     const { replication } = this.#engine(host);
     if (replication !== null) {
@@ -157,7 +172,7 @@ export class Shell {
       this.dropEnd(name, host);
     }
     this.#setHost(host, { engine: null });
-    if (!this.#isPositionSaved) {
+    if (!this.#isPositionSaved && this.world.hosts[host].guest?.mode !== "loaded") {
       this.changeGuest(host, { holds: null });
     }
     this.world.calls = this.world.calls.flatMap((call) => {
@@ -248,7 +263,10 @@ export class Shell {
       }
     },
     resumeGuest: (_, shell, host) => {
-      if (shell.world.hosts[host].guest?.mode !== "incoming") {
+      const { guest } = shell.world.hosts[host];
+      if (guest?.mode === "loaded") {
+        shell.runHeldState(host);
+      } else if (guest?.mode !== "incoming") {
         shell.changeGuest(host, { mode: "running" });
       }
     },
@@ -312,6 +330,12 @@ export class Shell {
       }
       shell.setEngine(host, { reception: null });
     },
+    checkLoad: ({ session }, shell, host) => {
+      shell.setEngine(host, { loading: { kind: "check", session } });
+    },
+    loadState: ({ session }, shell, host) => {
+      shell.setEngine(host, { loading: { kind: "load", session } });
+    },
     activate: (effect, shell, host) => {
       shell.#activate(host, effect);
     },
@@ -351,6 +375,11 @@ export class Shell {
     const { guest } = this.world.hosts[host];
     if (request.change.tag === "takeOver" && guest !== null && guest.holds === null) {
       throw new Violation(`${NODES[host]} asks for the guest without a complete state`);
+    }
+    const standby = this.world.hosts[other(host)].guest;
+    const isUnloadable = standby?.unloadable === "detected" && this.#engine(host).replication?.mode === "FaultTolerant";
+    if (request.change.tag === "declareInSync" && isUnloadable) {
+      throw new Violation(`${NODES[host]} declares a standby in sync that cannot load its state`);
     }
     this.world.calls = [...this.world.calls, { tag: "ask", host, request, decision: null }];
   }
@@ -428,7 +457,10 @@ export class Shell {
   }
 
   #beginReceiving(host: HostIndex, { session, ram }: EffectOf<"beginReceiving">): void {
-    const { unshared } = this.world.hosts[host];
+    const { unshared, guest } = this.world.hosts[host];
+    if (guest?.mode === "loaded") {
+      throw new Violation(`${NODES[host]} receives a session into a QEMU that has loaded a state`);
+    }
     if (unshared !== undefined) {
       throw new Violation(`${NODES[host]} is overwritten, although only its disks have "${unshared}"`);
     }
@@ -529,7 +561,7 @@ function checkClaim({ hosts }: World, host: HostIndex): void {
     return;
   }
   const claims = state.tag === "holding" || state.tag === "asking" || state.tag === "activating";
-  if (!claims || guest.mode !== "incoming") {
+  if (!claims || (guest.mode !== "incoming" && guest.mode !== "loaded")) {
     return;
   }
   if (guest.holds?.session !== state.session || guest.holds.epoch !== state.epoch) {

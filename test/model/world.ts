@@ -24,7 +24,8 @@ export type Content = { readonly session: string; readonly epoch: number; readon
 
 /** One QEMU process. */
 export type Guest = {
-  readonly mode: "incoming" | "prelaunch" | "running" | "paused";
+  /** `loaded`: a standby's QEMU has the final state of a switchover, and is paused. */
+  readonly mode: "incoming" | "loaded" | "prelaunch" | "running" | "paused";
   /** The output letter of this incarnation. */
   readonly life: string;
   readonly past: string;
@@ -33,6 +34,8 @@ export type Guest = {
   /** Length of the prefix of `past` that was released or discarded. */
   readonly consumed: number;
   readonly holds: Content;
+  /** This QEMU cannot load the primary's state. A load check shows that, unless it is `undetected`. */
+  readonly unloadable?: "detected" | "undetected";
 };
 
 /** The primary's end of a session. */
@@ -64,6 +67,8 @@ export type Engine = {
   readonly reception: { readonly session: string; readonly staged: Content } | null;
   readonly starting: "primary" | "standby" | null;
   readonly activating: boolean;
+  /** A load into a scratch QEMU (`check`) or into the standby's own (`load`) is under way in this session. */
+  readonly loading: { readonly kind: "check" | "load"; readonly session: string } | null;
   /** QEMU has exited and the engine has not detected it. */
   readonly isDeathUndetected: boolean;
 };

@@ -15,6 +15,7 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
   /** The epoch and term that the quorum granted. */
   #granted: EffectOf<"activate"> | undefined;
   #durable: Promise<void> = Promise.resolve();
+  #loading: Promise<void> | undefined;
   guest: SimGuest | undefined;
   readonly standbyDisks = [];
 
@@ -26,7 +27,7 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
   }
 
   get isWaiting(): boolean {
-    return this.guest?.isAlive === true && this.guest.isIncoming;
+    return this.guest?.isAlive === true && (this.guest.isIncoming || this.#loading !== undefined);
   }
 
   get durable(): Promise<void> {
@@ -59,12 +60,28 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
     });
   }
 
-  async activate({ session, isBootOnly, device }: SimReception): Promise<object> {
+  /** The next engine finds a QEMU that has loaded its state as a paused guest. */
+  load({ isBootOnly, device }: SimReception): Promise<void> {
+    const { guest } = this;
+    this.#loading ??= pause(this.#process.time, 3 + this.#world.random.below(40)).then(() => {
+      if (guest?.isAlive !== true) {
+        throw new Error("QEMU is gone");
+      }
+      if (!isBootOnly) {
+        guest.load(device);
+      }
+    });
+    return this.#loading;
+  }
+
+  async activate(received: SimReception): Promise<object> {
+    const { session, isBootOnly } = received;
     const { random, checks } = this.#world;
     const { guest } = this;
     const { epoch = 0, term = 0 } = this.#granted ?? {};
     this.#world.log(() => `${this.#host.node}: activates epoch ${epoch} of ${session} for term ${term}`);
-    await pause(this.#process.time, 3 + random.below(40));
+    await this.load(received);
+    this.#loading = undefined;
     if (guest?.isAlive !== true) {
       throw new Error("QEMU is gone");
     }
@@ -75,7 +92,6 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
       guest.bootHere();
       checks.checkStart(this.#host, guest, "bootOfStandby");
     } else {
-      guest.load(device);
       checks.checkStart(this.#host, guest, "takeover");
     }
     guest.resume();

@@ -234,6 +234,11 @@ export class SimEngine {
       ...this.#output.performers,
       ...this.#sessions.performers,
       ...this.#takeover.performers,
+      checkLoad: ({ session }) => {
+        this.#process.time.after(1 + this.#world.random.below(300), () => {
+          this.post({ tag: "loadChecked", session, problem: null });
+        });
+      },
       activate: (effect) => {
         this.#attached.grant(effect);
         this.#takeover.performers.activate(effect);

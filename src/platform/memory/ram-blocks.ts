@@ -55,6 +55,15 @@ export function planLayout(blocks: readonly PlacedBlock[]): readonly RamBlock[] 
   });
 }
 
+/** Sorts blocks as another QEMU has them. QEMU's versions list the same blocks in different orders. */
+export function orderRamBlocks(
+  blocks: readonly PlacedBlock[],
+  order: readonly Pick<PlacedBlock, "name">[],
+): readonly PlacedBlock[] {
+  const indexOf = (block: PlacedBlock): number => order.findIndex(({ name }) => name === block.name);
+  return blocks.toSorted((one, other) => indexOf(one) - indexOf(other));
+}
+
 /** Finds the host address of every block, in offset order. Sizes are rounded up to pages as QEMU does. */
 export function planRamBlocks(
   listed: readonly ListedBlock[],

@@ -1,5 +1,5 @@
 /**
- * Taps of a standby's QEMU: discarding queued packets and announcing the VM's MAC addresses.
+ * Taps of a standby's QEMU: discarding queued packets, announcing the VM's MAC addresses, and imitating them for a load check.
  *
  * A paused QEMU does not read its taps, so they fill with old broadcasts and then drop new packets. They are drained
  * repeatedly while the primary runs, so at a failover they hold only what arrived since the primary went silent. A
@@ -10,14 +10,17 @@
  * sends nothing while paused, so the announcement is written directly to the tap. It is the RARP packet that QEMU sends
  * after a migration (net/announce.c).
  */
-import { closeSync, fstatSync, readdirSync, readSync, statSync, writeSync } from "node:fs";
-import { ioctl, openDuplicate, openPidfd } from "./libc.ts";
+import { closeSync, fstatSync, openSync, readdirSync, readSync, statSync, writeSync } from "node:fs";
+import { ioctl, ioctlAsync, openDuplicate, openPidfd } from "./libc.ts";
 
 /** The device number of /dev/net/tun: major 10, minor 200. */
 const TUN = (10 << 8) | 200;
 /** linux/if_tun.h */
+const TUNSETIFF = 0x400454ca;
 const TUNGETIFF = 0x800454d2;
 const TUNGETVNETHDRSZ = 0x800454d7;
+const IFF_TAP_NO_PI = 0x1002;
+const IFF_MULTI_QUEUE = 0x100;
 const IFF_VNET_HDR = 0x4000;
 const IFREQ_BYTES = 40;
 const IFNAMSIZ = 16;
@@ -118,6 +121,36 @@ export function duplicateTap(pidfd: number, fdInQemu: number): number | undefine
   }
   closeSync(fd);
   return undefined;
+}
+
+/** Whether packets on this tap of a QEMU begin with virtio's offload header. */
+export function hasOffloadHeader(pid: number, fdInQemu: number): boolean {
+  const pidfd = openPidfd(pid);
+  let fd: number | undefined;
+  try {
+    fd = duplicateTap(pidfd, fdInQemu);
+    return fd !== undefined && openTap(fdInQemu, fd).headerBytes > 0;
+  } finally {
+    [pidfd, fd].forEach((each) => each !== undefined && closeSync(each));
+  }
+}
+
+/** Returns a descriptor for each queue of a new tap. It stays down, and is removed with its last descriptor. */
+export async function createTap(queues: number, hasHeader: boolean): Promise<readonly number[]> {
+  const request = Buffer.alloc(IFREQ_BYTES);
+  request.write("twinrun-load%d"); // The kernel writes the name back, by which the further queues attach.
+  request.writeUInt16LE(IFF_TAP_NO_PI | (hasHeader ? IFF_VNET_HDR : 0) | (queues > 1 ? IFF_MULTI_QUEUE : 0), IFNAMSIZ);
+  const fds: number[] = [];
+  while (fds.length < queues) {
+    const fd = openSync("/dev/net/tun", "r+");
+    fds.push(fd);
+    // SAFETY: a struct ifreq that outlives the call. The call waits for a lock of all network configuration.
+    if ((await ioctlAsync(fd, TUNSETIFF, request)) !== 0) {
+      fds.forEach((each) => closeSync(each));
+      throw new Error("cannot create a tap: the agent needs CAP_NET_ADMIN");
+    }
+  }
+  return fds;
 }
 
 function listTaps(pid: number): number[] {

@@ -4,6 +4,7 @@
  *
  * prepare, any time before: QEMU listens on a unix socket for the device state. It may wait there for as long as it has
  * to; the disks stay inactive (not locked, nothing cached) and memory is not touched.
+ * load, optionally: the first half of activate, which needs no grant, because the VM stays paused.
  * activate, once: connect, write the state, wait for the load, `cont`, announce. 5 to 10 ms with 80 to 320 KB of state.
  *
  * Contract:
@@ -45,7 +46,7 @@ export type ActivateOptions = {
   readonly machineType?: string;
   readonly timeoutMs?: number;
 };
-type LoadTimes = { readonly startedAtMs: number; readonly connectedAtMs: number };
+type LoadTimes = Omit<Activation, "startMs">;
 /** A shared file's path in this process (`own`) and in QEMU. */
 export type StateFile = { readonly own: string; readonly inQemu: string };
 export type ResizedNode = { readonly node: string; readonly bytes: number };
@@ -68,6 +69,7 @@ export function isBootBlock({ bytes }: { readonly bytes: number }): boolean {
 export class Standby {
   readonly #qmp: QmpClient;
   readonly #incomingPath: string;
+  #loaded: Promise<LoadTimes> | undefined;
 
   private constructor(qmp: QmpClient, incomingPath: string) {
     this.#qmp = qmp;
@@ -99,15 +101,16 @@ export class Standby {
     return new Standby(qmp, toLocalPath(incomingPath));
   }
 
-  /** Loads the state and lets the guest run. Call it only with the quorum's grant. */
+  /** Loads the state, unless {@link load} has, and lets the guest run. Call it only with the quorum's grant. */
   async activate(state: Buffer, options: ActivateOptions = {}): Promise<Activation> {
-    const loaded = await this.#load(state, options);
-    return this.#start(loaded);
+    this.#loaded ??= this.#load(state, options);
+    return this.#start(await this.#loaded);
   }
 
-  /** Loads the state without starting the VM. `cont` starts it later. */
+  /** Loads the state without starting the VM. `stop` cancels an earlier `cont`, which QEMU would carry out after the load. */
   async load(state: Buffer): Promise<void> {
-    await this.#load(state, {});
+    this.#loaded ??= this.#qmp.execute("stop", {}).then(() => this.#load(state, {}));
+    await this.#loaded;
   }
 
   /**
@@ -143,7 +146,7 @@ export class Standby {
       const connectedAtMs = performance.now();
       writeState(socket, state, options.machineType);
       await loaded.done;
-      return { startedAtMs, connectedAtMs };
+      return { connectMs: connectedAtMs - startedAtMs, loadMs: performance.now() - connectedAtMs };
     } catch (error) {
       throw loadFailed(error);
     } finally {
@@ -151,8 +154,8 @@ export class Standby {
     }
   }
 
-  async #start({ startedAtMs, connectedAtMs }: LoadTimes): Promise<Activation> {
-    const loadedAtMs = performance.now();
+  async #start(loaded: LoadTimes): Promise<Activation> {
+    const startedAtMs = performance.now();
     try {
       await this.#qmp.execute("cont", {});
     } catch (error) {
@@ -163,12 +166,7 @@ export class Standby {
         { cause: error },
       );
     }
-    const runningAtMs = performance.now();
-    return {
-      connectMs: connectedAtMs - startedAtMs,
-      loadMs: loadedAtMs - connectedAtMs,
-      startMs: runningAtMs - loadedAtMs,
-    };
+    return { ...loaded, startMs: performance.now() - startedAtMs };
   }
 }
 
@@ -276,7 +274,7 @@ function connectTo(path: string): Promise<Socket> {
 
 function loadFailed(error: unknown): StandbyFailure {
   const reason = error instanceof Error ? error.message : String(error);
-  const remedy = "check its log; both replicas need the same QEMU build, arguments and disk sizes";
+  const remedy = "check its log; both replicas need the same machine";
   return new StandbyFailure(
     { code: "LoadFailed", reason },
     `the standby's QEMU failed to load the device state: ${reason}; ${remedy}`,

@@ -2,7 +2,7 @@
  * Describes the guest-visible part of a QEMU command line. The vault needs an identical machine to resume from a memory
  * snapshot.
  */
-import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../lib/qemu-options.ts";
+import { encodeQemuValues, listQemuOptions, parseQemuValues, type QemuValues } from "../../lib/qemu-options.ts";
 import type { SavedArgument, SavedMachine } from "../core/wire/saved-memory.ts";
 
 /**
@@ -65,7 +65,7 @@ export type DescribedQemu = Pick<SavedMachine, "qemuVersion" | "type" | "drives"
 };
 
 export function describeMachine({ command, processor, ...machine }: DescribedQemu): SavedMachine {
-  const given = [...listArguments(command)];
+  const given = listQemuOptions(command);
   const retained = given.flatMap(({ name, value }) => {
     const rule = ARGUMENT_RULES[name];
     const picked = rule && pickValues(parseQemuValues(value, rule.impliedKey), rule);
@@ -82,16 +82,6 @@ export function describeMachine({ command, processor, ...machine }: DescribedQem
 
 const enablesKvm = ({ name, value }: SavedArgument): boolean =>
   name === "enable-kvm" || (name === "accel" && /^(accel=)?kvm\b/.test(value)) || /\baccel=kvm\b/.test(value);
-
-/** One or two dashes begin an argument's name; what follows without any is its value. */
-function* listArguments(command: readonly string[]): Generator<SavedArgument> {
-  for (const [index, arg] of command.entries()) {
-    if (index > 0 && /^--?[A-Za-z]/.test(arg)) {
-      const next = command[index + 1] ?? "-";
-      yield { name: arg.replace(/^--?/, ""), value: next.startsWith("-") ? "" : next };
-    }
-  }
-}
 
 /** Leaves paths out: they are useless at another site, and private. */
 function pickValues(values: QemuValues, { keys }: ArgumentRule): QemuValues {

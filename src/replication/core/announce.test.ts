@@ -56,10 +56,10 @@ describe("a hand-over", () => {
   test("is reported again after output is released, because switches relearn the old port from it", () => {
     const acked = step(stopped.side, { tag: "received", link: "one", message: { tag: "ack", session, epoch: 8 } });
     const tags = acked.effects.map((effect) => (effect.tag === "send" ? effect.message.tag : effect.tag));
-    expect(tags.filter((tag) => /releaseOutput|expectGuest|askQuorum/.test(tag))).toEqual([
+    expect(tags.filter((tag) => /releaseOutput|expectGuest|loadState/.test(tag))).toEqual([
       "releaseOutput",
       "expectGuest",
-      "askQuorum",
+      "loadState",
     ]);
   });
 
@@ -80,9 +80,10 @@ describe("a hand-over", () => {
 
   test("that the quorum refuses leaves the guest here, announced again", () => {
     const acked = step(stopped.side, { tag: "received", link: "one", message: { tag: "ack", session, epoch: 8 } }).side;
-    const refused = step(acked, {
+    const loaded = step(acked, { tag: "received", link: "one", message: { tag: "stateLoaded", session } }).side;
+    const refused = step(loaded, {
       tag: "quorumAnswered",
-      requestId: present(acked.ask, "a quorum request").request.requestId,
+      requestId: present(loaded.ask, "a quorum request").request.requestId,
       outcome: { tag: "refused", reason: "VersionMismatch", record: { ...record, version: 5 } },
     }).side;
     const { request } = present(refused.ask, "a quorum request");

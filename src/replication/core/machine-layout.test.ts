@@ -21,7 +21,13 @@ test.each<{ what: string; primary?: Partial<MachineLayout>; standby?: Partial<Ma
     standby: { machine: "pc-q35-9.2" },
     message: ["pc-q35-10.0", "pc-q35-9.2"],
   },
-  { what: "another QEMU", standby: { qemuVersion: "10.1.0" }, message: ["10.0.0", "10.1.0"] },
+  { what: "a newer QEMU", primary: { qemuVersion: "9.1.0" } },
+  { what: "an older QEMU", standby: { qemuVersion: "9.1.0" }, message: ["10.0.0", "9.1.0"] },
+  {
+    what: "RAM blocks in another order",
+    primary: { ramBlocks: [...shape.ramBlocks, { name: "pc.rom", bytes: 4096 }] },
+    standby: { ramBlocks: [{ name: "pc.rom", bytes: 4096 }, ...shape.ramBlocks] },
+  },
   { what: "less memory", standby: { ramBlocks: [{ name: "pc.ram", bytes: 1 }] }, message: ["RAM", "pc.ram"] },
   { what: "a smaller disk", standby: { disks: [{ id: "root", bytes: 1 }] }, message: [] },
   { what: "no such disk", standby: { disks: [] }, message: "root" },
@@ -42,10 +48,14 @@ test.each<{ what: string; primary?: Partial<MachineLayout>; standby?: Partial<Ma
     message: ["0", "vmgenid", "1"],
   },
 ])("$what", ({ primary, standby, message }) => {
-  const refusal = compareLayouts({ ...shape, ...primary }, { ...shape, ...standby });
+  const refusal = compareLayouts({ ...shape, ...primary }, { ...shape, ...standby }, { checksLoad: true });
   if (message === undefined) {
     expect(refusal).toBeUndefined();
   } else {
     expect(refusal?.message).toEqual(textWith(message));
   }
+});
+
+test("a newer QEMU is refused for a primary of a release without the load check", () => {
+  expect(compareLayouts(shape, { ...shape, qemuVersion: "10.1.0" })?.message).toEqual(textWith(["10.0.0", "10.1.0"]));
 });

@@ -1,28 +1,31 @@
-/** Machine compatibility check between primary and standby. */
+/**
+ * Machine compatibility check between primary and standby. It finds what the load of a device state does not check, such as
+ * CPU features, memory and surplus devices, before anything is copied.
+ */
 import { findCpuDifference } from "./cpu-layout.ts";
 import type { MachineLayout, RefusalCode } from "./messages.ts";
 import type { QuorumRecord } from "./quorum-record.ts";
 
 export type LayoutRefusal = { readonly code: RefusalCode; readonly message: string };
 
+type LayoutContext = {
+  readonly record?: QuorumRecord | null;
+  /** The primary requires the standby to prove that it loads the device state. */
+  readonly checksLoad?: boolean | undefined;
+};
+
 /** Returns the first difference and its fix, or undefined if the standby can run the guest. */
 export function compareLayouts(
   primary: MachineLayout,
   standby: MachineLayout,
-  record: QuorumRecord | null = null,
+  { record = null, checksLoad = false }: LayoutContext = {},
 ): LayoutRefusal | undefined {
   if (primary.machine !== standby.machine) {
     const difference = `machine type is ${primary.machine} on the primary and ${standby.machine} on the standby`;
     return { code: "MachineMismatch", message: `${difference}: start both with the same versioned machine type` };
   }
-  if (primary.qemuVersion !== standby.qemuVersion) {
-    const difference = `QEMU is ${primary.qemuVersion} on the primary and ${standby.qemuVersion} on the standby`;
-    return {
-      code: "MachineMismatch",
-      message: `${difference}: device state is only safe between equal versions; upgrade one`,
-    };
-  }
   return (
+    compareVersions(primary, standby, checksLoad) ??
     compareCpus(primary, standby) ??
     compareRam(primary, standby) ??
     compareDevices(primary, standby) ??
@@ -31,24 +34,41 @@ export function compareLayouts(
   );
 }
 
+/** As in a live migration, a QEMU loads the state of an older one. A newer one may save more at any later checkpoint. */
+function compareVersions(
+  primary: MachineLayout,
+  standby: MachineLayout,
+  checksLoad: boolean,
+): LayoutRefusal | undefined {
+  const order = standby.qemuVersion.localeCompare(primary.qemuVersion, "en", { numeric: true });
+  if (order === 0 || (order > 0 && checksLoad)) {
+    return undefined;
+  }
+  const difference = `QEMU is ${primary.qemuVersion} on the primary and ${standby.qemuVersion} on the standby`;
+  const fix =
+    order > 0
+      ? "upgrade Twinrun on the primary's node, so that the VM can move to the newer QEMU"
+      : "a VM cannot move to an older QEMU; upgrade the standby's, or restart the VM";
+  return { code: "MachineMismatch", message: `${difference}: ${fix}` };
+}
+
 /** A primary of an older release reports no CPU. The pair is compared when that engine is upgraded. */
 function compareCpus(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
   const message = primary.cpu && standby.cpu && findCpuDifference(primary.cpu, standby.cpu);
   return message === undefined ? undefined : { code: "MachineMismatch", message };
 }
 
+/** QEMU's versions list the blocks in different orders. The standby adopts the primary's. */
 function compareRam(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
-  const mismatch = primary.ramBlocks.find((block, index) => {
-    const standbyBlock = standby.ramBlocks[index];
-    return standbyBlock?.name !== block.name || standbyBlock.bytes !== block.bytes;
-  });
-  if (mismatch === undefined && primary.ramBlocks.length === standby.ramBlocks.length) {
+  const bytesOf = ({ ramBlocks }: MachineLayout, name: string): string =>
+    ramBlocks.find((block) => block.name === name)?.bytes.toString() ?? "no";
+  const name = [...primary.ramBlocks, ...standby.ramBlocks].find(
+    (block) => bytesOf(primary, block.name) !== bytesOf(standby, block.name),
+  )?.name;
+  if (name === undefined) {
     return undefined;
   }
-  const name = mismatch?.name ?? standby.ramBlocks[primary.ramBlocks.length]?.name ?? "";
-  const bytes = (side: MachineLayout): string =>
-    side.ramBlocks.find((block) => block.name === name)?.bytes.toString() ?? "no";
-  const difference = `RAM block ${name} has ${bytes(primary)} bytes on the primary and ${bytes(standby)} on the standby`;
+  const difference = `RAM block ${name} has ${bytesOf(primary, name)} bytes on the primary and ${bytesOf(standby, name)} on the standby`;
   return { code: "RamMismatch", message: `${difference}: give both replicas the same memory and devices` };
 }
 

@@ -10,6 +10,8 @@
  *     | syncBegin {session, basis}       ------>  |   on the data link; bulk pages and disk writes follow
  *     | epoch 1: pages, writes, device state, epochEnd ->|
  *     | <------                      ack {epoch}  |   the epoch is fully received
+ *     | checkLoad {session}              ------>  |   loads the device state into a scratch QEMU
+ *     | <------    loadChecked {session} or stale |
  *     |   (quorum grants declareInSync)           |
  *     | inSync {version}                 ------>  |   from here on the standby may request a takeover
  *     | epoch 2 ...                               |
@@ -17,7 +19,11 @@
  *     | <------                  resumed {epoch}  |   its last complete epoch; later ones are sent again
  *     | probeStandby {session}           ------>  |   the primary's QEMU is blocked
  *     | <------           standbyReady {session}  |
- *     | expectGuest, handOver {epoch} / guestDied / guestShutDown -> |
+ *     | expectGuest, the final epoch     ------>  |   a switchover: the guest is paused
+ *     | loadState {epoch}                ------>  |   loads the device state into its own QEMU
+ *     | <------    stateLoaded {session} or stale |
+ *     |   (quorum grants handOver)                |
+ *     | handOver {epoch} / guestDied / guestShutDown -> |
  */
 import { aGeneration } from "./generation.ts";
 import {
@@ -112,6 +118,10 @@ export const aMessage = aVariant({
     shape: aLayout,
     /** Peers of an older revision send none (revision.ts). */
     generation: optional(aGeneration),
+    /** The primary sends checkLoad and loadState. Those of an older revision do not. */
+    checksLoad: optional(aBoolean),
+    /** The nonce of the primary's engine, as in its sessions' IDs. Peers of an older revision send none. */
+    engine: optional(aName),
   },
   welcome: {
     version: aNumber,
@@ -130,6 +140,12 @@ export const aMessage = aVariant({
   ack: { session: aName, epoch: aNumber },
   /** `generation` is sent only if the primary has stored it, so that the standby's is never ahead. */
   inSync: { session: aName, epoch: aNumber, version: aNumber, generation: optional(aGeneration) },
+  /** Requests proof that the standby's QEMU can load the newest device state. If it cannot, the response is `stale`. */
+  checkLoad: { session: aName },
+  loadChecked: { session: aName },
+  /** The guest is paused at `epoch`, which the standby's QEMU has to load before the quorum is asked for a hand-over. */
+  loadState: { session: aName, epoch: aNumber },
+  stateLoaded: { session: aName },
   /** The session's data link is lost; continue on the link that carries this message. */
   resume: { session: aName },
   /** The standby has all of `epoch`, and has discarded partial later epochs. */

@@ -9,6 +9,9 @@
  *                 |                                                                v                                    v
  *   coldWaiting --+------------------ granted runAlone ------------------- arbitrating --owner is another--> ended(fenced)
  *
+ * A FaultTolerant standby is declared in sync only once it has shown that it can load the device state. In a switchover the guest
+ * stays paused here until the standby's own QEMU has loaded the final state, and resumes here if that fails.
+ *
  * From `alone` a primary becomes `diverged` if its peer has writes that it lacks; see generation-conflict.ts.
  *
  * On release, a side drops its standby as if it were lost, and exits from `alone`: its output is open, and no other side
@@ -148,7 +151,16 @@ function sendHello(draft: Draft, link: string): Draft {
   if (shape === null || record === null) {
     return draft.add({ tag: "closeLink", link });
   }
-  const hello = { tag: "hello", version: PROTOCOL_VERSION, guest, node, term: record.term, shape } as const;
+  const hello = {
+    tag: "hello",
+    version: PROTOCOL_VERSION,
+    guest,
+    node,
+    term: record.term,
+    shape,
+    checksLoad: true,
+    engine: draft.side.nonce,
+  } as const;
   const generation = record.owner === node ? advanceAsOwner(draft.side.generation, record) : draft.side.generation;
   return draft.send(link, generation === undefined ? hello : { ...hello, generation });
 }
@@ -350,17 +362,14 @@ function whileDeclaring(draft: Draft, event: SideEvent, state: StateOf<"declarin
     case "captured":
       return onCaptured(draft, event, state);
     case "received":
-      return onAck(draft, event.message, state, (epochs) => {
-        const next = { ...state, epochs, requested: true };
-        draft.becomePrimary(next);
-        if (state.requested) {
-          return draft;
-        }
-        if (state.mode === "HighAvailability") {
-          draft.add({ tag: "leaseOutput" }); // Once requested, InSync may be granted even without a response.
-        }
-        return draft.requestChange({ tag: "declareInSync", epoch: epochs.acked });
-      });
+      if (event.message.tag === "loadChecked" && event.message.session === state.session) {
+        return declare(draft, state);
+      }
+      return onAck(draft, event.message, state, (epochs) =>
+        state.mode === "HighAvailability"
+          ? declare(draft, { ...state, epochs })
+          : requestLoadCheck(draft.becomePrimary({ ...state, epochs }), state, epochs),
+      );
     case "quorumAnswered":
       return onDeclareResponse(draft, event, state);
     case "timerFired":
@@ -370,6 +379,23 @@ function whileDeclaring(draft: Draft, event: SideEvent, state: StateOf<"declarin
     default:
       return draft;
   }
+}
+
+/** Requests the load check when the standby has acknowledged its first checkpoint. */
+function requestLoadCheck(draft: Draft, { session, link, mode, epochs }: Session, now: EpochProgress): Draft {
+  const isFirst = mode === "FaultTolerant" && epochs.acked < epochs.first && now.acked >= now.first;
+  return isFirst ? draft.send(link, { tag: "checkLoad", session }) : draft;
+}
+
+function declare(draft: Draft, state: StateOf<"declaring">): Draft {
+  draft.becomePrimary({ ...state, requested: true });
+  if (state.requested) {
+    return draft;
+  }
+  if (state.mode === "HighAvailability") {
+    draft.add({ tag: "leaseOutput" }); // Once requested, InSync may be granted even without a response.
+  }
+  return draft.requestChange({ tag: "declareInSync", epoch: state.epochs.acked });
 }
 
 function onDeclareResponse(draft: Draft, event: QuorumResponseEvent, state: StateOf<"declaring">): Draft {
@@ -412,7 +438,8 @@ function whileProtected(draft: Draft, event: SideEvent, state: StateOf<"protecte
       return onCaptured(draft, event, state);
     case "received":
       return onStandbyMessage(draft, event, state, (epochs) =>
-        draft.becomePrimary({ ...state, epochs, isResuming: false }),
+        // After a change from HighAvailability, a standby that fails the check reports itself stale.
+        requestLoadCheck(draft.becomePrimary({ ...state, epochs, isResuming: false }), state, epochs),
       );
     case "recordRead":
       return isDeclared(draft) ? draft : onStandbyLost(draft, state, true);
@@ -545,7 +572,7 @@ function isStandbyLoss(event: SideEvent, state: { readonly session: string; read
     case "sessionFailed":
       return event.session === state.session;
     case "timerFired":
-      return event.timer === "ackOverdue";
+      return event.timer === "ackOverdue" || event.timer === "loadOverdue";
     default:
       return false;
   }
@@ -559,7 +586,7 @@ function onStandbyLost(draft: Draft, state: Session, mayBeInSync: boolean): Draf
     // Order matters: ending the session completes writes that the standby may not have.
     draft.add({ tag: "holdOutput" }, { tag: "pauseGuest" });
   }
-  draft.abandonRequest().disarm("ackOverdue").add({ tag: "endSession", session, acked: epochs.acked });
+  draft.abandonRequest().disarm("ackOverdue", "loadOverdue").add({ tag: "endSession", session, acked: epochs.acked });
   closeDataLink(draft, state.link);
   return mayBeInSync ? arbitrate(draft, last, mustPause) : enterAlone(draft, last);
 }
@@ -661,13 +688,7 @@ function whileHandingOver(draft: Draft, event: SideEvent, state: StateOf<"handin
           })
         : draft;
     case "received":
-      return onStandbyMessage(draft, event, state, (epochs) => {
-        const isFinalAcked = state.finalEpoch !== 0 && epochs.acked >= state.finalEpoch;
-        draft.becomePrimary({ ...state, epochs, requested: isFinalAcked, isResuming: false });
-        // The released output has just made switches relearn this port.
-        expectGuest(draft, state);
-        return isFinalAcked ? draft.requestChange({ tag: "handOver", epoch: epochs.acked }) : draft;
-      });
+      return onMessageWhileHandingOver(draft, event, state);
     case "quorumAnswered":
       if (isStaleResponse(draft, event)) {
         return draft;
@@ -678,6 +699,20 @@ function whileHandingOver(draft: Draft, event: SideEvent, state: StateOf<"handin
     default:
       return draft;
   }
+}
+
+function onMessageWhileHandingOver(draft: Draft, event: Received, state: StateOf<"handingOver">): Draft {
+  const { session, link, finalEpoch } = state;
+  if (event.message.tag === "stateLoaded" && event.message.session === session && !state.requested) {
+    draft.disarm("loadOverdue").becomePrimary({ ...state, requested: true });
+    return draft.requestChange({ tag: "handOver", epoch: finalEpoch });
+  }
+  return onStandbyMessage(draft, event, state, (epochs) => {
+    // The released output has just made switches relearn this port.
+    expectGuest(draft.becomePrimary({ ...state, epochs, isResuming: false }), state);
+    const isFinalAcked = finalEpoch !== 0 && epochs.acked >= finalEpoch;
+    return isFinalAcked ? draft.send(link, { tag: "loadState", session, epoch: finalEpoch }).arm("loadOverdue") : draft;
+  });
 }
 
 /** A hand-over cannot be cancelled once the quorum request is sent. */

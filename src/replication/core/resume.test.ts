@@ -72,7 +72,8 @@ describe("a primary that loses its data link", () => {
     const captured = step(requested, { tag: "captured", session, epoch: 10, final: true }).side;
     const resumed = receive(captured, { tag: "resumed", session, epoch: 9 });
     expect(resumed.effects).toContainEqual({ tag: "resumeStream", session, link: "two", from: 10 });
-    expect(tags(receive(resumed.side, { tag: "ack", session, epoch: 10 }).effects)).toContain("askQuorum");
+    const acked = receive(resumed.side, { tag: "ack", session, epoch: 10 });
+    expect(tags(receive(acked.side, { tag: "stateLoaded", session }).effects)).toContain("askQuorum");
   });
 
   test.each<[string, SideState, readonly string[]]>([

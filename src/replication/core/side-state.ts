@@ -30,6 +30,10 @@ export type TimerName =
   | "yield"
   /** Primary: an epoch's acknowledgement has timed out. */
   | "ackOverdue"
+  /** Primary: in a switchover, the standby has not loaded the final state in time. */
+  | "loadOverdue"
+  /** Standby: the load check has failed, and may be repeated after this. */
+  | "recheck"
   /** Primary: output has been buffered too long without a response from the quorum. */
   | "heldTooLong"
   /** Owner without a guest: time for a standby that holds its memory to take over. */
@@ -71,7 +75,10 @@ export type PrimaryState =
    * Initial copy or resync while the guest runs. `held`: there is no permission to run alone yet, so output stays buffered.
    */
   | (InSession & { readonly tag: "syncing"; readonly held: boolean; readonly copied: boolean })
-  /** Epochs are running, but InSync is not confirmed. `requested`: it may already be granted. */
+  /**
+   * Epochs are running, but InSync is not confirmed. `requested`: it may already be granted. In FaultTolerant it is requested
+   * only after the standby's load check.
+   */
   | (InSession & {
       readonly tag: "declaring";
       readonly held: boolean;
@@ -81,7 +88,7 @@ export type PrimaryState =
   | (InSyncSession & { readonly tag: "protected" })
   /** The standby is lost, and permission to run alone is requested; output is buffered. */
   | { readonly tag: "arbitrating"; readonly last: LastReceived | null; readonly paused: boolean }
-  /** Planned switchover: the guest is paused at `finalEpoch` (0 until captured). */
+  /** Planned switchover: the guest is paused at `finalEpoch` (0 until captured). `requested`: the standby has loaded it. */
   | (InSyncSession & {
       readonly tag: "handingOver";
       readonly finalEpoch: number;
@@ -144,6 +151,10 @@ export type Side = {
   readonly recordConflict?: RecordConflict | undefined;
   /** Because of that conflict this side listens and refuses its peer. The side that dials never refuses, or both could pause. */
   readonly isRefusing?: boolean | undefined;
+  /** Standby: why its QEMU failed the load check. The primary is refused meanwhile. */
+  readonly loadProblem?: string | undefined;
+  /** Standby: its QEMU was given the final state of a switchover. It can run that state, but never receive another. */
+  readonly hasLoaded?: boolean | undefined;
   readonly ask: PendingQuorumRequest | null;
   /** Links with a connection, in the order they came up. */
   readonly links: readonly string[];
@@ -193,6 +204,10 @@ export type SideEvent =
   | { readonly tag: "epochHeld"; readonly session: SessionId; readonly epoch: number }
   /** Standby: the received data cannot be applied. */
   | { readonly tag: "applyFailed"; readonly session: SessionId; readonly reason: string }
+  /** Standby: the result of `checkLoad`. */
+  | { readonly tag: "loadChecked"; readonly session: SessionId; readonly problem: string | null }
+  /** Standby: `loadState` has succeeded. */
+  | { readonly tag: "stateLoaded"; readonly session: SessionId }
   /** Standby: the position is saved for the next engine, unless a disk failed its last writes. */
   | { readonly tag: "holdingKept" }
   | { readonly tag: "activated" }
@@ -285,6 +300,10 @@ export type Effect =
    * `holdingKept`.
    */
   | ({ readonly tag: "keepHolding" } & StandbyPosition)
+  /** Standby: load the newest device state into a scratch copy of QEMU; completes with `loadChecked`. */
+  | { readonly tag: "checkLoad"; readonly session: SessionId }
+  /** Standby: load the held epoch into QEMU, and leave the guest paused; completes with `stateLoaded` or `applyFailed`. */
+  | { readonly tag: "loadState"; readonly session: SessionId }
   /** Resume the guest from `epoch`, or boot it if the session has no memory; output is buffered until `activated`. */
   | { readonly tag: "activate"; readonly epoch: number; readonly term: number }
   /** Show a refusal to the user. */

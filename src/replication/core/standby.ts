@@ -16,6 +16,10 @@
  * A stopping engine leaves its QEMU waiting, and saves the epoch of QEMU and disks. The next engine uses that
  * as the basis of a delta but not for a takeover: the quorum may have let the primary run alone meanwhile.
  *
+ * A standby that fails the load check returns to `waiting`, and refuses the primary until the check may be repeated. One that has
+ * loaded the final state of a switchover still takes over like any other. If the guest stays on the primary instead, it needs a new
+ * QEMU, which it gets only when the next session begins: until then a hand-over may have been granted.
+ *
  * `holding` is the only state that allows a takeover. The first frame of a new session ends it, before a byte of the state
  * is overwritten. While a quorum request may be in flight, no session is accepted: a late grant would make us owner
  * of a partial copy.
@@ -69,7 +73,9 @@ export function stepStandby(side: StandbySide, event: SideEvent): Draft {
 function inAnyState(draft: Draft, event: SideEvent, state: StandbyState): Draft | undefined {
   switch (event.tag) {
     case "guestDied":
-      return draft.end("restart", "the standby's QEMU died");
+      return reportFailedLoad(draft, state).end("restart", "the standby's QEMU died");
+    case "timerFired":
+      return event.timer === "recheck" ? draft.set({ loadProblem: undefined }) : undefined;
     case "stopAsked":
       return mayStop(state) ? stop(draft, state) : undefined;
     case "received":
@@ -88,6 +94,14 @@ function inAnyState(draft: Draft, event: SideEvent, state: StandbyState): Draft 
   }
 }
 
+/** QEMU exits when it cannot load a state, and only the primary's status tells users why their switchover failed. */
+function reportFailedLoad(draft: Draft, state: StandbyState): Draft {
+  const reason = "its QEMU exited when it was given the VM's device state; see its log";
+  return draft.side.hasLoaded === true && state.tag === "holding" && state.link !== null
+    ? draft.send(state.link, { tag: "stale", session: state.session, reason })
+    : draft;
+}
+
 /**
  * False while this side may become the owner: the primary would kill its QEMU, and the next engine here could only boot.
  */
@@ -97,7 +111,7 @@ function mayStop(state: StandbyState): boolean {
 
 /** Disconnects first, so that the primary does not wait while the disks are flushed. */
 function stop(draft: Draft, state: StandbyState): Draft {
-  const holds = positionOf(state);
+  const holds = positionOf(draft.side, state);
   if (holds === null) {
     return draft.end("stopped", "stop requested");
   }
@@ -115,7 +129,7 @@ function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState):
     draft.send(link, { tag: "refuse", code: refusal.code, message: refusal.message, term });
     return draft.add({ tag: "closeLink", link });
   }
-  const holds = positionOf(state);
+  const holds = positionOf(draft.side, state);
   if (state.tag === "asking") {
     draft.abandonRequest();
     becomeHolding(draft, state);
@@ -145,7 +159,7 @@ function onResume(draft: Draft, link: string, session: string, state: StandbySta
 type Refusal = { readonly code: RefusalCode; readonly message: string };
 
 function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal | undefined {
-  const { guest, shape, record } = draft.side;
+  const { guest, shape, record, loadProblem } = draft.side;
   if (hello.version !== PROTOCOL_VERSION) {
     const versions = `version ${hello.version.toString()}, this replica ${PROTOCOL_VERSION.toString()}`;
     return { code: "ProtocolVersion", message: `the primary speaks protocol ${versions}: upgrade the older one` };
@@ -157,12 +171,14 @@ function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal
     const terms = `term ${hello.term.toString()} ended, the record is at term ${record.term.toString()}`;
     return { code: "StaleTerm", message: `${terms}: read the record and rejoin as the standby` };
   }
-  // During a session, a hello on another link can be older than what the session has delivered.
-  const conflict = "link" in state && state.link !== null ? undefined : decideGenerationRefusal(draft.side, hello);
+  // A hello on another link can be older than what the session has delivered, and can arrive after the session's end.
+  const isOfSession = "link" in state && (state.link !== null || engineOf(state.session) === hello.engine);
+  const conflict = isOfSession ? undefined : decideGenerationRefusal(draft.side, hello);
   // Persistent causes come first, or a transient one would replace them in the status each time the standby reads the record.
   return (
     conflict ??
-    (shape === null ? undefined : compareLayouts(hello.shape, shape, record)) ??
+    (shape === null ? undefined : compareLayouts(hello.shape, shape, { record, checksLoad: hello.checksLoad })) ??
+    (loadProblem === undefined ? undefined : { code: "MachineMismatch", message: loadProblem }) ??
     decideTransientRefusal(draft, state)
   );
 }
@@ -174,7 +190,10 @@ function decideTransientRefusal({ side: { shape, ask } }: Draft, state: StandbyS
   return shape === null ? { code: "NotStandby", message: "the standby's QEMU is not ready yet: try again" } : undefined;
 }
 
-function positionOf(state: StandbyState): StandbyPosition | null {
+function positionOf({ hasLoaded }: Draft["side"], state: StandbyState): StandbyPosition | null {
+  if (hasLoaded === true) {
+    return null;
+  }
   switch (state.tag) {
     case "holding":
     case "asking":
@@ -225,6 +244,11 @@ function onSyncBegin(draft: Draft, link: string, message: Message): Draft {
     return draft;
   }
   const { session, ram, disks } = message;
+  if (draft.side.hasLoaded === true) {
+    return draft
+      .add({ tag: "killGuest" })
+      .end("restart", "the switchover was cancelled, and this QEMU cannot load again");
+  }
   const term = Number.parseInt(session, 10);
   return draft
     .disarm("grace", "retry", "look")
@@ -291,6 +315,9 @@ function declareStale(
   if (link !== null) {
     draft.send(link, { tag: "stale", session: event.session, reason: event.reason });
   }
+  if (draft.side.hasLoaded === true) {
+    draft.add({ tag: "killGuest" }); // It may hold a part of a state.
+  }
   return draft.end("failed", `the standby cannot replicate: ${event.reason}`);
 }
 
@@ -308,9 +335,34 @@ function whileHolding(draft: Draft, event: SideEvent, state: StateOf<"holding">)
       return event.session === state.session ? declareStale(draft, state.link, event) : draft;
     case "received":
       return onMessageWhileHolding(draft, event.link, event.message, state);
+    case "loadChecked":
+    case "stateLoaded":
+      return event.session === state.session && state.link !== null
+        ? reportLoad(draft, event, { ...state, link: state.link })
+        : draft;
     default:
       return draft;
   }
+}
+
+/** A standby that fails the check gives up its claim, or it would attract the guest's traffic whenever it is refused. */
+function reportLoad(
+  draft: Draft,
+  event: Extract<SideEvent, { tag: "loadChecked" | "stateLoaded" }>,
+  { link, session, epoch, expectsGuest }: StateOf<"holding"> & { readonly link: string },
+): Draft {
+  if (event.tag === "stateLoaded" || event.problem === null) {
+    return draft.send(link, { tag: event.tag, session });
+  }
+  if (expectsGuest) {
+    return draft; // The switchover's own load decides, and may have succeeded.
+  }
+  return draft
+    .set({ loadProblem: event.problem })
+    .becomeStandby({ tag: "waiting", ready: true, holds: { session, epoch } })
+    .add({ tag: "discardStaged" })
+    .send(link, { tag: "stale", session, reason: event.problem })
+    .arm("recheck");
 }
 
 function onLinkLost(draft: Draft, event: Extract<SideEvent, { tag: "linkDown" }>, state: StateOf<"holding">): Draft {
@@ -331,6 +383,12 @@ function onMessageWhileHolding(draft: Draft, link: string, message: Message, sta
     case "expectGuest":
       return message.session === state.session
         ? draft.becomeStandby({ ...state, expectsGuest: true }).add({ tag: "announceGuest" })
+        : draft;
+    case "checkLoad":
+      return message.session === state.session ? draft.add({ tag: "checkLoad", session: state.session }) : draft;
+    case "loadState":
+      return message.session === state.session && message.epoch === state.epoch
+        ? draft.set({ hasLoaded: true }).add({ tag: "discardStaged" }, { tag: "loadState", session: state.session })
         : draft;
     case "guestDied":
       return (message.session ?? state.session) === state.session

@@ -37,6 +37,9 @@ export type Timing = {
   readonly leaseMs: number;
   /** Acknowledgement timeout, measured from when the epoch is fully sent or its transfer stalls. */
   readonly ackOverdueMs: number;
+  /** The standby first completes its disks, and QEMU flushes them. Heartbeats detect a lost standby meanwhile. */
+  readonly loadOverdueMs: number;
+  readonly recheckMs: number;
   readonly heldTooLongMs: number;
   readonly coldGraceMs: number;
   readonly retryFirstMs: number;
@@ -61,6 +64,8 @@ export function planTiming(detectionTimeoutMs: number = DETECTION_TIMEOUT_MS): T
     graceLeasedMs: Math.round(detectionTimeoutMs * 0.83),
     leaseMs: Math.round(detectionTimeoutMs * 0.6),
     ackOverdueMs: Math.max(1000, detectionTimeoutMs * 2),
+    loadOverdueMs: Math.max(15_000, detectionTimeoutMs * 2),
+    recheckMs: 30_000,
     heldTooLongMs: 2_000,
     coldGraceMs: 5_000,
     retryFirstMs: 20,
@@ -94,6 +99,10 @@ export function timerMs(
       return context.lostBy === "closed" ? timing.yieldClosedMs : timing.yieldSilentMs;
     case "ackOverdue":
       return timing.ackOverdueMs;
+    case "loadOverdue":
+      return timing.loadOverdueMs;
+    case "recheck":
+      return timing.recheckMs;
     case "heldTooLong":
       return timing.heldTooLongMs;
     case "coldGrace":

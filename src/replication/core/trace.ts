@@ -153,6 +153,8 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
   sessionFailed: { session: aLongText },
   epochHeld: { session: aLongText, epoch: aNumber },
   applyFailed: { session: aLongText, reason: aLongText },
+  loadChecked: { session: aLongText, problem: orNull(aLongText) },
+  stateLoaded: { session: aLongText },
   holdingKept: {},
   activated: {},
   activateFailed: {},
@@ -163,7 +165,19 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
   releaseAsked: {},
   stopAsked: {},
   stayAsked: {},
-  timerFired: { timer: anEnum("retry", "look", "grace", "yield", "ackOverdue", "heldTooLong", "coldGrace") },
+  timerFired: {
+    timer: anEnum(
+      "retry",
+      "look",
+      "grace",
+      "yield",
+      "ackOverdue",
+      "loadOverdue",
+      "recheck",
+      "heldTooLong",
+      "coldGrace",
+    ),
+  },
 };
 
 const anEventLine = anObject({

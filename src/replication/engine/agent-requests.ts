@@ -83,6 +83,11 @@ export class AgentRequests {
       case "switchover":
         this.#onSwitchoverRequested(message.requestId);
         return;
+      case "checkCandidate":
+        void this.#parts.loadCheck.checkCandidate(message.qemu).then((result) => {
+          this.#parts.options.sendToAgent({ tag: "candidateChecked", pid: message.qemu.pid, ...result });
+        });
+        return;
       case "totalsWanted":
         void this.#parts.totals.refresh().then(() => {
           this.#parts.options.sendToAgent({ tag: "totals", totals: this.#parts.totals.read() });

@@ -10,17 +10,19 @@ export function formatVerifyOutcome({
   differingBytes,
   leftBytes,
   unknownBytes,
+  isLoadChecked = false,
   epoch,
 }: Outcome): string {
   const compared = `${formatSize(comparedBytes)} compared up to checkpoint ${epoch}`;
   const unknown =
     unknownBytes === 0 ? "" : `; ${formatSize(unknownBytes)} could not be compared, because the VM kept writing there`;
+  const load = isLoadChecked ? "; the standby loads the device state" : "";
   if (differingBytes === 0) {
-    return `equal: ${compared}${unknown}`;
+    return `equal: ${compared}${unknown}${load}`;
   }
   const left =
     leftBytes === 0 ? "copied again and equal since" : `copied again, and ${formatSize(leftBytes)} still differ`;
-  return `DIFFERED: ${formatSize(differingBytes)} of ${compared}; ${left}${unknown}`;
+  return `DIFFERED: ${formatSize(differingBytes)} of ${compared}; ${left}${unknown}${load}`;
 }
 
 /** Formats a table cell: `never`, the progress (`43%`), or the age of the last result, marked if the replicas differed. */

@@ -1,7 +1,7 @@
 /**
  * The container images of Twinrun for a lab, made without Docker and without a registry: docker-archives as `ctr images import` takes
  * them. What is in them is what config/image/Containerfile puts there, but for the base: instead of a Debian only what Node,
- * openssl and nft load, and busybox.
+ * openssl, nft and three programs of util-linux load, and busybox.
  *
  *   docker.io/twinrun/twinrun:VERSION         node in /opt/twinrun: arguments begin with src/main/operator.ts or the like
  *   docker.io/twinrun/twinrun-hook:VERSION    the same files, starts the hook with the arguments it is given, if any
@@ -138,7 +138,9 @@ const opensslConfig = "/etc/ssl/openssl.cnf";
 
 function listBaseFiles(): string[] {
   const libraries = [
-    ...["/usr/bin/openssl", "/usr/sbin/nft"].flatMap(listRuntimeFiles),
+    ...["/usr/bin/openssl", "/usr/sbin/nft", "/usr/bin/unshare", "/usr/bin/setpriv", "/usr/bin/nsenter"].flatMap(
+      listRuntimeFiles,
+    ),
     ...listRuntimeFiles(findNode()).slice(1),
   ];
   return [...new Set([...libraries, opensslConfig])];

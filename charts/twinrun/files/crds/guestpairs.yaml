@@ -1165,6 +1165,10 @@ spec:
                                 type: integer
                                 minimum: 0
                                 description: How many bytes could not be compared, because the VM wrote there all the time.
+                              isLoadChecked:
+                                description: True if the standby's QEMU was shown to load the VM's device state. A HighAvailability
+                                  standby has none.
+                                type: boolean
                               asked:
                                 description: The value of the annotation twinrun.dev/verify that asked for the comparison; absent if
                                   the schedule did.

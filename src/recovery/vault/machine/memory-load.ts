@@ -6,7 +6,7 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
-import { PAGE_BYTES, placeRamBlocks, type RamBlock } from "../../../platform/memory/ram-blocks.ts";
+import { orderRamBlocks, PAGE_BYTES, placeRamBlocks, type RamBlock } from "../../../platform/memory/ram-blocks.ts";
 import { openShim, type Shim } from "../../../platform/memory/shim.ts";
 import { isZeroPage } from "../../../platform/memory/zero-pages.ts";
 import type { SavedMachine } from "../../core/wire/saved-memory.ts";
@@ -85,15 +85,11 @@ type OpenQemu = { readonly qmp: QmpClient; readonly pid: number; readonly shim: 
 async function fillMemory({ machine, readPages }: MemoryLoad, { qmp, pid, shim }: OpenQemu): Promise<void> {
   const found = await readMachine(qmp);
   assertSameVersion(machine, found.qemuVersion);
-  const memory = GuestMemory.open({
-    pid,
-    blocks: placeRamBlocks(found.ramBlocks, shim.mappings),
-    shim,
-    method: "auto",
-  });
+  const blocks = orderRamBlocks(placeRamBlocks(found.ramBlocks, shim.mappings), machine.ramBlocks);
+  const memory = GuestMemory.open({ pid, blocks, shim, method: "auto" });
   try {
-    const describe = (blocks: SavedMachine["ramBlocks"]): string =>
-      blocks.map(({ name, bytes }) => `${name} ${bytes}`).join(", ");
+    const describe = (layout: SavedMachine["ramBlocks"]): string =>
+      layout.map(({ name, bytes }) => `${name} ${bytes}`).join(", ");
     if (describe(memory.blocks) !== describe(machine.ramBlocks)) {
       const message = `its memory was laid out as ${describe(machine.ramBlocks)}, and QEMU here lays out ${describe(memory.blocks)}`;
       throw new IncompatibleMemoryFailure(message);

@@ -166,8 +166,8 @@ test("a takeover waits for a disk that missed acknowledged writes, and repeats t
 
 test("after a failover the next standby is sent the length that an image got from the former primary", async () => {
   const attached = createAttached();
-  const layout = (disks: unknown): unknown => ({ disks });
-  await attached.adopt({ ...waiting, layout, disks: [{ ...place, path, isResizable: true }] } as unknown as Guest);
+  const layout = { qemuVersion: "10.0.0", machine: "q35", ramBlocks: [], disks: [], devices: [] };
+  await attached.adopt({ ...waiting, disks: [{ ...place, path, isResizable: true }] } as unknown as Guest, layout);
   const asStandby = present(attached.layout() ?? undefined, "a layout");
   const disks = [{ id: "disk0", bytes: 2 << 20 }];
   attached.listInPeersOrder(disks);

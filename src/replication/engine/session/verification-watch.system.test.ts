@@ -18,6 +18,7 @@ const equal = { ...memory, differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
 const found = (area: Partial<typeof equal> = {}): Verified => ({
   epoch: 7,
   comparedBytes: 8192,
+  isLoadChecked: false,
   areas: [{ ...equal, ...area }],
 });
 
