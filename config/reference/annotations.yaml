@@ -61,6 +61,7 @@ ProtectedVM requests:
     clear-faults:
       - TEXT
       - Returns isolated components to service. The value is `all`, `COMPONENT`, `NODE` or `NODE/COMPONENT`.
+        `all` also resumes automatic work after a switchover rebooted the VM.
 
 ProtectedVM annotations:
   introduction: Users set these on a ProtectedVM, directly or through a command.
@@ -213,6 +214,12 @@ Managed annotations:
     tsc-frequency:
       - NUMBER
       - On a VMI. The TSC frequency of the running VM in Hz, which overrides KubeVirt's value.
+    hook-image:
+      - TEXT
+      - On a VMI. The hook image that it was created with. A VMI with another image is renewed.
+    trial:
+      - TEXT
+      - A label on a trial VMI. The UID of the standby whose successor it stands for.
     standby:
       - "true"
       - On a launcher pod that was observed as a paused standby.

@@ -42,6 +42,8 @@ import type { GuestStatus } from "./guest-status.ts";
 import type { GuestRunnerOptions } from "./guest-runner-options.ts";
 import { EngineSupervisor } from "./engine-supervisor.ts";
 import { SiteFailover } from "./site-failover.ts";
+import type { TrialAssignment } from "./core/trial-pods.ts";
+import { TrialChecker } from "./trial-checker.ts";
 
 export type SwitchoverResponse = { readonly accepted: boolean; readonly message: string };
 
@@ -54,7 +56,7 @@ const ADOPT_RETRY_MS = 1_000;
 export class GuestRunner {
   readonly #options: GuestRunnerOptions;
   readonly #log: Log;
-  #assignment: GuestAssignment;
+  #assignment: TrialAssignment;
   readonly #supply: GuestSupply;
   readonly #gate: BootGate;
   readonly #freezer: GuestFreezer;
@@ -66,6 +68,12 @@ export class GuestRunner {
   #linkShare: number | undefined;
   #quorum: readonly Endpoint[];
   readonly #switchovers = new SwitchoverRequests();
+  readonly #trial = new TrialChecker({
+    readPods: () => this.#assignment.trialPods,
+    findQemu: async (pods) => this.#options.launcher.findTrial?.(this.#guest, pods),
+    readEngine: () => this.#supervisor.engine,
+    onChanged: () => this.#options.onChanged(),
+  });
 
   constructor(assignment: GuestAssignment, options: GuestRunnerOptions) {
     this.#assignment = assignment;
@@ -340,6 +348,7 @@ export class GuestRunner {
 
   checkEngine(): void {
     this.#supervisor.checkEngine();
+    void this.#trial.poll();
   }
 
   /** The engine's latest report and totals; undefined until a running engine has reported. */
@@ -371,6 +380,7 @@ export class GuestRunner {
       trouble: this.#gate.refusal ?? this.#supervisor.lastError ?? null,
       report: this.#supervisor.report ?? null,
       migration: this.#migration.readReport(this.#assignment.migration),
+      trial: this.#trial.result,
     };
   }
 
@@ -460,6 +470,9 @@ export class GuestRunner {
         this.#switchovers.onResponse(message.requestId, message);
         break;
       case "candidateChecked":
+        break;
+      case "candidateChecked":
+        this.#trial.onResponse(message);
         break;
       case "exiting":
         this.#log.info({ reason: message.reason, says: message.message }, "the engine is exiting");

@@ -4,6 +4,7 @@ import type { MigrationReport } from "../replication/core/migration-spec.ts";
 import type { CourierReport } from "../replication/core/journal/recovery-spec.ts";
 import type { GuestTraffic } from "./link-meter.ts";
 import type { SideSnapshots } from "../api/snapshot-schemas.ts";
+import type { TrialResult } from "./trial-checker.ts";
 
 export type Supervision =
   "starting" | "migrating" | "running" | "waiting" | "ended" | "released" | "stopping" | "stopped";
@@ -32,6 +33,7 @@ export type GuestStatus = {
   readonly report: EngineReport | null;
   /** Set while the assignment requests a migration. */
   readonly migration?: MigrationReport | undefined;
+  readonly trial?: TrialResult | undefined;
   /** Round trips on the links to the peer in the last minute. The agent measures and adds them. */
   readonly roundTrips?:
     readonly { readonly link: string; readonly p50Ms: number; readonly p99Ms: number }[] | undefined;

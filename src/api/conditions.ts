@@ -124,6 +124,10 @@ export const PROTECTED_VM_REASONS = {
   Reconciling: [
     /** The cluster matches the spec. */
     "Settled",
+    /** The VM stays on an outdated launcher or hook until a user acts. */
+    "RenewalBlocked",
+    /** A switchover rebooted this VM, so automatic work on all VMs waits for a user. */
+    "PlannedWorkPaused",
     /** Volumes, VMIs or the pair are being created, or recreated elsewhere after a loss. */
     "Creating",
     /** The standby is receiving a full copy. */

@@ -51,6 +51,7 @@ import { VMI_SHAPES } from "./vmi-contract.ts";
 import { sideSnapshots } from "./snapshot-schemas.ts";
 import { pairPower, sidePower } from "./power.ts";
 import { diskSizes } from "./hardware-spec.ts";
+import { sideSwitchoverFailure } from "./switchover-failure.ts";
 
 const host = text(253, "a host name or address");
 const port = integerInRange(1, 65_535);
@@ -339,6 +340,18 @@ const statusSide = struct({
     .describe("The verification of this replica's standby; absent if there was none."),
   takeoversCount: counter().describe("The number of failovers to this replica."),
   lastTakeover: takeover.optional().describe("The last failover to this replica."),
+  switchoverFailure: sideSwitchoverFailure.optional(),
+  checksTrials: z
+    .boolean("true or false")
+    .optional()
+    .describe("Whether the agent checks trial VMIs; absent for agents of earlier releases."),
+  trial: struct({
+    pod: text(64).describe("The uid of the trial VMI's pod."),
+    outcome: oneOf(["fits", "differs", "unknown"]).describe("Whether its QEMU could take over the VM."),
+    message: text(1_024).describe("The difference, or why the check could not be made."),
+  })
+    .optional()
+    .describe("The check of the trial VMI that stands for this standby's successor; absent without one."),
   faults: atomicList(observedFault, { max: 16 })
     .optional()
     .describe("Faults of the VM's replicas that this agent has seen, the latest first."),

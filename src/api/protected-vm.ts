@@ -44,6 +44,7 @@ import { snapshotsStatus } from "./snapshot-schemas.ts";
 import { powerStatus, runState } from "./power.ts";
 import { cpuStatus } from "./cpu-status.ts";
 import { hardwareSpec, hardwareStatus } from "./hardware-spec.ts";
+import { switchoverFailure } from "./switchover-failure.ts";
 
 const virtualMachineRef = withTransitionRule(
   struct({ name: objectName().describe("The name of the VirtualMachine, in the namespace of the ProtectedVM.") }),
@@ -320,6 +321,7 @@ const status = struct({
   })
     .optional()
     .describe("The last failover."),
+  switchoverFailure: switchoverFailure.optional(),
   history: atomicList(historyEntry, { max: HISTORY_LENGTH_MAX })
     .optional()
     .describe("The history of the VM's nodes and protection state, the latest change first."),

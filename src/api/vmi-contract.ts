@@ -20,6 +20,8 @@ export const vmiAnnotations = {
   cpu: "twinrun.dev/cpu",
   /** The TSC frequency of the running VM in Hz, which replaces the one that KubeVirt gives this instance. */
   tscFrequency: "twinrun.dev/tsc-frequency",
+  /** The image of the hook, and so of the shim, that the VMI was created with. */
+  hookImage: "twinrun.dev/hook-image",
 } as const;
 
 /** Label with the guest's name, on every object that the operator creates for it. */
@@ -27,6 +29,9 @@ export const GUEST_LABEL = "twinrun.dev/guest";
 
 /** The label of an instance that gets its hook by KubeVirt's Plugin; the chart's Plugin and admission policy select by it. */
 export const HOOK_LABEL = "twinrun.dev/hook";
+
+/** The label of a trial VMI, which is no replica: the uid of the standby whose successor it stands for. */
+export const TRIAL_LABEL = "twinrun.dev/trial";
 
 /** KubeVirt's label of an instance that runs in a launcher of an earlier version. */
 export const OUTDATED_LABEL = "kubevirt.io/outdatedLauncherImage";

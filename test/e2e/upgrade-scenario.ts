@@ -67,6 +67,11 @@ function buildWithSecret(vm: ManifestOptions): KubeObject {
 const readReason = ({ status }: ProtectedVm): string =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason ?? "";
 
+function isRenewed({ status }: ProtectedVm): boolean {
+  const reconciling = status?.conditions?.find(({ type }) => type === "Reconciling");
+  return reconciling?.status === "False" && !reconciling.message.includes("outdated");
+}
+
 /** Silences this long are logged when they end, next to the related state changes. */
 const loggedSilenceMs = 1_500;
 
@@ -188,7 +193,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     await waitForRollout(platform, matches);
     log(`${what}: every pod is new`);
     for (const { name } of runningVms) {
-      await platform.waitForProtectedVm(name, isMoved, faultMsMax / 2);
+      await platform.waitForProtectedVm(name, (vm) => isMoved(vm) && isRenewed(vm), faultMsMax / 2);
     }
     const seen = await watch.stop();
     for (const { guest, unprotectedMs, copyMs } of seen) {
@@ -207,8 +212,8 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
       const counts = runningVms.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
-      // The move into the VM's namespace adds one.
-      expect(counts).toEqual(before.map((vm) => (isMoved(vm) ? 2 : 3)));
+      // The move into the VM's namespace adds one, and the switchover to the new hook another.
+      expect(counts).toEqual(before.map((vm) => (isMoved(vm) ? 2 : 4)));
     }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));
@@ -271,7 +276,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
         const least = await readiness.stop();
         expect(componentNames.filter((name) => (least[name] ?? 0) < components[name].readyMin)).toEqual([]);
         await expectAgentsAhead(seen);
-        // The two moves come last, one after the other.
+        // Moves and renewals come last, one after the other.
         const first = present(seen.at(-2), "a move");
         expect(seen.at(-1)?.sinceMs).toBeGreaterThan(first.sinceMs + first.unprotectedMs);
       },

@@ -19,6 +19,7 @@ import { present } from "../../src/lib/assert.ts";
 import { isPairPending, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
 import type { PowerRequest } from "../../src/replication/core/assignment.ts";
 import { SimulatedSnapshots } from "./snapshots.ts";
+import { SimulatedRenewals } from "./renewals.ts";
 
 type Record = {
   term: number;
@@ -85,10 +86,12 @@ export class SimulatedAgents {
   readonly snapshots = new SimulatedSnapshots();
   readonly vault = new SimulatedVault();
   readonly migrators: SimulatedMigrators;
+  readonly renewals: SimulatedRenewals;
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
     this.migrators = new SimulatedMigrators(cluster);
+    this.renewals = new SimulatedRenewals(cluster);
   }
 
   run(): void {
@@ -413,7 +416,7 @@ export class SimulatedAgents {
       Object.assign(record, { peer, isInSync: false, syncSeconds: 0 });
     }
     this.#followMode(pair, node, record);
-    if (!this.#canTakeOver(pair, peer)) {
+    if (!this.#canTakeOver(pair, peer) || !this.renewals.canFollow(pair, node)) {
       if (record.isInSync) {
         this.#cluster.log(node, "goes on alone");
       }
@@ -456,17 +459,45 @@ export class SimulatedAgents {
     side: Side,
   ): void {
     const { roles } = pair.spec;
-    const isRequested = roles.term > record.term && roles.primary === peer && !this.refusals.has(node);
+    const isRequested = roles.term > record.term && roles.primary === peer && this.#acceptsRequest(pair, node);
     if (pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node) {
       this.#kill(pair, node);
     } else if ((isRequested || side.state === "handingOver") && record.movingSeconds < this.moveSeconds) {
       side.state = "handingOver";
       record.movingSeconds += 1;
     } else if (isRequested || side.state === "handingOver") {
-      this.#cluster.log(node, `hands over to ${peer}`);
-      this.#swapRoles(pair, { record, next: peer, cause: undefined });
-      this.#kill(pair, node);
+      this.#switchOver(pair, { node, peer, record });
     }
+  }
+
+  #acceptsRequest = (pair: GuestPair, node: string): boolean =>
+    !this.refusals.has(node) && !this.renewals.hasTried(pair, node);
+
+  #switchOver(pair: GuestPair, { node, peer, record }: { node: string; peer: string; record: Record }): void {
+    const target = this.#sideOf(pair, peer);
+    if (this.renewals.switchovers === "abort") {
+      this.#cluster.log(node, `continues, because ${peer} cannot load the state`);
+      Object.assign(record, { isInSync: false, syncSeconds: 0, movingSeconds: 0 });
+      this.#sideOf(pair, node).state = "alone";
+      this.renewals.recordFailure(pair, node, "Aborted", record.term);
+      this.#kill(pair, peer);
+      return;
+    }
+    const { takeover } = target;
+    this.#cluster.log(node, `hands over to ${peer}`);
+    this.#swapRoles(pair, { record, next: peer, cause: undefined });
+    this.#kill(pair, node);
+    if (this.renewals.switchovers === "reboot") {
+      this.#cluster.log(peer, "cannot resume the guest");
+      Object.assign(target, { hasGuest: false, state: "booting", takeover });
+      this.renewals.recordFailure(pair, peer, "Rebooted", record.term);
+      this.#kill(pair, peer);
+    }
+  }
+
+  #reportRenewal(pair: GuestPair, node: string): Json {
+    const isOld = this.migrators.outdated.has(node);
+    return isOld ? {} : this.renewals.report(pair, node, assign(pair, node).assignment.trialPods);
   }
 
   #swapRoles(
@@ -536,6 +567,7 @@ export class SimulatedAgents {
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
       ...this.#listHardware(node),
+      ...this.#reportRenewal(pair, node),
       ...this.#reportPower(pair, node, side),
       ...this.#sendPoints(pair, node, { side, record }),
       conditions: this.#listConditions(pair, node, record),

@@ -64,6 +64,9 @@
  *   agent NODE off|on                            it is replaced by another one
  *   maintain NODE, maintained NODE, resume NODE  kubectl twinrun maintenance NODE begin, status, end
  *   outdate                                      KubeVirt has a new launcher: every instance there is has an old one
+ *     [differs|unknown]                          its QEMU cannot load the state of an old one, or no check of it completes
+ *   outdate-hook                                 Twinrun was upgraded: every instance there is has an old hook
+ *   switchovers abort|reboot|well                from here on the standby fails before the hand-over, after it, or not at all
  *   grace SECONDS                                QEMU runs for this long when its instance is deleted, from here on
  *   spoil NAME                                   somebody edits the GuestPair
  *   unmark KIND NAMESPACE/NAME-PREFIX            somebody takes away what the operator finds an object by
@@ -479,8 +482,15 @@ export class OperatorScenario {
       volumes: () => {
         this.#logVolumes();
       },
-      outdate: () => {
+      outdate: ([outcome = "fits"]) => {
+        this.#agents.renewals.newLauncher = outcome;
         this.#cluster.outdateInstances();
+      },
+      "outdate-hook": () => {
+        this.#agents.renewals.outdateHooks();
+      },
+      switchovers: ([outcome = "well"]) => {
+        this.#agents.renewals.switchovers = outcome;
       },
       kill: ([node = "", name = ""]) => {
         this.#kill(node, name);

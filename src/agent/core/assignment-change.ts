@@ -10,6 +10,7 @@
  * the engine.
  */
 import type { GuestAssignment } from "../../replication/core/assignment.ts";
+import type { TrialAssignment } from "./trial-pods.ts";
 
 export type AssignmentAction =
   | { readonly tag: "startGuest"; readonly assignment: GuestAssignment }
@@ -54,10 +55,18 @@ function planRelease(before: GuestAssignment, { guest, isReleasing = false }: Gu
   return isReleasing === (before.isReleasing ?? false) ? [] : [{ tag: "reconcileRelease", guest }];
 }
 
-function liveSettingsOf(assignment: GuestAssignment): unknown {
+function liveSettingsOf(assignment: TrialAssignment): unknown {
   const { mode, checkpoint, failover, firstPrimary, isReleasing = false, fullResync, verify, uplinks } = assignment;
   const { linkCapacity, recovery, migration, launcherPods } = assignment;
-  const requests = [assignment.power, assignment.diskSizes, isReleasing, fullResync, verify, migration];
+  const requests = [
+    assignment.power,
+    assignment.diskSizes,
+    isReleasing,
+    fullResync,
+    verify,
+    migration,
+    assignment.trialPods,
+  ];
   return [mode, checkpoint, failover, firstPrimary, uplinks, linkCapacity, recovery, launcherPods, ...requests];
 }
 
@@ -82,6 +91,7 @@ const NO_RESTART_FIELDS = new Set([
   "recovery",
   "migration",
   "launcherPods",
+  "trialPods",
 ]);
 
 function engineStartupConfigOf(assignment: GuestAssignment): unknown {

@@ -23,6 +23,7 @@ import {
   readRecordedTerm,
 } from "../../cluster/core/objects/guest-notes.ts";
 import { parseMacAddresses } from "../../api/mac-addresses.ts";
+import type { TrialAssignment } from "./trial-pods.ts";
 
 /** Reference to the GuestPair whose status the agent writes. */
 export type PairObject = {
@@ -56,7 +57,7 @@ export type RoleRequest = {
 };
 
 export type PlannedGuest = {
-  readonly assignment: GuestAssignment;
+  readonly assignment: TrialAssignment;
   readonly request: RoleRequest;
 };
 
@@ -108,6 +109,7 @@ export function planPair(
       diskSizes: spec.diskSizes,
       qemu: { tag: "pod", namespace: own.vmi.namespace },
       launcherPods: readLauncherPods(notes, node),
+      ...encodeTrialPods(notes, node),
       checkpoint,
       failover,
       tracker: "auto",
@@ -144,6 +146,13 @@ const encodePower = ({ power }: GuestPair["spec"]): Pick<GuestAssignment, "power
 
 const readLauncherPods = (notes: GuestNotes | undefined, node: string): GuestAssignment["launcherPods"] =>
   notes?.launcherPods && (notes.launcherPods[node] ?? []);
+
+function encodeTrialPods(notes: GuestNotes | undefined, node: string): Pick<TrialAssignment, "trialPods"> {
+  const trial = notes?.trial;
+  return trial?.node === node && trial.pods.length > 0
+    ? { trialPods: { namespace: trial.namespace, uids: trial.pods } }
+    : {};
+}
 
 function encodeRecoverySpec(recovery: GuestPair["spec"]["recovery"], directory: string): RecoverySpec | undefined {
   if (recovery === undefined) {

@@ -55,6 +55,9 @@ export type SideView = {
   readonly machine?: SideMachine | undefined;
   /** The digest of the hardware description that the operator has stored. */
   readonly pinnedDigest?: string | undefined;
+  readonly trial?: SideStatus["trial"];
+  /** Default: that of `before`. */
+  readonly switchoverFailure?: SideStatus["switchoverFailure"];
   /** The RPO. */
   readonly recoveryObjectiveSeconds?: number | undefined;
   /** Takeovers by this side that `before` does not contain yet. The last one has the time at which the guest resumed. */
@@ -98,6 +101,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     ...planVerification(view, before),
     takeoversCount: (before?.takeoversCount ?? 0) + takeovers.count,
     ...(lastTakeover === undefined ? {} : { lastTakeover: { ...lastTakeover } }),
+    ...planPlannedWork(view, before),
     ...planFaults(view),
     ...planHardware(view),
     ...planCourier(view, before),
@@ -107,6 +111,14 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     conditions: planConditions(view, before, now),
   };
 }
+
+const planPlannedWork = (
+  { trial, switchoverFailure }: SideView,
+  before: SideStatus | undefined,
+): Pick<SideStatus, "checksTrials" | "trial" | "switchoverFailure"> => ({
+  checksTrials: true,
+  ...omitUndefined({ trial, switchoverFailure: switchoverFailure ?? before?.switchoverFailure }),
+});
 
 function planCourier(
   { recovery, recoveryObjectiveSeconds: objectiveSeconds, report }: SideView,
@@ -431,6 +443,7 @@ function encodeActionable(side: SideStatus): string {
     [lastTakeover?.at, takeoversCount, conditions, links, disks, faults, quorums, side.override?.at],
     side.traffic?.heldToMiBPerSecond !== undefined,
     verificationKey(side),
+    [side.checksTrials, side.trial?.pod, side.trial?.outcome, side.trial?.message, side.switchoverFailure?.at],
     [side.guestState, side.power?.state, side.power?.cycle],
     side.tracking,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),

@@ -13,6 +13,7 @@ import type {
   GuestShape,
   QemuOrigin,
 } from "../../replication/core/assignment.ts";
+import type { TrialPods } from "../core/trial-pods.ts";
 
 /** A live QEMU and its startup configuration, which may be older than the current assignment. */
 export type LaunchedGuest = {
@@ -20,6 +21,9 @@ export type LaunchedGuest = {
   readonly qemu: QemuOrigin;
   readonly disks: readonly DiskAssignment[];
 };
+
+/** The waiting QEMU of a trial VMI, and the uid of its pod. */
+export type TrialQemu = { readonly qemu: FoundGuest; readonly pod: string };
 
 /** Controls for a start that may wait indefinitely. */
 export type LaunchWait = {
@@ -46,6 +50,8 @@ export interface GuestLauncher {
   kill(guest: string): Promise<void>;
   /** Kills the QEMUs that were started for this guest by others, and that no engine has requested. */
   killUnclaimed?(assignment: GuestAssignment): Promise<void>;
+  /** Returns the QEMU of the guest's trial VMI once it has started. It is not tracked, and never killed. */
+  findTrial?(guest: string, pods: TrialPods): Promise<TrialQemu | undefined>;
   onDied: (guest: string, pid: number) => void;
   /** Stops watching; kills nothing. */
   close(): void;

@@ -4,7 +4,7 @@
  * The fields that planners read are typed in cluster-objects.ts. Each transform must list all of them, so that the
  * compiler catches omissions.
  */
-import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../api/vmi-contract.ts";
+import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL, TRIAL_LABEL } from "../../api/vmi-contract.ts";
 import {
   type Claim,
   type ClusterNode,
@@ -126,7 +126,7 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL] }),
+    metadata: trimToTwinrunKeys(object, { labels: [OUTDATED_LABEL, TRIAL_LABEL] }),
     outline: isProtected ? undefined : summarizeInstance(object.spec ?? {}, readObject(object, "status")),
     spec: isProtected ? trimVmiSpec(object.spec) : {},
     status: {

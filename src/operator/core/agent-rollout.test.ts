@@ -250,3 +250,12 @@ describe("between releases whose engines are incompatible", () => {
     expect(roll(from, to)).toEqual(["node-a", "node-c", "node-b", "done"]);
   });
 });
+
+test("no working agent is replaced after a switchover has rebooted a VM", () => {
+  const agents = [agent("a"), agent("b")];
+  expect(plan(agents, [pair("db", "a b")]).tag).toBe("replace");
+  expect(plan(agents, [pair("db", "a b", { rebootedVm: "shop/db" })])).toEqual({
+    tag: "wait",
+    until: expect.stringContaining("kubectl twinrun faults clear db -n shop"),
+  });
+});

@@ -14,6 +14,7 @@
  */
 import type { PairSummary } from "../../cluster/core/objects/pair-summary.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
+import { describePause } from "../../cluster/core/pair/failed-switchovers.ts";
 
 export type AgentPod = {
   readonly name: string;
@@ -71,6 +72,10 @@ export function planAgentRollout(view: AgentRolloutView): AgentRolloutStep {
   }
   // A guest with a protocol mismatch is unprotected while it waits, so the quorum only has to be responsive.
   const hasAnyMismatch = view.pairs.some(({ hasProtocolSkew }) => hasProtocolSkew);
+  const rebootedVm = view.pairs.find((pair) => pair.rebootedVm !== undefined)?.rebootedVm;
+  if (rebootedVm !== undefined && !hasAnyMismatch) {
+    return { tag: "wait", until: `a user acts, because ${describePause(rebootedVm)}` };
+  }
   if (view.isQuorumChanging && !hasAnyMismatch && elapsedSince(view.lastStepMs, view.nowMs) < ROLLOUT_TIMEOUT_MS) {
     return { tag: "wait", until: "the quorum and its etcd are replaced" };
   }

@@ -80,12 +80,16 @@ function listIsolation(known: FaultStatus | undefined, record: FaultStatus): rea
 type ClearPlan = { readonly actions: readonly Action[]; readonly events: readonly PlannedEvent[] };
 
 /** The records are cleared already when this runs; here the request is removed and answered. */
-export function planClear({ protectedVm }: Observed, faults: readonly FaultStatus[]): ClearPlan {
+export function planClear({ protectedVm, previous }: Observed, faults: readonly FaultStatus[]): ClearPlan {
   const clear = protectedVm.metadata.annotations?.[requestAnnotations.clearFaults];
   if (clear === undefined) {
     return { actions: [], events: [] };
   }
   const matched = [...new Set(faults.filter((record) => matchesClearRequest(clear, record)).map(formatComponent))];
+  const failure = clear === "all" ? previous?.switchoverFailure : undefined;
+  if (failure?.outcome === "Rebooted" && (failure.pausesPlannedWork || matched.length === 0)) {
+    matched.push("planned work");
+  }
   const event: PlannedEvent =
     matched.length === 0
       ? { type: "Warning", reason: "ClearRefused", message: `nothing called ${clear} has failed; see status.faults` }

@@ -1,5 +1,5 @@
 /** Reconciliation plan for a ProtectedVM that has a GuestPair: roles, instances, planned moves and garbage collection. */
-import { isTerminating, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
+import { isTerminating, type ObjectName, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
 import {
   findUnmanagedVmi,
   mayHaveGuest,
@@ -61,6 +61,11 @@ import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
 import { addResizeActions, planResize, type ResizePlan } from "../../cluster/core/resize/resize-plan.ts";
 import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
+import { canCheckTrials, planRenewal } from "../../cluster/core/pair/renewal.ts";
+import { findKeptStandby, planTrial, type TrialPlan } from "../../cluster/core/pair/successor-trial.ts";
+import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
+import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
+import { TRIAL_LABEL } from "../../api/vmi-contract.ts";
 
 export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const teardown = planPairTeardown(context, view);
@@ -117,10 +122,25 @@ export function planPowerOnly(
     metadata: { name, namespace, labels, annotations },
     spec,
   } = view.pair;
-  const pair = { apiVersion, kind, metadata: { name, namespace, labels, annotations }, spec: { ...spec, power } };
-  const update: readonly Action[] = isSameJson(spec.power, power) ? [] : [{ tag: "applyPair", pair }];
-  return { actions: [...update, ...actions], findings: { stalled, power: status }, events };
+  // A pause of planned work concerns all VMs, so it must begin and end here too.
+  const reboot = planRebootNote(observed, view);
+  const notes = isSameJson(reboot, view.notes.reboot) ? undefined : encodeNotes({ ...view.notes, reboot });
+  const noted = notes === undefined ? annotations : { ...annotations, [NOTES_ANNOTATION]: notes };
+  const pair = {
+    apiVersion,
+    kind,
+    metadata: { name, namespace, labels, annotations: noted },
+    spec: { ...spec, power },
+  };
+  const isCurrent = isSameJson(spec.power, power) && notes === undefined;
+  const update: readonly Action[] = isCurrent ? [] : [{ tag: "applyPair", pair }];
+  const trials = observed.vmis.filter((vmi) => isTrial(vmi) && !isTerminating(vmi));
+  const garbage = trials.map((vmi) => deleteInstance(vmi, TRIAL_OVER));
+  return { actions: [...update, ...actions, ...garbage], findings: { stalled, power: status }, events };
 }
+
+const TRIAL_OVER = "the trial is over";
+const isTrial = ({ metadata }: Vmi): boolean => metadata.labels?.[TRIAL_LABEL] !== undefined;
 
 type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping"> & {
   readonly handBackTo: string | undefined;
@@ -143,8 +163,8 @@ function planRoleChanges(
 
 function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal): PartialPlan {
   const { observed } = context;
-  const { work, replacement, move, rolePlan } = planRoleChanges(context, view, goal);
-  const renewal = planRenewal(work);
+  const { work, replacement, move, rolePlan, trial, waiting } = planRoleChanges(context, view, goal);
+  const renewal = planRecreation(work, trial);
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
   const claims = planClaimNotes(context, view, retained);
@@ -175,7 +195,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       ...sides.flatMap(({ actions }) => actions),
       ...retained.flatMap((side) => [...planMetadataRepair(context, side), ...planDrainCancelled(side)]),
       ...renewal.actions,
-      ...planGarbageCollection(context, view, desired, move),
+      ...planGarbageCollection(context, view, desired, { move, trial }),
       ...thaw.actions,
       ...listMoveActions(work, move), // Last, because a quota may refuse them.
     ],
@@ -184,7 +204,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       waitsFor: sides.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
       moving: rolePlan.message,
       work: work.message,
-      deferred: move.deferred,
+      ...waiting,
     },
     events: [
       ...rolePlan.events,
@@ -243,8 +263,17 @@ type Moves = {
   readonly replacement: Replacement | undefined;
   readonly switchover: PlannedSwitchover | undefined;
   readonly move: NamespaceMove;
+  readonly trial: Omit<TrialPlan, "work">;
+  readonly waiting: Pick<Findings, "deferred" | "renewalBlocked">;
 };
-const noMoves: Moves = { work: noWork, replacement: undefined, switchover: undefined, move: {} };
+const noMoves: Moves = {
+  work: noWork,
+  replacement: undefined,
+  switchover: undefined,
+  move: {},
+  trial: {},
+  waiting: {},
+};
 
 function planMoves(context: GuestContext, view: PairView): Moves {
   // A replica that is replaced loses its volumes, which may be the newer ones.
@@ -255,11 +284,19 @@ function planMoves(context: GuestContext, view: PairView): Moves {
   const group = viewGroup(observed);
   const misplaced = findMisplacement(observed, view, group);
   const move = planNamespaceMove(context, view);
-  const substitute = findSubstitute(context, view, misplaced);
-  const work = planWork(observed, view, { substitute, misplaced, move: move.request });
-  const replacement = findReplacement(context, view, work);
+  const renewal = planRenewal(observed, view);
+  const kept = findKeptStandby(observed, view);
+  // On any other node the standby would get the launcher that has failed its trial.
+  const isIrreplaceable = kept?.isRetryDue === false && view.isInSync && view.standby?.isOutdated === true;
+  const substitute = isIrreplaceable ? undefined : findSubstitute(context, view, misplaced);
+  const isTrialFutile = kept?.isRetryDue === false || !canCheckTrials(observed, view);
+  const input = { substitute, misplaced, move: move.request, renewal: renewal.request, isTrialFutile };
+  const { work, ...trial } = planTrial(context, view, planWork(observed, view, input));
+  const replacement = isIrreplaceable ? undefined : findReplacement(context, view, work);
   return {
     work,
+    trial,
+    waiting: { deferred: move.deferred ?? renewal.deferred, renewalBlocked: kept?.message ?? renewal.blocked },
     replacement,
     move: replacement === undefined ? move : {},
     switchover: findSwitchoverReason(observed, work, group, view),
@@ -294,12 +331,15 @@ function findSwitchoverReason(
   return request?.tag === "switchover" ? { cause: request.reason, reason: "Evacuating" } : undefined;
 }
 
-function planRenewal({ request }: WorkPlan): {
+function planRecreation(
+  { request }: WorkPlan,
+  { events = [] }: Moves["trial"],
+): {
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
 } {
   if (request?.tag !== "renew") {
-    return { actions: [], events: [] };
+    return { actions: [], events };
   }
   const message = `${request.reason}: it is recreated and resynced`;
   return {
@@ -313,11 +353,12 @@ function planGarbageCollection(
   { observed, source, identity }: GuestContext,
   view: PairView,
   desired: DesiredPair,
-  { successor }: NamespaceMove,
+  { move: { successor }, trial }: Pick<Moves, "move" | "trial">,
 ): readonly Action[] {
   const successors = successor === undefined ? [] : [successor];
   const nodes = desired.spec.sides.map(({ node }) => node);
-  const names = [...desired.spec.sides.map(({ vmi }) => vmi), ...successors.map(({ vmiName }) => vmiName)].map(
+  const others = [successor?.vmiName, trial.vmiName].filter((name): name is ObjectName => name !== undefined);
+  const names = [...desired.spec.sides.map(({ vmi }) => vmi), ...others].map(
     ({ namespace, name }) => `${namespace}/${name}`,
   );
   const instances = observed.vmis.filter(
@@ -329,7 +370,7 @@ function planGarbageCollection(
     ...(reports.length === 0 ? [] : [{ tag: "forgetReports", nodes: reports } as const]),
     ...instances
       .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
-      .map((vmi) => deleteInstance(vmi, "its node has no replica of the VM any more")),
+      .map((vmi) => deleteInstance(vmi, isTrial(vmi) ? TRIAL_OVER : "its node has no replica of the VM any more")),
     ...(isComplete ? planVolumeGarbage(observed, [...view.sides, ...successors]) : []),
   ];
 }

@@ -22,6 +22,10 @@ export type Findings = {
   readonly work?: string | undefined;
   /** Work that cannot proceed now. The VM counts as settled, because the wait may have no end. */
   readonly deferred?: string | undefined;
+  /** Why the VM stays on an outdated launcher or hook, with the fix. */
+  readonly renewalBlocked?: string | undefined;
+  /** Set while automatic work on all VMs is paused because of this one. */
+  readonly pause?: string | undefined;
   /** Warning about networks that cannot fail over with the VM, with the fix. */
   readonly warning?: string | undefined;
   /** Message about the progress of the deletion. */

@@ -34,6 +34,7 @@ import type { Findings } from "./plan-findings.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
+import { describeOwnPause, reportSwitchoverFailure } from "../../cluster/core/pair/failed-switchovers.ts";
 
 type Verdicts = {
   readonly [Type in Exclude<ProtectedVmConditionType, "RecoveryPointFresh" | "ObjectiveMet" | "Running">]: Verdict<
@@ -48,11 +49,15 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const group = viewGroup(observed);
   const groupStatus = encodeGroup(group);
   const allFindings = addRefusal(findings, observed);
+  const switchoverFailure = reportSwitchoverFailure(observed, view);
   const stale = explainStaleReport(view, observed);
   const { ready, running } = decideState(allFindings, { recovery, stale, mode: observed.protectedVm.spec.mode });
   const verdicts: Verdicts = {
     Ready: ready,
-    Reconciling: decideReconciling(allFindings, ready.reason),
+    Reconciling: decideReconciling(
+      { ...allFindings, pause: describeOwnPause(observed, switchoverFailure) },
+      ready.reason,
+    ),
     Stalled: decideStalled(allFindings),
     ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
     ComponentsHealthy: addHardwareVerdict(evaluateComponents(faults, observed.protectedVm), hardwareFaults),
@@ -73,7 +78,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     guest,
     ...omitUndefined({ quorum }),
     ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
-    ...omitUndefined({ group: groupStatus, power: findings.power }),
+    ...omitUndefined({ group: groupStatus, power: findings.power, switchoverFailure }),
     ...encodeVmAddresses(observed, findPrimaryVmi(view)),
     ...encodeLiveProtection(observed, findings),
     ...encodeHardwareStatus(observed, findings),
@@ -363,6 +368,18 @@ function listRecoveryEvents(before: Condition | undefined, now: Condition | unde
 }
 
 function listSideEvents(
+  previous: ProtectedVmStatus | undefined,
+  status: ProtectedVmStatus,
+  mode: ProtectedVmSpec["mode"],
+): readonly PlannedEvent[] {
+  const failure = status.switchoverFailure;
+  const identify = (each: typeof failure): unknown => each && [each.term, each.outcome === "Aborted" && each.at];
+  return failure === undefined || isSameJson(identify(failure), identify(previous?.switchoverFailure))
+    ? listMoveEvents(previous, status, mode)
+    : [{ type: "Warning", reason: "SwitchoverFailed", message: failure.message }];
+}
+
+function listMoveEvents(
   previous: ProtectedVmStatus | undefined,
   { lastFailover, primary }: ProtectedVmStatus,
   mode: ProtectedVmSpec["mode"],

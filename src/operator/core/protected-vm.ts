@@ -230,7 +230,9 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
   if (work !== undefined) {
     return QUEUED_RECHECK_MS;
   }
-  const isWaiting = [waitsFor, moving, deleting, findings.deferred].some((each) => each !== undefined);
+  const isWaiting = [waitsFor, moving, deleting, findings.deferred, findings.renewalBlocked].some(
+    (each) => each !== undefined,
+  );
   const isNodeUnavailable = view?.sides.some(({ state }) => state.unavailableSinceMs !== undefined) === true;
   if (isWaiting || isNodeUnavailable || view?.isInTransition === true) {
     return RECHECK_MS;

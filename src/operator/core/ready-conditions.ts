@@ -233,7 +233,14 @@ export function decideReconciling(findings: Findings, ready: ReadyReason): Verdi
     : decideProgress(findings, ready);
 }
 
-const formatSettled = ({ deferred }: Findings): string => deferred ?? "the cluster matches the spec";
+function decideSettled({ pause, renewalBlocked, deferred }: Findings): Verdict<ProtectedVmReason["Reconciling"]> {
+  if (pause !== undefined) {
+    return { status: "False", reason: "PlannedWorkPaused", message: pause };
+  }
+  return renewalBlocked === undefined
+    ? { status: "False", reason: "Settled", message: deferred ?? "the cluster matches the spec" }
+    : { status: "False", reason: "RenewalBlocked", message: renewalBlocked };
+}
 
 function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
   const waiting = formatWaiting(findings);
@@ -248,7 +255,7 @@ function decideProgress(findings: Findings, ready: ReadyReason): Verdict<Protect
   }
   return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasShutDown === false
     ? { status: "True", reason: "ChangingSides", message: "waiting for a replica to run the VM" }
-    : { status: "False", reason: "Settled", message: formatSettled(findings) };
+    : decideSettled(findings);
 }
 
 export function decideStalled({ stalled }: Findings): Verdict<StalledReason> {

@@ -5,7 +5,7 @@
 import type { GuestPair } from "../../api/guest-pair.ts";
 import { hasPodNetwork } from "../../api/network-blockers.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
-import { CREATED_BY_LABEL, GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
+import { CREATED_BY_LABEL, GUEST_LABEL, TRIAL_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
 import { isFinal } from "../../cluster/core/objects/cluster-objects.ts";
 import { cachedKinds, type ObjectCaches, type StoredVm } from "../../cluster/informers/object-caches.ts";
 import { diffJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
@@ -135,7 +135,8 @@ export class ServiceRouter {
   #startWrites(guest: string): readonly Promise<void>[] {
     const { caches } = this.#options;
     const pair = caches.pairs.get(keyOf({ namespace: this.#options.namespace, name: guest }));
-    const pods = this.#pods.listBy("guest", guest);
+    // A trial's pod must not get the label by which Services select the VM.
+    const pods = this.#pods.listBy("guest", guest).filter(({ metadata }) => !(TRIAL_LABEL in (metadata.labels ?? {})));
     if (pair === undefined) {
       return pods.map((pod) => this.#labelPod(pod, { pair, sharedLabel: {}, selectors: [], hasEnded: false }));
     }

@@ -88,7 +88,8 @@ export function offerClear(vm: ProtectedVmView, what: string): ActionOffer {
   const matching = faults.filter((fault) => matchesClearRequest(what, fault));
   const listNames = (records: typeof faults): string =>
     [...new Set(records.map(({ node, component }) => `${node}/${component}`))].join(", ");
-  if (matching.length === 0) {
+  const endsPause = what === "all" && vm.status?.switchoverFailure?.pausesPlannedWork === true;
+  if (matching.length === 0 && !endsPause) {
     const detail = faults.length === 0 ? "nothing has failed" : `its faults are ${listNames(faults)}`;
     return refuse(`${vm.metadata.name} has no ${what === "all" ? "fault" : what} to clear: ${detail}`);
   }
@@ -98,7 +99,10 @@ export function offerClear(vm: ProtectedVmView, what: string): ActionOffer {
     request: { tag: "clear", what },
     confirmation: {
       explains: [
-        `Past faults of ${listNames(matching)} no longer count: a new replica may be created there immediately.`,
+        ...(matching.length === 0
+          ? []
+          : [`Past faults of ${listNames(matching)} no longer count: a new replica may be created there immediately.`]),
+        ...(endsPause ? ["Automatic switchovers, renewals and agent upgrades of all VMs continue."] : []),
         ...(isStillFaulty ? ["Some components are still faulty; see: kubectl twinrun faults"] : []),
       ],
       asks: "Return to service?",

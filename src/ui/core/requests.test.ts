@@ -21,6 +21,20 @@ const moved = buildVmView({
   status: { ...healthyStatus, primary: { node: "node-b", vmi: { namespace: "shop", name: "b" } } },
 });
 
+const rebooted = buildVmView({
+  status: {
+    ...moved.status,
+    term: 2,
+    switchoverFailure: {
+      outcome: "Rebooted",
+      term: 2,
+      at: "",
+      message: "it boots from its disks",
+      pausesPlannedWork: true,
+    },
+  },
+});
+
 describe("request progress", () => {
   test.each<
     Partial<RequestObservation> & { readonly when: string; readonly step: WaitStep["tag"]; readonly message: Names }
@@ -36,6 +50,14 @@ describe("request progress", () => {
       message: "node-b",
     },
     { when: "done", vm: moved, step: "done", message: "node-b" },
+    { when: "rebooted, before the operator's event arrives", vm: rebooted, step: "waiting", message: [] },
+    {
+      when: "rebooted",
+      vm: rebooted,
+      newEvents: [event("SwitchoverRefused", "it boots from its disks")],
+      step: "refused",
+      message: "boots",
+    },
     { when: "taken away a moment ago", vm: buildVmView(), goneForMs: 100, step: "waiting", message: [] },
     {
       when: "taken away without a word",

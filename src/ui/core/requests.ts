@@ -66,7 +66,9 @@ export function evaluateRequest({ vm, request, newEvents, goneForMs }: RequestOb
   const reasons = REASONS[request.tag];
   const refusal = newEvents.findLast(({ reason }) => reason === reasons.refused);
   if (refusal !== undefined) {
-    return { tag: "refused", message: `refused by the operator: ${refusal.note ?? "no reason given"}` };
+    const { note = "no reason given" } = refusal;
+    const hasFailed = note === vm.status?.switchoverFailure?.message;
+    return { tag: "refused", message: hasFailed ? note : `refused by the operator: ${note}` };
   }
   if (isDone(vm, request) || newEvents.some(({ reason }) => reason === reasons.done)) {
     return { tag: "done", message: formatDone(vm, request) };
@@ -84,7 +86,8 @@ function isDone({ status }: ProtectedVmView, request: Request): boolean {
   const node = status?.primary?.node;
   switch (request.tag) {
     case "switchover":
-      return node === request.to;
+      // After a reboot the operator's refusal follows.
+      return node === request.to && !hasRebooted(status);
     case "failover":
       return node !== undefined && node !== request.from;
     case "override":
@@ -92,6 +95,9 @@ function isDone({ status }: ProtectedVmView, request: Request): boolean {
       return false; // The state proves nothing here, because it may have been the same before the request.
   }
 }
+
+const hasRebooted = ({ switchoverFailure: failure, term }: ProtectedVmView["status"] = {}): boolean =>
+  failure?.outcome === "Rebooted" && failure.term === term;
 
 function formatWaiting(vm: ProtectedVmView): string {
   const reconciling = findVmCondition(vm, "Reconciling");

@@ -1239,6 +1239,74 @@ spec:
                           - at
                           - term
                           - epoch
+                      switchoverFailure:
+                        type: object
+                        properties:
+                          outcome:
+                            type: string
+                            enum:
+                              - Aborted
+                              - Rebooted
+                            description: "Aborted: the VM continued where it was. Rebooted: the VM lost its memory, and booted
+                              from its disks."
+                          at:
+                            type: string
+                            format: date-time
+                            description: When the switchover failed.
+                          term:
+                            type: integer
+                            minimum: 0
+                            description: The term in which the VM continued or booted.
+                          message:
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                            description: What happened.
+                          rolesTerm:
+                            type: integer
+                            minimum: 0
+                            description: The value of spec.roles.term at that time, which identifies the request.
+                          count:
+                            type: integer
+                            minimum: 0
+                            description: The number of failed switchovers in this term.
+                        required:
+                          - outcome
+                          - at
+                          - term
+                          - message
+                          - rolesTerm
+                          - count
+                        description: The last switchover that failed on this replica.
+                      checksTrials:
+                        description: Whether the agent checks trial VMIs; absent for agents of earlier releases.
+                        type: boolean
+                      trial:
+                        description: The check of the trial VMI that stands for this standby's successor; absent without
+                          one.
+                        type: object
+                        properties:
+                          pod:
+                            type: string
+                            minLength: 1
+                            maxLength: 64
+                            description: The uid of the trial VMI's pod.
+                          outcome:
+                            type: string
+                            enum:
+                              - fits
+                              - differs
+                              - unknown
+                            description: Whether its QEMU could take over the VM.
+                          message:
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                            description: The difference, or why the check could not be made.
+                        required:
+                          - pod
+                          - outcome
+                          - message
                       faults:
                         description: Faults of the VM's replicas that this agent has seen, the latest first.
                         maxItems: 16

@@ -1514,6 +1514,40 @@ spec:
                     - cause
                     - at
                     - epoch
+                switchoverFailure:
+                  type: object
+                  properties:
+                    outcome:
+                      type: string
+                      enum:
+                        - Aborted
+                        - Rebooted
+                      description: "Aborted: the VM continued where it was. Rebooted: the VM lost its memory, and booted
+                        from its disks."
+                    at:
+                      type: string
+                      format: date-time
+                      description: When the switchover failed.
+                    term:
+                      type: integer
+                      minimum: 0
+                      description: The term in which the VM continued or booted.
+                    message:
+                      type: string
+                      minLength: 1
+                      maxLength: 1024
+                      description: What happened.
+                    pausesPlannedWork:
+                      type: boolean
+                      description: Whether automatic switchovers, renewals and agent upgrades of all VMs wait for `faults
+                        clear`.
+                  required:
+                    - outcome
+                    - at
+                    - term
+                    - message
+                    - pausesPlannedWork
+                  description: The last switchover that failed.
                 history:
                   description: The history of the VM's nodes and protection state, the latest change first.
                   maxItems: 32

@@ -3,8 +3,9 @@ import type { GuestPairSpec, GuestPairStatus } from "../../../api/guest-pair.ts"
 import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { FIRST_RELEASE_PROTOCOL } from "../../../replication/core/messages.ts";
 import { isTerminating, type ObjectName, type PairReport, type Vmi } from "./cluster-objects.ts";
-import { isPairPending, parseNotes } from "./guest-notes.ts";
+import { type GuestNotes, isPairPending, parseNotes } from "./guest-notes.ts";
 import { findUnmetFailoverCondition, findUnmetSwitchoverCondition } from "./switchover-preconditions.ts";
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 
 export type PairSummary = {
   readonly guest: string;
@@ -21,6 +22,8 @@ export type PairSummary = {
   readonly failoverBlocker: string | undefined;
   readonly switchoverBlocker: string | undefined;
   readonly turnAt: string | undefined;
+  /** The VM as NAMESPACE/NAME, if a switchover rebooted it and no user has cleared that; see failed-switchovers.ts. */
+  readonly rebootedVm?: string | undefined;
   /** The VM's namespace while the pair has no engines yet; see pair-admission.ts. */
   readonly pendingIn?: string | undefined;
   readonly hardwareFaults?: readonly HardwareFault[];
@@ -61,9 +64,17 @@ export function summarizePair(pair: PairLike, findVmi: FindVmi = () => undefined
   };
 }
 
-function summarizeNotes(pair: PairLike): Pick<PairSummary, "turnAt" | "pendingIn"> {
+function summarizeNotes(pair: PairLike): Pick<PairSummary, "turnAt" | "pendingIn" | "rebootedVm"> {
   const notes = parseNotes(pair);
-  return { turnAt: notes?.turnAt, pendingIn: isPairPending(notes) ? pair.spec?.sides?.[0]?.vmi.namespace : undefined };
+  return {
+    turnAt: notes?.turnAt,
+    pendingIn: isPairPending(notes) ? pair.spec?.sides?.[0]?.vmi.namespace : undefined,
+    rebootedVm: findRebootedVm(pair, notes),
+  };
+}
+
+function findRebootedVm({ metadata }: PairLike, notes: GuestNotes | undefined): string | undefined {
+  return notes?.reboot?.isCleared === false ? metadata.annotations?.[vmiAnnotations.protectedVm] : undefined;
 }
 
 const listReportedHardware = ({ status }: PairLike): readonly HardwareFault[] =>

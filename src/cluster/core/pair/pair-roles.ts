@@ -21,6 +21,14 @@ import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.
 import { findSwitchoverBlocker, isCold, isHandingOver, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { SWITCHOVER_CAUSE } from "../faults/takeover-tracker.ts";
+import {
+  describeReboot,
+  findAbortedSwitchover,
+  findPause,
+  findRetryDelay,
+  planRebootNote,
+} from "./failed-switchovers.ts";
 
 export type Roles = GuestPair["spec"]["roles"];
 
@@ -224,16 +232,34 @@ const refused = (
 function planSwitchover(observed: Observed, view: PairView, target: string): RolePlan {
   const close = (event: PlannedEvent): RolePlan => closeRequest(view, "switchoverTo", event);
   if (view.primary?.node === target) {
-    return close({ type: "Normal", reason: "SwitchedOver", message: `the VM runs on ${target}` });
+    const reboot = view.notes.rolesAt === undefined ? undefined : explainReboot(observed, view);
+    return reboot === undefined
+      ? close({ type: "Normal", reason: "SwitchedOver", message: `the VM runs on ${target}` })
+      : close(refused("SwitchoverRefused", reboot));
   }
   if (isPending(view, target)) {
-    const error = findSwitchoverError(view, observed.nowMs);
+    const aborted = findAbortedSwitchover(view);
+    const isAborted = aborted?.rolesTerm === view.pair.spec.roles.term;
+    const error = isAborted ? aborted.message : findSwitchoverError(view, observed.nowMs);
     return error === undefined ? requestSwitchover(observed, view, target) : close(refused("SwitchoverRefused", error));
   }
   const blocker = validateSwitchover(view, target);
   return blocker === undefined
     ? requestSwitchover(observed, view, target)
     : close(refused("SwitchoverRefused", blocker));
+}
+
+/** Set if the VM has reached the requested node, but without its memory. */
+function explainReboot(observed: Observed, view: PairView): string | undefined {
+  const reboot = planRebootNote(observed, view);
+  if (reboot?.term === view.term) {
+    return describeReboot(reboot);
+  }
+  const takeover = view.primary?.report?.lastTakeover;
+  const isFailover = takeover?.term === view.term && takeover.cause !== SWITCHOVER_CAUSE;
+  return isFailover && view.pair.spec.mode === "HighAvailability"
+    ? `the VM failed over instead, and boots from its disks: ${takeover.cause}`
+    : undefined;
 }
 
 function validateSwitchover(view: PairView, target: string): string | undefined {
@@ -314,7 +340,7 @@ function planAutomaticSwitchover(
   view: PairView,
   { cause, reason, target }: PlannedSwitchover & { readonly target: string },
 ): RolePlan {
-  const unmet = findSwitchoverBlocker(view);
+  const unmet = findPause(observed, view) ?? findSwitchoverBlocker(view) ?? findRetryDelay(observed, view);
   if (unmet !== undefined) {
     return { ...retainRoles(view), message: `${cause}; the VM waits for ${unmet}` };
   }

@@ -6,6 +6,7 @@ import type { PairSummary } from "../objects/pair-summary.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { planWork } from "./planned-work.ts";
 import type { Observed } from "../guest/plan-types.ts";
+import { planRenewal } from "./renewal.ts";
 
 const nowMs = Date.parse("2026-11-27T12:00:00Z");
 const at = (agoMs: number): string => new Date(nowMs - agoMs).toISOString();
@@ -44,12 +45,19 @@ function plan(given: Omit<Case, "when">) {
   const sides = ["node-a", "node-b"].map((node) => ({
     node,
     isOutdated: outdated.includes(node),
-    vmi: { metadata: { name: node } } as Vmi,
+    vmi: {
+      metadata: {
+        name: node,
+        labels: outdated.includes(node) ? { "kubevirt.io/outdatedLauncherImage": "" } : {},
+        annotations: { "twinrun.dev/hook-image": "hook" },
+      },
+    } as unknown as Vmi,
     state: {
       node: nodes.find(({ metadata }) => metadata.name === node),
       blocker: maintained.includes(node) ? "in maintenance" : undefined,
     },
     report: {
+      checksTrials: true,
       conditions: [{ type: "QuorumReachable", status: given.isQuorumUnreachable === true ? "False" : "True" }],
       faults: node === given.uplinkDownOn ? [{ ...uplinkDown, node }] : [],
     },
@@ -77,16 +85,17 @@ function plan(given: Omit<Case, "when">) {
     ...other,
   }));
   const observed = {
-    protectedVm: { spec: {} },
+    protectedVm: { metadata: { name: "web" }, spec: { failover: {} } },
     nodes,
     agents: [],
     others: summaries,
     nowMs,
-    settings: { renewsLaunchers: renews },
+    settings: { renewsLaunchers: renews, hookImage: "hook" },
   } as unknown as Observed;
   const work = planWork(observed, view, {
     substitute: given.substitute === true ? nodes[2] : undefined,
     misplaced: undefined,
+    renewal: planRenewal(observed, view).request,
   });
   return { request: work.request?.tag, turn: work.turnAt, message: work.message, settledFor: work.settledFor };
 }
@@ -229,6 +238,12 @@ describe("outdated launchers", () => {
       ...both,
       isTerminating: true,
       is: { ...nothing, turn: at(3_000) },
+    },
+    {
+      when: "after a switchover has rebooted another VM",
+      ...both,
+      others: [{ rebootedVm: "shop/db" }],
+      is: { ...nothing, message: textWith("kubectl twinrun faults clear db -n shop") },
     },
     { when: "when that is not wanted", ...both, renews: false, is: nothing },
   ])("$when", ({ is, ...given }) => {

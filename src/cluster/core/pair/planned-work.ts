@@ -1,5 +1,5 @@
 /**
- * Queue of planned disruptions: leaving a node that is in maintenance or degraded, and moving to new launcher pods.
+ * Queue of planned disruptions: leaving a node that is in maintenance or degraded, and renewing launchers and hooks.
  *
  * Each leaves the guest unprotected until a resync completes, so guests take turns. A guest records when it was queued
  * (turnAt in its pair's notes), and the longest waiter proceeds. Its turn lasts until it is redundant again or cannot
@@ -26,13 +26,20 @@ import {
 } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import type { TrialNote } from "../objects/work-notes.ts";
+import { findPause, findRetryDelay } from "./failed-switchovers.ts";
 
 /** Time for a write to become visible to other pairs. */
 const SETTLE_MS = 2_000;
 const TURN_TIMEOUT_MS = 600_000;
 
-export type WorkRequest =
-  /** Starts a replica's successor; see sides/namespace-move.ts. */
+export type WorkRequest = WorkStep & {
+  /** The step gives up a replica whose successor may be unable to run the VM; see successor-trial.ts. */
+  readonly needsTrial?: boolean;
+};
+
+type WorkStep =
+  /** Starts a replica's successor, or a trial of one; see sides/namespace-move.ts and successor-trial.ts. */
   | { readonly tag: "prepare"; readonly reason: string; readonly actions: readonly Action[] }
   /**
    * Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. One that a user
@@ -51,6 +58,7 @@ export type WorkPlan = {
   readonly message: string | undefined;
   /** The maintenance window for which this guest has no work left. */
   readonly settledFor: string | undefined;
+  readonly trial?: TrialNote | undefined;
 };
 
 export const noWork: WorkPlan = { request: undefined, turnAt: undefined, message: undefined, settledFor: undefined };
@@ -62,11 +70,16 @@ export type WorkInput = {
   readonly misplaced: Misplacement | undefined;
   /** The next step of a move into the VM's namespace. */
   readonly move?: WorkRequest | undefined;
+  /** The next step of a renewal; see renewal.ts. */
+  readonly renewal?: WorkRequest | undefined;
+  /** A trial has just failed, or no agent could check one. */
+  readonly isTrialFutile?: boolean;
 };
 
 /** Plans the guest's work. The result has a request only when it is this guest's turn. */
-export function planWork(observed: Observed, view: PairView, { substitute, misplaced, move }: WorkInput): WorkPlan {
-  const request = findRequest(observed, view, { substitute, misplaced, move });
+export function planWork(observed: Observed, view: PairView, input: WorkInput): WorkPlan {
+  const { substitute } = input;
+  const request = findRequest(observed, view, input);
   const settledFor = findSettled(view, request !== undefined || substitute !== undefined || isSwitchingOver(view));
   if (request === undefined) {
     return { ...noWork, turnAt: holdsTurn(observed, view, substitute) ? view.notes.turnAt : undefined, settledFor };
@@ -87,35 +100,38 @@ export function planWork(observed: Observed, view: PairView, { substitute, mispl
   return { request: isTurn ? request : undefined, turnAt, message: `${request.reason}${after}`, settledFor };
 }
 
-function findRequest(
-  observed: Observed,
-  view: PairView,
-  { substitute, misplaced, move }: WorkInput,
-): WorkRequest | undefined {
+function findRequest(observed: Observed, view: PairView, input: WorkInput): WorkRequest | undefined {
   const { primary } = view;
   if (primary === undefined || !view.isRedundant) {
     return undefined;
   }
   const standby = peerOf(view, primary);
   if (!isSideInMaintenance(primary) && !isSideInMaintenance(standby)) {
-    const renewal = observed.settings.renewsLaunchers ? findRenewal(primary, standby) : undefined;
-    const requests = [
-      findRelocation({ substitute, misplaced, move }),
-      renewal,
-      findSwitchBack(observed, view, standby),
-    ];
-    return applyHardwarePolicy(
-      observed,
-      view,
-      requests.find((each) => each !== undefined),
-    );
+    return applyHardwarePolicy(observed, view, findOptionalRequest(observed, view, standby, input));
   }
   if (isSideInMaintenance(primary)) {
     return isSideInMaintenance(standby)
       ? undefined
       : { tag: "switchover", reason: `${primary.node} is in maintenance` };
   }
-  return substitute === undefined ? undefined : { tag: "relocateStandby", reason: `${standby.node} is in maintenance` };
+  const reason = `${standby.node} is in maintenance`;
+  return input.substitute === undefined ? undefined : { tag: "relocateStandby", reason };
+}
+
+/**
+ * Each of these requests ends a replica, and none is worth the VM's protection. Maintenance and failing hardware get no trial,
+ * because their replica is lost in any case.
+ */
+function findOptionalRequest(
+  observed: Observed,
+  view: PairView,
+  standby: PairSide,
+  input: WorkInput,
+): WorkRequest | undefined {
+  return [findRelocation(input), input.renewal, findSwitchBack(observed, view, standby)]
+    .filter((request) => request !== undefined)
+    .map((request) => (standby.isOutdated && request.tag !== "prepare" ? { ...request, needsTrial: true } : request))
+    .find(({ needsTrial }) => needsTrial !== true || input.isTrialFutile !== true);
 }
 
 /** Evacuating degraded hardware takes precedence, and no other request may move the guest back onto it. */
@@ -152,21 +168,13 @@ function findSwitchBack(
     : undefined;
 }
 
-/** The standby is renewed first, so that the guest then moves to a side that is new already. */
-function findRenewal(primary: PairSide, standby: PairSide): WorkRequest | undefined {
-  if (primary.state.blocker !== undefined || standby.state.blocker !== undefined) {
-    return undefined;
-  }
-  if (standby.vmi !== undefined && standby.isOutdated) {
-    return { tag: "renew", reason: `the launcher of its standby on ${standby.node} is outdated`, vmi: standby.vmi };
-  }
-  return primary.isOutdated ? { tag: "switchover", reason: `its launcher on ${primary.node} is outdated` } : undefined;
-}
-
 /** Finds what prevents the guest from being queued. */
 function findBlocker(observed: Observed, view: PairView, request: WorkRequest): string | undefined {
   const unmet =
-    request.tag === "switchover" ? findSwitchoverBlocker(view) : findUnmetFailoverCondition(view.primary?.report);
+    findPause(observed, view) ??
+    (request.tag === "switchover"
+      ? (findSwitchoverBlocker(view) ?? findRetryDelay(observed, view))
+      : findUnmetFailoverCondition(view.primary?.report));
   if (unmet !== undefined) {
     return `for ${unmet}`;
   }

@@ -127,5 +127,5 @@ function planDisk({ id, claims, bytes }: Disk, requested: number): DiskPlan {
 
 const explainUnable = ({ node, report, isUnresponsive }: PairSide): string =>
   !isUnresponsive && ["protected", "holding"].includes(report?.state ?? "")
-    ? `the replica on ${node} was started by an earlier release; switch over twice, or restart the VM`
+    ? `the replica on ${node} was started by an earlier release; wait for its renewal, or restart the VM`
     : `waiting for the replica on ${node} to run`;

@@ -89,7 +89,7 @@ const defer = (old: PairSide, until: string): NamespaceMove => ({ deferred: `${d
 
 /** A blocked move gets no successor, which would hold memory and block a drain. */
 function findMoveBlocker(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
-  const { metadata, spec } = observed.protectedVm;
+  const { spec } = observed.protectedVm;
   if (view.hasShutDown) {
     return "waiting for the VM's next start";
   }
@@ -103,7 +103,13 @@ function findMoveBlocker(observed: Observed, view: PairView, { old, successor }:
   if (drained !== undefined) {
     return `waiting for the end of the maintenance of ${drained.node}`;
   }
-  return view.primary === old && groupHasPodNetwork(observed, view)
+  return view.primary === old ? findPodNetworkBlocker(observed, view) : undefined;
+}
+
+/** An upgrade of Twinrun breaks no connection, so it leaves such a switchover to the user. */
+export function findPodNetworkBlocker(observed: Observed, view: PairView): string | undefined {
+  const { metadata } = observed.protectedVm;
+  return groupHasPodNetwork(observed, view)
     ? "a switchover breaks connections on the pod network, so start it yourself: " +
         `kubectl twinrun switchover ${metadata.name} -n ${metadata.namespace ?? ""}`
     : undefined;
@@ -136,7 +142,7 @@ function planProtected(context: GuestContext, view: PairView, { old, successor }
 }
 
 /** The agent of a node that is down is not replaced, and does not count. */
-function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
+export function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
   const ready = nodes.filter(isNodeReady);
   const names = new Set(ready.map(({ metadata }) => metadata.name));
   const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));

@@ -29,6 +29,7 @@ import { checkTracking } from "./tracking-checks.ts";
 import { checkVolumeLocality } from "./volume-checks.ts";
 import { explainVmState, findVmState } from "../../core/vm-state.ts";
 import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../../api/network-blockers.ts";
+import { checkPlannedWork } from "./planned-work-checks.ts";
 
 const keyOf = ({ namespace = "", name }: ProtectedVmView["metadata"]): string => `${namespace}/${name}`;
 
@@ -37,6 +38,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkState(guest.vm),
     ...checkConditions(guest.vm),
     ...checkFaults(guest.vm),
+    ...checkPlannedWork(guest.vm),
     ...checkSides(guest, cluster.nowMs),
     ...checkVirtualMachine(guest),
     ...checkLiveProtection(cluster, guest),

@@ -4,7 +4,7 @@ import { failure, type Finding, note, ok, warning } from "./findings.ts";
 
 const REMEDY =
   "the dirty log needs this release's shim and a QEMU built with modules; a VM that an earlier release started gets the shim " +
-  "when it is restarted or switched over twice";
+  "when it is renewed (kubevirt.renewLaunchers) or restarted";
 
 /** Agents of earlier releases report only `tracker`. */
 export function checkTracking({ node, tracker, tracking = { method: tracker } }: SideStatusView): readonly Finding[] {

@@ -1,0 +1,176 @@
+/**
+ * Trial of a standby's successor. A new VMI gets the current launcher and hook, whose QEMU may be unable to run the VM. So before
+ * planned work gives up an outdated replica that is in sync, a trial VMI starts beside the standby, and the standby's engine loads
+ * the VM's device state into that machine.
+ *
+ *   the VM's turn --> the trial VMI starts --> the agent reports --fits--> the work proceeds
+ *                            |                        |
+ *                            +------ no result -------+--differs--> the standby is kept, and the turn ends
+ *
+ * The trial VMI is garbage whenever this plan does not name it. A success is not stored: it counts while that VMI exists.
+ */
+import { TRIAL_LABEL } from "../../../api/vmi-contract.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
+import { encodeTrialVmi, trialNameOf } from "../guest/trial-template.ts";
+import { findCondition, isFinal, isTerminating, type ObjectName, type Vmi } from "../objects/cluster-objects.ts";
+import type { TrialNote } from "../objects/work-notes.ts";
+import { buildReplicaOptions, buildReplicaTemplate } from "../sides/side-template.ts";
+import { findStartFailure } from "../sides/start-failure.ts";
+import { listActivePods } from "./launcher-pods.ts";
+import type { GuestContext } from "./pair-spec.ts";
+import type { WorkPlan } from "./planned-work.ts";
+import { findOutdatedPart, identifyRenewalTarget } from "./renewal.ts";
+
+/** Shorter than a turn; see planned-work.ts. */
+const TRIAL_TIMEOUT_MS = 300_000;
+/** The node is given, so a pod that does not fit there soon never will. */
+const SCHEDULING_TIMEOUT_MS = 30_000;
+const RETRY_MS = 1_800_000;
+const FINAL_RETRY_MS = 86_400_000;
+const MESSAGE_LENGTH_MAX = 1_024;
+
+type TrialFailure = NonNullable<TrialNote["failure"]>;
+
+export type TrialPlan = {
+  /** Has no request until the trial has passed. */
+  readonly work: WorkPlan;
+  /** The trial VMI, while it is needed. */
+  readonly vmiName?: ObjectName;
+  readonly events?: readonly PlannedEvent[];
+};
+
+/** The stored trial, unless its standby is gone or current, or there is another launcher or hook to try. */
+function findTrial(observed: Observed, { notes: { trial }, sides }: PairView): TrialNote | undefined {
+  const standby = sides.find(({ vmi }) => vmi !== undefined && vmi.metadata.uid === trial?.standby);
+  const isCurrent = findOutdatedPart(observed, standby?.vmi) !== undefined;
+  return isCurrent && trial?.target === identifyRenewalTarget(observed) ? trial : undefined;
+}
+
+export type KeptStandby = { readonly message: string; readonly isRetryDue: boolean };
+
+/** Set if a trial has failed. */
+export function findKeptStandby(observed: Observed, view: PairView): KeptStandby | undefined {
+  const { failure, since = "" } = findTrial(observed, view) ?? {};
+  return (
+    failure && {
+      message: describeFailure(observed, failure),
+      isRetryDue: elapsedSince(Date.parse(since), observed.nowMs) >= (failure.isFinal ? FINAL_RETRY_MS : RETRY_MS),
+    }
+  );
+}
+
+function describeFailure({ protectedVm: { metadata } }: Observed, { isFinal: differs, message }: TrialFailure): string {
+  const restart = `kubectl twinrun restart ${metadata.name} -n ${metadata.namespace ?? ""}`;
+  const kept = "the VM stays on its old launcher pods, and its standby is kept";
+  return differs
+    ? `${kept}: a new standby could not take over (${message}); restart the VM to move it: ${restart}`
+    : `${kept}: a new standby could not be checked (${message}); ` +
+        `fix that, and the trial is repeated within ${RETRY_MS / 60_000} minutes, or restart the VM: ${restart}`;
+}
+
+/** Withholds a request that needs a trial until that has passed. */
+export function planTrial(context: GuestContext, view: PairView, work: WorkPlan): TrialPlan {
+  const { observed, identity } = context;
+  const stored = findTrial(observed, view);
+  const standby = view.primary && peerOf(view, view.primary);
+  if (work.request?.needsTrial !== true || standby === undefined) {
+    return { work: { ...work, trial: stored?.failure && stored } };
+  }
+  const vmiName = trialNameOf(identity);
+  const running = stored?.failure === undefined ? stored : undefined;
+  const note = running ?? beginTrial(context, standby);
+  const found = observed.findVmi(vmiName);
+  if (found !== undefined && !isUsable(observed, found, note)) {
+    return planWaiting(context, work, { note, actions: [] });
+  }
+  const pods = found === undefined ? [] : listActivePods(found, standby.node);
+  const trial = { ...note, pods };
+  const result = pods.includes(standby.report?.trial?.pod ?? "") ? standby.report?.trial : undefined;
+  if (result?.outcome === "fits") {
+    return { work: { ...work, trial }, vmiName };
+  }
+  const failure = running && findFailure(observed, running, { vmi: found, result });
+  if (failure !== undefined) {
+    return planFailure(observed, work, { ...note, failure });
+  }
+  const actions = found === undefined ? [encodeCreation(context, view, standby)] : [];
+  return { ...planWaiting(context, work, { note: trial, actions }), vmiName };
+}
+
+const beginTrial = ({ observed, identity }: GuestContext, { node, vmi }: PairSide): TrialNote => ({
+  standby: vmi?.metadata.uid ?? "",
+  target: identifyRenewalTarget(observed),
+  since: new Date(observed.nowMs).toISOString(),
+  node,
+  namespace: identity.namespace,
+  pods: [],
+});
+
+/** A VMI that is left from an earlier trial, or is outdated itself, proves nothing. */
+const isUsable = (observed: Observed, vmi: Vmi, { standby }: TrialNote): boolean =>
+  !isTerminating(vmi) &&
+  vmi.metadata.labels?.[TRIAL_LABEL] === standby &&
+  findOutdatedPart(observed, vmi) === undefined;
+
+function encodeCreation(context: GuestContext, view: PairView, side: PairSide): Action {
+  const options = buildReplicaOptions({ side, shape: "standby" }, new Map());
+  const object = encodeTrialVmi(buildReplicaTemplate(context, view), options, side.vmi?.metadata.uid ?? "");
+  return { tag: "createObject", object };
+}
+
+type Waiting = { readonly note: TrialNote; readonly actions: readonly Action[] };
+
+function planWaiting({ observed, identity }: GuestContext, work: WorkPlan, { note, actions }: Waiting): TrialPlan {
+  const { name } = trialNameOf(identity);
+  if (isOverdue(observed, note)) {
+    const failure = { isFinal: false, message: `VMI ${name} is in the way` };
+    return planFailure(observed, work, { ...note, failure });
+  }
+  const reason = `${work.message ?? ""}; VMI ${name} checks that a new standby could take over`;
+  return {
+    work: { ...work, request: { tag: "prepare", reason, actions }, message: reason, trial: note },
+    events: actions.length === 0 ? [] : [{ type: "Normal", reason: "TrialStarted", message: reason }],
+  };
+}
+
+function planFailure(observed: Observed, work: WorkPlan, note: TrialNote & { failure: TrialFailure }): TrialPlan {
+  const failure = { ...note.failure, message: note.failure.message.slice(0, MESSAGE_LENGTH_MAX) };
+  const trial = { ...note, since: new Date(observed.nowMs).toISOString(), pods: [], failure };
+  return {
+    work: { ...work, request: undefined, turnAt: undefined, trial },
+    events: [{ type: "Warning", reason: "RenewalBlocked", message: describeFailure(observed, failure) }],
+  };
+}
+
+const isOverdue = ({ nowMs }: Observed, { since }: TrialNote): boolean =>
+  elapsedSince(Date.parse(since), nowMs) >= TRIAL_TIMEOUT_MS;
+
+const isUnschedulable = ({ nowMs }: Observed, vmi: Vmi): boolean =>
+  findCondition(vmi, "PodScheduled")?.status === "False" &&
+  elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), nowMs) >= SCHEDULING_TIMEOUT_MS;
+
+type Progress = { readonly vmi: Vmi | undefined; readonly result: NonNullable<PairSide["report"]>["trial"] };
+
+function findFailure(observed: Observed, note: TrialNote, { vmi, result }: Progress): TrialFailure | undefined {
+  if (result?.outcome === "differs") {
+    return { isFinal: true, message: result.message };
+  }
+  const hasEnded = vmi === undefined ? observed.refusal !== undefined : isFinal(vmi) || isUnschedulable(observed, vmi);
+  return hasEnded || isOverdue(observed, note)
+    ? { isFinal: false, message: result?.message ?? explainMissingResult(observed, vmi) }
+    : undefined;
+}
+
+function explainMissingResult({ launchers, refusal }: Observed, vmi: Vmi | undefined): string {
+  if (vmi === undefined) {
+    return refusal ?? "the trial VMI was not created";
+  }
+  const problems = [findCondition(vmi, "Synchronized"), findCondition(vmi, "PodScheduled")];
+  const problem = problems.find((each) => each?.status === "False" && each.message !== "")?.message;
+  const cause = problem ?? findStartFailure(launchers, vmi)?.message;
+  return cause === undefined
+    ? `the trial VMI is ${vmi.status?.phase ?? "Pending"}, and the agent has reported no result`
+    : `the trial VMI did not start: ${cause}`;
+}

@@ -1,0 +1,14 @@
+/** Doctor's check of planned work that waits for a user. */
+import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
+import { failure, type Finding } from "./findings.ts";
+
+export function checkPlannedWork(vm: ProtectedVmView): readonly Finding[] {
+  const { name, namespace = "default" } = vm.metadata;
+  const last = vm.status?.switchoverFailure;
+  if (last?.pausesPlannedWork === true) {
+    const remedy = `find the cause, then run: kubectl twinrun faults clear ${name} -n ${namespace}`;
+    return [failure("PlannedWork", `automatic work on all VMs is paused, because ${last.message}`, remedy)];
+  }
+  const { reason, message = "" } = findVmCondition(vm, "Reconciling") ?? {};
+  return reason === "RenewalBlocked" ? [{ level: "warning", check: "Renewal", message }] : [];
+}
