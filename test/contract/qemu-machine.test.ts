@@ -57,6 +57,14 @@ describe.each(builds)("$name", (build) => {
     }
   });
 
+  test("the features of a model that the host lacks are listed", async () => {
+    // No host has the instructions of both a Xeon Phi and an Opteron.
+    const guest = await start(() => ["-cpu", "Westmere,xop=on,avx512er=on"]);
+    const { missingCpuFeatures } = await readMachine(guest.qmp);
+    expect(missingCpuFeatures.filter((name) => ["xop", "avx512er"].includes(name))).not.toEqual([]);
+    expect(missingCpuFeatures).not.toContain("sse2");
+  });
+
   test("a standby reads the same layout as its primary", async () => {
     const guest = await start(() => ["-device", "VGA"]);
     const standby = await guest.startStandby();

@@ -40,6 +40,12 @@ export async function readCpu(qmp: QmpCommander): Promise<MachineCpu | undefined
   };
 }
 
+/** The features that the command line or its model asks for, and that QEMU has left out because the host lacks them. */
+export async function readMissingCpuFeatures(qmp: QmpCommander, path: string | undefined): Promise<readonly string[]> {
+  const names = path === undefined ? [] : await qmp.execute("qom-get", { path, property: "unavailable-features" });
+  return (names as readonly string[]).filter((name) => name !== "");
+}
+
 function parseFeatureWord(word: FeatureWord): MachineCpu["features"][number] {
   const leaf = [word["cpuid-input-eax"], word["cpuid-input-ecx"]].flatMap((input) => input?.toString(16) ?? []);
   const name = ["CPUID", ...leaf, word["cpuid-register"]].join(".");

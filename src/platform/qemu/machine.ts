@@ -13,7 +13,7 @@
  * A blocker is anything that a checkpoint would silently get wrong: memory written by other processes, state that QEMU
  * cannot save, or disks that a raw copy does not cover. All are reported together.
  */
-import { type MachineCpu, readCpu } from "./machine-cpu.ts";
+import { type MachineCpu, readCpu, readMissingCpuFeatures } from "./machine-cpu.ts";
 import type { BlockDevice, QmpCommander, RunState } from "./qmp-commands.ts";
 import type { QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
@@ -62,6 +62,7 @@ export type Machine = {
   readonly vcpus: number;
   /** Undefined for a machine without CPUs. */
   readonly cpu: MachineCpu | undefined;
+  readonly missingCpuFeatures: readonly string[];
   readonly ramBlocks: readonly ListedRamBlock[];
   readonly disks: readonly MachineDisk[];
   readonly nics: readonly MachineNic[];
@@ -108,6 +109,7 @@ export async function readMachine(qmp: QmpClient): Promise<Machine> {
     runState: status,
     vcpus: cpus.length,
     cpu: await readCpu(qmp),
+    missingCpuFeatures: await readMissingCpuFeatures(qmp, cpus[0]?.["qom-path"]),
     ramBlocks: parseRamBlocks(ramText, disks),
     disks,
     nics,

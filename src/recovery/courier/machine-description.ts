@@ -62,14 +62,24 @@ export type DescribedQemu = Pick<SavedMachine, "qemuVersion" | "type" | "drives"
   readonly command: readonly string[];
   /** The CPU of this host; see `describeHostCpu`. */
   readonly processor: string;
+  /** Features of `-cpu` that QEMU has left out. The vault insists on every feature that is not turned off. */
+  readonly missingCpuFeatures?: readonly string[] | undefined;
 };
 
-export function describeMachine({ command, processor, ...machine }: DescribedQemu): SavedMachine {
+export function describeMachine({
+  command,
+  processor,
+  missingCpuFeatures = [],
+  ...machine
+}: DescribedQemu): SavedMachine {
+  const turnedOff = Object.fromEntries(missingCpuFeatures.map((name) => [name, "off"]));
   const given = listQemuOptions(command);
   const retained = given.flatMap(({ name, value }) => {
     const rule = ARGUMENT_RULES[name];
     const picked = rule && pickValues(parseQemuValues(value, rule.impliedKey), rule);
-    return picked === undefined ? [] : [{ name: rule?.as ?? name, value: encodeQemuValues(picked) }];
+    return picked === undefined
+      ? []
+      : [{ name: rule?.as ?? name, value: encodeQemuValues(name === "cpu" ? { ...picked, ...turnedOff } : picked) }];
   });
   const unknown = given
     .map(({ name }) => name)

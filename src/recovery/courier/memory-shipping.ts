@@ -79,6 +79,7 @@ async function readMachine({ pid, ...memory }: SourceMemory): Promise<SavedMachi
     qemuVersion,
     type,
     drives,
+    missingCpuFeatures: memory.missingCpuFeatures,
     command: command.replace(/\0$/, "").split("\0"),
     ramBlocks: ramBlocks.map(({ name, bytes }) => ({ name, bytes })),
     processor: describeHostCpu(await readFile("/proc/cpuinfo", "utf8")),

@@ -32,7 +32,8 @@ export const DEVICES_DISK_INDEX = 1;
 /** This size is larger than any device state with its description. */
 export const DEVICES_BYTES = 64 * 1024 * 1024;
 const HEADER_BYTES = 8;
-const ARGUMENT_LENGTH_MAX = 4096;
+/** `-cpu` can name each of a host's 300 features. */
+const ARGUMENT_LENGTH_MAX = 16_384;
 const ARGUMENTS_MAX = 1024;
 const DESCRIPTION_BYTES_MAX = 1024 * 1024;
 

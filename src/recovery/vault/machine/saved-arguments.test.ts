@@ -30,9 +30,13 @@ const plan: SavedPlan = {
   networks: [{ bridge: "br0" }],
   cpu: "this one",
 };
-const describeOf = (words: readonly string[]): Parameters<typeof listSavedArguments>[0] =>
+const describeOf = (
+  words: readonly string[],
+  missingCpuFeatures: readonly string[] = [],
+): Parameters<typeof listSavedArguments>[0] =>
   describeMachine({
     command: words,
+    missingCpuFeatures,
     processor: "that one",
     qemuVersion: "7.2.0",
     type: "pc-q35-7.2",
@@ -54,6 +58,12 @@ test("the same devices use the vault's disks, networks and console, and no path 
   expect(valuesOf("-blockdev").join("")).toContain("/vault/disk-0.qcow2");
   expect(valuesOf("-netdev")).toEqual(["bridge,id=nic0,br=br0"]);
   expect(valuesOf("-serial")).toEqual(["chardev:console"]);
+});
+
+test("the vault does not insist on features of the model that the VM never had", () => {
+  const words = command.map((word) => ({ tcg: "kvm", qemu64: "GraniteRapids,vmx=on" })[word] ?? word);
+  const args = listSavedArguments(describeOf(words, ["hle", "rtm"]), { ...plan, accelerator: "kvm" });
+  expect(args[args.indexOf("-cpu") + 1]).toBe("GraniteRapids,vmx=on,hle=off,rtm=off,enforce=on");
 });
 
 describe("[recovery-cold-boot] falls back to a boot, with a reason", () => {

@@ -71,6 +71,8 @@ export type SourceMemory = {
   readonly ramBlocks: readonly { readonly name: string; readonly bytes: number; readonly address: number }[];
   readonly qemuVersion: string;
   readonly machineType: string;
+  /** CPU features that the command line implies and the guest does not have. */
+  readonly missingCpuFeatures?: readonly string[] | undefined;
   /** The drive names that devices use; `disk` is null for a drive that is not in the points. */
   readonly drives: readonly { readonly name: string; readonly disk: string | null; readonly bytes: number }[];
   /** False: the changed pages are unknown, so all are marked. */

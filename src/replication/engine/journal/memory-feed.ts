@@ -17,7 +17,10 @@ import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { SegmentLog, WriteLog } from "./write-log.ts";
 
 /** The standby's QEMU, as described to a courier. */
-export type WaitingQemu = Pick<SourceMemory, "pid" | "startTime" | "qemuVersion" | "machineType" | "drives"> & {
+export type WaitingQemu = Pick<
+  SourceMemory,
+  "pid" | "startTime" | "qemuVersion" | "machineType" | "missingCpuFeatures" | "drives"
+> & {
   readonly memory: Pick<GuestMemory, "blocks" | "pageCount" | "read">;
 };
 
