@@ -171,6 +171,10 @@ export const PROTECTED_VM_REASONS = {
     "NotProtectable",
     /** Fewer than two nodes satisfy the placement, are ready and run an agent. */
     "NodesMissing",
+    /** The scheduler refuses a replica's pod, and no other node can take the replica. */
+    "Unschedulable",
+    /** The first start of an adopted VirtualMachine failed, and it was restored. */
+    "StartFailed",
     /** There is no SplitSitePair of the name in placement.splitSitePairRef. */
     "SplitSitePairNotFound",
     /** The round trip between that SplitSitePair's sites exceeds its limit, as measured by its other guests. */

@@ -35,6 +35,7 @@ import {
   trimVirtualMachine,
   trimNode,
   trimPod,
+  trimScheduledPod,
   trimVmi,
 } from "../../src/cluster/informers/cache-transforms.ts";
 import { viewRecovered } from "../../src/recovery/core/plan/recovered-view.ts";
@@ -53,6 +54,7 @@ import { findStateClaim, planBackendClaim } from "../lab/kubernetes/kubevirt/bac
 import type { Vmi as LabVmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import { SimulatedDomainStarts } from "./domain-starts.ts";
 import { SimulatedPresets } from "./presets.ts";
+import { SimulatedScheduler } from "./scheduler.ts";
 import { SimulatedStorage } from "./storage.ts";
 
 export class RefusedBySimulation extends Error {}
@@ -76,6 +78,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly storage = new SimulatedStorage(this);
   readonly recoverySite = new SimulatedRecoverySite(this);
   readonly domainStarts = new SimulatedDomainStarts(this);
+  readonly scheduler = new SimulatedScheduler(this);
   readonly presets = new SimulatedPresets();
   #counter = 0;
   readonly #secondSuffixes = new Set<string>();
@@ -335,6 +338,14 @@ export class SimulatedCluster implements ProtectedVmCluster {
       ),
       nodes: this.#listTrimmed("Node", trimNode),
       agents: this.#listTrimmed("Pod", trimPod).filter(({ metadata }) => metadata.name.startsWith("agent-")),
+      scheduling: {
+        kubevirt: this.listKind("KubeVirt")[0] as Observed["scheduling"]["kubevirt"],
+        pods: this.scheduler.listPods().map(trimScheduledPod),
+        findNamespaceLabels: (each) => ({
+          ...this.get("Namespace", { name: each })?.metadata.labels,
+          "kubernetes.io/metadata.name": each,
+        }),
+      },
       pair: pairs.find(({ metadata }) => metadata.name === guest),
       vmis: vmis.filter(
         (vmi) => isOfGuest(vmi) || (vmi.metadata.name === vmName.name && vmi.metadata.namespace === namespace),
@@ -576,9 +587,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
       return false;
     }
     const [old, desired] = [before, action.pair].map(({ metadata, spec }) => {
-      const { launcherPods, isPending, ...notes }: Partial<GuestNotes> = parseNotes({ metadata }) ?? {};
+      const { launcherPods, isPending, firstStart, ...notes }: Partial<GuestNotes> = parseNotes({ metadata }) ?? {};
       const rest = [spec, metadata.labels, { ...metadata.annotations, [NOTES_ANNOTATION]: notes }];
-      return { launchers: JSON.stringify([launcherPods, isPending]), rest: JSON.stringify(rest) };
+      return { launchers: JSON.stringify([launcherPods, isPending, firstStart]), rest: JSON.stringify(rest) };
     });
     return old?.rest === desired?.rest && old?.launchers !== desired?.launchers;
   }
@@ -783,8 +794,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
       return claim === undefined || chosen === undefined ? [] : [{ claim, chosen }];
     });
     const bound = locals.map(({ claim }) => claim.metadata.annotations?.[SELECTED_NODE_ANNOTATION]);
-    const node = selected ?? bound.find((each) => each !== undefined) ?? locals[0]?.chosen ?? "node-a";
-    if (bound.some((each) => each !== undefined && each !== node)) {
+    const fixed = selected ?? bound.find((each) => each !== undefined);
+    const node = this.scheduler.schedule(vmi, fixed ?? locals[0]?.chosen ?? "node-a", fixed !== undefined);
+    if (node === undefined || bound.some((each) => each !== undefined && each !== node)) {
       return undefined;
     }
     for (const { claim } of locals.filter((_, index) => bound[index] === undefined)) {

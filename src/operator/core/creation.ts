@@ -128,7 +128,9 @@ function planPair(context: GuestContext, placement: Placed): PartialPlan {
     return stall(describePortExhaustion(context, placement));
   }
   // If an earlier pair was abandoned, the quorum may still have its record, which names another node as the owner.
-  const hadPair = isReserved(context.source) || context.observed.previous?.liveProtection?.attempt !== undefined;
+  const { observed, source, identity } = context;
+  const isRunning = findUnmanagedVmi(observed, source, identity.guest) !== undefined;
+  const hadPair = isReserved(source) || isRunning || observed.previous?.liveProtection?.attempt !== undefined;
   const recordDeletions = hadPair ? [planRecordDeletion(context)] : [];
   return {
     actions: [...recordDeletions, { tag: "applyPair", pair }],

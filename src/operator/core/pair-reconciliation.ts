@@ -53,15 +53,18 @@ import {
   buildReplacementEvent,
   findIsolatedSide,
   findMissingNode,
+  findUnschedulableSide,
 } from "./side-replacement.ts";
 import { planVmUpkeep } from "../../cluster/core/power/adopted-vm.ts";
 import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.ts";
 import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
+import { findBootBlockerOn, findRestartBlocker, findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
+import { planFirstStartNote } from "./first-start.ts";
 import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
 import { addResizeActions, planResize, type ResizePlan } from "../../cluster/core/resize/resize-plan.ts";
 import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
-import { canCheckTrials, planRenewal } from "../../cluster/core/pair/renewal.ts";
+import { canCheckTrials, planRenewal, type Renewal } from "../../cluster/core/pair/renewal.ts";
 import { findKeptStandby, planTrial, type TrialPlan } from "../../cluster/core/pair/successor-trial.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
@@ -85,7 +88,10 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
 /** With `handBackTo` the pair is kept only until the guest runs on that node. */
 export function planSteadyState(context: GuestContext, view: PairView, handBackTo?: string): PartialPlan {
   const { observed } = context;
-  const { power, isStopping, status, ...own } = planPower(observed, view, { hold: findStopHold(context, view) });
+  const { power, isStopping, status, ...own } = planPower(observed, view, {
+    hold: findStopHold(context, view),
+    findRestartBlocker: () => findRestartBlocker(context, view),
+  });
   const resize = planResize(context, view);
   const { actions, findings, events } = planReplicas(context, view, { resize, handBackTo, power, isStopping });
   // The requests come right after the pair, because a quota may refuse a later action.
@@ -177,6 +183,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     resize: goal.resize,
     work,
     claims,
+    firstStart: planFirstStartNote(context, view),
   });
   const sides = retained
     .filter(({ node }) => node !== move.retiredNode)
@@ -185,7 +192,9 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
   const missing = (): Findings["stalled"] =>
     isSwitchingOver(view)
       ? undefined
-      : (findIsolatedSide(context, view, replacement) ?? findMissingNode(context, view, replacement));
+      : (findIsolatedSide(context, view, replacement) ??
+        findMissingNode(context, view, replacement) ??
+        findUnschedulableSide(context, view, replacement));
   const stalled = error ?? missing();
   return {
     actions: [
@@ -253,6 +262,14 @@ function planRestart(context: GuestContext, view: PairView, unmanagedVmi: Vmi): 
   if (hasGuest && !mayRestart(context.observed)) {
     return { actions: [], waitsFor, problem: describeRestartNeeded(unmanagedVmi) };
   }
+  const blocker = hasGuest ? findBootBlockerOn(context, view, view.sides[0]) : undefined;
+  if (blocker !== undefined) {
+    return {
+      actions: [],
+      waitsFor,
+      problem: { reason: "NodesMissing", message: `the VM could not start again: ${blocker}` },
+    };
+  }
   // The VMI may be starting its guest right now. Its resourceVersion then changes, and the deletion fails.
   const version = hasGuest ? undefined : unmanagedVmi.metadata.resourceVersion;
   return { actions: [deleteInstance(unmanagedVmi, "it is restarted once, with Twinrun's hook", version)], waitsFor };
@@ -284,7 +301,7 @@ function planMoves(context: GuestContext, view: PairView): Moves {
   const group = viewGroup(observed);
   const misplaced = findMisplacement(observed, view, group);
   const move = planNamespaceMove(context, view);
-  const renewal = planRenewal(observed, view);
+  const renewal = deferIfUnfit(context, view, planRenewal(observed, view));
   const kept = findKeptStandby(observed, view);
   // On any other node the standby would get the launcher that has failed its trial.
   const isIrreplaceable = kept?.isRetryDue === false && view.isInSync && view.standby?.isOutdated === true;
@@ -301,6 +318,16 @@ function planMoves(context: GuestContext, view: PairView): Moves {
     move: replacement === undefined ? move : {},
     switchover: findSwitchoverReason(observed, work, group, view),
   };
+}
+
+/** A renewal ends both VMIs in turn, and a node that the VM's rules now exclude would not get a new one. */
+function deferIfUnfit(context: GuestContext, view: PairView, renewal: Renewal): Renewal {
+  const [first, second] = view.sides;
+  const mismatch =
+    renewal.request && (findSideMismatch(context, first, second) ?? findSideMismatch(context, second, first));
+  return mismatch === undefined
+    ? renewal
+    : { deferred: `its renewal waits, because a new replica could not start on ${mismatch}` };
 }
 
 function listMoveActions({ request }: WorkPlan, { actions = [] }: NamespaceMove): readonly Action[] {

@@ -31,6 +31,7 @@ import { planRoles } from "../../cluster/core/pair/pair-roles.ts";
 import { encodePair, isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { listFaults, type PairView, viewPair } from "../../cluster/core/guest/pair-view.ts";
 import { findReportExpiry } from "../../cluster/core/guest/stale-report.ts";
+import { planFailedStart } from "./first-start.ts";
 import { planClear } from "./fault-report.ts";
 import { planRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { planFailback, type FailbackPlan } from "../../recovery/core/plan/plan-failback.ts";
@@ -111,8 +112,12 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
     const known = findAnySource(observed);
     return planFinalization(observed, view, known.tag === "found" ? contextOf(known.source) : undefined);
   }
-  const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   const base = { guest: identity.guest, view, faults };
+  const failed = planFailedStart(observed, view, contextOf);
+  if (failed !== undefined) {
+    return buildPlanWithFailback(observed, { ...failed, findings: { ...base, ...failed.findings } }, failback);
+  }
+  const choice = findLostPair(observed, identity.guest) ?? findSource(observed);
   if (choice.tag === "stalled") {
     const plan = planStalled(observed, identity, view, { reason: choice.reason, message: choice.message });
     return buildPlanWithFailback(observed, { ...plan, findings: { ...base, ...plan.findings } }, failback);

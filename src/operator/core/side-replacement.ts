@@ -16,7 +16,15 @@ import {
 } from "../../cluster/core/guest/pair-view.ts";
 import { findIsolation } from "../../cluster/core/faults/component-faults.ts";
 import { formatIsolation } from "./fault-report.ts";
-import { decideReplacement, describeMissingSitePair } from "../../cluster/core/pair/placement.ts";
+import { findOwnerSide, findRunningSide } from "../../cluster/core/guest/power-view.ts";
+import {
+  decideReplacement,
+  describeMissingSitePair,
+  formatRejectedReplacements,
+  type PlacementInput,
+} from "../../cluster/core/pair/placement.ts";
+import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
+import { findSchedulerRefusal, listRefusingNodes } from "../../cluster/core/pair/unschedulable.ts";
 import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-input.ts";
 import { satisfiesPlacement } from "../../cluster/core/objects/placement-rule.ts";
 import type { Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
@@ -86,20 +94,34 @@ function findPlacementExcluding(
     return undefined;
   }
   const sideNodes = { lost: lost.node, survivor: peerOf(view, lost).node };
-  const group = viewGroup(observed);
+  const avoided = [...excluded, ...listRefusingNodes(observed, view)];
+  const node = decideReplacement(encodeReplacementInput(context, view, lost), sideNodes, view.notes.machine, avoided);
+  const port =
+    node === undefined ? undefined : findPort(observed, ownPort(view), [sideNodes.survivor, node.metadata.name]);
+  const namespace = chooseReplacementNamespace(context, view, lost);
+  return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
+}
+
+function encodeReplacementInput(context: GuestContext, view: PairView, lost: PairSide): PlacementInput {
+  const group = viewGroup(context.observed);
+  const sideNodes = { lost: lost.node, survivor: peerOf(view, lost).node };
   const groupNodes = listGroupReplacementNodes(group, context.identity.guest, sideNodes);
-  const input = encodePlacementInput(context, {
+  return encodePlacementInput(context, {
     faults: view.faults,
     current: undefined,
     unreachable: new Map(),
     group: group && groupNodes && { name: group.name, nodes: groupNodes, first: "" },
     saturatedLinks: new Map(),
   });
-  const node = decideReplacement(input, sideNodes, view.notes.machine, excluded);
-  const port =
-    node === undefined ? undefined : findPort(observed, ownPort(view), [sideNodes.survivor, node.metadata.name]);
-  const namespace = chooseReplacementNamespace(context, view, lost);
-  return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
+}
+
+/** Names the rule that keeps each other node from taking the side; empty if there is nothing to name. */
+function formatOtherNodes(context: GuestContext, view: PairView, lost: PairSide): string {
+  const sides = { lost: lost.node, survivor: peerOf(view, lost).node };
+  const isReplaceable = findReplaceable(view, (side) => side === lost) !== undefined;
+  const input = encodeReplacementInput(context, view, lost);
+  const rejected = isReplaceable ? formatRejectedReplacements(input, sides, view.notes.machine) : "";
+  return rejected === "" ? "" : ` (other nodes: ${rejected})`;
 }
 
 /**
@@ -118,7 +140,9 @@ function needsReplacement(observed: Observed, view: PairView, side: PairSide): b
     !satisfiesPlacement(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
   const isFaulty = findIsolation(view.faults, side.node) !== undefined;
   const isUnusable = isLost(side, observed.nowMs) || isFaulty || isSideInMaintenance(side);
-  return isElsewhere || (!view.isInSync && isUnusable);
+  const isRefused =
+    findRunningSide(view) !== undefined && findSchedulerRefusal(observed, view, side)?.isLasting === true;
+  return isElsewhere || (!view.isInSync && (isUnusable || isRefused));
 }
 
 export function buildReplacementEvent({ lost, node }: Replacement): PlannedEvent {
@@ -142,10 +166,11 @@ export function findIsolatedSide(
 
 /** Finds a lost side that no other node can replace: a person has to bring its node back, or add another one. */
 export function findMissingNode(
-  { observed }: GuestContext,
+  context: GuestContext,
   view: PairView,
   replacement: Replacement | undefined,
 ): Findings["stalled"] {
+  const { observed } = context;
   const { primary, isInSync, hasShutDown } = view;
   const rule = ruleOf(observed);
   if (rule.tag === "unknown") {
@@ -165,5 +190,28 @@ export function findMissingNode(
   const isFixed = rule.tag === "nodes" || isTerminating(observed.protectedVm);
   const remedy = isFixed ? "bring it back" : "bring it back, or add the labels to another node";
   const message = `unavailable for more than ${LOSS_GRACE_MS / 1000} s: ${details}; ${remedy}`;
-  return { reason: "NodesMissing", message };
+  return {
+    reason: "NodesMissing",
+    message: message + lost.map((side) => formatOtherNodes(context, view, side)).join(""),
+  };
+}
+
+/** Finds a side that the scheduler refuses, and that no other node can take. A standby counts once the VM runs. */
+export function findUnschedulableSide(
+  context: GuestContext,
+  view: PairView,
+  replacement: Replacement | undefined,
+): Findings["stalled"] {
+  const running = findRunningSide(view);
+  const side = running === undefined ? findOwnerSide(view) : peerOf(view, running);
+  const refusal = findSchedulerRefusal(context.observed, view, side);
+  // After other nodes have refused it, the condition does not clear for each new attempt.
+  if (replacement !== undefined || refusal === undefined || !(refusal.isLasting || view.notes.unschedulable)) {
+    return undefined;
+  }
+  const cause = findSideMismatch(context, side, running);
+  const message =
+    `the replica on ${side.node} cannot be scheduled: ${refusal.message}${cause === undefined ? "" : `; ${cause}`}` +
+    formatOtherNodes(context, view, side);
+  return { reason: "Unschedulable", message };
 }

@@ -2,8 +2,9 @@
 import type { FaultStatus } from "../../../api/fault.ts";
 import { listAvoidedNodes } from "./anti-affinity.ts";
 import { findIsolation } from "../faults/component-faults.ts";
-import type { GuestContext } from "./pair-spec.ts";
-import type { PlacementInput } from "./placement.ts";
+import type { GuestSource } from "../guest/guest-source.ts";
+import { describeReplicaPod } from "../objects/replica-pod.ts";
+import type { PlacementInput, SchedulingInput } from "./placement.ts";
 import { type PlacementRule, resolvePlacement } from "../objects/placement-rule.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { listFullNodes } from "./pair-admission.ts";
@@ -13,8 +14,17 @@ type GuestConstraints = { readonly faults: readonly FaultStatus[] } & Pick<
   "current" | "unreachable" | "group" | "saturatedLinks"
 >;
 
+export type SourceContext = { readonly observed: Observed; readonly source: Pick<GuestSource, "labels" | "spec"> };
+
+export function encodeSchedulingInput({ observed, source }: SourceContext): SchedulingInput {
+  const { protectedVm, guest, vmis, nodes, scheduling } = observed;
+  const { namespace = "", name } = (observed.virtualMachine ?? protectedVm).metadata;
+  const pod = describeReplicaPod({ namespace, name, guest, template: source, vmis }, scheduling, nodes);
+  return { instanceSpec: source.spec, nodes, pod };
+}
+
 export function encodePlacementInput(
-  { observed, source }: GuestContext,
+  { observed, source }: SourceContext,
   { faults, ...constraints }: GuestConstraints,
 ): PlacementInput {
   const { nodes, agents, load, isolatedNodes: isolatedForOthers } = observed;
@@ -24,9 +34,8 @@ export function encodePlacementInput(
   const avoided = listAvoidedNodes(observed);
   const fullNodes = listFullNodes(observed, observed.protectedVm.metadata.namespace);
   return {
+    ...encodeSchedulingInput({ observed, source }),
     rule,
-    instanceSpec: source.spec,
-    nodes,
     agents,
     load,
     isolated,

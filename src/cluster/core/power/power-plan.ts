@@ -46,12 +46,23 @@ type Outcome = { readonly action: Action; readonly event?: PlannedEvent };
 /** After this time a VMI is deleted even though its agent has not ended it. */
 const POWER_OFF_SECONDS = 30;
 
+type PowerLimits = Pick<PowerInput, "hold" | "startBlocker"> & {
+  /** Why the running VM could not boot again. Called only if a restart is requested. */
+  readonly findRestartBlocker?: () => string | undefined;
+};
+
 export function planPower(
   observed: Observed,
   view: PairView,
-  limits: Pick<PowerInput, "hold" | "startBlocker">,
+  { hold, findRestartBlocker, ...limits }: PowerLimits,
 ): PowerPlan {
-  const input = { observed, view, request: readKubevirtRequest(observed, view), ...limits };
+  const given = readKubevirtRequest(observed, view);
+  const wantsRestart = given.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart);
+  const restartBlocker = wantsRestart && !isStopRequested(view) ? findRestartBlocker?.() : undefined;
+  // KubeVirt keeps virtctl's request and accepts no other, so it stays open until the VM can start.
+  const { stoppedInstance } = restartBlocker === undefined ? given.seen : readPower(view);
+  const request = { ...given, seen: { ...given.seen, stoppedInstance } };
+  const input = { observed, view, request, hold, startBlocker: limits.startBlocker ?? restartBlocker };
   const stepped = stepPower(input);
   const isStopping = stepped.state !== "Running";
   const pause = isStopping ? { actions: [] } : planPause(input);
@@ -74,9 +85,19 @@ export function planPower(
       ...outcomes.map(({ action }) => recordRequest(observed, action)),
       ...planInstances(input, power),
     ],
-    events: [...listPowerEvents(input, power), ...outcomes.flatMap(({ event }) => event ?? [])],
+    events: [
+      ...listBlockedRestart(input),
+      ...listPowerEvents(input, power),
+      ...outcomes.flatMap(({ event }) => event ?? []),
+    ],
   };
 }
+
+/** `virtctl restart` has returned by now, so only an event can report why nothing happens. */
+const listBlockedRestart = ({ request, startBlocker }: PowerInput): readonly PlannedEvent[] =>
+  request.action === "restart" && startBlocker !== undefined
+    ? [{ type: "Warning", reason: "PowerRefused", message: `the VM could not start again: ${startBlocker}` }]
+    : [];
 
 const isPaused = ({ report }: PairSide): boolean => report?.guestState === "Paused";
 

@@ -15,6 +15,8 @@ import { expandSpec, hasPresets, pinPresets } from "../objects/spec-expansion.ts
 import { formatBlockers, listTemplateBlockers } from "../objects/template-blockers.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
+import type { SourceContext } from "../pair/placement-input.ts";
+import { findRestartBlocker, findSideMismatch } from "../pair/replica-fit.ts";
 import { findStaleDisk, planDetachedNote } from "./detached-disks.ts";
 import { planAddedClaims } from "./added-claims.ts";
 
@@ -63,7 +65,11 @@ function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<Pe
     return { problem: result.message, actions: [] };
   }
   const next = readGuestSource(expandSpec(spec, result?.expansion ?? source.expansion), source.virtualMachine);
-  const problem = findBlocker(context, next) ?? findSmallNode(view, next) ?? findStaleDisk(view, source, next);
+  const problem =
+    findBlocker(context, next) ??
+    findSmallNode(view, next) ??
+    findUnfitNode({ observed, source: next }, view) ??
+    findStaleDisk(view, source, next);
   return problem === undefined
     ? { ...planAddedClaims(context, view, next), detached: planDetachedNote(view, source, next) }
     : { problem, actions: [] };
@@ -115,6 +121,14 @@ function findBlocker({ observed, source }: GuestContext, { spec, annotations }: 
     formatBlockers(listTemplateBlockers({ metadata: { annotations }, spec }, settings.hookMode)) ??
     (hasSameNetworks ? undefined : findNetworkRefusal({ protectedVm, findAttachment, pair: undefined }, spec))
   );
+}
+
+/** The VM boots with the new hardware only if both replicas can be scheduled. */
+function findUnfitNode(context: SourceContext, view: PairView): string | undefined {
+  const [first, second] = view.sides;
+  const blocker =
+    findRestartBlocker(context, view) ?? findSideMismatch(context, first) ?? findSideMismatch(context, second, first);
+  return blocker && `spec.hardware: the VM could not start again: ${blocker}`;
 }
 
 function findSmallNode({ sides }: PairView, { spec }: GuestSource): string | undefined {

@@ -145,7 +145,7 @@ function checkTimeout(input: RestartInput, found: string | undefined): ResizeNot
     : { ...enter(input, "Aborting"), failed: { request: note.applied ?? {}, message } };
 }
 
-function findInstanceError({ launchers }: Observed, { vmi, node }: PairSide): string | undefined {
+export function findInstanceError({ launchers }: Observed, { vmi, node }: PairSide): string | undefined {
   if (vmi === undefined) {
     return undefined;
   }

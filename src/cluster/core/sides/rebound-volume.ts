@@ -6,7 +6,7 @@
  *
  *   pair --reserved again--> own VMI deleted --> pair deleted --> the other side's objects deleted --> creation.ts
  */
-import { isReserved, planReservationRenewal } from "./adoption.ts";
+import { isReserved, isUnmanagedVmi, mayHaveGuest, planReservationRenewal } from "./adoption.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
@@ -41,16 +41,27 @@ export function planPairTeardown(context: GuestContext, view: PairView): Step | 
   if (own === undefined || reason === undefined || !hasNeverRun(view, own)) {
     return undefined;
   }
-  const { vmi } = own;
-  const waitsFor = `a new placement of the VM: ${reason}`;
-  const reserving = planReservationRenewal(context.observed, context.source);
+  return {
+    actions: planUnstartedTeardown(context, view, own, reason),
+    waitsFor: `a new placement of the VM: ${reason}`,
+  };
+}
+
+/** The next step up to the deletion of the pair. A VMI that is not a replica keeps running. */
+export function planUnstartedTeardown(
+  { observed, source, identity }: GuestContext,
+  view: PairView,
+  { vmi }: PairSide,
+  reason: string,
+): readonly Action[] {
+  const reserving = planReservationRenewal(observed, source);
   if (reserving !== undefined) {
-    return { actions: [reserving], waitsFor };
+    return [reserving];
   }
-  if (vmi === undefined) {
-    return { actions: [deletePair(view, reason)], waitsFor };
+  if (vmi === undefined || (isUnmanagedVmi(vmi, identity.guest) && mayHaveGuest(vmi))) {
+    return [deletePair(view, reason)];
   }
-  return { actions: isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)], waitsFor };
+  return isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
 }
 
 const hasNeverRun = (view: PairView, own: PairSide): boolean =>

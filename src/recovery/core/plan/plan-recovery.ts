@@ -17,13 +17,12 @@ import { RECOVERY_REQUESTER_ANNOTATION } from "../../../api/recover-from.ts";
 import { viewAtPoint } from "../wire/point-view.ts";
 import type { PointSummary, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import type { ClusterObject, ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
-import { readNodeState } from "../../../cluster/core/objects/node-eligibility.ts";
-import { findProbeBlocker } from "../../../cluster/core/objects/node-reports.ts";
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
 import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
-import { ruleOf } from "../../../cluster/core/pair/placement-input.ts";
+import { NO_CONSTRAINTS, prepareEligibility } from "../../../cluster/core/pair/placement.ts";
+import { encodeSchedulingInput, ruleOf } from "../../../cluster/core/pair/placement-input.ts";
 import { type VolumeFillPlan, planVolumeFill } from "./fill-volume.ts";
 import { chooseGuest, choosePoint, describeNewerDamage } from "./point-choice.ts";
 import { encodeOrigin, toClaimNames, RECOVERED_ANNOTATION } from "./recovery-names.ts";
@@ -394,10 +393,10 @@ function listHostnames(observed: Observed): readonly string[] {
         return false;
     }
   };
-  const isEligible = ({ metadata }: ClusterObject): boolean =>
-    readNodeState(metadata.name, nodes, agents).blocker === undefined &&
-    findProbeBlocker(metadata.name, agents) === undefined;
-  const eligible = nodes.filter((node) => matchesPlacement(node) && isEligible(node));
+  // A recovered VM has no scheduling rules of its own, and so no tolerations.
+  const scheduling = encodeSchedulingInput({ observed, source: { labels: {}, spec: {} } });
+  const check = prepareEligibility({ ...NO_CONSTRAINTS, ...scheduling, rule, agents });
+  const eligible = nodes.filter((node) => matchesPlacement(node) && check(node.metadata.name) === undefined);
   const rank = ({ metadata }: ClusterObject): number => (rule.tag === "nodes" ? rule.names.indexOf(metadata.name) : 0);
   return eligible
     .toSorted((a, b) => rank(a) - rank(b))

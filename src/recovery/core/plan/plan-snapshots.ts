@@ -26,6 +26,8 @@ import {
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { findAnySource } from "../../../cluster/core/guest/guest-source.ts";
+import { findRestartBlocker } from "../../../cluster/core/pair/replica-fit.ts";
 import { hasLasted } from "../../../cluster/core/power/power-state.ts";
 import {
   findOwnerSide,
@@ -109,7 +111,11 @@ function admitRequest(observed: Observed, view: PairView | undefined, text: stri
 function begin(observed: Observed, view: PairView | undefined, request: SnapshotRequest): SnapshotOperation {
   const { id, action, target } = request;
   const point = action === "Delete" ? listItems(observed, view)?.find(({ name }) => name === target)?.point : undefined;
-  const error = findVaultBlocker(view) ?? findTargetError(request, point) ?? findResizeBlocker(observed, request);
+  const error =
+    findVaultBlocker(view) ??
+    findTargetError(request, point) ??
+    findResizeBlocker(observed, request) ??
+    findRestoreBlocker(observed, view, request);
   return {
     id,
     action,
@@ -140,6 +146,17 @@ const findResizeBlocker = ({ previous }: Observed, { action }: SnapshotRequest):
   action !== "Delete" && ["Restarting", "RollingBack"].includes(previous?.hardware?.phase ?? "")
     ? "the VM is restarting for a change of its hardware: try again afterwards"
     : undefined;
+
+function findRestoreBlocker(
+  observed: Observed,
+  view: PairView | undefined,
+  { action }: SnapshotRequest,
+): string | undefined {
+  const choice = action === "Restore" ? findAnySource(observed) : undefined;
+  const blocker =
+    view && choice?.tag === "found" ? findRestartBlocker({ observed, source: choice.source }, view) : undefined;
+  return blocker && `the VM could not start again: ${blocker}`;
+}
 
 function findTargetError({ action, target }: SnapshotRequest, point: number | undefined): string | undefined {
   if (!isSnapshotName(target) && !(action === "Restore" && isPointNumber(target))) {

@@ -1,6 +1,7 @@
 /** `protect` for a VM that already has a ProtectedVM: applies a remedy after a refusal, or follows the migration. */
 import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../../api/requests.ts";
-import { awaitsRestart } from "../../core/guest-changes.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { findFailedStart, awaitsRestart } from "../../core/guest-changes.ts";
 import { findMaxPauseMs } from "../../core/live-progress.ts";
 import { findMigration, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { hasJson, type Json, mergeJson } from "../../../lib/json-merge.ts";
@@ -42,7 +43,9 @@ function assertAmendable(invocation: Invocation, vm: ProtectedVmView): void {
   const { name, namespace = "default", deletionTimestamp } = vm.metadata;
   const vmLabel = `VirtualMachine ${invocation.names[0] ?? ""}`;
   const describeCommand = `kubectl twinrun describe ${name} -n ${namespace}`;
-  const isAmendable = deletionTimestamp === undefined && (awaitsRestart(vm) || findMigration(vm) !== undefined);
+  const isAmendable =
+    deletionTimestamp === undefined &&
+    (awaitsRestart(vm) || findFailedStart(vm) !== undefined || findMigration(vm) !== undefined);
   if (!isAmendable) {
     throw new CliFailure("Refused", `${vmLabel} is already protected by ProtectedVM ${name}: ${describeCommand}`);
   }
@@ -66,7 +69,10 @@ const predatesLiveProtection = (vm: ProtectedVmView): boolean =>
 /** Undefined if the command line changes nothing. */
 function encodeRemedy(invocation: Invocation, vm: ProtectedVmView): Json | undefined {
   const maxPauseMs = parseLivePauseMs(invocation) ?? findMaxPauseMs(vm);
-  const annotations = { [ALLOW_RESTART_ANNOTATION]: "true" };
+  const annotations = {
+    [ALLOW_RESTART_ANNOTATION]: "true",
+    ...omitUndefined({ [TRY_AGAIN_ANNOTATION]: findFailedStart(vm) }),
+  };
   const mayRestart = invocation.switches.has("allow-restart");
   const isChanged = maxPauseMs !== findMaxPauseMs(vm) || (!mayRestart && predatesLiveProtection(vm));
   const remedy = {

@@ -1,7 +1,7 @@
 /** Wait for a new protection: progress, result and suggested next commands. */
 import { formatConditionText } from "../../doctor/core/guest-checks.ts";
 import { isRetryRequested } from "../../../live-protection/core/plan/live-status.ts";
-import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
+import { findFailedStart, awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
 import {
   findVacatedNode,
   findLongerPauseMs,
@@ -55,7 +55,8 @@ function isRemedyPending(vm: ProtectedVmView): boolean {
   const isRetried =
     live?.generation !== undefined &&
     (live.generation !== vm.metadata.generation || isRetryRequested(vm.metadata, live));
-  return isStatusBehind(vm) || (awaitsRestart(vm) && (isRestartAllowed(vm) || isRetried));
+  const isStartRetried = isRetryRequested(vm.metadata, { since: findFailedStart(vm) });
+  return isStatusBehind(vm) || isStartRetried || (awaitsRestart(vm) && (isRestartAllowed(vm) || isRetried));
 }
 
 function formatCreation(vm: ProtectedVmView): string {

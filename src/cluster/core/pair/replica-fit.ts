@@ -1,0 +1,37 @@
+/**
+ * Whether a new VMI of a placed VM could be scheduled on its node. Kubernetes applies scheduling rules only to new pods, so
+ * a replica can run where it could not start again. It stays there, but nothing may stop it in order to start it again.
+ */
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import { findRunningSide } from "../guest/power-view.ts";
+import { canHostStandby, chooseMachine } from "../objects/common-machine.ts";
+import { prepareRuleCheck } from "./placement.ts";
+import { encodeSchedulingInput, type SourceContext } from "./placement-input.ts";
+
+/** Describes the rule that a new VMI of this side would break, beside the replica `peer` if that has a pod. */
+export function findSideMismatch(context: SourceContext, side: PairSide, peer?: PairSide): string | undefined {
+  const { node } = side.state;
+  const mismatch = node && prepareRuleCheck(encodeSchedulingInput(context))(node, peer?.state.node);
+  return mismatch && `${side.node}: ${mismatch}`;
+}
+
+/** Finds why the VM would not boot on this side. An agent that is being replaced only delays the boot. */
+export function findBootBlockerOn(context: SourceContext, view: PairView, side: PairSide): string | undefined {
+  const { blocker, isAgentUnavailable, node } = side.state;
+  if (node === undefined || (blocker !== undefined && !isAgentUnavailable)) {
+    return `${side.node}: ${blocker ?? ""}`;
+  }
+  const { spec } = context.source;
+  // The machine is chosen again after a shutdown.
+  const [first = node, second = node] = view.sides.map(({ state }) => state.node);
+  const choice = canHostStandby(node, undefined, spec, view.notes.machine)
+    ? undefined
+    : chooseMachine(spec, first, second);
+  return findSideMismatch(context, side) ?? (choice?.tag === "none" ? choice.message : undefined);
+}
+
+/** Undefined if the VM does not run, or could boot again where it runs. */
+export function findRestartBlocker(context: SourceContext, view: PairView): string | undefined {
+  const side = findRunningSide(view);
+  return side && findBootBlockerOn(context, view, side);
+}
