@@ -3,8 +3,15 @@ import { afterEach, describe, expect, test } from "@jest/globals";
 import { closeSync, mkdtempSync, readdirSync, readFileSync, readSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { QMP_PATH_IN_POD } from "../../src/api/vmi-contract.ts";
+import { readLink, readProcText, readUser } from "../../src/platform/linux/linux-process.ts";
+import { findFirmwareFiles } from "../../src/platform/qemu/firmware-files.ts";
 import { readMachine } from "../../src/platform/qemu/machine.ts";
+import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
+import { SCRATCH_UID } from "../../src/platform/qemu/scratch-process.ts";
 import { type BackendPage, findLoadError } from "../../src/platform/qemu/scratch-qemu.ts";
+import { listTpmArguments } from "../../src/platform/qemu/swtpm.ts";
+import { LauncherPod } from "../fixtures/cluster/launcher-pod.ts";
 import { type GuestLoad, GuestQemu, provideQemuBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
 
 const builds = await provideQemuBuilds();
@@ -18,6 +25,10 @@ afterEach(async () => {
 
 const PORT = "pcie-root-port,id=root,chassis=1,addr=5";
 const RNG = "virtio-rng-pci,bus=root";
+const SWTPM =
+  "mkdir /tmp/tpm; swtpm socket --tpm2 --daemon --terminate --tpmstate dir=/tmp/tpm --ctrl type=unixio,path=/tmp/tpm.sock";
+const POD_MACHINE = ["-machine", "q35", "-nodefaults", "-display", "none", "-m", "64"];
+const POD_TPM = [...listTpmArguments("/tmp/tpm.sock"), "-device", "tpm-crb,tpmdev=tpm0"];
 const devices = (...list: readonly string[]): string[] => list.flatMap((device) => ["-device", device]);
 
 async function start(build: QemuBuild, extra: readonly string[], load?: readonly GuestLoad[]): Promise<GuestQemu> {
@@ -110,6 +121,50 @@ describe.each(builds)("$name", (build) => {
     expect(await check(build, [], { state, readPage: readFirstMiB })).toMatch(/last_avail_idx/);
     expect(await check(build, [], { state, readPage: readWrapped })).toBeUndefined();
   });
+});
+
+test.each(builds)("in a pod, $name and its swtpm run without privileges or a network", async ({ system }) => {
+  const directory = mkdtempSync(join(tmpdir(), "twinrun-load-"));
+  cleanUps.push(() => rmSync(directory, { recursive: true }));
+  const startPod = async (shape: "primary" | "standby"): Promise<{ pod: LauncherPod; qmp: QmpClient }> => {
+    const pod = new LauncherPod({
+      guest: "web",
+      node: "a",
+      shape,
+      root: join(directory, shape),
+      // Only the host's system has swtpm.
+      ...(system === undefined ? { prepare: SWTPM } : { system }),
+      qemuArgs: [...POD_MACHINE, ...(system === undefined ? POD_TPM : [])],
+    });
+    cleanUps.push(() => pod.end());
+    return { pod, qmp: await connectWithRetry(pod.pathOf(QMP_PATH_IN_POD), { withinMs: 60_000 }) };
+  };
+  const [primary, standby] = [await startPod("primary"), await startPod("standby")];
+  await primary.qmp.execute("xen-save-devices-state", { filename: "/tmp/state", live: false });
+  const qemu = { pid: standby.pod.pid, qemuRoot: standby.pod.pathOf("").replace(/\/$/, "") };
+  let seen: readonly object[] = [];
+  const error = await findLoadError({
+    qemu,
+    disks: [],
+    swtpmPid: findFirmwareFiles(qemu).swtpmPid,
+    wrapper: undefined,
+    runDirectory: directory,
+    sample: () => {
+      seen = readFileSync(`/proc/self/task/${process.pid}/children`, "utf8")
+        .split(" ")
+        .map(Number)
+        .filter((pid) => readUser(pid)?.uid === SCRATCH_UID)
+        .map((pid) => ({
+          status: readProcText(`/proc/${pid}/status`),
+          hasHostNetwork: readLink(`/proc/${pid}/ns/net`) === readLink("/proc/self/ns/net"),
+        }));
+      return { state: readFileSync(primary.pod.pathOf("/tmp/state")), pages: [] };
+    },
+  });
+  expect(error).toBeUndefined();
+  const confined = { status: expect.stringMatching(/CapPrm:\s+0+\n[^]*NoNewPrivs:\s+1/), hasHostNetwork: false };
+  expect(seen).toEqual(system === undefined ? [confined, confined] : [confined]);
+  expect(readdirSync(directory).toSorted()).toEqual(["primary", "standby"]);
 });
 
 async function readRing({ qmp }: GuestQemu): Promise<{ desc: number; avail: number; used: number }> {

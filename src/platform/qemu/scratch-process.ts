@@ -2,8 +2,8 @@
  * Processes of a load check: a scratch QEMU and its swtpm, started from the same programs as the replica's.
  *
  * On a plain host the programs and their arguments are the administrator's. In a pod the tenant controls the arguments and the
- * state, so the program runs in the pod's file system, but without a network, without privileges, and as a user of its own: it
- * cannot write to the replica's files, and no process of the pod can attach to it.
+ * state, so the program runs in the pod's file system, but without a network, without privileges, and as a user of its own, so
+ * that no process of the pod can attach to it.
  */
 import { type ChildProcess, spawn, type StdioPipe } from "node:child_process";
 import { setPriority } from "node:os";
