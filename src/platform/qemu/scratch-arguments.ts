@@ -49,6 +49,8 @@ const MACHINE_OPTIONS = new Set([
   ...["nodefaults", "no-user-config", "no-acpi", "no-hpet", "usb", "usbdevice", "tpmdev"],
 ]);
 const IMAGE_OPTIONS = new Set(["hda", "hdb", "hdc", "hdd", "cdrom", "fda", "fdb"]);
+/** The kernel's limit for a tap. */
+const QUEUES_MAX = 256;
 const DRIVE_KEYS = ["id", "if", "index", "bus", "unit", "media", "readonly", "read-only", "werror", "rerror"];
 
 /** `command` is the waiting QEMU's command line, the program first. */
@@ -75,6 +77,15 @@ const pick = (values: QemuValues, keys: readonly string[]): QemuValues =>
 /** JSON's booleans are spelled differently in `key=value` lists. */
 const encode = (values: QemuValues): string =>
   encodeQemuValues(values).replaceAll(/=(true|false)(?=,|$)/g, (_, flag) => (flag === "true" ? "=on" : "=off"));
+
+function describeTap(values: QemuValues): ScratchTap {
+  const originals = (values["fds"] ?? values["fd"])?.split(":");
+  return {
+    queues: Math.min(originals?.length ?? Number(values["queues"] ?? 1), QUEUES_MAX),
+    fdInQemu: originals && Number(originals[0]),
+    hasHeader: !/^(off|false)$/.test(values["vnet_hdr"] ?? ""),
+  };
+}
 
 class ScratchBuilder {
   readonly taps: ScratchTap[] = [];
@@ -139,13 +150,11 @@ class ScratchBuilder {
     if (values["type"] !== "tap" && values["type"] !== "bridge") {
       return encode({ type: "hubport", hubid: "0", ...kept });
     }
-    const originals = (values["fds"] ?? values["fd"])?.split(":");
-    const queues = originals?.length ?? Number(values["queues"] ?? 1);
-    const firstFd = SCRATCH_FDS.firstTap + this.taps.reduce((count, tap) => count + tap.queues, 0);
-    const fds = Array.from({ length: queues }, (_, queue) => firstFd + queue).join(":");
-    const hasHeader = !/^(off|false)$/.test(values["vnet_hdr"] ?? "");
-    this.taps.push({ queues, fdInQemu: originals && Number(originals[0]), hasHeader });
-    return encode({ type: "tap", ...kept, [queues === 1 ? "fd" : "fds"]: fds });
+    const tap = describeTap(values);
+    const firstFd = SCRATCH_FDS.firstTap + this.taps.reduce((count, { queues }) => count + queues, 0);
+    const fds = Array.from({ length: tap.queues }, (_, queue) => firstFd + queue).join(":");
+    this.taps.push(tap);
+    return encode({ type: "tap", ...kept, [tap.queues === 1 ? "fd" : "fds"]: fds });
   }
 
   #replaceChardev(values: QemuValues): string {

@@ -40,7 +40,8 @@ export class ScratchProcess {
   #output = "";
 
   constructor(start: ScratchStart) {
-    const [program = "", ...args] = [...listCommand(start), ...start.args];
+    const command = start.origin.qemuRoot === "/" ? listHostCommand(start) : listPodCommand(start);
+    const [program = "", ...args] = [...command, ...start.args];
     // The engine's marker lets the next agent find a process that has outlived its engine.
     const { PATH, TWINRUN_ENGINE } = process.env;
     this.child = spawn(program, args, {
@@ -91,13 +92,17 @@ function lowerPriority({ pid }: ChildProcess): void {
   }
 }
 
-function listCommand({ origin: { pid, qemuRoot }, directory, wrapper }: ScratchStart): readonly string[] {
-  const executable = (readLink(`/proc/${pid}/exe`) ?? "").replace(/ \(deleted\)$/, "");
+const readExecutable = (pid: number): string => (readLink(`/proc/${pid}/exe`) ?? "").replace(/ \(deleted\)$/, "");
+
+/** The process's link is run instead of its path, which leads to another version after a package upgrade. */
+function listHostCommand({ origin: { pid }, wrapper }: ScratchStart): readonly string[] {
+  const isWrapped = wrapper !== undefined && !basename(readExecutable(pid)).startsWith("qemu-");
+  return ["setpriv", "--pdeathsig", "KILL", isWrapped ? wrapper : `/proc/${pid}/exe`];
+}
+
+function listPodCommand({ origin: { pid, qemuRoot }, directory }: ScratchStart): readonly string[] {
+  const executable = readExecutable(pid);
   const name = basename(executable);
-  if (qemuRoot === "/") {
-    // Not its path, which leads to another version after a package upgrade.
-    return [wrapper === undefined || name.startsWith("qemu-") ? `/proc/${pid}/exe` : wrapper];
-  }
   // The pod can replace files outside of /usr, such as the copy of QEMU that it runs.
   const stock = name === "qemu-kvm" ? "/usr/libexec/qemu-kvm" : `/usr/bin/${name}`;
   // The group of QEMU's user may open /dev/kvm.

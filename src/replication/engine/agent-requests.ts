@@ -1,5 +1,5 @@
 /** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
-import type { AgentMessage } from "../core/assignment.ts";
+import type { AgentMessage, FoundGuest, PowerRequest } from "../core/assignment.ts";
 import type { ExitReason } from "../core/side-state.ts";
 import { limitsOf } from "./session/heartbeats.ts";
 import { roleOf, stateName } from "./guest/side-predicates.ts";
@@ -84,23 +84,17 @@ export class AgentRequests {
         this.#onSwitchoverRequested(message.requestId);
         return;
       case "checkCandidate":
-        void this.#parts.loadCheck.checkCandidate(message.qemu).then((result) => {
-          this.#parts.options.sendToAgent({ tag: "candidateChecked", pid: message.qemu.pid, ...result });
-        });
+        void this.#checkCandidate(message.qemu);
         return;
       case "totalsWanted":
-        void this.#parts.totals.refresh().then(() => {
-          this.#parts.options.sendToAgent({ tag: "totals", totals: this.#parts.totals.read() });
-        });
+        void this.#sendTotals();
         return;
       case "release":
         this.#isReleasing = true;
         this.requestRelease();
         return;
       case "power":
-        this.#parts.config = { ...this.#parts.config, power: message.power };
-        this.#parts.watch.updateShutdownFilter();
-        this.enforcePowerOff();
+        this.#setPower(message.power);
         return;
       case "keepGuest":
         this.#cancelSwitchoverAndRelease();
@@ -109,6 +103,22 @@ export class AgentRequests {
         this.#onStopRequested(message.handOver);
         return;
     }
+  }
+
+  async #checkCandidate(qemu: FoundGuest): Promise<void> {
+    const result = await this.#parts.loadCheck.checkCandidate(qemu);
+    this.#parts.options.sendToAgent({ tag: "candidateChecked", pid: qemu.pid, ...result });
+  }
+
+  async #sendTotals(): Promise<void> {
+    await this.#parts.totals.refresh();
+    this.#parts.options.sendToAgent({ tag: "totals", totals: this.#parts.totals.read() });
+  }
+
+  #setPower(power: PowerRequest | undefined): void {
+    this.#parts.config = { ...this.#parts.config, power };
+    this.#parts.watch.updateShutdownFilter();
+    this.enforcePowerOff();
   }
 
   /** Call repeatedly: a change of owner that the quorum may have granted is completed first, so that the owner's disks are whole. */

@@ -103,10 +103,13 @@ export class LoadCheck {
       const qmp = await QmpClient.connect(found.qmpPath, { connectTimeoutMs: 10_000 });
       const machine = await readMachine(qmp).finally(() => qmp.close());
       const refusal = compareLayouts({ ...primary, disks: [] }, readLayout(found.pid, machine), { checksLoad: true });
-      const needsLoad = refusal === undefined && reception()?.isBootOnly !== true;
-      const error = needsLoad ? await this.#load(found, machine) : undefined;
-      const message = refusal?.message ?? (error && `the new QEMU cannot load the VM's device state: ${error}`);
-      return message === undefined ? { outcome: "fits", message: "" } : { outcome: "differs", message };
+      if (refusal !== undefined) {
+        return { outcome: "differs", message: refusal.message };
+      }
+      const error = reception()?.isBootOnly === true ? undefined : await this.#load(found, machine);
+      return error === undefined
+        ? { outcome: "fits", message: "" }
+        : { outcome: "differs", message: `the new QEMU cannot load the VM's device state: ${error}` };
     } catch (error) {
       return { outcome: "unknown", message: messageOf(error) };
     }
