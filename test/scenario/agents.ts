@@ -630,7 +630,7 @@ export class SimulatedAgents {
     const { role, state } = side;
     const traffic = this.#trafficOf(pair);
     const isPrimary = role === "primary" || role === "released";
-    const isInSync = isPrimary && record?.isInSync === true && state !== "handingOver";
+    const isInSync = (isPrimary || role === "standby") && record?.isInSync === true && state !== "handingOver";
     const reason = isInSync ? "Protected" : state === "syncing" ? "Synchronising" : "Unprotected";
     const status = isInSync ? "True" : "False";
     side.sync = side.sync.status === status ? side.sync : { status, lastTransitionTime: this.#cluster.iso() };

@@ -33,6 +33,7 @@ test.each([[["node-a", "node-b"]], [["node-a"]], [["node-b"]]])(
       reason: "FailoverBlocked",
       message: expect.stringContaining(`${nodes[0] ?? ""} cannot use the quorum`),
     });
+    expect(readCondition(scenario, "QuorumReachable")).toMatchObject({ status: "False" });
     expect(readCondition(scenario, "Running")).toMatchObject({ status: "True" });
     await run(scenario, `${setQuorum("sees", nodes)}; wait 3`);
     expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True", reason: "Protected" });

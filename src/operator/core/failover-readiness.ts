@@ -2,7 +2,7 @@
  * Checks of a standby that the primary reports as in sync. The primary knows neither what the standby can reach, nor what has
  * happened since its own last report.
  */
-import type { ReadyReason } from "../../api/conditions.ts";
+import { isTrue, type ReadyReason } from "../../api/conditions.ts";
 import { type PairSide, type PairView, peerOf } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
@@ -29,7 +29,7 @@ function explainLoss(primary: PairSide, { vmi, report }: PairSide): string | und
     return "has not reported yet";
   }
   const isNewer = Date.parse(report.reportedAt) > Date.parse(primary.report?.reportedAt ?? "");
-  return isNewer && report.role !== "standby" ? "reports that it is not in sync" : undefined;
+  return isNewer && !isTrue(report.conditions, "InSync") ? "reports that it is not in sync" : undefined;
 }
 
 /** Both need it: the standby to take over, and the primary to continue without the standby. */

@@ -146,25 +146,28 @@ function listGuestVerdicts(view: PairView | undefined, observed: Observed): Gues
   const verdicts = Object.fromEntries(entries) as GuestVerdicts;
   return {
     ...verdicts,
-    DisksHealthy: evaluatePeerDisks(verdicts.DisksHealthy, view),
+    QuorumReachable: addPeerFailure("QuorumReachable", verdicts.QuorumReachable, view),
+    DisksHealthy: addPeerFailure("DisksHealthy", verdicts.DisksHealthy, view),
     LinksHealthy: evaluateRoundTrip(verdicts.LinksHealthy, report, observed),
   };
 }
 
-/** Disks of the standby count as disks of the guest, too. */
-function evaluatePeerDisks(
-  verdict: GuestVerdicts["DisksHealthy"],
+/** A failover needs the standby's disks, and its connection to the quorum. */
+function addPeerFailure<Reason extends string>(
+  condition: "DisksHealthy" | "QuorumReachable",
+  verdict: Verdict<Reason>,
   view: PairView | undefined,
-): GuestVerdicts["DisksHealthy"] {
+): Verdict<Reason> {
   const primary = view?.primary;
   if (verdict.status !== "True" || view === undefined || primary === undefined) {
     return verdict;
   }
   const peer = peerOf(view, primary);
-  const found = peer.report?.conditions.find(({ type, status }) => type === "DisksHealthy" && status === "False");
-  return found === undefined
+  const found = peer.report?.conditions.find(({ type, status }) => type === condition && status === "False");
+  // A node that has died may have lost the quorum first.
+  return found === undefined || (condition === "QuorumReachable" && !view.isInSync)
     ? verdict
-    : { status: "False", reason: found.reason as typeof verdict.reason, message: `on ${peer.node}: ${found.message}` };
+    : { status: "False", reason: found.reason as Reason, message: `on ${peer.node}: ${found.message}` };
 }
 
 /** Working links may still be too slow. The message omits the fluctuating value; the SplitSitePair's status has it. */
@@ -282,6 +285,7 @@ const READY_EVENTS: { readonly [Reason in ReadyReason]?: PlannedEvent["type"] } 
   Protected: "Normal",
   Synchronising: "Normal",
   Unprotected: "Warning",
+  FailoverBlocked: "Warning",
   NotConverging: "Warning",
   NotRunning: "Warning",
   NotReported: "Warning",
