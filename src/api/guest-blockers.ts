@@ -19,6 +19,7 @@ export type GuestBlocker = {
     | "StateCannotBeSaved"
     | "ArchitectureUnsupported"
     | "DiskIsShared"
+    | "DiskNotRaw"
     | "HookHasNoWayIn"
     | "SidecarKeyUnknown"
     | "LivenessProbe"

@@ -62,6 +62,7 @@ export function trimVirtualMachine(object: RawObject): VirtualMachine {
     stateChangeRequests,
     instancetypeRef,
     preferenceRef,
+    changedBlockTracking,
     conditions = [],
   } = (object as VirtualMachine).status ?? {};
   const trimmed = conditions
@@ -73,6 +74,7 @@ export function trimVirtualMachine(object: RawObject): VirtualMachine {
     stateChangeRequests,
     instancetypeRef,
     preferenceRef,
+    changedBlockTracking: changedBlockTracking && { state: changedBlockTracking.state },
     conditions: trimmed,
   };
   return { apiVersion, kind, metadata, spec, status };

@@ -96,6 +96,7 @@ export type VirtualMachine = ClusterObject & {
     /** The revisions of its instance type and preference. */
     readonly instancetypeRef?: Json | undefined;
     readonly preferenceRef?: Json | undefined;
+    readonly changedBlockTracking?: { readonly state?: string | undefined } | undefined;
     /** Only RestartRequired and Failure are kept. */
     readonly conditions?:
       readonly { readonly type: string; readonly status: string; readonly message?: string | undefined }[] | undefined;

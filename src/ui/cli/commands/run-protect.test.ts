@@ -104,6 +104,31 @@ function refuse(more: Json = {}): void {
   report({ phase: "Refused", reason: "MemoryTooBusy", ...more }, { conditions, observedGeneration: 1 });
 }
 
+describe.each(["", " --dry-run", " --allow-restart"])("protect%s refuses changed block tracking", (flags) => {
+  async function expectRefusal(cause: string): Promise<void> {
+    const { status, output } = await twinrun(`${PROTECT}${flags}`);
+    expect(output).toContain(cause);
+    expect(status).not.toBe(0);
+    expect(output).not.toContain("billing created");
+  }
+
+  test("by the VM's status", async () => {
+    changeSample(api, "VirtualMachine", "billing", { status: { changedBlockTracking: { state: "PendingRestart" } } });
+    await expectRefusal("status.changedBlockTracking.state is PendingRestart");
+  });
+
+  test("by the labels of its namespace", async () => {
+    const labels = { backup: "incremental" };
+    const configuration = {
+      developerConfiguration: { featureGates: ["Sidecar", "IncrementalBackup"] },
+      changedBlockTrackingLabelSelectors: { namespaceLabelSelector: { matchLabels: labels } },
+    };
+    changeSample(api, "KubeVirt", "kubevirt", { spec: { configuration } });
+    api.put({ apiVersion: "v1", kind: "Namespace", metadata: { name: "shop", labels } });
+    await expectRefusal("namespaceLabelSelector backup=incremental");
+  });
+});
+
 describe("protect of a VM that runs", () => {
   test("does not accept a Ready that no operator keeps current", async () => {
     const { ended, see } = start(`${PROTECT} --wait`);

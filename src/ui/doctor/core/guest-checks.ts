@@ -15,6 +15,7 @@ import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
 import type { KubeCondition, Node, VirtualMachineView, VmiView } from "../../../cluster/core/objects/object-views.ts";
 import { valueOr } from "../../../lib/known.ts";
+import { checkChangedBlocks } from "./changed-block-checks.ts";
 import { checkLaterDrain } from "./drain-checks.ts";
 import { checkEmulation } from "./emulation-checks.ts";
 import { checkLiveProtection } from "./live-checks.ts";
@@ -44,6 +45,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkLiveProtection(cluster, guest),
     ...checkLaterDrain(cluster, guest),
     ...checkGuestSpec(cluster, guest),
+    ...checkChangedBlocks(cluster, guest),
     ...checkEmulation(cluster, guest),
     ...checkPlacement(cluster, guest),
     ...checkVolumes(cluster, guest),

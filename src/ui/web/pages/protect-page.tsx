@@ -1,5 +1,6 @@
 /** Page that protects an existing VM, like `kubectl twinrun protect`. */
 import type { ReactNode } from "react";
+import { listChangedBlockBlockers } from "../../../cluster/core/objects/changed-block-tracking.ts";
 import { listTemplateBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
@@ -147,10 +148,13 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
 }
 
 /** Lists blockers right away, before the user fills in the rest of the form. Doctor reports mere limitations later. */
-function listRefusals({ spec = {} }: ClusterObject): readonly string[] {
+function listRefusals(virtualMachine: ClusterObject): readonly string[] {
+  const { spec = {} } = virtualMachine;
   const networkBlockers = listNetworkBlockers(readObject(spec, "template", "spec"), "", () => undefined);
-  const refused = [...listTemplateBlockers(readObject(spec, "template"), undefined), ...networkBlockers].filter(
-    ({ severity }) => severity === "refused",
-  );
+  const refused = [
+    ...listTemplateBlockers(readObject(spec, "template"), undefined),
+    ...listChangedBlockBlockers(virtualMachine, {}),
+    ...networkBlockers,
+  ].filter(({ severity }) => severity === "refused");
   return refused.map(({ message, remedy }) => `${message}: ${remedy}`);
 }
