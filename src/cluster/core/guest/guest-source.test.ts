@@ -67,3 +67,22 @@ test.each([
     message === undefined ? { tag: "found" } : { reason: "NotProtectable", message: textWith(message) },
   );
 });
+
+test("a VirtualMachine is refused if its namespace enables changed block tracking, before its status shows that", () => {
+  const volumes = [{ name: "root", persistentVolumeClaim: { claimName: "root" } }];
+  const configuration = {
+    developerConfiguration: { featureGates: ["IncrementalBackup"] },
+    changedBlockTrackingLabelSelectors: { namespaceLabelSelector: { matchLabels: { name: "shop" } } },
+  };
+  const observed = {
+    protectedVm: { metadata: {}, spec: { virtualMachineRef: { name: "web" } } },
+    virtualMachine: { metadata: { namespace: "shop" }, spec: { template: { spec: { domain: {}, volumes } } } },
+    conflictingVms: [],
+    settings: {},
+    scheduling: { kubevirt: { spec: { configuration } }, findNamespaceLabels: (name: string) => ({ name }) },
+  } as unknown as Parameters<typeof findSource>[0];
+  expect(findSource(observed)).toMatchObject({
+    reason: "NotProtectable",
+    message: expect.stringContaining("namespaceLabelSelector name=shop"),
+  });
+});
