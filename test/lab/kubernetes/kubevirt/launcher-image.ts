@@ -215,7 +215,7 @@ function runRecipe(target: string, suite: string, log: LogLine): Promise<void> {
 async function listProgramFiles(): Promise<string[]> {
   const own = [
     "test/fixtures/cluster/hook-client.ts",
-    ...["vmi.ts", "interfaces.ts", "domain-xml.ts", "domain-report.ts", "topology-hints.ts"].map(
+    ...["vmi.ts", "interfaces.ts", "domain-xml.ts", "domain-report.ts", "topology-hints.ts", "cpu-scheduling.ts"].map(
       (name) => `test/lab/kubernetes/kubevirt/${name}`,
     ),
     ...(await readdir(join(import.meta.dirname, "launcher")))
