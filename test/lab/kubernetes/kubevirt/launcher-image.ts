@@ -10,7 +10,7 @@
 import { execFile, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { cp, link, mkdir, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { cp, link, mkdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { Failure } from "../../../../src/lib/failure.ts";
@@ -76,6 +76,7 @@ export const kernelPaths = { kernelPath: "/boot/vmlinuz", initrdPath: "/boot/ini
 export const containerDiskImage = "docker.io/lab/container-disk:1";
 
 const recipe = join(import.meta.dirname, "launcher/recipe.sh");
+const launcherSources = "test/lab/kubernetes/kubevirt/launcher";
 const programPath = "usr/share/virt-launcher";
 
 export async function provideLauncherImage(
@@ -213,16 +214,15 @@ function runRecipe(target: string, suite: string, log: LogLine): Promise<void> {
 
 /** Paths from the top of the checkout: our own sources, and the packages of gRPC. */
 async function listProgramFiles(): Promise<string[]> {
-  const own = [
-    "test/fixtures/cluster/hook-client.ts",
-    ...["vmi.ts", "interfaces.ts", "domain-xml.ts", "domain-report.ts", "topology-hints.ts", "cpu-scheduling.ts"].map(
-      (name) => `test/lab/kubernetes/kubevirt/${name}`,
-    ),
-    ...(await readdir(join(import.meta.dirname, "launcher")))
-      .filter((name) => name !== "recipe.sh" && !name.endsWith(".test.ts"))
-      .map((name) => `test/lab/kubernetes/kubevirt/launcher/${name}`),
-  ];
-  return [...own, "node_modules/.package-lock.json"];
+  const sources = new Set([`${launcherSources}/virt-launcher.ts`]);
+  // The iteration includes what it adds.
+  for (const path of sources) {
+    const text = await readFile(join(import.meta.dirname, "../../../..", path), "utf8");
+    for (const [, imported = ""] of text.matchAll(/^import (?!type )[^;]*from "([.][^"]+)";/gm)) {
+      sources.add(join(dirname(path), imported));
+    }
+  }
+  return [...sources, `${launcherSources}/virt-launcher-monitor.sh`, "node_modules/.package-lock.json"];
 }
 
 async function writeProgram(target: string, files: readonly string[]): Promise<void> {
@@ -236,7 +236,7 @@ async function writeProgram(target: string, files: readonly string[]): Promise<v
   await mkdir(join(home, "bin"));
   await cp(process.execPath, join(home, "bin/node"), { dereference: true });
   await mkdir(join(target, "usr/bin"), { recursive: true });
-  const monitor = join("/", programPath, "test/lab/kubernetes/kubevirt/launcher/virt-launcher-monitor.sh");
+  const monitor = join("/", programPath, launcherSources, "virt-launcher-monitor.sh");
   await symlink(monitor, join(target, "usr/bin/virt-launcher-monitor"));
 }
 
