@@ -365,7 +365,10 @@ function addLoadMoves(moves: Move[], { engine, guest }: Host, host: HostIndex): 
     });
   }
   if (engine.side.loadProblem !== undefined) {
-    fair(moves, `${node}: the refused QEMU is replaced`, (shell) => killQemu(shell, host));
+    fair(moves, `${node}: the refused QEMU is replaced`, (shell) => {
+      shell.setGuest(host, null);
+      shell.post(host, { tag: "guestDied" });
+    });
   }
 }
 
