@@ -122,6 +122,19 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
+test("a trial's QEMU is found only in the named pod, and no engine gets it as the VM's", async () => {
+  const trial = startPod("standby", { guest: `${guest}-trial` });
+  const standby = startPod("standby");
+  const find = ({ pid }: LauncherPod) => launcher.findTrial(guest, { namespace: "shop", uids: [`uid-${pid}`] });
+  expect(await until("it is found", () => find(trial))).toMatchObject({
+    pod: `uid-${trial.pid}`,
+    qemu: { pid: trial.pid, qemuRoot: `/proc/${trial.pid}/root`, startedAs: "standby" },
+  });
+  expect((await start("standby")).found.pid).toBe(standby.pid);
+  expect(await find(standby)).toBeUndefined();
+  expect(trial.hasExited).toBe(false);
+});
+
 describe("an engine that requests a QEMU", () => {
   test("gets the one that waits in a pod, with a directory that both may use", async () => {
     const pod = startPod("standby");

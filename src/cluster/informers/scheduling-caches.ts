@@ -1,4 +1,5 @@
 /** Caches of what decides on a pod's node besides the nodes: other pods, the labels of namespaces, and KubeVirt's settings. */
+import { readText } from "../../lib/json-merge.ts";
 import type { ListScope } from "../../platform/kube/cluster.ts";
 import { kindOf, type ResourceKind } from "../../platform/kube/kube-object.ts";
 import type { Reflector } from "../../platform/kube/reflector.ts";
@@ -26,11 +27,12 @@ export class SchedulingCaches implements SchedulingFacts {
     this.#kubevirts = open<KubeVirt>({
       kind: kindOf("kubevirt.io/v1", "KubeVirt"),
       isOptional: true,
-      transform: ({ apiVersion, kind, metadata: { name }, spec = {} }) => ({
+      transform: ({ apiVersion, kind, metadata: { name }, spec = {}, ...rest }) => ({
         apiVersion,
         kind,
         metadata: { name },
         spec,
+        status: { observedDeploymentID: readText(rest, "status", "observedDeploymentID") ?? "" },
       }),
     });
     this.namespaces = open({ kind: kindOf("v1", "Namespace"), transform: ({ metadata }) => metadata.labels ?? {} });

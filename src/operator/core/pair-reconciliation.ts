@@ -24,6 +24,7 @@ import {
 import { encodePair, isApplied, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import {
   isCurrentStandbyInSync,
+  isSideInMaintenance,
   isSwitchingOver,
   type PairView,
   type PairSide,
@@ -65,7 +66,12 @@ import { isSameJson } from "../../lib/json-merge.ts";
 import { addResizeActions, planResize, type ResizePlan } from "../../cluster/core/resize/resize-plan.ts";
 import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
 import { canCheckTrials, planRenewal, type Renewal } from "../../cluster/core/pair/renewal.ts";
-import { findKeptStandby, planTrial, type TrialPlan } from "../../cluster/core/pair/successor-trial.ts";
+import {
+  findKeptStandby,
+  type KeptStandby,
+  planTrial,
+  type TrialPlan,
+} from "../../cluster/core/pair/successor-trial.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { TRIAL_LABEL } from "../../api/vmi-contract.ts";
@@ -303,13 +309,13 @@ function planMoves(context: GuestContext, view: PairView): Moves {
   const move = planNamespaceMove(context, view);
   const renewal = deferIfUnfit(context, view, planRenewal(observed, view));
   const kept = findKeptStandby(observed, view);
-  // On any other node the standby would get the launcher that has failed its trial.
-  const isIrreplaceable = kept?.isRetryDue === false && view.isInSync && view.standby?.isOutdated === true;
-  const substitute = isIrreplaceable ? undefined : findSubstitute(context, view, misplaced);
+  const substitute = mustKeepStandby(view, kept) ? undefined : findSubstitute(context, view, misplaced);
   const isTrialFutile = kept?.isRetryDue === false || !canCheckTrials(observed, view);
   const input = { substitute, misplaced, move: move.request, renewal: renewal.request, isTrialFutile };
   const { work, ...trial } = planTrial(context, view, planWork(observed, view, input));
-  const replacement = isIrreplaceable ? undefined : findReplacement(context, view, work);
+  const isUnproven = hasOutdatedStandby(view) && (kept !== undefined || renewal.request !== undefined);
+  const isGranted = work.request?.tag === "relocateStandby";
+  const replacement = isUnproven && !isGranted ? undefined : findReplacement(context, view, work);
   return {
     work,
     trial,
@@ -329,6 +335,13 @@ function deferIfUnfit(context: GuestContext, view: PairView, renewal: Renewal): 
     ? renewal
     : { deferred: `its renewal waits, because a new replica could not start on ${mismatch}` };
 }
+
+/** On any other node the standby would get the current launcher, which only a trial can prove. */
+const hasOutdatedStandby = ({ isInSync, standby }: PairView): boolean => isInSync && standby?.isOutdated === true;
+
+/** No trial can be repeated on a node in maintenance. */
+const mustKeepStandby = (view: PairView, kept: KeptStandby | undefined): boolean =>
+  kept !== undefined && hasOutdatedStandby(view) && (!kept.isRetryDue || view.sides.some(isSideInMaintenance));
 
 function listMoveActions({ request }: WorkPlan, { actions = [] }: NamespaceMove): readonly Action[] {
   if (request === undefined) {

@@ -18,6 +18,7 @@ import type { WaitStep } from "./requests.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import type { Palette } from "../../lib/colors.ts";
 import type { Column } from "../../lib/table.ts";
+import { describePause } from "../../cluster/core/pair/failed-switchovers.ts";
 
 export type MaintenanceSnapshot = {
   readonly node: Node;
@@ -44,10 +45,12 @@ export function listGuestsOn({ node, nodes, pairs }: MaintenanceSnapshot): reado
   const { name } = node.metadata;
   const maintenance = findMaintenance(node);
   const readyNodes = new Set(nodes.filter(isReady).map(({ metadata }) => metadata.name));
+  const rebootedVm = pairs.map((pair) => summarizePair(pair).rebootedVm).find((vm) => vm !== undefined);
+  const pause = rebootedVm === undefined ? undefined : `a user, because ${describePause(rebootedVm)}`;
   return pairs
     .flatMap((pair) => {
       const sideNodes = (pair.spec?.sides ?? []).map((side) => side.node);
-      return sideNodes.includes(name) ? [viewGuest({ name, maintenance, sideNodes, readyNodes }, pair)] : [];
+      return sideNodes.includes(name) ? [viewGuest({ name, maintenance, sideNodes, readyNodes, pause }, pair)] : [];
     })
     .toSorted((one, other) => (one.guest < other.guest ? -1 : 1));
 }
@@ -57,6 +60,8 @@ type NodeContext = {
   readonly maintenance: Maintenance | undefined;
   readonly sideNodes: readonly string[];
   readonly readyNodes: ReadonlySet<string>;
+  /** Set while the operator starts no switchover. */
+  readonly pause: string | undefined;
 };
 
 const isReady = ({ status }: Node): boolean => isTrue(status?.conditions, "Ready");
@@ -70,7 +75,7 @@ function viewGuest(context: NodeContext, pair: PairLike): GuestOnNode {
   const { primary, isRedundant } = summary;
   const isStopped = isRedundant && primary === undefined;
   const isHere = primary === name;
-  const lacks = isHere ? summary.switchoverBlocker : summary.failoverBlocker;
+  const lacks = isHere ? (context.pause ?? summary.switchoverBlocker) : summary.failoverBlocker;
   const otherNode = sideNodes.find((each) => each !== name) ?? "";
   return {
     guest: formatGuestName(pair),

@@ -45,6 +45,7 @@ export type ServiceAccount = ObjectHead & { readonly imagePullSecrets?: readonly
 
 export type KubeVirt = ObjectHead & {
   readonly spec?: {
+    readonly imageTag?: string;
     readonly configuration?: {
       readonly developerConfiguration?: {
         readonly featureGates?: readonly string[];
@@ -60,7 +61,11 @@ export type KubeVirt = ObjectHead & {
       readonly supportContainerResources?: readonly { readonly type?: string }[];
     };
   };
-  readonly status?: { readonly observedKubeVirtVersion?: string; readonly phase?: string };
+  readonly status?: {
+    readonly observedKubeVirtVersion?: string;
+    readonly observedDeploymentID?: string;
+    readonly phase?: string;
+  };
 };
 
 export type VmiView = ObjectHead & {

@@ -9,6 +9,7 @@ import type { Observed } from "../guest/plan-types.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import { summarizePair } from "../objects/pair-summary.ts";
 import { areAgentsUpgrading, findPodNetworkBlocker } from "../sides/namespace-move.ts";
+import { findHookImage } from "../sides/side-template.ts";
 import type { WorkRequest } from "./planned-work.ts";
 
 export type Renewal = {
@@ -20,14 +21,18 @@ export type Renewal = {
 };
 
 /** Changes when a new VMI would get another launcher or hook. */
-export const identifyRenewalTarget = ({ settings }: Observed): string => settings.hookImage;
+export function identifyRenewalTarget(observed: Observed): string {
+  const { spec, status } = observed.scheduling.kubevirt ?? {};
+  return [findHookImage(observed), spec?.imageTag, status?.observedDeploymentID].join(" ").trim();
+}
 
 /** The VMIs of releases that did not record their hook have an old one too. */
-export function findOutdatedPart({ settings }: Observed, vmi: Vmi | undefined): "launcher" | "hook" | undefined {
+export function findOutdatedPart(observed: Observed, vmi: Vmi | undefined): "launcher" | "hook" | undefined {
   if (vmi?.metadata.labels?.[OUTDATED_LABEL] !== undefined) {
     return "launcher";
   }
-  const isCurrent = vmi === undefined || vmi.metadata.annotations?.[vmiAnnotations.hookImage] === settings.hookImage;
+  const isCurrent =
+    vmi === undefined || vmi.metadata.annotations?.[vmiAnnotations.hookImage] === findHookImage(observed);
   return isCurrent ? undefined : "hook";
 }
 
