@@ -74,7 +74,7 @@ ProtectedVM annotations:
       - Accepts that a network of the VM does not follow it to the other node.
     try-again:
       - TIMESTAMP
-      - Retries live protection after a refusal. Use the value of `status.liveProtection.since`.
+      - Retries live protection after a refusal. Use the value of `status.liveProtection.since`. After `StartFailed`, use the `lastTransitionTime` of the condition `Stalled`.
     full-resync:
       - TEXT
       - Each new value requests a full resync. The VM keeps running, but is unprotected until the resync is complete.
@@ -193,6 +193,9 @@ Managed annotations:
     held-at:
       - TIMESTAMP
       - On a VirtualMachine before its adoption. From this time, only the operator starts it.
+    start-on-release:
+      - TEXT
+      - On a VirtualMachine whose first start under protection failed, and whose run strategy is `Manual`, until it runs again.
     halted:
       - TEXT
       - On a VirtualMachine that is stopped before it is released from protection.

@@ -150,7 +150,7 @@ export const SETTLED_ANNOTATION = "twinrun.dev/settled-for";
 export const ALLOW_RESTART_ANNOTATION = "twinrun.dev/allow-restart";
 
 /**
- * Persistent ProtectedVM annotation: the `status.liveProtection.since` of a refused migration to retry. It does not
- * apply to later refusals.
+ * Persistent ProtectedVM annotation: the `status.liveProtection.since` of a refused migration to retry, or the
+ * `lastTransitionTime` of the condition Stalled after a failed first start. It does not apply to later failures.
  */
 export const TRY_AGAIN_ANNOTATION = "twinrun.dev/try-again";

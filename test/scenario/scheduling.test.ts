@@ -197,6 +197,13 @@ test("the node selector of an instance type counts", async () => {
   expect(scenario.readCondition("Stalled")?.["message"]).toMatch(/node-b: it lacks the label uplink=true/);
 });
 
+test("a recovery does not begin if all of its nodes are tainted", async () => {
+  const scenario = await SchedulingScenario.start({}, "stopped");
+  ["node-a", "node-b"].forEach((node) => scenario.taint(node));
+  await scenario.play("keep shop/db 3; apply db recover=shop/db nodes=node-a,node-b; wait 10");
+  scenario.expectStalled("NodesMissing", /the volumes cannot be filled/);
+});
+
 async function startProtected(spec: Json = {}, apply = protect): Promise<SchedulingScenario> {
   const scenario = await SchedulingScenario.start(spec, "stopped");
   await scenario.play(`${apply}; wait 20`);
@@ -296,6 +303,23 @@ describe.each([false, true])("a first start that fails (the operator crashes: %s
       expect(scenario.readNodes()).toEqual(["node-a", "node-b"]);
     },
   );
+
+  test("gives back a VM whose pod exceeds a quota", async () => {
+    const scenario = await SchedulingScenario.start({}, "", crashes);
+    scenario.cluster.overQuota = "shop/web";
+    await scenario.play(`${protect}; ${allowRestart}; wait 75`);
+    scenario.cluster.overQuota = undefined;
+    await scenario.play("wait 5");
+    scenario.expectStalled("StartFailed", /exceeded quota/);
+    expect(scenario.listInstances()).toMatchObject([{ phase: "Running", isReplica: false }]);
+  });
+
+  test("gives back a VM whose node is cordoned while it shuts down", async () => {
+    const scenario = await SchedulingScenario.start({}, "", crashes);
+    await scenario.play(`grace 10; ${protect}; ${allowRestart}; wait 6; cordon node-a; wait 15; skip 300; wait 15`);
+    scenario.expectStalled("StartFailed", /did not run on node-a within 300 s: it is cordoned/);
+    expect(scenario.listInstances()).toMatchObject([{ phase: "Running", isReplica: false }]);
+  });
 
   test("reports a pod that cannot start", async () => {
     const scenario = await SchedulingScenario.start({}, "", crashes);

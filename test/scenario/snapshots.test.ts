@@ -289,3 +289,11 @@ test("VMs that are recovered together boot in their start order", async () => {
   expect(listRunning()).toEqual(["db"]);
   await site.until(() => listRunning().length === 2);
 });
+
+test("a restore does not stop a VM that could not start again", async () => {
+  const site = await Site.start();
+  await site.run("cordon node-a");
+  expect(await site.finish(site.request(offerRestore, "good"))).toBe("refused");
+  expect(site.vm.status?.snapshots?.request?.message).toBe("the VM could not start again: node-a: it is cordoned");
+  expect([site.isReady, site.contents]).toEqual([true, ["bad", "bad"]]);
+});

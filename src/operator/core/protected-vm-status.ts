@@ -99,7 +99,8 @@ const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
 
 /** Only the condition Stalled remembers these states, so an earlier refusal must not take its place. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {
-  return refusal === undefined || ["PairLost", "LastCopy", "RestoreIncomplete"].includes(findings.stalled?.reason ?? "")
+  return refusal === undefined ||
+    ["PairLost", "LastCopy", "RestoreIncomplete", "StartFailed"].includes(findings.stalled?.reason ?? "")
     ? findings
     : { ...findings, stalled: { reason: "Refused", message: refusal } };
 }

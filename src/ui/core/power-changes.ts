@@ -144,7 +144,8 @@ function findUnmanaged(vm: ProtectedVmView): string | undefined {
   if (vm.spec?.recoverFrom?.use === "Test") {
     return "is a recovery test: delete it to stop it";
   }
-  return findMigration(vm) !== undefined || findVmCondition(vm, "Stalled")?.reason === "RestartNeeded"
+  return findMigration(vm) !== undefined ||
+    ["RestartNeeded", "StartFailed"].includes(findVmCondition(vm, "Stalled")?.reason ?? "")
     ? "does not run under Twinrun yet: wait until it is protected, or use virtctl"
     : undefined;
 }

@@ -2,6 +2,7 @@
  * Whether a new VMI of a placed VM could be scheduled on its node. Kubernetes applies scheduling rules only to new pods, so
  * a replica can run where it could not start again. It stays there, but nothing may stop it in order to start it again.
  */
+import { findAnySource } from "../guest/guest-source.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { findRunningSide } from "../guest/power-view.ts";
 import { canHostStandby, chooseMachine } from "../objects/common-machine.ts";
@@ -30,8 +31,10 @@ export function findBootBlockerOn(context: SourceContext, view: PairView, side: 
   return findSideMismatch(context, side) ?? (choice?.tag === "none" ? choice.message : undefined);
 }
 
-/** Undefined if the VM does not run, or could boot again where it runs. */
-export function findRestartBlocker(context: SourceContext, view: PairView): string | undefined {
-  const side = findRunningSide(view);
-  return side && findBootBlockerOn(context, view, side);
+/** Undefined if the VM does not run, or could boot again where it runs. Edits that wait for a restart count. */
+export function findRestartBlocker({ observed }: Pick<SourceContext, "observed">, view: PairView): string | undefined {
+  const [side, choice] = [findRunningSide(view), findAnySource(observed)];
+  return side && choice.tag === "found"
+    ? findBootBlockerOn({ observed, source: choice.source }, view, side)
+    : undefined;
 }

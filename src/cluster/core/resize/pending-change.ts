@@ -16,7 +16,8 @@ import { formatBlockers, listTemplateBlockers } from "../objects/template-blocke
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { SourceContext } from "../pair/placement-input.ts";
-import { findRestartBlocker, findSideMismatch } from "../pair/replica-fit.ts";
+import { findBootBlockerOn, findSideMismatch } from "../pair/replica-fit.ts";
+import { findRunningSide } from "../guest/power-view.ts";
 import { findStaleDisk, planDetachedNote } from "./detached-disks.ts";
 import { planAddedClaims } from "./added-claims.ts";
 
@@ -125,9 +126,11 @@ function findBlocker({ observed, source }: GuestContext, { spec, annotations }: 
 
 /** The VM boots with the new hardware only if both replicas can be scheduled. */
 function findUnfitNode(context: SourceContext, view: PairView): string | undefined {
-  const [first, second] = view.sides;
+  const [[first, second], running] = [view.sides, findRunningSide(view)];
   const blocker =
-    findRestartBlocker(context, view) ?? findSideMismatch(context, first) ?? findSideMismatch(context, second, first);
+    (running && findBootBlockerOn(context, view, running)) ??
+    findSideMismatch(context, first) ??
+    findSideMismatch(context, second, first);
   return blocker && `spec.hardware: the VM could not start again: ${blocker}`;
 }
 

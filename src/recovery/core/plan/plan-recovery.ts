@@ -221,7 +221,7 @@ function findLocalBlocker(observed: Observed, name: ObjectName): RecoveryStall |
 }
 
 const NO_NODE =
-  "no node that spec.placement allows is ready and runs an agent, so the volumes cannot be filled: make one ready, or allow others";
+  "no node that spec.placement allows is ready, has no taints and runs an agent, so the volumes cannot be filled: fix one, or allow others";
 
 type Chosen = Found & { readonly generation: number | undefined };
 

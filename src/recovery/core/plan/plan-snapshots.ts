@@ -26,7 +26,6 @@ import {
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { findAnySource } from "../../../cluster/core/guest/guest-source.ts";
 import { findRestartBlocker } from "../../../cluster/core/pair/replica-fit.ts";
 import { hasLasted } from "../../../cluster/core/power/power-state.ts";
 import {
@@ -152,9 +151,7 @@ function findRestoreBlocker(
   view: PairView | undefined,
   { action }: SnapshotRequest,
 ): string | undefined {
-  const choice = action === "Restore" ? findAnySource(observed) : undefined;
-  const blocker =
-    view && choice?.tag === "found" ? findRestartBlocker({ observed, source: choice.source }, view) : undefined;
+  const blocker = view && action === "Restore" ? findRestartBlocker({ observed }, view) : undefined;
   return blocker && `the VM could not start again: ${blocker}`;
 }
 

@@ -226,6 +226,21 @@ describe("protect of a VM that runs", () => {
     expect(await ended).toEqual({ status: 3, output: expect.stringContaining("its memory changes too fast") });
   });
 
+  test("repeats a first start that has failed", async () => {
+    await twinrun(`${PROTECT} --allow-restart`);
+    const lastTransitionTime = "2026-11-27T12:00:00Z";
+    const stalled = { type: "Stalled", status: "True", reason: "StartFailed", message: "no quota", lastTransitionTime };
+    changeSample(api, "ProtectedVM", "billing", { status: { conditions: [stalled] } });
+    const { see, ended } = start("protect billing --allow-restart --wait");
+    await see("operator");
+    expect(findSample(api, "ProtectedVM", "billing").metadata).toMatchObject({
+      annotations: { "twinrun.dev/try-again": lastTransitionTime },
+    });
+    const again = { ...stalled, message: "no image", lastTransitionTime: "2026-11-27T13:00:00Z" };
+    changeSample(api, "ProtectedVM", "billing", { status: { conditions: [again] } });
+    expect(await ended).toEqual({ status: 3, output: expect.stringContaining("no image") });
+  });
+
   test("starts the migration of a guest that has waited for its restart since an earlier release", async () => {
     await twinrun(PROTECT);
     refuse();
