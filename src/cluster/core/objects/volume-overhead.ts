@@ -18,8 +18,12 @@ const IMAGE_SHARE = 0.9;
 export const claimBytesFor = (bytes: number, volumeMode: string | undefined): number =>
   volumeMode === "Block" ? bytes : Math.max(addFileSystemOverhead(bytes), Math.ceil(bytes / IMAGE_SHARE / MIB) * MIB);
 
-/** The size of the disk that fits on a claim of `bytes`. */
-export const diskBytesFor = (bytes: number, volumeMode: string | undefined): number =>
-  Math.floor((bytes * (volumeMode === "Block" ? 1 : IMAGE_SHARE)) / MIB) * MIB;
+/** The inverse of {@link claimBytesFor}: the largest disk for which a claim of `bytes` need not be expanded. */
+export function diskBytesFor(bytes: number, volumeMode: string | undefined): number {
+  const claimMebibytes = Math.floor(bytes / MIB);
+  const afterOverhead = (claimMebibytes - SMALL_VOLUME_EXTRA_BYTES / MIB) / (1 + FILE_SYSTEM_SHARE);
+  const fitting = volumeMode === "Block" ? claimMebibytes : Math.min(claimMebibytes * IMAGE_SHARE, afterOverhead);
+  return Math.max(0, Math.floor(fitting)) * MIB;
+}
 
 export const encodeMebibytes = (bytes: number): string => `${Math.ceil(bytes / MIB)}Mi`;
