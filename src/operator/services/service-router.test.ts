@@ -1,7 +1,7 @@
 import { afterEach, expect, jest, test } from "@jest/globals";
 import { once } from "node:events";
 import { buildGuestPair, buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
-import { type Json, mergeJson } from "../../lib/json-merge.ts";
+import { type Json, mergeJson, readObjects } from "../../lib/json-merge.ts";
 import type { ObjectRef } from "../../platform/kube/kube-object.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { STANDBY_ANNOTATION, UNPAUSED_GATE } from "./core/replica-labels.ts";
@@ -14,7 +14,12 @@ const pods = [
   { metadata: { namespace: "shop", name: "dead", labels }, spec: { nodeName: "node-a" } },
   { metadata: { namespace: "other", name: "unrelated", labels }, spec: { nodeName: "node-a" } },
   {
-    metadata: { namespace: "shop", name: "promoted", labels, annotations: { [STANDBY_ANNOTATION]: "true" } },
+    metadata: {
+      namespace: "shop",
+      name: "promoted",
+      labels: { ...labels, "kubevirt.io/created-by": "vmi-b" },
+      annotations: { [STANDBY_ANNOTATION]: "true" },
+    },
     spec: { nodeName: "node-b" },
     status: { conditions: [notReady, { type: UNPAUSED_GATE, status: "False" }] },
   },
@@ -30,7 +35,14 @@ const cacheOf = (...items: object[]): object => ({
 });
 
 /** Runs a new leader after a failover, without KubeVirt. Returns its patches by their paths. */
-async function route({ network = podNetwork, isCertain = true, refused = "", services = [service] }): Promise<Json> {
+async function route({
+  network = podNetwork,
+  isCertain = true,
+  refused = "",
+  services = [service],
+  conditions = [] as readonly Json[],
+  forMs = 1,
+}): Promise<Json> {
   jest.useFakeTimers();
   const patches: Record<string, Json> = {};
   const stop = new AbortController();
@@ -52,12 +64,12 @@ async function route({ network = podNetwork, isCertain = true, refused = "", ser
     pairs: cacheOf(pair),
     protectedVms: cacheOf(buildProtectedVm()),
     machines: cacheOf(),
-    vmis: cacheOf({ spec: { networks: [network] } }),
+    vmis: cacheOf({ metadata: { uid: "vmi-b" }, spec: { networks: [network] }, status: { conditions } }),
   };
   const leadership = { signal: stop.signal, isCertain: () => isCertain };
   const options = { cluster, caches, leadership, namespace: "twinrun", log: silentLog };
   const running = new ServiceRouter(options as unknown as ServiceRouterOptions).run();
-  await jest.advanceTimersByTimeAsync(1);
+  await jest.advanceTimersByTimeAsync(forMs);
   stop.abort();
   await running;
   return patches;
@@ -74,6 +86,15 @@ test("a new leader removes the dead pod from the Service and opens the new prima
     "dead/metadata": { metadata: { labels: { app: null } } },
     "promoted/status": { status: { conditions: [notReady, { type: UNPAUSED_GATE, status: "True" }] } },
   });
+});
+
+test.each([
+  { forMs: 4_000, gate: undefined },
+  { forMs: 6_000, gate: "True" },
+])("while the VMI is still Paused, virt-controller would close the gate: %j", async ({ forMs, gate }) => {
+  const patches = await route({ conditions: [{ type: "Paused", status: "True" }], forMs });
+  expect(patches["dead/metadata"]).toBeDefined();
+  expect(readObjects(patches, "promoted/status", "status", "conditions").at(-1)?.["status"]).toBe(gate);
 });
 
 test("a refused patch does not block the other pod's", async () => {

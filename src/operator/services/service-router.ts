@@ -6,7 +6,7 @@ import type { GuestPair } from "../../api/guest-pair.ts";
 import { hasPodNetwork } from "../../api/network-blockers.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, TRIAL_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
-import { isFinal } from "../../cluster/core/objects/cluster-objects.ts";
+import { findCondition, isFinal, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
 import { cachedKinds, type ObjectCaches, type StoredVm } from "../../cluster/informers/object-caches.ts";
 import { diffJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
@@ -15,6 +15,7 @@ import { keyOf, kindOf, type KubeObject } from "../../platform/kube/kube-object.
 import type { Leadership } from "../../platform/kube/leader-election.ts";
 import { type Change, Reflector } from "../../platform/kube/reflector.ts";
 import { WorkQueue } from "../../platform/kube/work-queue.ts";
+import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import {
   planReplicaLabels,
@@ -48,12 +49,17 @@ const serviceKind = kindOf("v1", "Service");
 /** Limits the rate of writes if another controller reverts them. */
 const BATCH_MS = 100;
 const BACKOFF = { minMs: 200, maxMs: 5_000 };
+/** virt-handler normally removes the condition Paused well within this time. It cannot while no virt-api is running. */
+const GATE_WAIT_MS = 5_000;
+const GATE_RECHECK_MS = 500;
 
 export class ServiceRouter {
   readonly #options: ServiceRouterOptions;
   readonly #pods: Reflector<KubeObject, ReplicaPod>;
   readonly #services: Reflector<KubeObject, SelectingService>;
   readonly #queue: WorkQueue;
+  /** Since when a pod that has taken over waits for its readiness gate, by the pod's key. */
+  readonly #gateWaits = new Map<string, number>();
 
   constructor(options: ServiceRouterOptions) {
     const { cluster, log } = options;
@@ -115,6 +121,11 @@ export class ServiceRouter {
       pairs.onChange(enqueue(({ metadata }) => [metadata.name], 0)),
       vmis.onChange(enqueue(listGuests, 0)),
       this.#pods.onChange(enqueue(listGuests, BATCH_MS)),
+      this.#pods.onChange(({ key, after }) => {
+        if (after === undefined) {
+          this.#gateWaits.delete(key);
+        }
+      }),
       this.#services.onChange(enqueue(listNeighbors, BATCH_MS)),
     ];
   }
@@ -149,17 +160,29 @@ export class ServiceRouter {
     const vmis = caches.vmis.listBy("guest", guest);
     const services = this.#services.listBy("namespace", namespace);
     const selectors = services.map((service) => planServiceSelector(vm, service));
-    const ended = vmis.filter(isFinal).map(({ metadata }) => metadata.uid);
     const routed = vmis.some(({ spec }) => hasPodNetwork(spec))
       ? pods.filter(({ metadata }) => metadata.namespace === namespace)
       : [];
     return [
       ...routed.map((pod) => {
-        const hasEnded = ended.includes(pod.metadata.labels?.[CREATED_BY_LABEL]);
-        return this.#labelPod(pod, { pair, sharedLabel: sharedLabelOf(vm), selectors, hasEnded });
+        const vmi = vmis.find(({ metadata }) => metadata.uid === pod.metadata.labels?.[CREATED_BY_LABEL]);
+        const hasEnded = vmi !== undefined && isFinal(vmi);
+        const keepsGateClosed = this.#keepsGateClosed(pod, vmi);
+        return this.#labelPod(pod, { pair, sharedLabel: sharedLabelOf(vm), selectors, hasEnded, keepsGateClosed });
       }),
       ...services.map((service) => this.#retarget(vm, service, routed.length > 0)),
     ];
+  }
+
+  #keepsGateClosed({ metadata }: ReplicaPod, vmi: Vmi | undefined): boolean {
+    const waitedMs = monotonicMs() - (this.#gateWaits.get(keyOf(metadata)) ?? Infinity);
+    return vmi !== undefined && findCondition(vmi, "Paused")?.status === "True" && waitedMs < GATE_WAIT_MS;
+  }
+
+  #awaitGate(pod: ReplicaPod): void {
+    const key = keyOf(pod.metadata);
+    this.#gateWaits.set(key, this.#gateWaits.get(key) ?? monotonicMs());
+    listGuests(pod).forEach((guest) => this.#queue.add(guest, GATE_RECHECK_MS));
   }
 
   #describeVm({ spec }: GuestPair, protectedVm: StoredVm): ExposedVm {
@@ -188,7 +211,10 @@ export class ServiceRouter {
   async #labelPod(pod: ReplicaPod, routing: ReplicaRouting): Promise<void> {
     const { cluster, leadership, log } = this.#options;
     const { namespace, name, resourceVersion } = pod.metadata;
-    const { patch, hasTakenOver } = planReplicaLabels(pod, routing);
+    const { patch, hasTakenOver, awaitsGate } = planReplicaLabels(pod, routing);
+    if (awaitsGate === true) {
+      this.#awaitGate(pod);
+    }
     if (Object.keys(patch).length === 0) {
       return;
     }
@@ -196,7 +222,7 @@ export class ServiceRouter {
     const { signal } = leadership;
     const patched = await cluster.patch(ref, { metadata: { ...patch, resourceVersion } }, { signal });
     log.info({ namespace, name, patch }, "updated a replica's pod for the VM's Services");
-    // virt-controller opens the gate too, but its leader may have died with the node. Only once, so that a later pause counts.
+    // virt-controller opens the gate too, but its leader may have died with the node.
     if (hasTakenOver && readCondition(patched, UNPAUSED_GATE) === "False") {
       await cluster.patch(ref, encodeOpenGate(patched), { signal, subresource: "status" });
     }

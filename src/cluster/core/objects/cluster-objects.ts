@@ -103,7 +103,7 @@ export type VirtualMachine = ClusterObject & {
   };
 };
 
-export const VMI_CONDITION_TYPES = ["Ready", "Synchronized", "PodScheduled", "AgentConnected"] as const;
+export const VMI_CONDITION_TYPES = ["Ready", "Synchronized", "PodScheduled", "AgentConnected", "Paused"] as const;
 
 export type VmiCondition = {
   readonly type: (typeof VMI_CONDITION_TYPES)[number];

@@ -36,18 +36,25 @@ export type ReplicaRouting = {
   readonly selectors: readonly LabelSet[];
   /** The pod's VMI has failed or succeeded. */
   readonly hasEnded: boolean;
+  /** The pod's VMI still counts as paused, so KubeVirt would close an open readiness gate again. */
+  readonly keepsGateClosed?: boolean;
 };
 
 export type ReplicaLabelPlan = {
   /** A merge patch of the pod's metadata; empty if nothing changes. */
   readonly patch: Json;
+  /** The readiness gate is to be opened. True only once, so that a later pause counts. */
   readonly hasTakenOver: boolean;
+  /** The pod has taken over, but its gate cannot be opened yet. */
+  readonly awaitsGate?: true;
 };
 
 export function planReplicaLabels(pod: ReplicaPod, routing: ReplicaRouting): ReplicaLabelPlan {
   const { labels = {}, annotations = {} } = pod.metadata;
   const { [WITHHELD_ANNOTATION]: before = "", [STANDBY_ANNOTATION]: standby, ...others } = annotations;
   const role = decideRole(pod, routing, standby !== undefined);
+  const hasTakenOver = role === "primary" && standby !== undefined;
+  const awaitsGate = hasTakenOver && pod.isPaused && routing.keepsGateClosed === true;
   const all = { ...parseWithheld(before), ...labels, ...routing.sharedLabel };
   const keys = role === "excluded" ? chooseWithheld(all, routing.selectors) : [];
   const withheld = keys.map((key) => `${key}=${all[key] ?? ""}`).join(",");
@@ -56,13 +63,11 @@ export function planReplicaLabels(pod: ReplicaPod, routing: ReplicaRouting): Rep
     annotations: {
       ...others,
       ...(withheld === "" ? {} : { [WITHHELD_ANNOTATION]: withheld }),
-      ...(role === "standby" ? { [STANDBY_ANNOTATION]: "true" } : {}),
+      ...(role === "standby" || awaitsGate ? { [STANDBY_ANNOTATION]: "true" } : {}),
     },
   };
-  return {
-    patch: diffJson({ labels, annotations }, desired),
-    hasTakenOver: role === "primary" && standby !== undefined,
-  };
+  const patch = diffJson({ labels, annotations }, desired);
+  return awaitsGate ? { patch, hasTakenOver: false, awaitsGate } : { patch, hasTakenOver };
 }
 
 type Role = "primary" | "standby" | "excluded" | "unprotected";
