@@ -69,10 +69,10 @@ describeOnCluster(import.meta.filename)("users", () => {
   }
 
   /** `virtctl pause` and the like. */
-  async function command({ vmi }: Side, verb: "pause" | "unpause"): Promise<void> {
+  async function command({ vmi }: Side, verb: "pause" | "unpause", status = 202): Promise<void> {
     const { namespace, name } = vmi;
     const path = `/apis/subresources.kubevirt.io/v1/namespaces/${namespace}/virtualmachineinstances/${name}/${verb}`;
-    expect((await platform.lab.plane.admin.send("PUT", path, { body: {} })).status).toBeLessThan(300);
+    expect((await platform.lab.plane.admin.send("PUT", path, { body: {} })).status).toBe(status);
   }
 
   async function request(name: string, annotation: string, value: string): Promise<void> {
@@ -315,10 +315,10 @@ describeOnCluster(import.meta.filename)("users", () => {
     );
 
     test(
-      "its standby that somebody resumes does not run, and takes over when it has to",
+      "its standby refuses to be resumed, and takes over when it has to",
       async () => {
         const { primary, standby } = await readSides(guest);
-        await command(standby, "unpause");
+        await command(standby, "unpause", 500);
         await sleep(2_000);
         await client.waitForReplies();
         const { node, vmi } = standby;
