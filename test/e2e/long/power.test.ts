@@ -3,13 +3,17 @@
  * Windows preference, so no stop here ends by running out of time.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
+import { mkdirSync, rmdirSync } from "node:fs";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { locationAnnotations } from "../../../src/api/requests.ts";
+import { present } from "../../../src/lib/assert.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { queryGuest, sendGuestCommand } from "../../lab/guest-commands.ts";
 import { guestPorts } from "../../lab/guests.ts";
+import { findLauncher } from "../../lab/kubernetes/kubevirt/pod-processes.ts";
+import { podPaths, type Vmi } from "../../lab/kubernetes/kubevirt/vmi.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
@@ -21,6 +25,7 @@ import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax } from "
 const guest = { name: "till", kind: "busybox", address: "10.77.0.61", graceSeconds: 3_600, role: "panic=0" } as const;
 const { name } = guest;
 const vmRef = { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), namespace: tenantNamespace, name };
+const vmiRef = { ...vmRef, kind: kindOf("kubevirt.io/v1", "VirtualMachineInstance") };
 
 describeOnCluster(import.meta.filename)("power", () => {
   let platform: Platform;
@@ -49,6 +54,24 @@ describeOnCluster(import.meta.filename)("power", () => {
     }
     log("protected and booted");
     return vm;
+  }
+
+  /** Makes the QEMU of the VirtualMachine's next VMI exit at its start, until that is reported. KubeVirt retries in the same pod. */
+  async function failNextStart(): Promise<void> {
+    const readVmi = (): Promise<Vmi | undefined> => platform.cluster.read<Vmi & KubeObject>(vmiRef);
+    const readPodUid = async (): Promise<string> => Object.keys((await readVmi())?.status?.activePods ?? {})[0] ?? "";
+    const oldPodUid = await readPodUid();
+    let podUid = "";
+    await waitUntil("there is a new pod", async () => !["", oldPodUid].includes((podUid = await readPodUid())));
+    await waitUntil("its launcher runs", () => Promise.resolve(findLauncher(podUid) !== undefined));
+    // QEMU exits if it cannot create the socket of its second monitor.
+    const socketPath = `/proc/${present(findLauncher(podUid), "a launcher").pid}/root${podPaths.private}/twinrun.qmp`;
+    mkdirSync(socketPath);
+    await waitFor(({ status }) => JSON.stringify(status?.conditions).includes("twinrun.qmp"));
+    expect((await readVmi())?.status?.phase).toBe("Scheduled");
+    rmdirSync(socketPath);
+    await waitUntilProtected();
+    expect(await readPodUid()).toBe(podUid);
   }
 
   beforeAll(async () => {
@@ -133,6 +156,35 @@ describeOnCluster(import.meta.filename)("power", () => {
       await virtctl("restart");
       await waitFor(({ status }) => status?.power !== undefined);
       expect((await expectBooted()).status).toMatchObject({ term: 2, primary: { node: "node-b" } });
+    },
+    faultMsMax,
+  );
+
+  test(
+    "its standby refuses virtctl reset and unpause, and virtctl starts it at once after a change of roles",
+    async () => {
+      const vmiPath = `/apis/subresources.kubevirt.io/v1/namespaces/${tenantNamespace}/virtualmachineinstances/${name}`;
+      const send = async (verb: string): Promise<string> =>
+        JSON.stringify(await platform.lab.plane.admin.send("PUT", `${vmiPath}/${verb}`, { body: {} }));
+      const switchTo = async (node: string): Promise<void> => {
+        if ((await waitUntilProtected()).status?.primary?.node !== node) {
+          await run("switchover");
+        }
+        await waitFor((vm) => isReady(vm) && vm.status?.primary?.node === node);
+      };
+      await switchTo("node-b");
+      expect(await send("reset")).toContain("kubectl twinrun reset");
+      expect(await send("unpause")).toContain("kubectl twinrun resume");
+      await switchTo("node-a");
+      await run("reset", "--yes");
+      await expectBooted();
+      expect(await get("vm", name, "--output=jsonpath={.spec.template.metadata.annotations}")).toContain(
+        '"twinrun.dev/started-as":"primary"',
+      );
+      await virtctl("restart");
+      await waitFor(({ status }) => status?.power !== undefined);
+      await expectBooted();
+      await Promise.all([failNextStart(), switchTo("node-b")]);
     },
     faultMsMax,
   );

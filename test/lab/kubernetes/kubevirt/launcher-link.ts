@@ -27,8 +27,8 @@ const retryMs = 250;
 /** Backoff for a launcher that stays missing (its node is off), because each poll scans all processes. */
 const lostRetryMs = 2_000;
 const lostRounds = 200;
-/** Retry interval of a failed sync, whose prerequisites may still be pending. */
-const refusedRetryMs = 2_000;
+/** The delay after a failed sync doubles each time, as in virt-handler's work queue. */
+const syncBackoff = { minMs: 5, maxMs: 1_000_000 };
 
 export class LauncherLink {
   readonly #options: LinkOptions;
@@ -40,6 +40,7 @@ export class LauncherLink {
   #isSyncing = false;
   #hasFoundQemu = false;
   #mustSync = false;
+  #syncDelayMs = syncBackoff.minMs;
 
   constructor(options: LinkOptions) {
     this.#options = options;
@@ -145,11 +146,13 @@ export class LauncherLink {
       }
       await this.#syncOnce(vmi, this.#socketPath).then(
         () => {
+          this.#syncDelayMs = syncBackoff.minMs;
           this.#setError(undefined);
         },
         async (cause: unknown) => {
           this.#setError(cause instanceof Error ? cause.message : String(cause));
-          await sleep(refusedRetryMs);
+          await sleep(this.#syncDelayMs, undefined, { ref: false });
+          this.#syncDelayMs = Math.min(this.#syncDelayMs * 2, syncBackoff.maxMs);
           this.#mustSync = true;
         },
       );

@@ -13,6 +13,8 @@
  * KubeVirt behaviour that affects Twinrun is reproduced:
  * - A sync resumes a paused domain, unless the user or `startStrategy: Paused` paused it. An unpause clears that exception.
  * - OnDefineDomain may be called again on an already edited domain (here for every second VMI, by uid).
+ * - If QEMU exits while libvirt starts it, the pod stays and no state is reported. Each later sync starts the same domain again,
+ *   until --qemu-timeout has passed since it was defined.
  * - The sidecars receive Shutdown when QEMU exits.
  */
 import { rmSync } from "node:fs";
@@ -46,6 +48,7 @@ const log = (msg: string, fields: object = {}): void => {
 
 const domain = `${flags.namespace}_${flags.name}`;
 const layout = deviceLayouts.find((each) => each === process.env[layoutVariable]) ?? "plain";
+const qemuTimeoutMs = Number(flags["qemu-timeout"]) * 1_000;
 const defaultGraceSeconds = 30;
 const shutdownRetryMs = 2_000;
 
@@ -56,6 +59,8 @@ class Launcher {
   /** Paused on purpose: a sync leaves it alone. */
   #isPauseRequested = false;
   #isStarted = false;
+  /** Set once the domain is defined. */
+  #startTimeout: NodeJS.Timeout | undefined;
   #choices: DomainChoices | undefined;
   /** The disks that the domain has, by their names. */
   #disks = new Set<string>();
@@ -159,17 +164,24 @@ class Launcher {
       log("waiting for a migration");
       return;
     }
-    await defineDomain(encodeDomain(vmi, formats), layout, {
-      define: (xml) => this.#define(xml, vmi, body),
-      readBack: () => runVirsh("dumpxml", domain, "--inactive"),
-    });
+    if (this.#startTimeout === undefined) {
+      await defineDomain(encodeDomain(vmi, formats), layout, {
+        define: (xml) => this.#define(xml, vmi, body),
+        readBack: () => runVirsh("dumpxml", domain, "--inactive"),
+      });
+      this.#startTimeout = setTimeout(() => void this.#exit("Failed"), qemuTimeoutMs);
+    }
     const isPaused = vmi.spec.startStrategy === "Paused";
     this.#isPauseRequested = isPaused;
     this.#choices = parseChoices(await runVirsh("dumpxml", domain));
     this.#disks = new Set(encodeDisks(vmi).keys());
     await runVirsh("start", domain, ...(isPaused ? ["--paused"] : []));
     this.#isStarted = true;
+    clearTimeout(this.#startTimeout);
     log("domain started", { domain, isPaused });
+    if ((await readDomainState(domain))?.state === "shut off") {
+      await this.#exit("Failed"); // Its event may have come before the response to the start.
+    }
     this.#readState();
   }
 
@@ -190,7 +202,10 @@ class Launcher {
   observe(event: string): void {
     log("lifecycle event", { event });
     const [kind = "", ...detail] = event.split(" ");
-    if (kind === "Stopped" && this.#isStarted) {
+    if (!this.#isStarted) {
+      return;
+    }
+    if (kind === "Stopped") {
       void this.#exit(detail.join(" "));
     } else if (kind !== "Defined" && kind !== "Undefined") {
       this.#readState();
@@ -263,7 +278,7 @@ async function readBody(request: IncomingMessage): Promise<string> {
 
 try {
   await startLibvirt();
-  const hooks = await HookSidecars.collect(Number(flags["hook-sidecars"]), Number(flags["qemu-timeout"]) * 1_000);
+  const hooks = await HookSidecars.collect(Number(flags["hook-sidecars"]), qemuTimeoutMs);
   const launcher = new Launcher(hooks);
   watchDomainEvents((event) => {
     launcher.observe(event);
