@@ -12,6 +12,7 @@ import type { Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
 import type { QuorumName } from "../../src/replication/core/quorum-record.ts";
 import { isAssigned, nameOf, type SimulatedCluster } from "./cluster.ts";
+import { SimulatedMachines } from "./machines.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
 import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignment.ts";
@@ -84,6 +85,7 @@ export class SimulatedAgents {
   /** Nodes whose reports do not reach the API server. */
   readonly mute = new Set<string>();
   readonly snapshots = new SimulatedSnapshots();
+  readonly machines = new SimulatedMachines();
   readonly vault = new SimulatedVault();
   readonly migrators: SimulatedMigrators;
   readonly renewals: SimulatedRenewals;
@@ -416,7 +418,8 @@ export class SimulatedAgents {
       Object.assign(record, { peer, isInSync: false, syncSeconds: 0 });
     }
     this.#followMode(pair, node, record);
-    if (!this.#canTakeOver(pair, peer) || !this.renewals.canFollow(pair, node)) {
+    const fits = this.machines.fits(this.#findQemu(pair, node)?.vmi, this.#findQemu(pair, peer)?.vmi);
+    if (!this.#canTakeOver(pair, peer) || !fits || !this.renewals.canFollow(pair, node)) {
       if (record.isInSync) {
         this.#cluster.log(node, "goes on alone");
       }
@@ -566,6 +569,7 @@ export class SimulatedAgents {
       faults: side.faults,
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
+      machine: this.machines.report(pair, this.#findQemu(pair, node)?.vmi, side.role),
       ...this.#listHardware(node),
       ...this.#reportRenewal(pair, node),
       ...this.#reportPower(pair, node, side),

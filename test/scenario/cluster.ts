@@ -14,7 +14,7 @@ import {
   REPLICATION_LINKS_ANNOTATION,
 } from "../../src/api/requests.ts";
 import { parseSplitSitePair, type SplitSitePair } from "../../src/api/split-site-pair.ts";
-import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../src/api/vmi-contract.ts";
+import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL, vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import type { ClusterObject, ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { listUsedPorts } from "../../src/cluster/core/objects/engine-ports.ts";
 import type { HardwarePolicy } from "../../src/api/hardware-fault.ts";
@@ -25,7 +25,17 @@ import type { Action, DesiredPair, Observed, PlannedEvent } from "../../src/clus
 import { listLinkUsage } from "../../src/cluster/core/objects/link-capacity.ts";
 import { summarizePair } from "../../src/cluster/core/objects/pair-summary.ts";
 import { SELECTED_NODE_ANNOTATION } from "../../src/cluster/core/pair/volume-affinity.ts";
-import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
+import {
+  isJson,
+  isSameJson,
+  type Json,
+  mergeJson,
+  readObject,
+  readObjects,
+  readPath,
+  readText,
+} from "../../src/lib/json-merge.ts";
+import { PIN_ANNOTATION } from "../../src/api/pinned-machine.ts";
 import {
   type RawObject,
   trimVolume,
@@ -519,6 +529,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
     this.lastAction = [description.action, description.object ?? "", this.#detail(action)].join(" ").trim();
     if (this.#changesOnlyLaunchers(action)) {
       this.lastAction += " with new launcher pods";
+    } else if (this.#changesOnlyDescription(action)) {
+      this.lastAction += " with the machine's description";
     } else if (description.action !== "readFilledBytes" && !changesOnlyLocation(action)) {
       this.log("operator", this.lastAction);
     }
@@ -580,7 +592,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  /** Such a write follows every new instance, so timelines leave it out. The simulated agents take no QEMU without it. */
+  /** Such a write, of pods or the pin, follows every new instance, so timelines leave it out. The simulated agents take no QEMU without it. */
   #changesOnlyLaunchers(action: Action): boolean {
     const before = action.tag === "applyPair" ? this.get("GuestPair", action.pair.metadata) : undefined;
     if (action.tag !== "applyPair" || before === undefined) {
@@ -588,10 +600,19 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
     const [old, desired] = [before, action.pair].map(({ metadata, spec }) => {
       const { launcherPods, isPending, firstStart, ...notes }: Partial<GuestNotes> = parseNotes({ metadata }) ?? {};
-      const rest = [spec, metadata.labels, { ...metadata.annotations, [NOTES_ANNOTATION]: notes }];
-      return { launchers: JSON.stringify([launcherPods, isPending, firstStart]), rest: JSON.stringify(rest) };
+      const { [PIN_ANNOTATION]: pin, ...annotations } = metadata.annotations ?? {};
+      const rest = [spec, metadata.labels, { ...annotations, [NOTES_ANNOTATION]: notes }];
+      return { launchers: JSON.stringify([launcherPods, isPending, firstStart, pin]), rest: JSON.stringify(rest) };
     });
     return old?.rest === desired?.rest && old?.launchers !== desired?.launchers;
+  }
+
+  /** Such a write follows every start of an adopted VM, so timelines leave it out. */
+  #changesOnlyDescription(action: Action): boolean {
+    const { template, ...others } = action.tag === "patchObject" ? readObject(action.patch, "spec") : {};
+    const description = readPath(template, "metadata", "annotations", vmiAnnotations.runningMachine);
+    const only = { metadata: { annotations: { [vmiAnnotations.runningMachine]: description } } };
+    return Object.keys(others).length === 0 && description !== undefined && isSameJson(template, only);
   }
 
   #detail(action: Action): string {

@@ -66,7 +66,7 @@ export async function listPodQemus(pods: PodSelector, findPod: FindPod): Promise
 }
 
 /** The name of the libvirt domain in a QEMU's command line; undefined if it has none that can be a file name. */
-export const readDomainName = (pid: number): string | undefined =>
+const readDomainName = (pid: number): string | undefined =>
   /\0-name\0guest=([\w.-]{1,251})[,\0]/.exec(readProcText(`/proc/${pid}/cmdline`) ?? "")?.[1];
 
 /** For non-root and root (KubeVirt's Root feature gate). */

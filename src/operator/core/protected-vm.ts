@@ -23,7 +23,7 @@ import {
   type SourceChoice,
 } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../../cluster/core/guest/lost-pair.ts";
-import { pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
+import { pinContext, pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
@@ -95,11 +95,7 @@ function planMigrating(observed: Observed, migration: Migration): Plan {
 function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const { metadata } = observed.protectedVm;
   const identity = identify(observed);
-  const contextOf = (source: GuestSource): GuestContext => ({
-    observed,
-    source: pinRunningMachine(source, view?.notes.running),
-    identity,
-  });
+  const contextOf = (source: GuestSource): GuestContext => pinContext({ observed, source, identity }, view);
   const faults = view?.faults ?? listFaults(observed, []);
   const finalizer = planFinalizer(metadata, identity);
   const recovery = planRecovery(observed, identity);

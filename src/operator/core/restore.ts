@@ -19,7 +19,7 @@ import { hasJustLostPair, isPairLost, wasStalled } from "../../cluster/core/gues
 import { readAdoptingGuest } from "../../cluster/core/guest/replaced-vm.ts";
 import type { PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";
-import { pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
+import { pinContext } from "../../cluster/core/guest/machine-pinning.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
@@ -146,7 +146,7 @@ function planWithPair(observed: Observed, identity: GuestIdentity, view: PairVie
     const name = observed.protectedVm.spec.virtualMachineRef?.name ?? "";
     return stall(isMissing ? incomplete(`VirtualMachine ${name} is missing: restore it`) : choice);
   }
-  const context = { observed, identity, source: pinRunningMachine(choice.source, view.notes.running) };
+  const context = pinContext({ observed, identity, source: choice.source }, view);
   const blocker = findMismatch(context, view) ?? findUnknownId(context, view);
   return blocker === undefined ? planConfirmation(context, view) : stall(blocker);
 }

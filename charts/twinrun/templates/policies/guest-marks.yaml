@@ -75,6 +75,13 @@ spec:
       message: "annotation twinrun.dev/cpu is reserved for Twinrun: set the model and features in spec.domain.cpu instead"
       reason: Forbidden
     - expression: >-
+        object.metadata.?annotations[?'twinrun.dev/deferred-edit'].orValue('')
+        == (oldObject == null ? '' : oldObject.metadata.?annotations[?'twinrun.dev/deferred-edit'].orValue(''))
+        && variables.after.?annotations[?'twinrun.dev/without-edit'].orValue('')
+        == variables.before.?annotations[?'twinrun.dev/without-edit'].orValue('')
+      message: "annotations twinrun.dev/deferred-edit and twinrun.dev/without-edit are reserved for Twinrun: edit the spec instead"
+      reason: Forbidden
+    - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')
         == (oldObject == null ? '' : oldObject.metadata.?annotations[?variables.original].orValue(''))
       message: >-

@@ -2,6 +2,7 @@
 import type { Json } from "../../../lib/json-merge.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import { hasPresets, pinPresets, type SpecExpansion } from "../objects/spec-expansion.ts";
+import { readEditedSpec } from "./deferred-edit.ts";
 import type { Observed } from "./plan-types.ts";
 import { readTemplateSpec } from "./resized-spec.ts";
 
@@ -10,7 +11,7 @@ const readStored = ({ pair }: Observed): SpecExpansion | undefined => pair && pa
 /** Undefined for a guest that needs no expansion. */
 export function findSpecToExpand(observed: Observed): Json | undefined {
   const { virtualMachine } = observed;
-  const spec = readTemplateSpec(observed) ?? virtualMachine?.spec ?? {};
+  const spec = readTemplateSpec(observed) ?? (virtualMachine === undefined ? {} : readEditedSpec(virtualMachine));
   return hasPresets(spec) && !predatesExpansion(observed) ? pinPresets(spec, virtualMachine?.status) : undefined;
 }
 

@@ -8,6 +8,7 @@ import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import { overrideHardware } from "../objects/hardware-overrides.ts";
 import { readInstanceSpec } from "../objects/vm-hardware.ts";
+import { DEFERRED_ANNOTATION } from "./deferred-edit.ts";
 import { ORIGINAL_ANNOTATION, parseOriginal, readOriginalSpec } from "./original-spec.ts";
 import type { Action, Observed } from "./plan-types.ts";
 
@@ -64,6 +65,8 @@ export function planVmRewrite(observed: Observed, overrides: HardwareSpec = {}):
   const { runStrategy } = parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]);
   const annotations = {
     [ORIGINAL_ANNOTATION]: JSON.stringify({ ...diffJson(adopted, original), runStrategy }),
+    // The original spec has the edit.
+    [DEFERRED_ANNOTATION]: null,
     [RESIZED_ANNOTATION]: JSON.stringify({ overrides, undo: diffJson(original, buildResizedSpec(observed)), macs }),
   };
   const patch = { metadata: { annotations, resourceVersion: metadata.resourceVersion }, spec: diffJson(spec, adopted) };

@@ -21,6 +21,8 @@ export type ResizePlan = PairResize & {
 
 type Progress = Pick<HardwareStatus, "phase" | "message">;
 
+const AT_RESTART = "this takes effect when the VM is next stopped or restarted (kubectl twinrun restart)";
+
 const readInput = (context: GuestContext, view: PairView): RestartInput => ({
   observed: context.observed,
   view,
@@ -41,7 +43,7 @@ export function planResize(context: GuestContext, view: PairView): ResizePlan {
   const input = readInput(context, view);
   const growth = planGrowth(context, view);
   const note = { ...stepRestart(input), expanded: growth.expanded };
-  const { phase, message } = reportRestart(view, note) ?? reportRequest({ ...input, note }, growth);
+  const { phase, message } = reportRestart(view, note) ?? reportRequest(context, { ...input, note }, growth);
   return {
     note: parseResizeNote(note),
     diskSizes: growth.diskSizes.length === 0 ? undefined : [...growth.diskSizes],
@@ -84,14 +86,16 @@ function reportRestart(view: PairView, { step, since, failed }: ResizeNote): Pro
   return { phase: "Restarting", message };
 }
 
-function reportRequest(input: RestartInput, growth: GrowthPlan): Progress {
+function reportRequest({ pendingEdit }: GuestContext, input: RestartInput, growth: GrowthPlan): Progress {
   const { observed, pending } = input;
   const problem = pending.problem ?? (listActions(input, growth).length > 0 ? observed.refusal : undefined);
   if (problem !== undefined) {
     return { phase: "Refused", message: problem };
   }
   const restart = pending.changes.length === 0 ? [] : [`${pending.changes.join(", ")}; ${formatRestartTime(input)}`];
-  const message = [...growth.messages, ...restart].join("; ");
+  const edit =
+    pendingEdit === undefined ? [] : [`the template's ${pendingEdit.fields.join(", ")} changed; ${AT_RESTART}`];
+  const message = [...growth.messages, ...restart, ...edit].join("; ");
   return message === ""
     ? { phase: "Applied" }
     : { phase: growth.messages.length > 0 ? "Growing" : "RestartRequired", message };
@@ -100,7 +104,7 @@ function reportRequest(input: RestartInput, growth: GrowthPlan): Progress {
 function formatRestartTime({ observed, note }: RestartInput): string {
   const delayMs = findRestartDelayMs(observed, note);
   if (delayMs === undefined) {
-    return "this takes effect when the VM is next stopped or restarted (kubectl twinrun restart)";
+    return AT_RESTART;
   }
   return delayMs > 0
     ? `the VM restarts at ${observed.protectedVm.spec.hardware?.restartAt ?? ""}`

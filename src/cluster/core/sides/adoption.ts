@@ -13,6 +13,7 @@ import { ALLOW_RESTART_ANNOTATION, locationAnnotations } from "../../../api/requ
 import { vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
 import { diffJson, isJson, isSameJson, type Json, mergeJson, readObject, readText } from "../../../lib/json-merge.ts";
 import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
+import { type AdoptedSpec, DEFERRED_ANNOTATION, deferEdit, readEditedSpec } from "../guest/deferred-edit.ts";
 import type { GuestSource } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
@@ -143,12 +144,16 @@ export function planAdoptedInstance(context: GuestContext, view: PairView, { sid
     return { actions: [] };
   }
   const nextShape = findOwnerSide(view).node === side.node ? "primary" : "standby";
-  const desired = encodeAdopted(context, view, { side, shape: shape ?? nextShape });
-  const patch = planPatch(
-    virtualMachine,
-    desired,
-    shape === undefined ? decideIdleStrategy(virtualMachine, view) : "Once",
-  );
+  const encode = (source: GuestSource): AdoptedSpec =>
+    encodeAdopted({ ...context, source }, view, { side, shape: shape ?? nextShape });
+  const { source, pendingEdit } = context;
+  const edited = encode(pendingEdit?.source ?? source).spec;
+  const { spec, deferred } =
+    shape === undefined || pendingEdit === undefined
+      ? { spec: edited, deferred: undefined }
+      : deferEdit(edited, encode(source), source.expansion);
+  const strategy = shape === undefined ? decideIdleStrategy(virtualMachine, view) : "Once";
+  const patch = planPatch(virtualMachine, spec, strategy, deferred);
   return {
     actions: patch === undefined ? [] : [patchVirtualMachine(virtualMachine, patch)],
     waitsFor: `KubeVirt to start VirtualMachine ${virtualMachine.metadata.name}${describeFailure(virtualMachine)}`,
@@ -167,8 +172,13 @@ export function planAdoption(context: GuestContext, view: PairView): readonly Ac
   return planAdoptedInstance(context, view, { side: first, shape: undefined }).actions;
 }
 
-function encodeAdopted(context: GuestContext, view: PairView, adopted: { side: PairSide; shape: VmiShape }): Json {
-  const spec = context.source.virtualMachine?.spec ?? {};
+function encodeAdopted(
+  context: GuestContext,
+  view: PairView,
+  adopted: { side: PairSide; shape: VmiShape },
+): AdoptedSpec {
+  const { virtualMachine } = context.source;
+  const spec = virtualMachine === undefined ? {} : readEditedSpec(virtualMachine);
   const {
     labels,
     annotations,
@@ -178,21 +188,28 @@ function encodeAdopted(context: GuestContext, view: PairView, adopted: { side: P
   // These maps replace the template's, so that removed keys stay removed.
   const metadata = { ...readObject(template, "metadata"), labels, annotations };
   const desired = { ...omitRunning(spec), template: { ...template, metadata, spec: instance } };
-  return collapseSpec(desired, spec, context.source.expansion);
+  return { spec: collapseSpec(desired, spec, context.source.expansion), instance };
 }
 
 /** The deprecated field `running` and runStrategy are mutually exclusive. */
 const omitRunning = (spec: Json): Json =>
   Object.fromEntries(Object.entries(spec).filter(([field]) => field !== "running"));
 
-function planPatch({ spec = {}, metadata }: VirtualMachine, desired: Json, runStrategy: string): Json | undefined {
+function planPatch(
+  { spec = {}, metadata }: VirtualMachine,
+  desired: Json,
+  runStrategy: string,
+  deferred?: string,
+): Json | undefined {
   const change = diffJson(spec, { ...desired, runStrategy });
   const known = metadata.annotations?.[ORIGINAL_ANNOTATION];
-  if (known !== undefined && Object.keys(change).length === 0) {
+  const hasDeferred = metadata.annotations?.[DEFERRED_ANNOTATION] === deferred;
+  if (known !== undefined && hasDeferred && Object.keys(change).length === 0) {
     return undefined;
   }
   const annotations = {
     ...encodeOriginal(spec, desired, known),
+    ...(hasDeferred ? {} : { [DEFERRED_ANNOTATION]: deferred ?? null }),
     ...(metadata.annotations?.[RESERVED_ANNOTATION] === undefined ? {} : { [RESERVED_ANNOTATION]: null }),
   };
   return { ...(Object.keys(annotations).length === 0 ? {} : { metadata: { annotations } }), spec: change };
@@ -289,6 +306,7 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
                 [ORIGINAL_ANNOTATION]: null,
                 [RESERVED_ANNOTATION]: null,
                 [RESIZED_ANNOTATION]: null,
+                [DEFERRED_ANNOTATION]: null,
                 [HALTED_ANNOTATION]: null,
                 [locationAnnotations.node]: null,
                 [locationAnnotations.instance]: null,

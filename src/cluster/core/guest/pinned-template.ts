@@ -1,0 +1,110 @@
+/**
+ * The part of a VMI template that stays fixed while the VM runs. That is its whole spec, including fields of later KubeVirt
+ * versions, except for those that concern only the pod.
+ */
+import {
+  isJson,
+  isSameJson,
+  type Json,
+  mergeJson,
+  readObject,
+  readObjects,
+  readText,
+} from "../../../lib/json-merge.ts";
+import type { Vmi } from "../objects/cluster-objects.ts";
+import type { GuestSource } from "./guest-source.ts";
+
+/** An edit of these applies to the next replica. The chart's policy guest-devices has the same list. */
+const POD_FIELDS = [
+  ...["affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "priorityClassName", "schedulerName"],
+  ...["evictionStrategy", "startStrategy", "terminationGracePeriodSeconds", "readinessProbe", "livenessProbe"],
+];
+/** The annotations by which Multus and Kube-OVN choose a pod's networks. */
+const NETWORK_ANNOTATION = /^k8s\.v1\.cni\.cncf\.io\/networks$|^v1\.multus-cni\.io\/default-network$|\/logical_switch$/;
+/** Inline cloud-init data may hold passwords, and every agent can read a GuestPair. The standby gets a copy of the image. */
+const CLOUD_INIT_KINDS = ["cloudInitNoCloud", "cloudInitConfigDrive"];
+const CLOUD_INIT_FIELDS = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
+/** All annotations of a GuestPair together may have 256 KiB. */
+const TEMPLATE_LENGTH_MAX = 65_536;
+
+type Template = Pick<GuestSource, "annotations" | "spec">;
+
+const filterKeys = <T>(object: Readonly<Record<string, T>>, isIncluded: (key: string) => boolean): Record<string, T> =>
+  Object.fromEntries(Object.entries(object).filter(([key]) => isIncluded(key)));
+
+const isPodField = (field: string): boolean => POD_FIELDS.includes(field);
+const isNetworkAnnotation = (name: string): boolean => NETWORK_ANNOTATION.test(name);
+
+function mapCloudInit(spec: Json, convert: (data: Json, kind: string, name: unknown) => Json): Json {
+  const volumes = readObjects(spec, "volumes").map((volume) => {
+    const kind = CLOUD_INIT_KINDS.find((each) => isJson(volume[each]));
+    return kind === undefined ? volume : { ...volume, [kind]: convert(readObject(volume, kind), kind, volume["name"]) };
+  });
+  return volumes.length === 0 ? spec : { ...spec, volumes };
+}
+
+/** Undefined for a template that is too large to store. */
+export function extractPinnedTemplate({ annotations, spec }: Template): Json | undefined {
+  const template = {
+    annotations: filterKeys(annotations, isNetworkAnnotation),
+    spec: mapCloudInit(
+      filterKeys(spec, (field) => !isPodField(field)),
+      (data) => filterKeys(data, (field) => !CLOUD_INIT_FIELDS.includes(field)),
+    ),
+  };
+  return JSON.stringify(template).length > TEMPLATE_LENGTH_MAX ? undefined : template;
+}
+
+/** Replaces the fixed part of `source`. */
+export function applyPinnedTemplate(source: GuestSource, template: Json): GuestSource {
+  const pinned = mapCloudInit(readObject(template, "spec"), (data, kind, name) => {
+    const current = readObjects(source.spec, "volumes").find((volume) => volume["name"] === name);
+    const all = { ...data, ...filterKeys(readObject(current, kind), (field) => CLOUD_INIT_FIELDS.includes(field)) };
+    // KubeVirt rejects a volume without data, which results if the edit has removed it.
+    return Object.keys(all).length === 0 ? { userData: "#cloud-config\n" } : all;
+  });
+  return {
+    ...source,
+    annotations: {
+      ...filterKeys(source.annotations, (name) => !isNetworkAnnotation(name)),
+      ...(readObject(template, "annotations") as GuestSource["annotations"]),
+    },
+    spec: { ...pinned, ...filterKeys(source.spec, isPodField) },
+  };
+}
+
+/** Names the fields that differ, such as `spec.domain.devices.disks`. */
+export const listTemplateEdits = (before: Template, after: Template): readonly string[] => [
+  ...listDifferences(before.spec, after.spec, "spec"),
+  ...listDifferences(before.annotations, after.annotations, "metadata.annotations"),
+];
+
+function listDifferences(before: unknown, after: unknown, path: string): readonly string[] {
+  if (isJson(before) && isJson(after)) {
+    const names = [...new Set([...Object.keys(before), ...Object.keys(after)])].toSorted();
+    return names.flatMap((name) => listDifferences(before[name], after[name], `${path}.${name}`));
+  }
+  // KubeVirt adds the empty map to every template that it reads.
+  const isDefault = path === "spec.domain.resources" && isSameJson(before ?? after, {});
+  return isDefault || isSameJson(before, after) ? [] : [path];
+}
+
+/** Lists the networks of `vmi` that `spec` has under the same name, but with another attachment. */
+export function listOtherNetworks(spec: Json, vmi: Vmi | undefined, namespace: string): readonly Json[] {
+  const attachmentOf = (network: Json): string | undefined =>
+    readText(network, "multus", "networkName")?.replace(/^[^/]+$/, `${namespace}/$&`);
+  return readObjects(vmi?.spec, "networks").filter((network) =>
+    readObjects(spec, "networks").some(
+      (each) => each["name"] === network["name"] && attachmentOf(each) !== attachmentOf(network),
+    ),
+  );
+}
+
+/** Corrects a template that was edited between the creation of the primary's VMI and the moment in which it was stored. */
+export function adoptRunningNetworks(template: Json, vmi: Vmi | undefined, namespace: string): Json {
+  const others = listOtherNetworks(readObject(template, "spec"), vmi, namespace);
+  const networks = readObjects(template, "spec", "networks").map(
+    (network) => others.find(({ name }) => name === network["name"]) ?? network,
+  );
+  return others.length === 0 ? template : mergeJson(template, { spec: { networks } });
+}

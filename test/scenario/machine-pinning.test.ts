@@ -1,0 +1,264 @@
+/** Every new replica is the machine that runs. No admission policy is in effect here, so every edit reaches the operator. */
+import { describe, expect, test } from "@jest/globals";
+import { PIN_ANNOTATION } from "../../src/api/pinned-machine.ts";
+import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
+import type { Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { type Json, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
+import { PresetScenario, protectVm } from "./preset-scenario.ts";
+
+const onNetwork = (networkName: string): Json => ({ networks: [{ name: "lan", multus: { networkName } }] });
+const devices = (fields: Json): Json => ({ domain: { devices: fields } });
+const movedDisk = devices({ disks: [{ name: "system", disk: { bus: "virtio", pciAddress: "0000:03:00.0" } }] });
+const restart = "annotate web twinrun.dev/restart now; wait 40";
+
+class PinScenario extends PresetScenario {
+  static async start(kind: string, before?: (scenario: PinScenario) => void): Promise<PinScenario> {
+    const scenario = new PinScenario();
+    await scenario.addLargeNode("node-a");
+    await scenario.addLargeNode("node-b");
+    await scenario.play(kind === "template" ? "apply web select=zone=red" : `vm web stopped lan; ${protectVm}`);
+    scenario.editInstance({ ...devices({ interfaces: [{ name: "lan", bridge: {} }] }), ...onNetwork("lan") });
+    before?.(scenario);
+    await scenario.play("wait 20");
+    scenario.expectProtected();
+    return scenario;
+  }
+
+  editInstance(spec: Json, metadata?: Json): void {
+    const template = { template: { spec, metadata } };
+    if (this.cluster.listKind("VirtualMachine").length === 0) {
+      this.edit("ProtectedVM", { virtualMachineTemplate: { spec: template } });
+    } else {
+      this.edit("VirtualMachine", template);
+    }
+  }
+
+  get replicas(): readonly Vmi[] {
+    return this.cluster.listKind("VirtualMachineInstance");
+  }
+
+  get uids(): readonly unknown[] {
+    return this.replicas.map(({ metadata }) => metadata.uid);
+  }
+
+  get networks(): readonly unknown[] {
+    return this.replicas.map(({ spec }) => readText(readObjects(spec, "networks")[0], "multus", "networkName"));
+  }
+
+  get diskBuses(): readonly unknown[] {
+    return this.replicas.map((vmi) => /"@bus":"(\w+)"/.exec(this.agents.machines.describe(vmi))?.[1]);
+  }
+
+  get hardware(): Json {
+    return readObject(this.cluster.listKind("ProtectedVM")[0], "status", "hardware");
+  }
+
+  /** As an operator of an earlier release leaves the GuestPair. */
+  forgetPin(): void {
+    for (const { metadata } of this.cluster.listPairs()) {
+      const name = { namespace: metadata.namespace ?? "", name: metadata.name };
+      this.cluster.patch("GuestPair", name, { metadata: { annotations: { [PIN_ANNOTATION]: null } } });
+    }
+  }
+
+  expectProtected(): void {
+    expect(this.readCondition("Ready")).toMatchObject({ reason: "Protected" });
+  }
+
+  async expectSettled(): Promise<void> {
+    const logged = this.lines.length;
+    await this.play("wait 30");
+    expect(this.lines.slice(logged)).toEqual([]);
+  }
+
+  /** Loses the standby, then the primary, and then the new primary. */
+  async replaceReplicas(check: () => void): Promise<void> {
+    for (const node of ["node-b", "node-a", "node-b"]) {
+      await this.play(`kill ${node}; wait 20`);
+      this.expectProtected();
+      check();
+    }
+  }
+}
+
+describe.each(["adopted", "template"])("a VM (%s)", (kind) => {
+  test("stays on its network after an edit, until it is restarted", async () => {
+    const scenario = await PinScenario.start(kind);
+    expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+    scenario.editInstance(onNetwork("vlan30"));
+    await scenario.replaceReplicas(() => {
+      expect(scenario.networks).toEqual(["lan", "lan"]);
+      expect(scenario.hardware).toMatchObject({
+        phase: "RestartRequired",
+        message: expect.stringMatching(/spec\.networks changed.*kubectl twinrun restart/),
+        interfaces: [{ network: "lan" }],
+      });
+    });
+    await scenario.expectSettled();
+    await scenario.play(restart);
+    scenario.expectProtected();
+    expect(scenario.networks).toEqual(["vlan30", "vlan30"]);
+    expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+  });
+
+  test("keeps the address of a disk after an edit, until it is restarted", async () => {
+    const scenario = await PinScenario.start(kind);
+    scenario.editInstance(movedDisk);
+    await scenario.replaceReplicas(() => expect(scenario.diskBuses).toEqual(["7", "7"]));
+    await scenario.play(restart);
+    expect(scenario.diskBuses).toEqual(["03", "03"]);
+  });
+
+  test("gets an unknown field and a network annotation only at a restart, and a toleration at once", async () => {
+    const scenario = await PinScenario.start(kind);
+    const annotations = { "lan.shop.ovn.kubernetes.io/logical_switch": "other" };
+    scenario.editInstance({ future: true, tolerations: [{ key: "a" }] }, { annotations });
+    await scenario.replaceReplicas(() =>
+      expect(JSON.stringify(scenario.replicas)).not.toMatch(/future|logical_switch/),
+    );
+    const tolerant = { spec: { tolerations: [{ key: "a" }] } };
+    expect(scenario.replicas).toMatchObject([tolerant, tolerant]);
+    await scenario.play(restart);
+    const edited = { metadata: { annotations }, spec: { future: true } };
+    expect(scenario.replicas).toMatchObject([edited, edited]);
+  });
+
+  test.each(["FaultTolerant", "HighAvailability"])("keeps its layout on new launchers in mode %s", async (mode) => {
+    const scenario = await PinScenario.start(kind, (each) => each.edit("ProtectedVM", { mode }));
+    scenario.agents.machines.firstBus = 13;
+    await scenario.replaceReplicas(() => expect(scenario.diskBuses).toEqual(["7", "7"]));
+    await scenario.play("kill node-a; kill node-b; wait 30");
+    expect(scenario.diskBuses).toEqual(["7", "7"]);
+    await scenario.play(restart);
+    scenario.expectProtected();
+    expect(scenario.diskBuses).toEqual(["13", "13"]);
+  });
+
+  test("gets a new standby if the first one was built differently before the pin was known", async () => {
+    const scenario = await PinScenario.start(kind, ({ agents }) => (agents.machines.isReported = false));
+    scenario.agents.machines.firstBus = 13;
+    await scenario.play("kill node-b; wait 20");
+    expect(scenario.diskBuses).toEqual(["7", "13"]);
+    scenario.forgetPin();
+    scenario.agents.machines.isReported = true;
+    await scenario.play("wait 20");
+    scenario.expectProtected();
+    expect(scenario.diskBuses).toEqual(["7", "7"]);
+  });
+
+  test("that was edited under an earlier release gets a standby on the primary's network", async () => {
+    const scenario = await PinScenario.start(kind);
+    scenario.editInstance(onNetwork("vlan30"));
+    const { name, namespace = "" } = scenario.replicas[1]?.metadata ?? { name: "" };
+    scenario.cluster.patch("VirtualMachineInstance", { namespace, name }, { spec: onNetwork("vlan30") });
+    scenario.forgetPin();
+    await scenario.play("wait 20");
+    scenario.expectProtected();
+    expect(scenario.networks).toEqual(["lan", "lan"]);
+    expect(scenario.hardware).toMatchObject({ phase: "RestartRequired" });
+  });
+});
+
+test("equal replicas are left alone when Twinrun is upgraded", async () => {
+  const scenario = await PinScenario.start("adopted", ({ agents }) => (agents.machines.isReported = false));
+  const { uids } = scenario;
+  scenario.forgetPin();
+  scenario.agents.machines.isReported = true;
+  await scenario.play("wait 20");
+  expect(scenario.uids).toEqual(uids);
+  expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+});
+
+test("a standby that differs despite the pin is not recreated in a loop", async () => {
+  const scenario = await PinScenario.start("adopted");
+  scenario.agents.machines.rewrite = (text): string => text.replace('"@bus":"7"', '"@bus":"8"');
+  await scenario.play("kill node-b; wait 20");
+  expect(scenario.readCondition("Ready")).toMatchObject({ status: "False" });
+  const { uids } = scenario;
+  await scenario.play("wait 120");
+  expect(scenario.uids).toEqual(uids);
+});
+
+test("the pin follows a primary whose libvirt describes the machine in more detail", async () => {
+  const scenario = await PinScenario.start("adopted");
+  scenario.agents.machines.rewrite = (text): string => text.replace('"custom"}', '"custom","@check":"full"}');
+  await scenario.replaceReplicas(() => undefined);
+  expect(scenario.replicas.at(-1)?.metadata.annotations?.[vmiAnnotations.runningMachine]).toContain("@check");
+  await scenario.expectSettled();
+});
+
+test("a description with anything but the allowed facts reaches no object", async () => {
+  const scenario = await PinScenario.start("adopted", ({ agents }) => {
+    agents.machines.rewrite = (text): string => text.replace("{", '{"emulator":"/bin/other",');
+  });
+  await scenario.play("kill node-b; wait 20");
+  scenario.expectProtected();
+  const objects = [...scenario.replicas, ...scenario.cluster.listPairs()].map(({ metadata }) => metadata);
+  expect(JSON.stringify([objects, scenario.readVmSpec()])).not.toContain("/bin/other");
+});
+
+test("the GuestPair has no cloud-init data, and a new standby has", async () => {
+  const volumes = [
+    { name: "system", persistentVolumeClaim: { claimName: "web-disk" } },
+    { name: "init", cloudInitNoCloud: { userData: "password: hunter2" } },
+  ];
+  const scenario = await PinScenario.start("adopted", (each) => each.editInstance({ volumes }));
+  scenario.editInstance(onNetwork("vlan30"));
+  await scenario.replaceReplicas(() => {
+    expect(JSON.stringify(scenario.cluster.listPairs())).not.toContain("hunter2");
+    expect(scenario.replicas.map(({ spec }) => readObjects(spec, "volumes")[1])).toEqual([volumes[1], volumes[1]]);
+  });
+});
+
+test("an edit stays in the VirtualMachine, where it can be reverted, and outlasts the protection", async () => {
+  const scenario = await PinScenario.start("adopted");
+  scenario.editInstance(onNetwork("vlan30"));
+  await scenario.play("crash-always; kill node-a; wait 30");
+  expect(scenario.networks).toEqual(["lan", "lan"]);
+  expect(scenario.readVmSpec()).toMatchObject({ template: { spec: onNetwork("vlan30") } });
+  scenario.editInstance(onNetwork("lan"));
+  await scenario.play("wait 10");
+  expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+  scenario.editInstance(onNetwork("vlan40"));
+  await scenario.play("kill node-a; wait 30; delete web; wait 60");
+  expect(scenario.readVmSpec()).toMatchObject({ template: { spec: onNetwork("vlan40") } });
+  expect(JSON.stringify(scenario.cluster.listKind("VirtualMachine"))).not.toContain("twinrun.dev");
+});
+
+test("a standby that KubeVirt creates from the edited template is replaced", async () => {
+  const scenario = await PinScenario.start("adopted");
+  await scenario.play("kill node-a; wait 20");
+  scenario.editInstance(onNetwork("vlan30"));
+  await scenario.play("operator off; erase-vmi shop/web; virtctl start web; wait 15; operator on; wait 30");
+  scenario.expectProtected();
+  expect(scenario.networks).toEqual(["lan", "lan"]);
+});
+
+test("another preference waits for a restart", async () => {
+  const scenario = await PresetScenario.withVm("u1.medium", "alpine");
+  await scenario.play(`${protectVm}; wait 20`);
+  const listDomains = (): readonly Json[] =>
+    scenario.cluster
+      .listKind("VirtualMachineInstance")
+      .map(({ spec }) => ({ resources: {}, ...readObject(spec, "domain") }));
+  const before = listDomains();
+  scenario.edit("VirtualMachine", { preference: { name: "windows.2k19" } });
+  await scenario.play("kill node-b; wait 20; kill node-a; wait 20");
+  expect(listDomains()).toEqual(before);
+  expect(scenario.readVmSpec()).toMatchObject({ preference: { name: "windows.2k19" } });
+  await scenario.play(restart);
+  const windows = { features: { hyperv: { synic: {} } } };
+  expect(listDomains()).toMatchObject([windows, windows]);
+});
+
+test("a resize releases the pin, and applies a waiting edit too", async () => {
+  const scenario = await PinScenario.start("adopted");
+  scenario.editInstance(onNetwork("vlan30"));
+  await scenario.play("kill node-a; wait 20");
+  scenario.edit("ProtectedVM", { hardware: { memory: "2Gi", restartAt: scenario.cluster.iso() } });
+  await scenario.play("wait 60");
+  scenario.expectProtected();
+  expect(scenario.hardware).toMatchObject({ phase: "Applied", memory: "2Gi" });
+  expect(scenario.networks).toEqual(["vlan30", "vlan30"]);
+  expect(scenario.replicas.map((vmi) => scenario.agents.machines.describe(vmi).includes("2Gi"))).toEqual([true, true]);
+});
