@@ -37,9 +37,13 @@ type Log = (line: string) => void;
 
 const checkout = join(import.meta.dirname, "../..");
 
+/** Nodes cache images by tag, so a release with this checkout's version gets a suffix. */
 export function provideEarlierRelease(commit: string, log: Log): Promise<Release> {
   return provideRelease(commit, log, (tree) => {
     extractCommit(commit, tree);
+    if (readVersion(tree) === readVersion(checkout)) {
+      addVersionSuffix(tree, commit);
+    }
   });
 }
 
@@ -79,10 +83,14 @@ export function provideNextProtocol(log: Log): Promise<Release> {
       `PROTOCOL_VERSION = ${PROTOCOL_VERSION};`,
       `PROTOCOL_VERSION = ${PROTOCOL_VERSION + 1};`,
     );
-    const version = readVersion(tree);
-    replaceIn(join(tree, "package.json"), `"version": "${version}"`, `"version": "${version}-next"`);
-    replaceIn(join(tree, "charts/twinrun/Chart.yaml"), `appVersion: ${version}`, `appVersion: ${version}-next`);
+    addVersionSuffix(tree, "next");
   });
+}
+
+function addVersionSuffix(tree: string, suffix: string): void {
+  const version = readVersion(tree);
+  replaceIn(join(tree, "package.json"), `"version": "${version}"`, `"version": "${version}-${suffix}"`);
+  replaceIn(join(tree, "charts/twinrun/Chart.yaml"), `appVersion: ${version}`, `appVersion: ${version}-${suffix}`);
 }
 
 async function provideRelease(name: string, log: Log, fill: (tree: string) => void): Promise<Release> {

@@ -4,7 +4,7 @@
  *
  * All three nodes have sides of two guests each, so that no agent can be replaced without a guest that needs it. What a release has
  * stored is opened by the next one: the guest that is shut down stays so, and starts from its disks when it is asked to.
- * The earlier releases create second replicas in a shared namespace. One VM runs there, and the upgrade has to empty it.
+ * Releases of 0.1.0 create second replicas in a shared namespace. One VM runs there, and the upgrade has to empty it.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { requestAnnotations } from "../../src/api/requests.ts";
@@ -57,7 +57,7 @@ const sharedKinds = [
 ];
 const secret = { apiVersion: "v1", kind: "Secret", metadata: { namespace: tenantNamespace, name: "registry" } };
 
-/** The earlier releases copy the Secret into the shared namespace. */
+/** Releases of 0.1.0 copy the Secret into the shared namespace. */
 function buildWithSecret(vm: ManifestOptions): KubeObject {
   const domain = { firmware: { kernelBoot: { container: { imagePullSecret: secret.metadata.name } } } };
   const spec = { virtualMachineTemplate: { spec: { template: { spec: { domain } } } } };
@@ -110,16 +110,18 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   /** The last number of each connection that `till` has acknowledged. */
   let written: readonly number[] = [];
 
+  const isFirstVersion = (): boolean => earlier.tag === "0.1.0";
+
   beforeAll(async () => {
     earlier = await provideEarlierRelease(from, log);
     target = to === "checkout" ? { tag: ownTag, chart, images: [] } : await provideNextProtocol(log);
     expect(target.tag).not.toBe(earlier.tag);
-    // The earlier releases cannot protect a VM in the strict launcher.
     platform = await startPlatform({
       store: "etcd",
       kinds: [common.kind],
       releases: [earlier, target],
-      launcherProfile: "permissive",
+      // 0.1.0 cannot protect a VM in the strict launcher.
+      ...(isFirstVersion() ? { launcherProfile: "permissive" } : {}),
       log,
     });
   }, setUpMsMax);
@@ -187,7 +189,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   ): Promise<readonly UnprotectedInterval[]> {
     const watch = new ProtectionWatch(platform);
     const silences = witnesses.map((witness, index) => watchSilence(witness, runningVms[index]?.name ?? ""));
-    const before = await Promise.all(runningVms.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
+    await Promise.all(runningVms.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
     await command();
     log(`${what}: Helm is done`);
     await waitForRollout(platform, matches);
@@ -212,8 +214,8 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
       const counts = runningVms.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
-      // The move into the VM's namespace adds one, and the switchover to the new hook another.
-      expect(counts).toEqual(before.map((vm) => (isMoved(vm) ? 2 : 4)));
+      // A new hook adds two: the standby is renewed or moves into the VM's namespace, and the VM switches over.
+      expect(counts).toEqual(runningVms.map(() => (what === "upgrade" ? 4 : 2)));
     }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));
@@ -261,8 +263,9 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       await platform.waitUntilReady(stoppedVm.name, faultMsMax / 3);
       await writeAndShutDown();
       witnesses = await Promise.all(runningVms.map((guest) => ClusterWitness.start(platform, guest)));
-      expect((await switchOver("db")).status?.primary?.vmi.namespace).toBe("twinrun-guests");
-      expect(await listShared()).toContainEqual(expect.stringContaining(secret.metadata.name));
+      const { status } = await switchOver("db");
+      expect(status?.primary?.vmi.namespace).toBe(isFirstVersion() ? "twinrun-guests" : tenantNamespace);
+      expect((await listShared()).some((name) => name.includes(secret.metadata.name))).toBe(isFirstVersion());
     },
     faultMsMax,
   );
