@@ -55,7 +55,8 @@ export class SimulatedScheduler {
     const nodes = this.#store.listKind("Node");
     const first = nodes.find(({ metadata }) => metadata.name === preferred);
     const failure = first && this.#filter(vmi, first);
-    const other = failure === undefined || isFixed ? undefined : nodes.find((each) => !this.#filter(vmi, each));
+    const other =
+      failure === undefined || isFixed ? undefined : nodes.find((each) => this.#filter(vmi, each) === undefined);
     const node = failure === undefined ? preferred : other?.metadata.name;
     const before = readObjects(vmi.status, "conditions").find(({ type }) => type === "PodScheduled");
     if (node === undefined) {
@@ -195,7 +196,10 @@ export class SimulatedScheduler {
           (nodeAffinityPolicy === "Ignore" || matchesNode(pod, each)) &&
           (nodeTaintsPolicy !== "Honor" || findTaint(pod, each) === undefined);
         const pods = this.listPods()
-          .filter(({ spec, metadata }) => spec?.["nodeName"] === each.metadata.name && !metadata.deletionTimestamp)
+          .filter(
+            ({ spec, metadata }) =>
+              spec?.["nodeName"] === each.metadata.name && metadata.deletionTimestamp === undefined,
+          )
           .filter((other) => this.#selects(pod, constraint, other));
         const domain = each.metadata.labels?.[topologyKey];
         if (isCounted) {
@@ -247,8 +251,8 @@ function matchesNode({ spec }: Stored, { metadata: { name, labels = {} } }: Stor
 
 function findTaint(pod: Stored, node: Stored): Json | undefined {
   const tolerates = ({ key, operator, value, effect }: Json, taint: Json): boolean =>
-    (!effect || effect === taint["effect"]) &&
-    (!key || key === taint["key"]) &&
+    [undefined, "", taint["effect"]].includes(effect) &&
+    [undefined, "", taint["key"]].includes(key) &&
     (operator === "Exists" || (value ?? "") === (taint["value"] ?? ""));
   return readObjects(node.spec, "taints")
     .filter(({ effect }) => effect !== "PreferNoSchedule")

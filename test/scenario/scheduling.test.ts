@@ -98,7 +98,10 @@ const CASES: readonly Case[] = [
   {
     rule: "a taint with another effect than the toleration",
     spec: { tolerations: [{ key: "team", operator: "Exists", effect: "NoSchedule" }] },
-    prepare: (scenario) => (scenario.taint("node-b", "NoExecute"), scenario.taint("node-c")),
+    prepare: (scenario) => {
+      scenario.taint("node-b", "NoExecute");
+      scenario.taint("node-c");
+    },
     named: /taint team=db:NoExecute/,
   },
   {

@@ -14,7 +14,12 @@ import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/
 import type { PairSide, PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";
 import { findRunningSide, isStopRequested } from "../../cluster/core/guest/power-view.ts";
-import { findCondition, isTerminating, type VirtualMachine } from "../../cluster/core/objects/cluster-objects.ts";
+import {
+  findCondition,
+  isTerminating,
+  type VirtualMachine,
+  type Vmi,
+} from "../../cluster/core/objects/cluster-objects.ts";
 import { type FirstStartNote, readRecordedTerm } from "../../cluster/core/objects/guest-notes.ts";
 import { listOwnQuorums } from "../../cluster/core/pair/pair-quorum.ts";
 import type { GuestContext } from "../../cluster/core/pair/pair-spec.ts";
@@ -54,21 +59,29 @@ function mayHaveRun(view: PairView): boolean {
 /** Undefined unless the VM waits for its first start, and would run without Twinrun. */
 export function planFirstStartNote(context: GuestContext, view: PairView): FirstStartNote | undefined {
   const { observed, source, identity } = context;
-  const { firstStart: note, isPending } = view.notes;
-  const own = findOwnSide(view);
-  if (own === undefined || source.virtualMachine === undefined || !(note ?? isPending) || mayHaveRun(view)) {
+  const [own, { virtualMachine }] = [findOwnSide(view), source];
+  if (own === undefined || virtualMachine === undefined || !awaitsFirstStart(view)) {
     return undefined;
   }
   const unmanagedVmi = findUnmanagedVmi(observed, source, identity.guest);
-  const wasRunning =
-    note?.wasRunning ?? (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && mayRestart(observed));
-  if (!wasRunning && !restartsAutomatically(readOriginalSpec(source.virtualMachine))) {
+  const wasRunning = isStoppedForProtection(observed, view, unmanagedVmi);
+  if (!wasRunning && !restartsAutomatically(readOriginalSpec(virtualMachine))) {
     return undefined;
   }
   const waiting = { wasRunning: wasRunning || undefined };
-  const isHeld = unmanagedVmi !== undefined || isStopRequested(view) || view.notes.resize?.step !== undefined;
-  return isHeld ? waiting : { ...waiting, ...planTimes(observed, own, note) };
+  return unmanagedVmi !== undefined || isHeld(view)
+    ? waiting
+    : { ...waiting, ...planTimes(observed, own, view.notes.firstStart) };
 }
+
+/** The note begins while the pair is pending, so a VM that has lost its note by running never gets another. */
+const awaitsFirstStart = (view: PairView): boolean =>
+  (view.notes.firstStart !== undefined || view.notes.isPending === true) && !mayHaveRun(view);
+
+const isStoppedForProtection = (observed: Observed, { notes }: PairView, unmanagedVmi: Vmi | undefined): boolean =>
+  notes.firstStart?.wasRunning ?? (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && mayRestart(observed));
+
+const isHeld = (view: PairView): boolean => isStopRequested(view) || view.notes.resize?.step !== undefined;
 
 function planTimes(observed: Observed, own: PairSide, note: FirstStartNote = {}): FirstStartNote {
   const now = new Date(observed.nowMs).toISOString();
@@ -107,7 +120,7 @@ function findRecordedFailure({ previous, protectedVm: { metadata } }: Observed):
 }
 
 const formatFailure = (error: string, name: string): string =>
-  `the VM did not start under protection, so its VirtualMachine is restored and runs unprotected: ${error.slice(0, 1_024)}; ` +
+  `the VM did not start under protection, so its VirtualMachine is restored to run unprotected: ${error.slice(0, 1_024)}; ` +
   `fix that, and repeat kubectl twinrun protect ${name} --allow-restart`;
 
 /** Undefined unless the first start has failed. */
@@ -117,9 +130,10 @@ export function planFailedStart(
   contextOf: (source: GuestSource) => GuestContext,
 ): PartialPlan | undefined {
   const recorded = findRecordedFailure(observed);
-  const choice = (view === undefined ? recorded : view.notes.firstStart) && findAnySource(observed);
+  const isConcerned = (view === undefined ? recorded : view.notes.firstStart) !== undefined;
+  const choice = isConcerned ? findAnySource(observed) : undefined;
   const { virtualMachine } = observed;
-  if (!choice || choice.tag !== "found" || virtualMachine === undefined || isTerminating(virtualMachine)) {
+  if (choice?.tag !== "found" || virtualMachine === undefined || isTerminating(virtualMachine)) {
     return undefined;
   }
   const context = contextOf(choice.source);
@@ -139,7 +153,7 @@ function planFailedPair(
     return undefined;
   }
   const error = findStartError(context, view, own);
-  const message = recorded ?? (error && formatFailure(error, virtualMachine.metadata.name));
+  const message = recorded ?? (error === undefined ? undefined : formatFailure(error, virtualMachine.metadata.name));
   return message === undefined ? undefined : report(message, planTeardown(context, view, own, virtualMachine));
 }
 

@@ -96,7 +96,7 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const { metadata } = observed.protectedVm;
   const identity = identify(observed);
   const contextOf = (source: GuestSource): GuestContext => pinContext({ observed, source, identity }, view);
-  const faults = view?.faults ?? listFaults(observed, []);
+  const faults = listVmFaults(observed, view);
   const finalizer = planFinalizer(metadata, identity);
   const recovery = planRecovery(observed, identity);
   if (recovery !== undefined) {
@@ -124,6 +124,9 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings, warning }];
   return buildPlanWithFailback(observed, { actions, findings, events: plan.events }, failback);
 }
+
+const listVmFaults = (observed: Observed, view: PairView | undefined): Findings["faults"] =>
+  view?.faults ?? listFaults(observed, []);
 
 function planStalled(
   observed: Observed,
@@ -259,7 +262,7 @@ function handBackFindings(
 function planFinalization(observed: Observed, view: PairView | undefined, context: GuestContext | undefined): Plan {
   const { guest } = identify(observed);
   const step = planDeletion(observed, guest, view, context);
-  const findings = { guest, view, faults: view?.faults ?? listFaults(observed, []), deleting: step.message };
+  const findings = { guest, view, faults: listVmFaults(observed, view), deleting: step.message };
   if (step.tag === "remove") {
     return buildPlan(observed, step.actions, { ...findings, stalled: step.stalled }, step.events);
   }

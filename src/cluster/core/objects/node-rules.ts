@@ -35,17 +35,26 @@ const CPU_MANAGER_LABELS = ["kubevirt.io/cpumanager", "cpumanager"];
 
 function findMissingCapability(spec: Json, node: ClusterNode, gates: readonly string[]): string | undefined {
   const { labels = {} } = node.metadata;
-  const [wanted, actual] = [readText(spec, "architecture")?.toLowerCase(), labels["kubernetes.io/arch"]];
-  if (wanted && actual && wanted !== actual && !gates.includes("CrossArchitectureVirtualization")) {
-    return `its architecture is ${actual}, and the VM's is ${wanted}`;
-  }
   const isDedicated = readPath(spec, "domain", "cpu", "dedicatedCpuPlacement") === true;
   if (isDedicated && !CPU_MANAGER_LABELS.some((label) => labels[label] === "true")) {
     return "it has no CPU manager (label kubevirt.io/cpumanager), which the VM's dedicatedCpuPlacement needs";
   }
   const hyperv = gates.includes("HypervStrictCheck") ? listHypervLabels(spec) : [];
   const missing = hyperv.find((label) => labels[label] !== "true");
-  return missing && `it lacks the label ${missing}, which the VM's Hyper-V features need`;
+  if (missing !== undefined) {
+    return `it lacks the label ${missing}, which the VM's Hyper-V features need`;
+  }
+  return gates.includes("CrossArchitectureVirtualization") ? undefined : findOtherArchitecture(spec, node);
+}
+
+function findOtherArchitecture(spec: Json, { metadata }: ClusterNode): string | undefined {
+  const [wanted = "", actual] = [
+    readText(spec, "architecture")?.toLowerCase(),
+    metadata.labels?.["kubernetes.io/arch"],
+  ];
+  return wanted === "" || actual === undefined || wanted === actual
+    ? undefined
+    : `its architecture is ${actual}, and the VM's is ${wanted}`;
 }
 
 const HOST_HYPERV_FEATURES = [
@@ -73,10 +82,11 @@ export function findUntoleratedTaint(spec: Json, node: ClusterNode): string | un
       !STATE_TAINTS.includes(each.key) &&
       !tolerations.some((toleration) => tolerates(toleration, each)),
   );
-  return (
-    taint && `the VM does not tolerate its taint ${taint.key}${taint.value ? `=${taint.value}` : ""}:${taint.effect}`
-  );
+  return taint && `the VM does not tolerate its taint ${formatTaint(taint)}`;
 }
+
+const formatTaint = ({ key, value = "", effect }: Taint): string =>
+  `${key}${value === "" ? "" : `=${value}`}:${effect}`;
 
 /** An empty key or effect stands for all. Numeric comparisons, an alpha feature, are left to the scheduler. */
 function tolerates(toleration: Json, taint: Taint): boolean {

@@ -5,6 +5,7 @@
 import { findAnySource } from "../guest/guest-source.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { findRunningSide } from "../guest/power-view.ts";
+import type { ClusterNode } from "../objects/cluster-objects.ts";
 import { canHostStandby, chooseMachine } from "../objects/common-machine.ts";
 import { prepareRuleCheck } from "./placement.ts";
 import { encodeSchedulingInput, type SourceContext } from "./placement-input.ts";
@@ -13,7 +14,7 @@ import { encodeSchedulingInput, type SourceContext } from "./placement-input.ts"
 export function findSideMismatch(context: SourceContext, side: PairSide, peer?: PairSide): string | undefined {
   const { node } = side.state;
   const mismatch = node && prepareRuleCheck(encodeSchedulingInput(context))(node, peer?.state.node);
-  return mismatch && `${side.node}: ${mismatch}`;
+  return mismatch === undefined ? undefined : `${side.node}: ${mismatch}`;
 }
 
 /** Finds why the VM would not boot on this side. An agent that is being replaced only delays the boot. */
@@ -22,13 +23,21 @@ export function findBootBlockerOn(context: SourceContext, view: PairView, side: 
   if (node === undefined || (blocker !== undefined && !isAgentUnavailable)) {
     return `${side.node}: ${blocker ?? ""}`;
   }
-  const { spec } = context.source;
-  // The machine is chosen again after a shutdown.
+  return findSideMismatch(context, side) ?? findMachineProblem(context, view, node);
+}
+
+/** The machine is chosen again after a shutdown, and the stored one stays if there is no other. */
+function findMachineProblem(
+  { source: { spec } }: SourceContext,
+  view: PairView,
+  node: ClusterNode,
+): string | undefined {
+  if (canHostStandby(node, undefined, spec, view.notes.machine)) {
+    return undefined;
+  }
   const [first = node, second = node] = view.sides.map(({ state }) => state.node);
-  const choice = canHostStandby(node, undefined, spec, view.notes.machine)
-    ? undefined
-    : chooseMachine(spec, first, second);
-  return findSideMismatch(context, side) ?? (choice?.tag === "none" ? choice.message : undefined);
+  const choice = chooseMachine(spec, first, second);
+  return choice.tag === "none" ? choice.message : undefined;
 }
 
 /** Undefined if the VM does not run, or could boot again where it runs. Edits that wait for a restart count. */

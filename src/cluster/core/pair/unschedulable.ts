@@ -5,7 +5,7 @@
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
-import { findCondition, isFinal, isTerminating } from "../objects/cluster-objects.ts";
+import { findCondition, isFinal, isTerminating, type Vmi } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 
 /** A refusal may be brief: a volume is being provisioned, or an earlier pod is terminating. */
@@ -15,20 +15,20 @@ const AVOIDED_FOR_MS = 900_000;
 
 type SchedulerRefusal = { readonly message: string; readonly isLasting: boolean };
 
+const awaitsNode = (vmi: Vmi): boolean => vmi.status?.nodeName === undefined && !isFinal(vmi) && !isTerminating(vmi);
+
 /** A resize has its own timeout, after which it restores the previous hardware. */
 export function findSchedulerRefusal(
   { nowMs }: Observed,
   { notes }: PairView,
   { vmi }: PairSide,
 ): SchedulerRefusal | undefined {
-  if (vmi === undefined || vmi.status?.nodeName !== undefined || isFinal(vmi) || isTerminating(vmi)) {
+  if (vmi === undefined || !awaitsNode(vmi) || notes.resize?.step !== undefined) {
     return undefined;
   }
   const { status, message = "", lastTransitionTime } = findCondition(vmi, "PodScheduled") ?? {};
-  const sinceMs = Date.parse(lastTransitionTime ?? vmi.metadata.creationTimestamp ?? "");
-  return status === "False" && notes.resize?.step === undefined
-    ? { message, isLasting: elapsedSince(sinceMs, nowMs) >= GRACE_MS }
-    : undefined;
+  const sinceMs = Date.parse(String(lastTransitionTime ?? vmi.metadata.creationTimestamp));
+  return status === "False" ? { message, isLasting: elapsedSince(sinceMs, nowMs) >= GRACE_MS } : undefined;
 }
 
 export const listRefusingNodes = ({ nowMs }: Observed, { notes }: PairView): readonly string[] =>

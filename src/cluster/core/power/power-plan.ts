@@ -51,18 +51,22 @@ type PowerLimits = Pick<PowerInput, "hold" | "startBlocker"> & {
   readonly findRestartBlocker?: () => string | undefined;
 };
 
-export function planPower(
+function readPowerInput(
   observed: Observed,
   view: PairView,
   { hold, findRestartBlocker, ...limits }: PowerLimits,
-): PowerPlan {
+): PowerInput {
   const given = readKubevirtRequest(observed, view);
   const wantsRestart = given.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart);
   const restartBlocker = wantsRestart && !isStopRequested(view) ? findRestartBlocker?.() : undefined;
   // KubeVirt keeps virtctl's request and accepts no other, so it stays open until the VM can start.
   const { stoppedInstance } = restartBlocker === undefined ? given.seen : readPower(view);
   const request = { ...given, seen: { ...given.seen, stoppedInstance } };
-  const input = { observed, view, request, hold, startBlocker: limits.startBlocker ?? restartBlocker };
+  return { observed, view, request, hold, startBlocker: limits.startBlocker ?? restartBlocker };
+}
+
+export function planPower(observed: Observed, view: PairView, limits: PowerLimits): PowerPlan {
+  const input = readPowerInput(observed, view, limits);
   const stepped = stepPower(input);
   const isStopping = stepped.state !== "Running";
   const pause = isStopping ? { actions: [] } : planPause(input);

@@ -131,7 +131,7 @@ function findUnfitNode(context: SourceContext, view: PairView): string | undefin
     (running && findBootBlockerOn(context, view, running)) ??
     findSideMismatch(context, first) ??
     findSideMismatch(context, second, first);
-  return blocker && `spec.hardware: the VM could not start again: ${blocker}`;
+  return blocker === undefined ? undefined : `spec.hardware: the VM could not start again: ${blocker}`;
 }
 
 function findSmallNode({ sides }: PairView, { spec }: GuestSource): string | undefined {

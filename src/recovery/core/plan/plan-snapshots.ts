@@ -152,7 +152,7 @@ function findRestoreBlocker(
   { action }: SnapshotRequest,
 ): string | undefined {
   const blocker = view && action === "Restore" ? findRestartBlocker({ observed }, view) : undefined;
-  return blocker && `the VM could not start again: ${blocker}`;
+  return blocker === undefined ? undefined : `the VM could not start again: ${blocker}`;
 }
 
 function findTargetError({ action, target }: SnapshotRequest, point: number | undefined): string | undefined {

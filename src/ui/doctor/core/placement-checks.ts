@@ -48,18 +48,13 @@ export function checkPlacement(cluster: ClusterFacts, guest: GuestFacts): readon
 
 /** The operator also knows the load, faults and links of other protected VMs, and may choose other nodes by them. */
 export function encodeDraftInput(cluster: ClusterFacts, guest: GuestFacts): PlacementInput {
-  const { vm, placement: facts = {}, boundVolumes = [] } = guest;
+  const { vm, placement: facts = {} } = guest;
   const [nodes, vmis] = [valueOr(cluster.nodes, []), valueOr(guest.vmis, [])];
   const machine = valueOr(guest.virtualMachine, undefined);
   const template = readGuestSource({ template: findGuestTemplate(guest) }, machine);
   const { namespace = "", name } = (machine ?? vm).metadata;
   const [kubevirt] = valueOr(cluster.kubevirts, []);
   const subject = { namespace, name, guest: vm.status?.guest ?? name, template, vmis };
-  const unreachable = (isUnplaced(guest) ? boundVolumes : []).flatMap(({ claim, volume }) =>
-    nodes
-      .filter((node) => !canAccessVolume(node, valueOr(volume, undefined)))
-      .map(({ metadata }) => [metadata.name, `volume ${claim} is elsewhere`] as const),
-  );
   return {
     ...NO_CONSTRAINTS,
     rule: resolvePlacement(vm.spec?.placement ?? {}, facts.splitSitePair),
@@ -68,8 +63,18 @@ export function encodeDraftInput(cluster: ClusterFacts, guest: GuestFacts): Plac
     agents: valueOr(cluster.pods, []).filter((pod) => componentOf(pod) === "agent"),
     pod: describeReplicaPod(subject, { ...facts, kubevirt }, nodes),
     current: vmis[0]?.status?.nodeName,
-    unreachable: new Map(unreachable),
+    unreachable: listUnreachable(guest, nodes),
   };
+}
+
+function listUnreachable(guest: GuestFacts, nodes: PlacementInput["nodes"]): PlacementInput["unreachable"] {
+  const volumes = isUnplaced(guest) ? (guest.boundVolumes ?? []) : [];
+  const entries = volumes.flatMap(({ claim, volume }) =>
+    nodes
+      .filter((node) => !canAccessVolume(node, valueOr(volume, undefined)))
+      .map(({ metadata }) => [metadata.name, `volume ${claim} is elsewhere`] as const),
+  );
+  return new Map(entries);
 }
 
 function checkNode(cluster: ClusterFacts, guest: GuestFacts, name: string): Finding {
