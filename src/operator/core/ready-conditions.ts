@@ -117,7 +117,7 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
     return { status: "False", reason: "NotConverging", message };
   }
   if (view.isInSync) {
-    return findFailoverProblem(view, primary) ?? decideReadyInSync(view, primary, findings);
+    return decideReadyInSync(view, primary, findings);
   }
   if (found?.reason === "Synchronising") {
     // The message has no percentage, because an event would be sent with every change.
@@ -128,6 +128,10 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
 }
 
 function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findings): Verdict<ReadyReason> {
+  const problem = findFailoverProblem(view, primary);
+  if (problem !== undefined) {
+    return problem;
+  }
   if (isUpgradingMode(view, primary)) {
     const message = `${formatLocation(primary)}; its standby has its disks and receives its memory as well`;
     return { status: "False", reason: "Synchronising", message };
