@@ -443,16 +443,28 @@ function encodeActionable(side: SideStatus): string {
     [lastTakeover?.at, takeoversCount, conditions, links, disks, faults, quorums, side.override?.at],
     side.traffic?.heldToMiBPerSecond !== undefined,
     verificationKey(side),
-    [side.checksTrials, side.trial?.pod, side.trial?.outcome, side.trial?.message, side.switchoverFailure?.at],
+    plannedWorkKey(side),
     [side.guestState, side.power?.state, side.power?.cycle],
     side.tracking,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),
     courierKey(side),
     { ...side.snapshots, listedAt: undefined },
     migrationKey(side),
-    [side.machine?.digest, side.machine?.problem, side.machine?.description === undefined],
+    machineKey(side),
   ]);
 }
+
+const plannedWorkKey = ({ checksTrials, trial, switchoverFailure }: SideStatus): unknown => [
+  checksTrials,
+  trial && [trial.pod, trial.outcome, trial.message],
+  switchoverFailure?.at,
+];
+
+const machineKey = ({ machine }: SideStatus): unknown => [
+  machine?.digest,
+  machine?.problem,
+  machine?.description === undefined,
+];
 
 const migrationKey = ({ liveProtection: progress }: SideStatus): unknown =>
   progress && [progress.attempt, progress.phase, progress.message, progress.machine];

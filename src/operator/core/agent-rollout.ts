@@ -70,14 +70,9 @@ export function planAgentRollout(view: AgentRolloutView): AgentRolloutStep {
   if (broken !== undefined) {
     return replace(broken);
   }
-  // A guest with a protocol mismatch is unprotected while it waits, so the quorum only has to be responsive.
-  const hasAnyMismatch = view.pairs.some(({ hasProtocolSkew }) => hasProtocolSkew);
-  const rebootedVm = view.pairs.find((pair) => pair.rebootedVm !== undefined)?.rebootedVm;
-  if (rebootedVm !== undefined && !hasAnyMismatch) {
-    return { tag: "wait", until: `a user acts, because ${describePause(rebootedVm)}` };
-  }
-  if (view.isQuorumChanging && !hasAnyMismatch && elapsedSince(view.lastStepMs, view.nowMs) < ROLLOUT_TIMEOUT_MS) {
-    return { tag: "wait", until: "the quorum and its etcd are replaced" };
+  const until = findRolloutBlocker(view);
+  if (until !== undefined) {
+    return { tag: "wait", until };
   }
   const isWaiting = ({ node, isOutdated }: AgentPod): boolean =>
     !isOutdated && outdated.some((old) => old.node === node);
@@ -93,6 +88,19 @@ export function planAgentRollout(view: AgentRolloutView): AgentRolloutStep {
     return { tag: "wait", until: `the agent on ${unsettled[0].node} has been ready for ${AGENT_SETTLE_MS / 1_000} s` };
   }
   return awaitSuccessors(outdated, prepared, view) ?? chooseAmong(prepared, view);
+}
+
+/** A guest with a protocol mismatch is unprotected while it waits, so then the quorum only has to be responsive. */
+function findRolloutBlocker({ pairs, isQuorumChanging, lastStepMs, nowMs }: AgentRolloutView): string | undefined {
+  if (pairs.some(({ hasProtocolSkew }) => hasProtocolSkew)) {
+    return undefined;
+  }
+  const rebootedVm = pairs.find((pair) => pair.rebootedVm !== undefined)?.rebootedVm;
+  if (rebootedVm !== undefined) {
+    return `a user acts, because ${describePause(rebootedVm)}`;
+  }
+  const awaitsQuorum = isQuorumChanging && elapsedSince(lastStepMs, nowMs) < ROLLOUT_TIMEOUT_MS;
+  return awaitsQuorum ? "the quorum and its etcd are replaced" : undefined;
 }
 
 function isSuccessorPrepared({ node }: AgentPod, view: AgentRolloutView): boolean {

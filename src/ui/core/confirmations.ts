@@ -9,6 +9,7 @@ import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./req
 import { findVmCondition, isAdopted, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { explainVmState, findVmState } from "./vm-state.ts";
+import type { FaultStatus } from "../../api/fault.ts";
 
 export type ActionOffer =
   | { readonly tag: "refused"; readonly message: string }
@@ -84,30 +85,30 @@ export function offerFailover(vm: ProtectedVmView): ActionOffer {
 
 /** `what` is `all`, or a COMPONENT, NODE or NODE/COMPONENT. Refused if no fault matches. */
 export function offerClear(vm: ProtectedVmView, what: string): ActionOffer {
-  const faults = vm.status?.faults ?? [];
-  const matching = faults.filter((fault) => matchesClearRequest(what, fault));
-  const listNames = (records: typeof faults): string =>
-    [...new Set(records.map(({ node, component }) => `${node}/${component}`))].join(", ");
-  const endsPause = what === "all" && vm.status?.switchoverFailure?.pausesPlannedWork === true;
-  if (matching.length === 0 && !endsPause) {
-    const detail = faults.length === 0 ? "nothing has failed" : `its faults are ${listNames(faults)}`;
+  const { faults = [], switchoverFailure } = vm.status ?? {};
+  const endsPause = what === "all" && switchoverFailure?.pausesPlannedWork === true;
+  const explains = [
+    ...explainClear(faults.filter((fault) => matchesClearRequest(what, fault))),
+    ...(endsPause ? ["Automatic switchovers, renewals and agent upgrades of all VMs continue."] : []),
+  ];
+  if (explains.length === 0) {
+    const detail = faults.length === 0 ? "nothing has failed" : `its faults are ${listComponents(faults)}`;
     return refuse(`${vm.metadata.name} has no ${what === "all" ? "fault" : what} to clear: ${detail}`);
   }
-  const isStillFaulty = matching.some(({ repairedAt }) => repairedAt === undefined);
-  return {
-    tag: "possible",
-    request: { tag: "clear", what },
-    confirmation: {
-      explains: [
-        ...(matching.length === 0
-          ? []
-          : [`Past faults of ${listNames(matching)} no longer count: a new replica may be created there immediately.`]),
-        ...(endsPause ? ["Automatic switchovers, renewals and agent upgrades of all VMs continue."] : []),
+  return { tag: "possible", request: { tag: "clear", what }, confirmation: { explains, asks: "Return to service?" } };
+}
+
+const listComponents = (faults: readonly FaultStatus[]): string =>
+  [...new Set(faults.map(({ node, component }) => `${node}/${component}`))].join(", ");
+
+function explainClear(faults: readonly FaultStatus[]): readonly string[] {
+  const isStillFaulty = faults.some(({ repairedAt }) => repairedAt === undefined);
+  return faults.length === 0
+    ? []
+    : [
+        `Past faults of ${listComponents(faults)} no longer count: a new replica may be created there immediately.`,
         ...(isStillFaulty ? ["Some components are still faulty; see: kubectl twinrun faults"] : []),
-      ],
-      asks: "Return to service?",
-    },
-  };
+      ];
 }
 
 const isDiscarding = ({ metadata }: ProtectedVmView): boolean =>

@@ -66,9 +66,7 @@ export function evaluateRequest({ vm, request, newEvents, goneForMs }: RequestOb
   const reasons = REASONS[request.tag];
   const refusal = newEvents.findLast(({ reason }) => reason === reasons.refused);
   if (refusal !== undefined) {
-    const { note = "no reason given" } = refusal;
-    const hasFailed = note === vm.status?.switchoverFailure?.message;
-    return { tag: "refused", message: hasFailed ? note : `refused by the operator: ${note}` };
+    return { tag: "refused", message: formatRefusal(vm, refusal) };
   }
   if (isDone(vm, request) || newEvents.some(({ reason }) => reason === reasons.done)) {
     return { tag: "done", message: formatDone(vm, request) };
@@ -81,6 +79,10 @@ export function evaluateRequest({ vm, request, newEvents, goneForMs }: RequestOb
           "the operator removed the request, but the roles did not change; `kubectl twinrun events` may show why",
       };
 }
+
+/** A switchover that was begun and failed is closed with the same event as one that was refused. */
+const formatRefusal = ({ status }: ProtectedVmView, { note = "no reason given" }: KubeEvent): string =>
+  note === status?.switchoverFailure?.message ? note : `refused by the operator: ${note}`;
 
 function isDone({ status }: ProtectedVmView, request: Request): boolean {
   const node = status?.primary?.node;

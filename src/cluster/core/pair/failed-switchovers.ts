@@ -22,16 +22,18 @@ export function findAbortedSwitchover({ primary, term }: PairView): SideSwitchov
   return failure?.outcome === "Aborted" && failure.term === term ? failure : undefined;
 }
 
-/** The status counts too, because it is written before the request to clear is removed, and the notes after that. */
 export function planRebootNote(observed: Observed, view: PairView): RebootNote | undefined {
   const known = view.notes.reboot;
   const seen = findReboot(observed, view);
   const note = seen !== undefined && seen.term > (known?.term ?? 0) ? seen : known;
-  const written = observed.previous?.switchoverFailure;
-  const wasCleared = written !== undefined && written.term >= (note?.term ?? 0) && !written.pausesPlannedWork;
-  const request = observed.protectedVm.metadata.annotations?.[requestAnnotations.clearFaults];
-  const isRequested = request === "all" && written?.pausesPlannedWork === true;
-  return note && { ...note, isCleared: note.isCleared || wasCleared || isRequested };
+  return note && { ...note, isCleared: note.isCleared || isClearedByUser(observed, note) };
+}
+
+/** The status counts too, because it is written before the request to clear is removed, and the notes after that. */
+function isClearedByUser({ previous, protectedVm }: Observed, { term }: RebootNote): boolean {
+  const written = previous?.switchoverFailure;
+  const isRequested = protectedVm.metadata.annotations?.[requestAnnotations.clearFaults] === "all";
+  return written !== undefined && written.term >= term && (isRequested || !written.pausesPlannedWork);
 }
 
 function findReboot(observed: Observed, view: PairView): RebootNote | undefined {
@@ -43,16 +45,21 @@ function findReboot(observed: Observed, view: PairView): RebootNote | undefined 
 }
 
 /** An agent that restarted during the switchover, or is of an earlier release, does not report the reboot. */
-function findColdTarget({ nowMs }: Observed, { pair, notes, primary, term }: PairView): RebootNote | undefined {
-  const { owner } = notes;
-  if (primary === undefined || owner === undefined || !isCold(primary) || pair.spec.mode === "HighAvailability") {
+function findColdTarget({ nowMs }: Observed, view: PairView): RebootNote | undefined {
+  const { pair, primary, term } = view;
+  if (primary === undefined || !isCold(primary) || pair.spec.mode === "HighAvailability") {
     return undefined;
   }
-  const { roles } = pair.spec;
-  const wasRequested = roles.primary === primary.node && owner.node !== primary.node && roles.term > owner.term;
-  const isForced = primary.report?.override?.term === term;
-  return wasRequested && !isForced ? { term, node: primary.node, at: encodeTime(nowMs), isCleared: false } : undefined;
+  const { node, report } = primary;
+  const isForced = report?.override?.term === term;
+  return isRequestedOwner(view, node) && !isForced
+    ? { term, node, at: encodeTime(nowMs), isCleared: false }
+    : undefined;
 }
+
+/** True until the notes have the new owner, which ends the operator's request. */
+const isRequestedOwner = ({ pair: { spec }, notes: { owner } }: PairView, node: string): boolean =>
+  owner !== undefined && owner.node !== node && spec.roles.primary === node && spec.roles.term > owner.term;
 
 export const describeReboot = ({ node }: RebootNote): string =>
   `the switchover to ${node} failed: the VM lost its memory, and boots from its disks`;

@@ -88,8 +88,12 @@ export function planWork(observed: Observed, view: PairView, input: WorkInput): 
   if (blocker !== undefined) {
     return { ...noWork, message: `${request.reason}; it waits ${blocker}`, settledFor };
   }
+  return { ...planTurn(observed, view, request), settledFor };
+}
+
+function planTurn(observed: Observed, view: PairView, request: WorkRequest): Omit<WorkPlan, "settledFor"> {
   if (request.tag === "switchover" && request.isManual === true) {
-    return { request, turnAt: undefined, message: request.reason, settledFor };
+    return { request, turnAt: undefined, message: request.reason };
   }
   const turnAt = isFresh(view.notes.turnAt, observed.nowMs)
     ? view.notes.turnAt
@@ -97,7 +101,7 @@ export function planWork(observed: Observed, view: PairView, input: WorkInput): 
   const before = findEarlier(observed, view, turnAt);
   const isTurn = before === undefined && observed.nowMs - Date.parse(turnAt) >= SETTLE_MS;
   const after = before === undefined ? "" : `; it waits for ${before.guest}`;
-  return { request: isTurn ? request : undefined, turnAt, message: `${request.reason}${after}`, settledFor };
+  return { request: isTurn ? request : undefined, turnAt, message: `${request.reason}${after}` };
 }
 
 function findRequest(observed: Observed, view: PairView, input: WorkInput): WorkRequest | undefined {

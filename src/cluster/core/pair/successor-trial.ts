@@ -72,31 +72,46 @@ function describeFailure({ protectedVm: { metadata } }: Observed, { isFinal: dif
 
 /** Withholds a request that needs a trial until that has passed. */
 export function planTrial(context: GuestContext, view: PairView, work: WorkPlan): TrialPlan {
-  const { observed, identity } = context;
-  const stored = findTrial(observed, view);
-  const standby = view.primary && peerOf(view, view.primary);
-  if (work.request?.needsTrial !== true || standby === undefined) {
-    return { work: { ...work, trial: stored?.failure && stored } };
+  const stored = findTrial(context.observed, view);
+  const failed = stored?.failure && stored;
+  if (work.request?.needsTrial !== true || view.primary === undefined) {
+    return { work: { ...work, trial: failed } };
   }
+  const standby = peerOf(view, view.primary);
+  const isNew = stored === undefined || failed !== undefined;
+  return continueTrial(context, view, { work, standby, isNew, note: isNew ? beginTrial(context, standby) : stored });
+}
+
+type Trial = { readonly work: WorkPlan; readonly standby: PairSide; readonly note: TrialNote; readonly isNew: boolean };
+
+function continueTrial(context: GuestContext, view: PairView, { work, standby, note, isNew }: Trial): TrialPlan {
+  const { observed, identity } = context;
   const vmiName = trialNameOf(identity);
-  const running = stored?.failure === undefined ? stored : undefined;
-  const note = running ?? beginTrial(context, standby);
-  const found = observed.findVmi(vmiName);
-  if (found !== undefined && !isUsable(observed, found, note)) {
+  const vmi = observed.findVmi(vmiName);
+  if (vmi !== undefined && !isUsable(observed, vmi, note)) {
     return planWaiting(context, work, { note, actions: [] });
   }
-  const pods = found === undefined ? [] : listActivePods(found, standby.node);
+  const { pods, result } = readResult(standby, vmi);
   const trial = { ...note, pods };
-  const result = pods.includes(standby.report?.trial?.pod ?? "") ? standby.report?.trial : undefined;
   if (result?.outcome === "fits") {
     return { work: { ...work, trial }, vmiName };
   }
-  const failure = running && findFailure(observed, running, { vmi: found, result });
+  const failure = isNew ? undefined : findFailure(observed, note, { vmi, result });
   if (failure !== undefined) {
     return planFailure(observed, work, { ...note, failure });
   }
-  const actions = found === undefined ? [encodeCreation(context, view, standby)] : [];
+  const actions = vmi === undefined ? [encodeCreation(context, view, standby)] : [];
   return { ...planWaiting(context, work, { note: trial, actions }), vmiName };
+}
+
+/** A result counts only if it is about a pod of this VMI. */
+function readResult(
+  { node, report }: PairSide,
+  vmi: Vmi | undefined,
+): Pick<TrialNote, "pods"> & Pick<Progress, "result"> {
+  const pods = vmi === undefined ? [] : listActivePods(vmi, node);
+  const result = report?.trial;
+  return { pods, result: result !== undefined && pods.includes(result.pod) ? result : undefined };
 }
 
 const beginTrial = ({ observed, identity }: GuestContext, { node, vmi }: PairSide): TrialNote => ({
