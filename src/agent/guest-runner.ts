@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasShareChanged } from "./core/link-shares.ts";
 import type { PeerRoleReport } from "./core/rejoin.ts";
-import { isInTransientState } from "./core/side-status.ts";
+import { isInTransientState } from "./core/side-status-writes.ts";
 import {
   type AgentMessage,
   DISK_FAULTS_FILE,
@@ -40,6 +40,7 @@ import { SwitchoverRequests } from "./switchover-requests.ts";
 import type { Endpoint } from "../lib/endpoint.ts";
 import type { GuestStatus } from "./guest-status.ts";
 import type { GuestRunnerOptions } from "./guest-runner-options.ts";
+import { encodeEngineConfig } from "./engine-config.ts";
 import { EngineSupervisor } from "./engine-supervisor.ts";
 import { SiteFailover } from "./site-failover.ts";
 import type { TrialAssignment } from "./core/trial-pods.ts";
@@ -393,17 +394,8 @@ export class GuestRunner {
   }
 
   #configOf(): EngineConfig {
-    const { node, tls, stateDirectory, traceDirectory } = this.#options.settings;
-    return {
-      ...this.#assignment,
-      ...this.#supply.pinOrigin(),
-      node,
-      quorum: this.#assignment.quorums?.preferred ?? this.#quorum,
-      tls,
-      runDirectory: this.#runDirectory,
-      stateDirectory,
-      traceFile: traceDirectory === undefined ? "" : join(traceDirectory, `${this.#guest}.${node}.jsonl`),
-    };
+    const assignment = { ...this.#assignment, ...this.#supply.pinOrigin() };
+    return encodeEngineConfig(assignment, { ...this.#options.settings, quorum: this.#quorum }, this.#runDirectory);
   }
 
   #configureEngine(engine: EngineProcess): void {

@@ -5,7 +5,8 @@ import { parseGuestPair } from "../../api/guest-pair.ts";
 import { assert } from "../../lib/assert.ts";
 import { PROTOCOL_VERSION } from "../../replication/core/messages.ts";
 import { type FaultEvent, stepFaults } from "../../cluster/core/faults/fault-log.ts";
-import { decideWrite, planSideStatus, type SideStatus, type SideView } from "./side-status.ts";
+import { planSideStatus, type SideStatus, type SideView } from "./side-status.ts";
+import { decideWrite } from "./side-status-writes.ts";
 
 const EARLY = "2026-01-31T08:30:00Z";
 const LATE = "2026-01-31T08:30:30Z";

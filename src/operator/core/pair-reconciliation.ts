@@ -67,8 +67,8 @@ import { addResizeActions, planResize, type ResizePlan } from "../../cluster/cor
 import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
 import { canCheckTrials, planRenewal, type Renewal } from "../../cluster/core/pair/renewal.ts";
 import {
-  findKeptStandby,
-  type KeptStandby,
+  findRetainedStandby,
+  type RetainedStandby,
   planTrial,
   type TrialPlan,
 } from "../../cluster/core/pair/successor-trial.ts";
@@ -305,17 +305,11 @@ function planMoves(context: GuestContext, view: PairView): Moves {
   }
   const { observed } = context;
   const group = viewGroup(observed);
-  const misplaced = findMisplacement(observed, view, group);
   const move = planNamespaceMove(context, view);
   const renewal = deferIfUnfit(context, view, planRenewal(observed, view));
-  const kept = findKeptStandby(observed, view);
-  const substitute = mustKeepStandby(view, kept) ? undefined : findSubstitute(context, view, misplaced);
-  const isTrialFutile = kept?.isRetryDue === false || !canCheckTrials(observed, view);
-  const input = { substitute, misplaced, move: move.request, renewal: renewal.request, isTrialFutile };
-  const { work, ...trial } = planTrial(context, view, planWork(observed, view, input));
-  const isUnproven = hasOutdatedStandby(view) && (kept !== undefined || renewal.request !== undefined);
-  const isGranted = work.request?.tag === "relocateStandby";
-  const replacement = isUnproven && !isGranted ? undefined : findReplacement(context, view, work);
+  const kept = findRetainedStandby(observed, view);
+  const { work, ...trial } = planProvenWork(context, view, { group, move, renewal, kept });
+  const replacement = awaitsTrial(view, work, { renewal, kept }) ? undefined : findReplacement(context, view, work);
   return {
     work,
     trial,
@@ -326,21 +320,32 @@ function planMoves(context: GuestContext, view: PairView): Moves {
   };
 }
 
-/** A renewal ends both VMIs in turn, and a node that the VM's rules now exclude would not get a new one. */
-function deferIfUnfit(context: GuestContext, view: PairView, renewal: Renewal): Renewal {
-  const [first, second] = view.sides;
-  const mismatch =
-    renewal.request && (findSideMismatch(context, first, second) ?? findSideMismatch(context, second, first));
-  return mismatch === undefined
-    ? renewal
-    : { deferred: `its renewal waits, because a new replica could not start on ${mismatch}` };
+type RenewalState = { readonly renewal: Renewal; readonly kept: RetainedStandby | undefined };
+
+function planProvenWork(
+  context: GuestContext,
+  view: PairView,
+  { group, move, renewal, kept }: RenewalState & { readonly group: Group | undefined; readonly move: NamespaceMove },
+): TrialPlan {
+  const { observed } = context;
+  const misplaced = findMisplacement(observed, view, group);
+  const substitute = mustKeepStandby(view, kept) ? undefined : findSubstitute(context, view, misplaced);
+  const isTrialFutile = kept?.isRetryDue === false || !canCheckTrials(observed, view);
+  const input = { substitute, misplaced, move: move.request, renewal: renewal.request, isTrialFutile };
+  return planTrial(context, view, planWork(observed, view, input));
 }
+
+/** A standby that violates a new placement is otherwise replaced at once, without a turn. */
+const awaitsTrial = (view: PairView, { request }: WorkPlan, { renewal, kept }: RenewalState): boolean =>
+  hasOutdatedStandby(view) &&
+  (kept !== undefined || renewal.request !== undefined) &&
+  request?.tag !== "relocateStandby";
 
 /** On any other node the standby would get the current launcher, which only a trial can prove. */
 const hasOutdatedStandby = ({ isInSync, standby }: PairView): boolean => isInSync && standby?.isOutdated === true;
 
 /** No trial can be repeated on a node in maintenance. */
-const mustKeepStandby = (view: PairView, kept: KeptStandby | undefined): boolean =>
+const mustKeepStandby = (view: PairView, kept: RetainedStandby | undefined): boolean =>
   kept !== undefined && hasOutdatedStandby(view) && (!kept.isRetryDue || view.sides.some(isSideInMaintenance));
 
 function listMoveActions({ request }: WorkPlan, { actions = [] }: NamespaceMove): readonly Action[] {

@@ -12,6 +12,10 @@ const podNetwork: Json = { pod: {} };
 const notReady = { type: "Ready", status: "False" };
 const pods = [
   { metadata: { namespace: "shop", name: "dead", labels }, spec: { nodeName: "node-a" } },
+  {
+    metadata: { namespace: "shop", name: "trial", labels: { "twinrun.dev/guest": "web", "twinrun.dev/trial": "1" } },
+    spec: { nodeName: "node-b" },
+  },
   { metadata: { namespace: "other", name: "unrelated", labels }, spec: { nodeName: "node-a" } },
   {
     metadata: {

@@ -48,10 +48,10 @@ function findTrial(observed: Observed, { notes: { trial }, sides }: PairView): T
   return isCurrent && trial?.target === identifyRenewalTarget(observed) ? trial : undefined;
 }
 
-export type KeptStandby = { readonly message: string; readonly isRetryDue: boolean };
+export type RetainedStandby = { readonly message: string; readonly isRetryDue: boolean };
 
 /** Set if a trial has failed. */
-export function findKeptStandby(observed: Observed, view: PairView): KeptStandby | undefined {
+export function findRetainedStandby(observed: Observed, view: PairView): RetainedStandby | undefined {
   const { failure, since = "" } = findTrial(observed, view) ?? {};
   return (
     failure && {

@@ -9,7 +9,8 @@ import type {
   RecoveryErrorReason,
 } from "../../../replication/core/journal/recovery-spec.ts";
 import { encodeCourierStatus } from "./courier-status.ts";
-import { decideWrite, planSideStatus, type SideStatus, type SideView } from "../../../agent/core/side-status.ts";
+import { planSideStatus, type SideStatus, type SideView } from "../../../agent/core/side-status.ts";
+import { decideWrite } from "../../../agent/core/side-status-writes.ts";
 
 const at = "2026-01-31T08:30:00.000Z";
 const point: PointSummary = { number: 7, at, kind: "Crash", bytes: 4_096 };
