@@ -645,6 +645,9 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await patch({ annotations: { "twinrun.dev/running-machine": "{}" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/tsc-frequency": "1000" } }), byPolicy("guest-marks"));
       expectRefused(await patch({ annotations: { "twinrun.dev/cpu": "EPYC" } }), byPolicy("guest-marks"));
+      for (const name of ["twinrun.dev/deferred-edit", "twinrun.dev/without-edit"]) {
+        expectRefused(await patch({ annotations: { [name]: "{}" } }), byPolicy("guest-marks"));
+      }
       expectSuccess(await patch({ annotations: { note: "mine" } }));
       expectSuccess(await send(administrator, "DELETE", `${vmis(shop)}/web-y`));
     });

@@ -339,6 +339,8 @@ export class SimulatedAgents {
     return this.#cluster.hasQemu(vmi) ? { vmi, shape } : undefined;
   }
 
+  #findVmi = (pair: GuestPair, node: string): Vmi | undefined => this.#findQemu(pair, node)?.vmi;
+
   #kill(pair: GuestPair, node: string): void {
     const qemu = this.#findQemu(pair, node);
     if (qemu !== undefined) {
@@ -418,7 +420,7 @@ export class SimulatedAgents {
       Object.assign(record, { peer, isInSync: false, syncSeconds: 0 });
     }
     this.#followMode(pair, node, record);
-    const fits = this.machines.fits(this.#findQemu(pair, node)?.vmi, this.#findQemu(pair, peer)?.vmi);
+    const fits = this.machines.fits(this.#findVmi(pair, node), this.#findVmi(pair, peer));
     if (!this.#canTakeOver(pair, peer) || !fits || !this.renewals.canFollow(pair, node)) {
       if (record.isInSync) {
         this.#cluster.log(node, "goes on alone");
@@ -569,7 +571,7 @@ export class SimulatedAgents {
       faults: side.faults,
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
-      machine: this.machines.report(pair, this.#findQemu(pair, node)?.vmi, side.role),
+      machine: this.machines.report(pair, this.#findVmi(pair, node), side.role),
       ...this.#listHardware(node),
       ...this.#reportRenewal(pair, node),
       ...this.#reportPower(pair, node, side),

@@ -1,8 +1,10 @@
 /** Every new replica is the machine that runs. No admission policy is in effect here, so every edit reaches the operator. */
 import { describe, expect, test } from "@jest/globals";
 import { PIN_ANNOTATION } from "../../src/api/pinned-machine.ts";
+import { MACHINE_DIFFERS_MESSAGE } from "../../src/api/running-machine.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
-import type { Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { PresetScenario, protectVm } from "./preset-scenario.ts";
 
@@ -35,6 +37,10 @@ class PinScenario extends PresetScenario {
 
   get replicas(): readonly Vmi[] {
     return this.cluster.listKind("VirtualMachineInstance");
+  }
+
+  get secondName(): ObjectName {
+    return present(this.cluster.listPairs()[0]?.spec.sides[1], "a second replica").vmi;
   }
 
   get uids(): readonly unknown[] {
@@ -149,8 +155,7 @@ describe.each(["adopted", "template"])("a VM (%s)", (kind) => {
   test("that was edited under an earlier release gets a standby on the primary's network", async () => {
     const scenario = await PinScenario.start(kind);
     scenario.editInstance(onNetwork("vlan30"));
-    const { name, namespace = "" } = scenario.replicas[1]?.metadata ?? { name: "" };
-    scenario.cluster.patch("VirtualMachineInstance", { namespace, name }, { spec: onNetwork("vlan30") });
+    scenario.cluster.patch("VirtualMachineInstance", scenario.secondName, { spec: onNetwork("vlan30") });
     scenario.forgetPin();
     await scenario.play("wait 20");
     scenario.expectProtected();
@@ -166,6 +171,20 @@ test("equal replicas are left alone when Twinrun is upgraded", async () => {
   scenario.agents.machines.isReported = true;
   await scenario.play("wait 20");
   expect(scenario.uids).toEqual(uids);
+  expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+});
+
+test("an edit that is older than the pin can be reverted when the hook refuses the standby", async () => {
+  const scenario = await PinScenario.start("adopted");
+  scenario.editInstance(devices({ rng: {} }));
+  scenario.forgetPin();
+  await scenario.play("wait 5; kill node-b; wait 20");
+  const message = `${MACHINE_DIFFERS_MESSAGE}: only this VMI has rng`;
+  const conditions = [{ type: "Synchronized", status: "False", message }];
+  scenario.cluster.setStatus("VirtualMachineInstance", scenario.secondName, { conditions });
+  scenario.editInstance(devices({ rng: null }));
+  await scenario.play("wait 5; kill node-b; wait 20");
+  expect(JSON.stringify(scenario.replicas)).not.toContain("rng");
   expect(scenario.hardware).toMatchObject({ phase: "Applied" });
 });
 

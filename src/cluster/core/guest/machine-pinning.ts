@@ -68,14 +68,17 @@ function decidePin(context: GuestContext, view: PairView): MachinePin {
 
 function decideTemplate({ source, identity }: GuestContext, view: PairView, stored: MachinePin): Json | undefined {
   const running = findRunningSide(view);
-  const hasBegun = stored.hasRun === true || running !== undefined || hasLiveInstance(findOwnerSide(view));
-  // The owner must be able to revert an edit that is older than the pin.
-  const isDisproved = stored.isAssumed === true && view.sides.some(isRefusedByHook);
-  const retained = hasBegun && !isDisproved ? stored.template : undefined;
+  const retained = isTemplateFixed(view, stored) ? stored.template : undefined;
   const template = retained ?? extractPinnedTemplate(source);
   return template === undefined || (retained !== undefined && stored.hasRun === true)
     ? template
     : adoptRunningNetworks(template, running?.vmi, identity.namespace);
+}
+
+function isTemplateFixed(view: PairView, { hasRun, isAssumed }: MachinePin): boolean {
+  const hasBegun = hasRun === true || findRunningSide(view) !== undefined || hasLiveInstance(findOwnerSide(view));
+  // The owner must be able to revert an edit that is older than the pin.
+  return hasBegun && !(isAssumed === true && view.sides.some(isRefusedByHook));
 }
 
 const isRefusedByHook = ({ vmi }: PairSide): boolean =>

@@ -202,15 +202,16 @@ function planPatch(
   deferred?: string,
 ): Json | undefined {
   const change = diffJson(spec, { ...desired, runStrategy });
-  const known = metadata.annotations?.[ORIGINAL_ANNOTATION];
-  const hasDeferred = metadata.annotations?.[DEFERRED_ANNOTATION] === deferred;
+  const stored = metadata.annotations ?? {};
+  const known = stored[ORIGINAL_ANNOTATION];
+  const hasDeferred = stored[DEFERRED_ANNOTATION] === deferred;
   if (known !== undefined && hasDeferred && Object.keys(change).length === 0) {
     return undefined;
   }
   const annotations = {
     ...encodeOriginal(spec, desired, known),
     ...(hasDeferred ? {} : { [DEFERRED_ANNOTATION]: deferred ?? null }),
-    ...(metadata.annotations?.[RESERVED_ANNOTATION] === undefined ? {} : { [RESERVED_ANNOTATION]: null }),
+    ...(stored[RESERVED_ANNOTATION] === undefined ? {} : { [RESERVED_ANNOTATION]: null }),
   };
   return { ...(Object.keys(annotations).length === 0 ? {} : { metadata: { annotations } }), spec: change };
 }
