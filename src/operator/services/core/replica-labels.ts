@@ -53,8 +53,7 @@ export function planReplicaLabels(pod: ReplicaPod, routing: ReplicaRouting): Rep
   const { labels = {}, annotations = {} } = pod.metadata;
   const { [WITHHELD_ANNOTATION]: before = "", [STANDBY_ANNOTATION]: standby, ...others } = annotations;
   const role = decideRole(pod, routing, standby !== undefined);
-  const hasTakenOver = role === "primary" && standby !== undefined;
-  const awaitsGate = hasTakenOver && pod.isPaused && routing.keepsGateClosed === true;
+  const gate = planGate(pod, routing, role === "primary" && standby !== undefined);
   const all = { ...parseWithheld(before), ...labels, ...routing.sharedLabel };
   const keys = role === "excluded" ? chooseWithheld(all, routing.selectors) : [];
   const withheld = keys.map((key) => `${key}=${all[key] ?? ""}`).join(",");
@@ -63,11 +62,15 @@ export function planReplicaLabels(pod: ReplicaPod, routing: ReplicaRouting): Rep
     annotations: {
       ...others,
       ...(withheld === "" ? {} : { [WITHHELD_ANNOTATION]: withheld }),
-      ...(role === "standby" || awaitsGate ? { [STANDBY_ANNOTATION]: "true" } : {}),
+      ...(role === "standby" || gate.awaitsGate === true ? { [STANDBY_ANNOTATION]: "true" } : {}),
     },
   };
-  const patch = diffJson({ labels, annotations }, desired);
-  return awaitsGate ? { patch, hasTakenOver: false, awaitsGate } : { patch, hasTakenOver };
+  return { ...gate, patch: diffJson({ labels, annotations }, desired) };
+}
+
+function planGate(pod: ReplicaPod, routing: ReplicaRouting, hasTakenOver: boolean): Omit<ReplicaLabelPlan, "patch"> {
+  const awaitsGate = hasTakenOver && pod.isPaused && routing.keepsGateClosed === true;
+  return awaitsGate ? { hasTakenOver: false, awaitsGate } : { hasTakenOver };
 }
 
 type Role = "primary" | "standby" | "excluded" | "unprotected";
