@@ -462,8 +462,6 @@ export class GuestRunner {
         this.#switchovers.onResponse(message.requestId, message);
         break;
       case "candidateChecked":
-        break;
-      case "candidateChecked":
         this.#trial.onResponse(message);
         break;
       case "exiting":
