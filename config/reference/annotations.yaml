@@ -74,7 +74,9 @@ ProtectedVM annotations:
       - Accepts that a network of the VM does not follow it to the other node.
     try-again:
       - TIMESTAMP
-      - Retries live protection after a refusal. Use the value of `status.liveProtection.since`. After `StartFailed`, use the `lastTransitionTime` of the condition `Stalled`.
+      - >-
+        Retries live protection after a refusal. Use the value of `status.liveProtection.since`.
+        After `StartFailed`, use the `lastTransitionTime` of the condition `Stalled`.
     full-resync:
       - TEXT
       - Each new value requests a full resync. The VM keeps running, but is unprotected until the resync is complete.

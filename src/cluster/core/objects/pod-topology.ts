@@ -31,7 +31,7 @@ export type SchedulingFacts = {
 };
 
 /** The pod of a replica. `pods` has none of the VM's own that would make way for it. */
-export type ReplicaPod = SchedulingFacts & {
+export type PlannedPod = SchedulingFacts & {
   readonly namespace: string;
   readonly labels: Labels;
   /**
@@ -55,7 +55,7 @@ export const listAntiAffinityTerms = (spec: unknown): readonly Json[] =>
   readObjects(spec, "affinity", "podAntiAffinity", REQUIRED_RULES);
 
 /** Selects the pods that matter once, because a cluster has many and the check is made for every pair of nodes. */
-export function prepareTopologyCheck(spec: Json, pod: ReplicaPod, nodes: readonly ClusterNode[]): TopologyCheck {
+export function prepareTopologyCheck(spec: Json, pod: PlannedPod, nodes: readonly ClusterNode[]): TopologyCheck {
   const byName = new Map(nodes.map((node) => [node.metadata.name, node]));
   const locate = ({ node: name, ...other }: ScheduledPod): readonly Neighbour[] => {
     const node = byName.get(name);
@@ -87,7 +87,7 @@ export function prepareTopologyCheck(spec: Json, pod: ReplicaPod, nodes: readonl
 type Selection = { readonly isSelf: boolean; readonly list: (peer: ClusterNode | undefined) => readonly Neighbour[] };
 type Context = {
   readonly spec: Json;
-  readonly pod: ReplicaPod;
+  readonly pod: PlannedPod;
   readonly nodes: readonly ClusterNode[];
   /** Selects the pods that match all terms. */
   readonly select: (terms: readonly Json[]) => Selection;
@@ -137,7 +137,7 @@ function checkAntiAffinity(term: Json, { select }: Context): TopologyCheck {
   };
 }
 
-function listRepulsions(other: ScheduledPod, pod: ReplicaPod, at: ClusterNode | undefined): readonly TopologyCheck[] {
+function listRepulsions(other: ScheduledPod, pod: PlannedPod, at: ClusterNode | undefined): readonly TopologyCheck[] {
   return other.antiAffinity
     .filter((term) => selects(other, term, pod, pod) === true)
     .map(

@@ -4,7 +4,7 @@ import { type Json, readText } from "../../../lib/json-merge.ts";
 import type { ClusterNode, ClusterObject } from "./cluster-objects.ts";
 import { isNodeReady } from "./node-eligibility.ts";
 import type { Labels } from "./placement-rule.ts";
-import type { ReplicaPod, ScheduledPod, SchedulingFacts } from "./pod-topology.ts";
+import type { PlannedPod, ScheduledPod, SchedulingFacts } from "./pod-topology.ts";
 
 type SchedulingSubject = {
   readonly namespace: string;
@@ -21,7 +21,7 @@ export function describeReplicaPod(
   { namespace, name, guest, template, vmis }: SchedulingSubject,
   facts: SchedulingFacts,
   nodes: readonly ClusterNode[],
-): ReplicaPod {
+): PlannedPod {
   const isOwn = ({ labels }: ScheduledPod): boolean =>
     labels[GUEST_LABEL] === guest || vmis.some(({ metadata: { uid = "" } }) => labels[CREATED_BY_LABEL] === uid);
   const isStuck = ({ node }: ScheduledPod): boolean =>

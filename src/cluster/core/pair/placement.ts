@@ -12,7 +12,7 @@ import { canHostStandby, chooseMachine, type MachineModel } from "../objects/com
 import { readMemorySize } from "../objects/guest-size.ts";
 import { type NodeState, readNodeState } from "../objects/node-eligibility.ts";
 import { findLabelMismatch, findUntoleratedTaint } from "../objects/node-rules.ts";
-import { prepareTopologyCheck, type ReplicaPod } from "../objects/pod-topology.ts";
+import { prepareTopologyCheck, type PlannedPod } from "../objects/pod-topology.ts";
 import { findProbeBlocker } from "../objects/node-reports.ts";
 import {
   canPair,
@@ -29,7 +29,7 @@ export type SchedulingInput = {
   readonly instanceSpec: Json;
   readonly nodes: readonly ClusterNode[];
   /** Without it, only the rules that depend on a node alone apply. */
-  readonly pod?: ReplicaPod | undefined;
+  readonly pod?: PlannedPod | undefined;
 };
 
 export type PlacementInput = SchedulingInput & {
@@ -110,7 +110,7 @@ export function prepareEligibility(input: PlacementInput): Eligibility {
   };
 }
 
-/** Nodes that keep the VM's topology spread are preferred even where the scheduler would not insist; see ReplicaPod. */
+/** Nodes that keep the VM's topology spread are preferred even where the scheduler would not insist; see PlannedPod. */
 const spreadWidely = (input: PlacementInput): PlacementInput => ({
   ...input,
   pod: input.pod && { ...input.pod, spreadsWidely: true },
