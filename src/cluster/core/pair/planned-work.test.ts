@@ -16,6 +16,8 @@ type Case = {
   /** Nodes in maintenance. */
   readonly maintained?: readonly string[];
   readonly outdated?: readonly string[];
+  /** The launcher image of both VMIs. */
+  readonly image?: string;
   readonly isInSync?: boolean;
   /** The standby's instance was deleted. */
   readonly isTerminating?: boolean;
@@ -51,6 +53,7 @@ function plan(given: Omit<Case, "when">) {
         labels: outdated.includes(node) ? { "kubevirt.io/outdatedLauncherImage": "" } : {},
         annotations: { "twinrun.dev/hook-image": "hook" },
       },
+      status: { launcherContainerImageVersion: given.image },
     } as unknown as Vmi,
     state: {
       node: nodes.find(({ metadata }) => metadata.name === node),
@@ -198,6 +201,13 @@ describe("outdated launchers", () => {
   test.each<Case & { readonly is: object }>([
     { when: "of both sides: the standby first", ...both, is: { request: "renew" } },
     { when: "of the primary only: the guest moves", ...both, outdated: ["node-a"], is: { request: "switchover" } },
+    {
+      when: "of the primary, while the standby has the same image and no label yet",
+      ...both,
+      outdated: ["node-a"],
+      image: "virt-launcher:v1.7.0",
+      is: { request: undefined, turn: undefined },
+    },
     {
       when: "while another guest is not redundant",
       ...both,

@@ -63,12 +63,22 @@ function planStandbyRenewal(observed: Observed, { node, vmi }: PairSide): Renewa
 }
 
 /** A standby that is current and in sync has proved itself, so the switchover needs no trial. */
-function planPrimaryRenewal(observed: Observed, view: PairView, { node, vmi }: PairSide): Renewal {
+function planPrimaryRenewal(observed: Observed, view: PairView, primary: PairSide): Renewal {
+  const { node, vmi } = primary;
   const part = findOutdatedPart(observed, vmi);
   if (part === undefined) {
     return {};
   }
   const reason = `its ${part} on ${node} is outdated`;
+  // KubeVirt labels one VMI at a time. A switchover now would replace a replica without a trial.
+  const image = vmi?.status?.launcherContainerImageVersion;
+  if (
+    part === "launcher" &&
+    image !== undefined &&
+    image === peerOf(view, primary).vmi?.status?.launcherContainerImageVersion
+  ) {
+    return { deferred: `${reason}: waiting for KubeVirt to label its standby, which has the same launcher` };
+  }
   // KubeVirt's own update of a launcher, a live migration, breaks these connections too. An upgrade of Twinrun must not.
   const blocker = part === "hook" ? findPodNetworkBlocker(observed, view) : undefined;
   if (blocker !== undefined) {
