@@ -62,7 +62,9 @@ test.each([
   },
 ])("hook requirements in mode $hookMode: a guest with $when", ({ hookMode, template, message }) => {
   const protectedVm = { metadata: {}, spec: { virtualMachineTemplate: { spec: { template } } } };
-  const observed = { protectedVm, settings: { hookMode } } as unknown as Parameters<typeof findSource>[0];
+  const observed = { protectedVm, settings: { hookMode }, scheduling: {} } as unknown as Parameters<
+    typeof findSource
+  >[0];
   expect(findSource(observed)).toMatchObject(
     message === undefined ? { tag: "found" } : { reason: "NotProtectable", message: textWith(message) },
   );
