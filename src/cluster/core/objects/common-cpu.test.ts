@@ -7,6 +7,7 @@ import {
   type ServerCpu,
   servers,
 } from "../../../../test/fixtures/cluster/server-cpus.ts";
+import { assert } from "../../../lib/assert.ts";
 import type { Json } from "../../../lib/json-merge.ts";
 import { canHostStandby, chooseMachine, type MachineModel, supportsMachine } from "./common-machine.ts";
 
@@ -16,16 +17,25 @@ const { skylake, cascadelake, granite, rome, genoa } = servers;
 function choose(first: Labels, second: Labels, cpu: Json = {}): MachineModel {
   const nodes = [buildLabelledNode("node-a", first), buildLabelledNode("node-b", second)] as const;
   const choice = chooseMachine({ domain: { cpu } }, ...nodes);
-  if (choice.tag === "none") {
-    throw new Error(choice.message);
-  }
+  assert(choice.tag === "chosen", "the nodes have a CPU in common");
   expect(nodes.map((node) => supportsMachine(node, choice.machine))).toEqual([true, true]);
   return choice.machine;
+}
+
+function findRefusal(first: Labels, second: Labels, cpu: Json = {}): string | undefined {
+  const choice = chooseMachine(
+    { domain: { cpu } },
+    buildLabelledNode("node-a", first),
+    buildLabelledNode("node-b", second),
+  );
+  return choice.tag === "none" ? choice.message : undefined;
 }
 
 describe.each(KUBEVIRT_VERSIONS)("with the labels of KubeVirt %s", (version) => {
   const on = (first: ServerCpu, second: ServerCpu, cpu?: Json): MachineModel =>
     choose(labelCpu(first, version), labelCpu(second, version), cpu);
+  const refusalOn = (first: ServerCpu, second: ServerCpu, cpu: Json): string | undefined =>
+    findRefusal(labelCpu(first, version), labelCpu(second, version), cpu);
   const listMigratable = ({ own, extra }: ServerCpu): readonly string[] =>
     [...own, ...extra].filter((name) => name !== "invtsc").sort();
 
@@ -59,7 +69,7 @@ describe.each(KUBEVIRT_VERSIONS)("with the labels of KubeVirt %s", (version) => 
   });
 
   test.each([undefined, "host-passthrough", "Westmere"])("mixed vendors are refused for the model %s", (model) => {
-    expect(() => on(granite, genoa, { model })).toThrow("Intel on node-a and AMD on node-b");
+    expect(refusalOn(granite, genoa, { model })).toContain("Intel on node-a and AMD on node-b");
   });
 
   test("nested virtualization is lost if the other node has it turned off", () => {
@@ -82,7 +92,7 @@ describe.each(KUBEVIRT_VERSIONS)("with the labels of KubeVirt %s", (version) => 
     [{ name: "rtm", policy: "require" }, "node-a lacks the CPU feature rtm"],
     [{ name: "rtm", policy: "forbid" }, "node-b has the CPU feature rtm, which the VM forbids"],
   ])("the feature %j is refused", (feature, message) => {
-    expect(() => on(granite, cascadelake, { features: [feature] })).toThrow(message);
+    expect(refusalOn(granite, cascadelake, { features: [feature] })).toContain(message);
   });
 
   test.each([
@@ -105,7 +115,7 @@ describe.each(KUBEVIRT_VERSIONS)("with the labels of KubeVirt %s", (version) => 
   });
 
   test("a named model is refused where it is only the host model", () => {
-    expect(() => on(granite, granite, { model: "GraniteRapids" })).toThrow("node-a and node-b cannot provide");
+    expect(refusalOn(granite, granite, { model: "GraniteRapids" })).toContain("node-a and node-b cannot provide");
   });
 
   test.each([
@@ -164,15 +174,17 @@ describe("without labels of features", () => {
 
   test("models of unknown generations are not guessed at", () => {
     const labels = label([], ["Snowridge-v4", "Zebra"]);
-    expect(() => choose(labels, labels)).toThrow("no CPU model in common");
+    expect(findRefusal(labels, labels)).toContain("no CPU model in common");
   });
 
   test("the host models show mixed vendors", () => {
-    expect(() => choose(label(["EPYC-Genoa"], ["Westmere"]), label(["GraniteRapids"], ["Westmere"]))).toThrow("vendor");
+    expect(findRefusal(label(["EPYC-Genoa"], ["Westmere"]), label(["GraniteRapids"], ["Westmere"]))).toContain(
+      "vendor",
+    );
   });
 
   test("a node that KubeVirt has not labelled yet is refused beside one that it has", () => {
-    expect(() => choose(labelCpu(granite), {})).toThrow("no CPU model in common");
+    expect(findRefusal(labelCpu(granite), {})).toContain("no CPU model in common");
   });
 
   test("the CPU is left to KubeVirt if no node has labels", () => {

@@ -70,7 +70,7 @@ export function findFeatureConflict(instanceSpec: Json, cpu: NodeCpu): string | 
     return `${cpu.node} lacks the CPU feature ${missing}`;
   }
   const forbidden = listRequestedFeatures(instanceSpec, "forbid").find((name) => cpu.features.includes(name));
-  return forbidden && `${cpu.node} has the CPU feature ${forbidden}, which the VM forbids`;
+  return forbidden === undefined ? undefined : `${cpu.node} has the CPU feature ${forbidden}, which the VM forbids`;
 }
 
 function chooseNamedCpu(instanceSpec: Json, cpuModel: string, nodes: NodePair): CpuChoice {
@@ -172,12 +172,15 @@ const sortNames = (names: readonly string[]): readonly string[] => [...new Set(n
 /** A node without labels is left to the engines' comparison. */
 export function supportsCpu(cpu: NodeCpu, { cpuModel, hostModel, cpuFeatures = [] }: CommonCpu): boolean {
   const { models, features, requiredFeatures } = cpu;
-  const hostModels = [...cpu.migrationModels, ...models, ...(cpu.hostModel === undefined ? [] : [cpu.hostModel])];
+  const hostModels = [cpu.hostModel ?? [], cpu.migrationModels, models].flat();
   // A complete list of features says all that the model needs. Otherwise this is the rule of KubeVirt's own migrations.
   const isDescribed = isComplete(cpuFeatures) && features.length > 0;
   return (
-    (cpuModel === undefined || models.length === 0 || models.includes(cpuModel)) &&
-    (hostModel === undefined || hostModels.length === 0 || isDescribed || hostModels.includes(hostModel)) &&
+    offersModel(models, cpuModel) &&
+    (isDescribed || offersModel(hostModels, hostModel)) &&
     (features.length === 0 || cpuFeatures.every((name) => features.includes(name) || requiredFeatures.includes(name)))
   );
 }
+
+const offersModel = (models: readonly string[], model: string | undefined): boolean =>
+  model === undefined || models.length === 0 || models.includes(model);

@@ -36,6 +36,7 @@ test("an adopted VirtualMachine loses the hook of the mode that Twinrun was inst
     virtualMachine,
     conflictingVms: [],
     settings: { hookImage: "twinrun/hook:2", hookMode: "NetworkBinding" },
+    scheduling: {},
     protectedVm: { metadata: { name: "db", namespace: "shop" }, spec: { virtualMachineRef: { name: "db" } } },
   } as unknown as Observed;
   const choice = findAnySource(observed);

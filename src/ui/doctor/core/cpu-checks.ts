@@ -18,7 +18,7 @@ export function checkCpu(
   if (summary === undefined) {
     return [];
   }
-  const notable = NOTABLE_FEATURES.filter((name) => cpu.cpuFeatures?.includes(name));
+  const notable = NOTABLE_FEATURES.filter((name) => cpu.cpuFeatures?.includes(name) === true);
   const shared =
     notable.length === 0 ? "" : `; it keeps the features that both nodes have, including ${notable.join(", ")}`;
   const passthrough = readCpuModel(instanceSpec) === "host-passthrough" ? "; this model replaces host-passthrough" : "";
