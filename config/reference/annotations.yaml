@@ -159,6 +159,9 @@ Managed annotations:
     last-override:
       - JSON
       - On a ProtectedVM. The last quorum override that was carried out.
+    pinned-machine:
+      - JSON
+      - On a GuestPair. The template and the hardware description of the running VM, from which new replicas are created.
     notes:
       - JSON
       - On a GuestPair. The operator's state between reconciliations.
@@ -186,6 +189,12 @@ Managed annotations:
     original:
       - JSON
       - On an adopted VirtualMachine. The merge patch that undoes the adoption.
+    deferred-edit:
+      - JSON
+      - On an adopted VirtualMachine while KubeVirt creates its VMI. The merge patch that restores an edit which waits for a restart.
+    without-edit:
+      - "true"
+      - On a VMI that was created while such an edit was taken out of the template.
     resized:
       - JSON
       - On an adopted VirtualMachine. The overrides from `spec.hardware` that it has, and how to undo them.
@@ -212,7 +221,7 @@ Managed annotations:
       - On a VMI. Determines whether QEMU boots the VM or waits for its state.
     running-machine:
       - TEXT
-      - On a VMI. The virtual hardware of the running VM, which this VMI must match.
+      - On a VMI, and on the template of a running adopted VM. The virtual hardware of the running VM, which the VMI must match.
     cpu:
       - TEXT
       - On a VMI. The CPU model of both replicas, and the features that are enabled (`+`) and disabled (`-`).

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import type { SideMachine } from "../api/pinned-machine.ts";
+import type { MachineReport } from "../api/pinned-machine.ts";
 import { describeRunningMachine } from "../api/running-machine.ts";
 import { MachineReader } from "./machine-reader.ts";
 
@@ -28,7 +28,7 @@ afterEach(() => {
   rmSync(qemuRoot, { recursive: true });
 });
 
-const read = (reader = new MachineReader(), startTime = "1"): SideMachine | undefined =>
+const read = (reader = new MachineReader(), startTime = "1"): MachineReport | undefined =>
   reader.read({ pid: qemu.pid ?? 0, startTime, qemuRoot });
 
 function writeStatus(xml: string): void {

@@ -2,7 +2,7 @@
  * Reads the virtual hardware of a replica's QEMU from libvirt's status file in its pod. Unlike a call to libvirt, that cannot
  * hang. The file belongs to the tenant, so it is limited in size, and parsed once for each QEMU.
  */
-import type { SideMachine } from "../api/pinned-machine.ts";
+import type { MachineReport } from "../api/pinned-machine.ts";
 import { describeReplicaMachine } from "../api/running-machine.ts";
 import { messageOf } from "../lib/failure.ts";
 import { sha256 } from "../lib/sha.ts";
@@ -16,9 +16,9 @@ const STATUS_BYTES_MAX = 512 * 1_024;
 type Qemu = Pick<FoundGuest, "pid" | "startTime" | "qemuRoot">;
 
 export class MachineReader {
-  #known: { readonly qemu: Qemu; readonly machine: SideMachine | undefined } | undefined;
+  #known: { readonly qemu: Qemu; readonly machine: MachineReport | undefined } | undefined;
 
-  read(qemu: Qemu | null): SideMachine | undefined {
+  read(qemu: Qemu | null): MachineReport | undefined {
     if (qemu === null) {
       return undefined;
     }
@@ -29,7 +29,7 @@ export class MachineReader {
   }
 }
 
-function readMachine({ pid, qemuRoot }: Qemu): SideMachine | undefined {
+function readMachine({ pid, qemuRoot }: Qemu): MachineReport | undefined {
   const path = listDomainStatusPaths(pid, qemuRoot).find((each) => statPinned(each) !== undefined);
   if (path === undefined) {
     return undefined;

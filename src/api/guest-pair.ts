@@ -43,7 +43,7 @@ import {
 } from "./fields.ts";
 import { hardwareFaultsOf } from "./hardware-fault.ts";
 import { pairLiveProtection, sideLiveProtection } from "./live-protection.ts";
-import { sideMachine } from "./pinned-machine.ts";
+import { machineReport } from "./pinned-machine.ts";
 import { courierStatus, pairRecovery } from "./recovery-schemas.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { verification } from "./verification.ts";
@@ -361,7 +361,7 @@ const statusSide = struct({
   courier: courierStatus.optional(),
   snapshots: sideSnapshots.optional(),
   liveProtection: sideLiveProtection.optional(),
-  machine: sideMachine.optional(),
+  machine: machineReport.optional(),
   conditions: atomicList(condition, { max: 16 }).describe(`Condition types: ${GUEST_CONDITION_TYPES.join(", ")}.`),
 });
 

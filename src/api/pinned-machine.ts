@@ -4,7 +4,7 @@ import { isJson, type Json, readPath, readText } from "../lib/json-merge.ts";
 import { struct, text } from "./fields.ts";
 import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
-export const sideMachine = struct({
+export const machineReport = struct({
   digest: text(64).optional().describe("A hash of the description. Replicas with the same hardware have the same one."),
   description: text(RUNNING_MACHINE_TEXT_MAX)
     .optional()
@@ -12,7 +12,7 @@ export const sideMachine = struct({
   problem: text(1_024).optional().describe("Why the hardware cannot be described."),
 }).describe("The virtual hardware of this replica's QEMU; absent without a QEMU that libvirt has started.");
 
-export type SideMachine = z.output<typeof sideMachine>;
+export type MachineReport = z.output<typeof machineReport>;
 
 /** On a GuestPair: a {@link MachinePin} as JSON. It is not in the notes, which are parsed far more often. */
 export const PIN_ANNOTATION = "twinrun.dev/pinned-machine";

@@ -592,7 +592,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  /** Such a write, of pods or the pin, follows every new instance, so timelines leave it out. The simulated agents take no QEMU without it. */
+  /** A write of pods or the pin follows every new instance, so timelines leave it out. The agents take no QEMU without it. */
   #changesOnlyLaunchers(action: Action): boolean {
     const before = action.tag === "applyPair" ? this.get("GuestPair", action.pair.metadata) : undefined;
     if (action.tag !== "applyPair" || before === undefined) {

@@ -1,6 +1,6 @@
 /** The virtual hardware that simulated launchers give their QEMUs, and what agents report of it. */
 import type { GuestPair } from "../../src/api/guest-pair.ts";
-import { parsePin, type SideMachine } from "../../src/api/pinned-machine.ts";
+import { parsePin, type MachineReport } from "../../src/api/pinned-machine.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import type { Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { readObjects, readText } from "../../src/lib/json-merge.ts";
@@ -24,7 +24,7 @@ export class SimulatedMachines {
     return description;
   }
 
-  report({ metadata }: GuestPair, vmi: Vmi | undefined, role: string): SideMachine | undefined {
+  report({ metadata }: GuestPair, vmi: Vmi | undefined, role: string): MachineReport | undefined {
     const description = vmi && this.describe(vmi);
     if (description === undefined || !this.isReported || (role !== "primary" && role !== "standby")) {
       return undefined;

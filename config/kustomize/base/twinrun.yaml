@@ -8033,18 +8033,63 @@ spec:
         dyn(variables.after.?domain.?cpu.?threads.orValue(0)), dyn(variables.after.?domain.?memory.?guest.orValue('')),
         dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({})),
         dyn(variables.after.?domain.?resources.?requests.?memory.orValue(''))]
-    # The operator replaces a host CPU model, an alias of a machine type, rebootPolicy and the capacity for hotplug in every replica, so
-    # a manifest may set them back. An edit of accessCredentials or resources waits for the next restart. The other free fields
-    # concern only the pod.
+    # The operator replaces a host CPU model, an alias of a machine type, rebootPolicy and the capacity for hotplug in every
+    # replica, so a manifest may set them back. An edit of accessCredentials or resources waits for the next restart. The other
+    # free fields concern only the pod.
     - name: changedSettings
       expression: >-
-        (dyn(variables.after).filter(key, key in dyn(variables.before) ? dyn(variables.after)[key] != dyn(variables.before)[key] : !variables.isInstance || dyn(variables.after)[key] != {}) + dyn(variables.before).filter(key, !variables.isInstance && !(key in dyn(variables.after)))).filter(key, !(key in ["affinity","nodeSelector","tolerations","topologySpreadConstraints","priorityClassName","schedulerName","evictionStrategy","startStrategy","terminationGracePeriodSeconds","readinessProbe","livenessProbe","accessCredentials","domain","networks","volumes"])).map(key, '' + string(key))
-        + (dyn(variables.after.?domain.orValue({})).filter(key, key in dyn(variables.before.?domain.orValue({})) ? dyn(variables.after.?domain.orValue({}))[key] != dyn(variables.before.?domain.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.orValue({}))[key] != {}) + dyn(variables.before.?domain.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.orValue({}))))).filter(key, !(key in ["cpu","devices","machine","memory","rebootPolicy","resources"])).map(key, 'domain.' + string(key))
-        + (dyn(variables.after.?domain.?cpu.orValue({})).filter(key, key in dyn(variables.before.?domain.?cpu.orValue({})) ? dyn(variables.after.?domain.?cpu.orValue({}))[key] != dyn(variables.before.?domain.?cpu.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?cpu.orValue({}))[key] != {}) + dyn(variables.before.?domain.?cpu.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?cpu.orValue({}))))).filter(key, !(key in ["maxSockets","model"])).map(key, 'domain.cpu.' + string(key))
-        + (dyn(variables.after.?domain.?memory.orValue({})).filter(key, key in dyn(variables.before.?domain.?memory.orValue({})) ? dyn(variables.after.?domain.?memory.orValue({}))[key] != dyn(variables.before.?domain.?memory.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?memory.orValue({}))[key] != {}) + dyn(variables.before.?domain.?memory.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?memory.orValue({}))))).filter(key, !(key in ["maxGuest"])).map(key, 'domain.memory.' + string(key))
-        + (dyn(variables.after.?domain.?machine.orValue({})).filter(key, key in dyn(variables.before.?domain.?machine.orValue({})) ? dyn(variables.after.?domain.?machine.orValue({}))[key] != dyn(variables.before.?domain.?machine.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?machine.orValue({}))[key] != {}) + dyn(variables.before.?domain.?machine.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?machine.orValue({}))))).filter(key, !(key in ["type"])).map(key, 'domain.machine.' + string(key))
-        + (dyn(variables.after.?domain.?devices.orValue({})).filter(key, key in dyn(variables.before.?domain.?devices.orValue({})) ? dyn(variables.after.?domain.?devices.orValue({}))[key] != dyn(variables.before.?domain.?devices.orValue({}))[key] : !variables.isInstance || dyn(variables.after.?domain.?devices.orValue({}))[key] != {}) + dyn(variables.before.?domain.?devices.orValue({})).filter(key, !variables.isInstance && !(key in dyn(variables.after.?domain.?devices.orValue({}))))).filter(key, !(key in ["disks","interfaces"])).map(key, 'domain.devices.' + string(key))
-        + (variables.isInstance ? [] : (dyn(object.spec).filter(key, key in dyn(oldObject.spec) ? dyn(object.spec)[key] != dyn(oldObject.spec)[key] : !variables.isInstance || dyn(object.spec)[key] != {}) + dyn(oldObject.spec).filter(key, !variables.isInstance && !(key in dyn(object.spec)))).filter(key, !(key in ["dataVolumeTemplates","running","runStrategy","template","updateVolumesStrategy"])).map(key, 'spec.' + string(key)))
+        [dyn(variables.before)].map(older,
+        [dyn(variables.after)].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'affinity', 'nodeSelector', 'tolerations', 'topologySpreadConstraints', 'priorityClassName', 'schedulerName',
+        'evictionStrategy', 'startStrategy', 'terminationGracePeriodSeconds', 'readinessProbe', 'livenessProbe',
+        'accessCredentials', 'domain', 'networks', 'volumes']))
+        .map(key, '' + string(key))
+        + [dyn(variables.before.?domain.orValue({}))].map(older,
+        [dyn(variables.after.?domain.orValue({}))].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'cpu', 'devices', 'machine', 'memory', 'rebootPolicy', 'resources']))
+        .map(key, 'domain.' + string(key))
+        + [dyn(variables.before.?domain.?cpu.orValue({}))].map(older,
+        [dyn(variables.after.?domain.?cpu.orValue({}))].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'maxSockets', 'model']))
+        .map(key, 'domain.cpu.' + string(key))
+        + [dyn(variables.before.?domain.?devices.orValue({}))].map(older,
+        [dyn(variables.after.?domain.?devices.orValue({}))].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'disks', 'interfaces']))
+        .map(key, 'domain.devices.' + string(key))
+        + [dyn(variables.before.?domain.?machine.orValue({}))].map(older,
+        [dyn(variables.after.?domain.?machine.orValue({}))].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'type']))
+        .map(key, 'domain.machine.' + string(key))
+        + [dyn(variables.before.?domain.?memory.orValue({}))].map(older,
+        [dyn(variables.after.?domain.?memory.orValue({}))].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'maxGuest']))
+        .map(key, 'domain.memory.' + string(key))
+        + (variables.isInstance ? [] :
+        [dyn(oldObject.spec)].map(older,
+        [dyn(object.spec)].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'dataVolumeTemplates', 'running', 'runStrategy', 'template', 'updateVolumesStrategy']))
+        .map(key, 'spec.' + string(key)))
     # A manifest may lack what the operator has added: the disks of volumes that no disk names, MAC addresses and its network binding.
     # It may have hotpluggable volumes, which the operator attaches from the start.
     - name: isUnchanged
@@ -8059,13 +8104,33 @@ spec:
         || variables.after.?domain.?devices.?disks.orValue([]).exists(each, each.name == old.name)),
         'domain.devices.interfaces': variables.after.?domain.?devices.?interfaces.orValue([]).all(each,
         variables.before.?domain.?devices.?interfaces.orValue([]).exists(old, old.name == each.name
-        && (dyn(each).filter(key, key in dyn(old) ? dyn(each)[key] != dyn(old)[key] : !variables.isInstance || dyn(each)[key] != {}) + dyn(old).filter(key, !variables.isInstance && !(key in dyn(each)))).filter(key, !(key in ["name"])).map(key, '' + string(key)).all(field,
+        && [dyn(old)].map(older,
+        [dyn(each)].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'name']))
+        .map(key, '' + string(key)).all(field,
         field == 'macAddress' ? !has(each.macAddress) : field in ['binding', 'bridge']
         && old.?binding.?name.orValue('') == 'twinrun' && has(each.bridge)))),
-        'volumes': variables.after.?volumes.orValue([]).all(each, variables.before.?volumes.orValue([]).exists(old, old.name == each.name
-        && (dyn(each).filter(key, key in dyn(old) ? dyn(each)[key] != dyn(old)[key] : !variables.isInstance || dyn(each)[key] != {}) + dyn(old).filter(key, !variables.isInstance && !(key in dyn(each)))).filter(key, !(key in ["name"])).map(key, '' + string(key)).all(kind,
+        'volumes': variables.after.?volumes.orValue([]).all(each,
+        variables.before.?volumes.orValue([]).exists(old, old.name == each.name
+        && [dyn(old)].map(older,
+        [dyn(each)].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'name']))
+        .map(key, '' + string(key)).all(kind,
         kind in ['persistentVolumeClaim', 'dataVolume'] && kind in dyn(old) && kind in dyn(each)
-        && (dyn(dyn(each)[kind]).filter(key, key in dyn(dyn(old)[kind]) ? dyn(dyn(each)[kind])[key] != dyn(dyn(old)[kind])[key] : !variables.isInstance || dyn(dyn(each)[kind])[key] != {}) + dyn(dyn(old)[kind]).filter(key, !variables.isInstance && !(key in dyn(dyn(each)[kind])))).filter(key, !(key in ["hotpluggable"])).map(key, '' + string(key)) == [])))}
+        && [dyn(dyn(old)[kind])].map(older,
+        [dyn(dyn(each)[kind])].map(newer,
+        newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
+        + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
+        .filter(key, !(key in [
+        'hotpluggable']))
+        .map(key, '' + string(key))
+        == [])))}
     - name: changed
       expression: variables.changedSettings + variables.isUnchanged.filter(field, !variables.isUnchanged[field])
     # The VirtualMachine's own status describes only the first replica.

@@ -6,7 +6,7 @@ import { PROTOCOL_VERSION } from "../../replication/core/messages.ts";
 import type { MigrationReport } from "../../replication/core/migration-spec.ts";
 import type { CourierReport } from "../../replication/core/journal/recovery-spec.ts";
 import type { SideLiveProtection } from "../../api/live-protection.ts";
-import type { SideMachine } from "../../api/pinned-machine.ts";
+import type { MachineReport } from "../../api/pinned-machine.ts";
 import type { HardwareFault } from "../../api/hardware-fault.ts";
 import type { FaultRecord } from "../../cluster/core/faults/fault-log.ts";
 import type { RecordedTakeover } from "../../cluster/core/faults/takeover-tracker.ts";
@@ -41,7 +41,7 @@ export type SideView = {
   readonly snapshots?: SideSnapshots | undefined;
   /** The report of the live protection migration. */
   readonly migration?: MigrationReport | undefined;
-  readonly machine?: SideMachine | undefined;
+  readonly machine?: MachineReport | undefined;
   /** The digest of the hardware description that the operator has stored. */
   readonly pinnedDigest?: string | undefined;
   readonly trial?: SideStatus["trial"];
@@ -122,8 +122,10 @@ function planMachine({ machine, pinnedDigest, report }: SideView): Pick<SideStat
   if (machine === undefined) {
     return {};
   }
-  const { description: _description, ...summary } = machine;
-  return { machine: report?.role === "primary" && machine.digest !== pinnedDigest ? machine : summary };
+  const { digest, problem } = machine;
+  return {
+    machine: report?.role === "primary" && digest !== pinnedDigest ? machine : omitUndefined({ digest, problem }),
+  };
 }
 
 const planHardware = ({ hardwareFaults = [] }: SideView): Pick<SideStatus, "hardwareFaults"> =>
