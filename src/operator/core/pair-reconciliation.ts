@@ -320,6 +320,16 @@ function planMoves(context: GuestContext, view: PairView): Moves {
   };
 }
 
+/** A renewal ends both VMIs in turn, and a node that the VM's rules now exclude would not get a new one. */
+function deferIfUnfit(context: GuestContext, view: PairView, renewal: Renewal): Renewal {
+  const [first, second] = view.sides;
+  const mismatch =
+    renewal.request && (findSideMismatch(context, first, second) ?? findSideMismatch(context, second, first));
+  return mismatch === undefined
+    ? renewal
+    : { deferred: `its renewal waits, because a new replica could not start on ${mismatch}` };
+}
+
 type RenewalState = { readonly renewal: Renewal; readonly kept: RetainedStandby | undefined };
 
 function planProvenWork(
