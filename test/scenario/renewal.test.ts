@@ -52,6 +52,16 @@ test("a trial VMI that is refused does not stall the VM", async () => {
   expect(findVmCondition(readVm(scenario), "Reconciling")?.message).toContain("exceeded quota");
 });
 
+test("a trial VMI that KubeVirt keeps failing to start does not hold the turn until the timeout", async () => {
+  const scenario = await protect("web");
+  scenario.cluster.overQuota = "shop/web-trial";
+  await scenario.run("outdate\nwait 10\nskip 90\nwait 5");
+  expect(findVmCondition(readVm(scenario), "Reconciling")).toMatchObject({
+    reason: "RenewalBlocked",
+    message: expect.stringContaining("the trial VMI did not start: exceeded quota"),
+  });
+});
+
 test.each(["delete web", "annotate web twinrun.dev/restart true", "power node-a off"])(
   "no trial VMI is left after: %s",
   async (command) => {

@@ -63,20 +63,14 @@ function planStandbyRenewal(observed: Observed, { node, vmi }: PairSide): Renewa
 }
 
 /** A standby that is current and in sync has proved itself, so the switchover needs no trial. */
-function planPrimaryRenewal(observed: Observed, view: PairView, primary: PairSide): Renewal {
-  const { node, vmi } = primary;
+function planPrimaryRenewal(observed: Observed, view: PairView, { node, vmi }: PairSide): Renewal {
   const part = findOutdatedPart(observed, vmi);
   if (part === undefined) {
     return {};
   }
   const reason = `its ${part} on ${node} is outdated`;
   // KubeVirt labels one VMI at a time. A switchover now would replace a replica without a trial.
-  const image = vmi?.status?.launcherContainerImageVersion;
-  if (
-    part === "launcher" &&
-    image !== undefined &&
-    image === peerOf(view, primary).vmi?.status?.launcherContainerImageVersion
-  ) {
+  if (part === "launcher" && haveSameLauncher(view)) {
     return { deferred: `${reason}: waiting for KubeVirt to label its standby, which has the same launcher` };
   }
   // KubeVirt's own update of a launcher, a live migration, breaks these connections too. An upgrade of Twinrun must not.
@@ -88,6 +82,11 @@ function planPrimaryRenewal(observed: Observed, view: PairView, primary: PairSid
   return member === undefined
     ? { request: { tag: "switchover", reason } }
     : { deferred: `${reason}: waiting for the renewal of the standby of ${member}, which is in its group` };
+}
+
+function haveSameLauncher({ sides }: PairView): boolean {
+  const [first, second] = sides.map(({ vmi }) => vmi?.status?.launcherContainerImageVersion);
+  return first !== undefined && first === second;
 }
 
 /** The group follows a switchover, and a member that cannot use the new launcher would be left without a standby. */

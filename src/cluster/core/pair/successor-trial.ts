@@ -27,6 +27,8 @@ import { findOutdatedPart, identifyRenewalTarget } from "./renewal.ts";
 const TRIAL_TIMEOUT_MS = 300_000;
 /** The node is given, so a pod that does not fit there soon never will. */
 const SCHEDULING_TIMEOUT_MS = 30_000;
+/** KubeVirt retries a domain that libvirt refuses for minutes, and all other VMs would wait for their turn. */
+const START_TIMEOUT_MS = 90_000;
 const RETRY_MS = 1_800_000;
 const FINAL_RETRY_MS = 86_400_000;
 const MESSAGE_LENGTH_MAX = 1_024;
@@ -162,9 +164,13 @@ function planFailure(observed: Observed, work: WorkPlan, note: TrialNote & { fai
 const isOverdue = ({ nowMs }: Observed, { since }: TrialNote): boolean =>
   elapsedSince(Date.parse(since), nowMs) >= TRIAL_TIMEOUT_MS;
 
-const isUnschedulable = ({ nowMs }: Observed, vmi: Vmi): boolean =>
-  findCondition(vmi, "PodScheduled")?.status === "False" &&
-  elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), nowMs) >= SCHEDULING_TIMEOUT_MS;
+function cannotStart({ nowMs }: Observed, vmi: Vmi): boolean {
+  const ageMs = elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), nowMs);
+  return (
+    (findCondition(vmi, "PodScheduled")?.status === "False" && ageMs >= SCHEDULING_TIMEOUT_MS) ||
+    (findCondition(vmi, "Synchronized")?.status === "False" && ageMs >= START_TIMEOUT_MS)
+  );
+}
 
 type Progress = { readonly vmi: Vmi | undefined; readonly result: NonNullable<PairSide["report"]>["trial"] };
 
@@ -172,7 +178,7 @@ function findFailure(observed: Observed, note: TrialNote, { vmi, result }: Progr
   if (result?.outcome === "differs") {
     return { isFinal: true, message: result.message };
   }
-  const hasEnded = vmi === undefined ? observed.refusal !== undefined : isFinal(vmi) || isUnschedulable(observed, vmi);
+  const hasEnded = vmi === undefined ? observed.refusal !== undefined : isFinal(vmi) || cannotStart(observed, vmi);
   return hasEnded || isOverdue(observed, note)
     ? { isFinal: false, message: result?.message ?? explainMissingResult(observed, vmi) }
     : undefined;
