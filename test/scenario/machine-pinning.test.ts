@@ -140,6 +140,25 @@ describe.each(["adopted", "template"])("a VM (%s)", (kind) => {
     expect(scenario.diskBuses).toEqual(["13", "13"]);
   });
 
+  test("keeps its machine type at a restart, unless the nodes no longer offer it", async () => {
+    const scenario = await PinScenario.start(kind);
+    const readTypes = (): unknown[] => scenario.replicas.map(({ spec }) => readText(spec, "domain", "machine", "type"));
+    const offer = (version: string, value: string | null): void => {
+      const labels = { [`machine-type.node.kubevirt.io/pc-q35-rhel${version}`]: value };
+      ["node-a", "node-b"].forEach((name) =>
+        scenario.cluster.patch("Node", { namespace: "", name }, { metadata: { labels } }),
+      );
+    };
+    offer("9.8.0", "true");
+    await scenario.play(restart);
+    expect(readTypes()).toEqual(["pc-q35-rhel9.6.0", "pc-q35-rhel9.6.0"]);
+    offer("9.8.0", null);
+    offer("9.6.0", null);
+    await scenario.play(restart.replace("now", "again"));
+    scenario.expectProtected();
+    expect(readTypes()).toEqual(["pc-q35-rhel9.4.0", "pc-q35-rhel9.4.0"]);
+  });
+
   test("gets a new standby if the first one was built differently before the pin was known", async () => {
     const scenario = await PinScenario.start(kind, ({ agents }) => (agents.machines.isReported = false));
     scenario.agents.machines.firstBus = 13;

@@ -11,13 +11,13 @@ import { MACHINE_DIFFERS_MESSAGE, parseRunningMachine, RunningMachineFailure } f
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { type Json, mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
 import { findCondition, isFinal } from "../objects/cluster-objects.ts";
-import { chooseMachine } from "../objects/common-machine.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { buildReplicaOptions, buildReplicaTemplate } from "../sides/side-template.ts";
 import { DEFERRED_MARK } from "./deferred-edit.ts";
 import type { GuestSource } from "./guest-source.ts";
+import { chooseNextMachine } from "./next-machine.ts";
 import { findPairTsc } from "./pair-tsc.ts";
 import type { PairSide, PairView } from "./pair-view.ts";
 import {
@@ -131,7 +131,7 @@ export function pinRunningMachine(source: GuestSource, running: GuestNotes["runn
   };
 }
 
-/** After a shutdown, selects the CPU again, as for a first start. The machine type changes only if the spec names a version. */
+/** After a shutdown, selects the machine again. */
 export function planMachineNotes(source: GuestSource, view: PairView): Pick<GuestNotes, "machine" | "running"> {
   const { running } = view.notes;
   const machine = { ...view.notes.machine, tscFrequency: hasNoQemu(view) ? undefined : findPairTsc(view) };
@@ -139,9 +139,7 @@ export function planMachineNotes(source: GuestSource, view: PairView): Pick<Gues
   if (!hasNoQemu(view) || first === undefined || second === undefined) {
     return { machine, running };
   }
-  const namesVersion = /[0-9][.][0-9]/.test(readText(source.spec, "domain", "machine", "type") ?? "");
-  const spec = namesVersion ? source.spec : mergeJson(source.spec, { domain: { machine: { type: machine.type } } });
-  const choice = chooseMachine(spec, first, second);
+  const choice = chooseNextMachine(source, machine, [first, second]);
   return choice.tag === "chosen" ? { machine: choice.machine, running: running && {} } : { machine, running };
 }
 

@@ -3,10 +3,11 @@
  * a replica can run where it could not start again. It stays there, but nothing may stop it in order to start it again.
  */
 import { findAnySource } from "../guest/guest-source.ts";
+import { chooseNextMachine } from "../guest/next-machine.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { findRunningSide } from "../guest/power-view.ts";
 import type { ClusterNode } from "../objects/cluster-objects.ts";
-import { canHostStandby, chooseMachine } from "../objects/common-machine.ts";
+import { canHostStandby } from "../objects/common-machine.ts";
 import { prepareRuleCheck } from "./placement.ts";
 import { encodeSchedulingInput, type SourceContext } from "./placement-input.ts";
 
@@ -28,7 +29,7 @@ export function findBootBlockerOn(context: SourceContext, view: PairView, side: 
 
 /** The machine is chosen again after a shutdown, and the stored one stays if there is no other. */
 function findMachineProblem(
-  { source: { spec } }: SourceContext,
+  { observed: { virtualMachine }, source: { spec } }: SourceContext,
   view: PairView,
   node: ClusterNode,
 ): string | undefined {
@@ -36,7 +37,7 @@ function findMachineProblem(
     return undefined;
   }
   const [first = node, second = node] = view.sides.map(({ state }) => state.node);
-  const choice = chooseMachine(spec, first, second);
+  const choice = chooseNextMachine({ spec, virtualMachine }, view.notes.machine, [first, second]);
   return choice.tag === "none" ? choice.message : undefined;
 }
 
