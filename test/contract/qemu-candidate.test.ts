@@ -11,7 +11,6 @@ import type { CandidateResult } from "../../src/replication/core/assignment.ts";
 import type { MachineLayout } from "../../src/replication/core/messages.ts";
 import { readLayout } from "../../src/replication/engine/guest/guest-layout.ts";
 import { LoadCheck } from "../../src/replication/engine/session/load-check.ts";
-import type { Reception } from "../../src/replication/engine/session/reception.ts";
 import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { buildSide, session } from "../fixtures/replication/protocol-side.ts";
 
@@ -59,7 +58,7 @@ async function check(args: readonly string[], link: string | null = "one"): Prom
     log: silentLog,
     guest: () => undefined,
     side: () => buildSide("b", holding, ["one"], 7),
-    reception: () => ({ sampleState: (pages) => ({ state, pages: pages.map(readPage) }) }) as Reception,
+    reception: () => ({ isBootOnly: false, sampleState: (pages) => ({ state, pages: pages.map(readPage) }) }),
     peerLayout: () => layout,
     post: () => undefined,
   });

@@ -98,6 +98,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   release: "earlier" | "current" = "current";
   /** Instances whose pods exceed a quota, as NAMESPACE/NAME-PREFIX. */
   overQuota: string | undefined;
+  /** KubeVirt's latest error for those instances. */
+  syncError = "exceeded quota";
   maxReplicasPerNode = 100;
   allowedSidecarImages: readonly string[] = [];
   findAttachment: Observed["findAttachment"];
@@ -871,7 +873,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.put(mergeJson(planBackendClaim(instance) as Json, { metadata: { ownerReferences } }) as Stored);
     }
     const isRefused = this.overQuota !== undefined && name.startsWith(this.overQuota);
-    const conditions = [{ type: "Synchronized", status: "False", message: "exceeded quota" }];
+    const conditions = [{ type: "Synchronized", status: "False", message: this.syncError }];
     const activePods = { [podUidOf(vmi)]: readText(vmi.spec, "nodeSelector", "kubernetes.io/hostname") ?? "" };
     this.#setStatus(vmi, isRefused ? { conditions } : { phase: "Scheduling", conditions: null, activePods });
   }

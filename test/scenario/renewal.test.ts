@@ -55,7 +55,10 @@ test("a trial VMI that is refused does not stall the VM", async () => {
 test("a trial VMI that KubeVirt keeps failing to start does not hold the turn until the timeout", async () => {
   const scenario = await protect("web");
   scenario.cluster.overQuota = "shop/web-trial";
-  await scenario.run("outdate\nwait 10\nskip 90\nwait 5");
+  await scenario.run("outdate\nwait 10");
+  // The first error is the cause.
+  scenario.cluster.syncError = "unable to create virt-launcher client connection";
+  await scenario.run("wait 2\nskip 90\nwait 5");
   expect(findVmCondition(readVm(scenario), "Reconciling")).toMatchObject({
     reason: "RenewalBlocked",
     message: expect.stringContaining("the trial VMI did not start: exceeded quota"),

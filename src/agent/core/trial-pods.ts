@@ -1,4 +1,4 @@
-/** The part of an assignment that names a trial VMI; see cluster/core/pair/successor-trial.ts. Engines do not use it. */
+/** The part of an assignment that names a trial VMI; see cluster/core/sides/successor-trial.ts. Engines do not use it. */
 import type { GuestAssignment } from "../../replication/core/assignment.ts";
 
 /** The pods whose QEMU stands for the successor of this node's standby. */

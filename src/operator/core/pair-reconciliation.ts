@@ -65,13 +65,13 @@ import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
 import { addResizeActions, planResize, type ResizePlan } from "../../cluster/core/resize/resize-plan.ts";
 import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
-import { canCheckTrials, planRenewal, type Renewal } from "../../cluster/core/pair/renewal.ts";
+import { canCheckTrials, planRenewal, type Renewal } from "../../cluster/core/sides/renewal.ts";
 import {
   findRetainedStandby,
   type RetainedStandby,
   planTrial,
   type TrialPlan,
-} from "../../cluster/core/pair/successor-trial.ts";
+} from "../../cluster/core/sides/successor-trial.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { TRIAL_LABEL } from "../../api/vmi-contract.ts";

@@ -23,7 +23,8 @@ import {
   type SourceChoice,
 } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../../cluster/core/guest/lost-pair.ts";
-import { pinContext, pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
+import { pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
+import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";

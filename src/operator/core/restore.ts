@@ -19,7 +19,7 @@ import { hasJustLostPair, isPairLost, wasStalled } from "../../cluster/core/gues
 import { readAdoptingGuest } from "../../cluster/core/guest/replaced-vm.ts";
 import type { PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";
-import { pinContext } from "../../cluster/core/guest/machine-pinning.ts";
+import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";

@@ -1,6 +1,6 @@
 /**
  * Deferred edit of an adopted VirtualMachine. KubeVirt creates the first replica from the template, so that has to be the pinned
- * one (machine-pinning.ts) until the VMI exists. Meanwhile an annotation holds the owner's edit. At all other times the edit is in
+ * one (pinned-context.ts) until the VMI exists. Meanwhile an annotation holds the owner's edit. At all other times the edit is in
  * the spec, where its owner can see and revert it.
  */
 import { diffJson, isSameJson, type Json, mergeJson, readObject } from "../../../lib/json-merge.ts";

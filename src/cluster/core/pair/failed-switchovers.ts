@@ -10,7 +10,7 @@ import { elapsedSince } from "../../../lib/elapsed.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { isCold, type PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
-import type { RebootNote } from "../objects/work-notes.ts";
+import type { RebootNote } from "../../../api/work-notes.ts";
 
 const RETRY_FIRST_MS = 120_000;
 const RETRY_FACTOR = 4;

@@ -6,7 +6,7 @@ import type { PairSummary } from "../objects/pair-summary.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { planWork } from "./planned-work.ts";
 import type { Observed } from "../guest/plan-types.ts";
-import { planRenewal } from "./renewal.ts";
+import { planRenewal } from "../sides/renewal.ts";
 
 const nowMs = Date.parse("2026-11-27T12:00:00Z");
 const at = (agoMs: number): string => new Date(nowMs - agoMs).toISOString();

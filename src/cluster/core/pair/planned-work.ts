@@ -26,7 +26,7 @@ import {
 } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import type { TrialNote } from "../objects/work-notes.ts";
+import type { TrialNote } from "../../../api/work-notes.ts";
 import { findPause, findRetryDelay } from "./failed-switchovers.ts";
 
 /** Time for a write to become visible to other pairs. */
@@ -34,12 +34,12 @@ const SETTLE_MS = 2_000;
 const TURN_TIMEOUT_MS = 600_000;
 
 export type WorkRequest = WorkStep & {
-  /** The step gives up a replica whose successor may be unable to run the VM; see successor-trial.ts. */
+  /** The step gives up a replica whose successor may be unable to run the VM; see sides/successor-trial.ts. */
   readonly needsTrial?: boolean;
 };
 
 type WorkStep =
-  /** Starts a replica's successor, or a trial of one; see sides/namespace-move.ts and successor-trial.ts. */
+  /** Starts a replica's successor, or a trial of one; see sides/namespace-move.ts and sides/successor-trial.ts. */
   | { readonly tag: "prepare"; readonly reason: string; readonly actions: readonly Action[] }
   /**
    * Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. One that a user
@@ -70,7 +70,7 @@ export type WorkInput = {
   readonly misplaced: Misplacement | undefined;
   /** The next step of a move into the VM's namespace. */
   readonly move?: WorkRequest | undefined;
-  /** The next step of a renewal; see renewal.ts. */
+  /** The next step of a renewal; see sides/renewal.ts. */
   readonly renewal?: WorkRequest | undefined;
   /** A trial has just failed, or no agent could check one. */
   readonly isTrialFutile?: boolean;

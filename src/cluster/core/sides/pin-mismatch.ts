@@ -1,5 +1,5 @@
 /**
- * Detection of replicas that are not the pinned machine (machine-pinning.ts): those created before the pin was known, and those
+ * Detection of replicas that are not the pinned machine (pinned-context.ts): those created before the pin was known, and those
  * that KubeVirt created on its own from an edited or outdated template. No rule applies to a VMI that the operator creates from
  * the current pin, so a replica is not replaced in a loop, whatever QEMU makes of it.
  */

@@ -27,7 +27,7 @@ export type LoadCheckOptions = {
   readonly log: Log;
   readonly guest: () => Guest | undefined;
   readonly side: () => Side;
-  readonly reception: () => Reception | undefined;
+  readonly reception: () => Pick<Reception, "isBootOnly" | "sampleState"> | undefined;
   /** The layout in the primary's latest hello. */
   readonly peerLayout: () => MachineLayout | undefined;
   readonly post: (event: SideEvent) => void;

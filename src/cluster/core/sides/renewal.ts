@@ -8,9 +8,9 @@ import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import { summarizePair } from "../objects/pair-summary.ts";
-import { areAgentsUpgrading, findPodNetworkBlocker } from "../sides/namespace-move.ts";
-import { findHookImage } from "../sides/side-template.ts";
-import type { WorkRequest } from "./planned-work.ts";
+import { areAgentsUpgrading, findPodNetworkBlocker } from "./namespace-move.ts";
+import { findHookImage } from "./side-template.ts";
+import type { WorkRequest } from "../pair/planned-work.ts";
 
 export type Renewal = {
   readonly request?: WorkRequest;

@@ -12,6 +12,8 @@ const trialNote = z.object({
   node: z.string(),
   namespace: z.string(),
   pods: z.array(z.string()).readonly(),
+  /** KubeVirt's first error for the trial VMI. Later ones come from its launcher's exit. */
+  syncError: z.string().optional(),
   /** `isFinal`: the successor is known to be another machine. Otherwise it could not be checked. */
   failure: z.object({ isFinal: z.boolean(), message: z.string() }).optional(),
 });

@@ -11,19 +11,20 @@
  */
 import { TRIAL_LABEL } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
 import { encodeTrialVmi, trialNameOf } from "../guest/trial-template.ts";
 import { findCondition, isFinal, isTerminating, type ObjectName, type Vmi } from "../objects/cluster-objects.ts";
-import type { TrialNote } from "../objects/work-notes.ts";
-import { buildReplicaOptions, buildReplicaTemplate } from "../sides/side-template.ts";
-import { findStartFailure } from "../sides/start-failure.ts";
-import { listActivePods } from "./launcher-pods.ts";
-import type { GuestContext } from "./pair-spec.ts";
-import type { WorkPlan } from "./planned-work.ts";
+import type { TrialNote } from "../../../api/work-notes.ts";
+import { buildReplicaOptions, buildReplicaTemplate } from "./side-template.ts";
+import { findStartFailure } from "./start-failure.ts";
+import { listActivePods } from "../pair/launcher-pods.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import type { WorkPlan } from "../pair/planned-work.ts";
 import { findOutdatedPart, identifyRenewalTarget } from "./renewal.ts";
 
-/** Shorter than a turn; see planned-work.ts. */
+/** Shorter than a turn; see pair/planned-work.ts. */
 const TRIAL_TIMEOUT_MS = 300_000;
 /** The node is given, so a pod that does not fit there soon never will. */
 const SCHEDULING_TIMEOUT_MS = 30_000;
@@ -94,11 +95,11 @@ function continueTrial(context: GuestContext, view: PairView, { work, standby, n
     return planWaiting(context, work, { note, actions: [] });
   }
   const { pods, result } = readResult(standby, vmi);
-  const trial = { ...note, pods };
+  const trial = { ...note, pods, ...omitUndefined({ syncError: note.syncError ?? readSyncError(vmi) }) };
   if (result?.outcome === "fits") {
     return { work: { ...work, trial }, vmiName };
   }
-  const failure = isNew ? undefined : findFailure(observed, note, { vmi, result });
+  const failure = isNew ? undefined : findFailure(observed, trial, { vmi, result });
   if (failure !== undefined) {
     return planFailure(observed, work, { ...note, failure });
   }
@@ -180,17 +181,27 @@ function findFailure(observed: Observed, note: TrialNote, { vmi, result }: Progr
   }
   const hasEnded = vmi === undefined ? observed.refusal !== undefined : isFinal(vmi) || cannotStart(observed, vmi);
   return hasEnded || isOverdue(observed, note)
-    ? { isFinal: false, message: result?.message ?? explainMissingResult(observed, vmi) }
+    ? { isFinal: false, message: result?.message ?? explainMissingResult(observed, note, vmi) }
     : undefined;
 }
 
-function explainMissingResult({ launchers, refusal }: Observed, vmi: Vmi | undefined): string {
+function readProblem(vmi: Vmi | undefined, type: "Synchronized" | "PodScheduled"): string | undefined {
+  const condition = vmi && findCondition(vmi, type);
+  return condition?.status === "False" && condition.message !== "" ? condition.message : undefined;
+}
+
+const readSyncError = (vmi: Vmi | undefined): string | undefined =>
+  readProblem(vmi, "Synchronized")?.slice(0, MESSAGE_LENGTH_MAX);
+
+function explainMissingResult(
+  { launchers, refusal }: Observed,
+  { syncError }: TrialNote,
+  vmi: Vmi | undefined,
+): string {
   if (vmi === undefined) {
     return refusal ?? "the trial VMI was not created";
   }
-  const problems = [findCondition(vmi, "Synchronized"), findCondition(vmi, "PodScheduled")];
-  const problem = problems.find((each) => each?.status === "False" && each.message !== "")?.message;
-  const cause = problem ?? findStartFailure(launchers, vmi)?.message;
+  const cause = syncError ?? readProblem(vmi, "PodScheduled") ?? findStartFailure(launchers, vmi)?.message;
   return cause === undefined
     ? `the trial VMI is ${vmi.status?.phase ?? "Pending"}, and the agent has reported no result`
     : `the trial VMI did not start: ${cause}`;

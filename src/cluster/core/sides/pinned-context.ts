@@ -1,0 +1,99 @@
+/**
+ * Machine pinning: every new VMI of a guest reproduces the machine that runs, whatever KubeVirt would build today and however the
+ * template was edited. The pin has the template from which the guest was started (pinned-template.ts), and the description of the
+ * primary's domain, which the hook applies (api/running-machine.ts).
+ *
+ * A stop releases the pin. A boot after a fault does not: the other side may still have a QEMU, and a failover must not change the
+ * guest's hardware or networks.
+ */
+import { type MachinePin, parsePin } from "../../../api/pinned-machine.ts";
+import { MACHINE_DIFFERS_MESSAGE, parseRunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
+import type { Json } from "../../../lib/json-merge.ts";
+import type { GuestSource } from "../guest/guest-source.ts";
+import { hasNoQemu, pinRunningMachine, withDescription } from "../guest/machine-pinning.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import {
+  adoptRunningNetworks,
+  applyPinnedTemplate,
+  extractPinnedTemplate,
+  listTemplateEdits,
+} from "../guest/pinned-template.ts";
+import { findOwnerSide, findRunningSide, hasLiveInstance, hasStopped } from "../guest/power-view.ts";
+import { type EncodedInstance, encodeInstance } from "../guest/replica-template.ts";
+import { findCondition } from "../objects/cluster-objects.ts";
+import { awaitsResume } from "../objects/vm-identity.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { buildReplicaOptions, buildReplicaTemplate } from "./side-template.ts";
+
+/** Replaces the source of `context` with that of the machine that runs. */
+export function pinContext(context: GuestContext, view: PairView | undefined): GuestContext {
+  const current = { ...context, source: pinRunningMachine(context.source, view?.notes.running) };
+  if (view === undefined) {
+    return current;
+  }
+  const pin = decidePin(current, view);
+  const source = withDescription(current.source, pin.description ?? view.notes.running?.description);
+  const pinned = pin.template === undefined ? source : applyPinnedTemplate(source, pin.template);
+  // What Twinrun sets in every replica is no edit, although an adopted template gets it and a reapplied manifest removes it.
+  const encode = (each: GuestSource): EncodedInstance =>
+    encodeInstance(
+      buildReplicaTemplate({ ...context, source: each }, view),
+      buildReplicaOptions({ side: view.sides[0], shape: "primary" }, new Map()),
+    );
+  const fields = listTemplateEdits(encode(pinned), encode(source));
+  return fields.length === 0
+    ? { ...context, source, pin }
+    : { ...context, source: pinned, pin, pendingEdit: { source, fields } };
+}
+
+function decidePin(context: GuestContext, view: PairView): MachinePin {
+  const running = findRunningSide(view);
+  // A backup may be restored to other nodes and networks.
+  const isRestored = running === undefined && awaitsResume(view.pair, context.observed.protectedVm.metadata);
+  const stored = hasStopped(view) || hasNoQemu(view) || isRestored ? {} : parsePin(view.pair.metadata.annotations);
+  return {
+    template: decideTemplate(context, view, stored),
+    isAssumed: stored.isAssumed ?? ((stored.template === undefined && running !== undefined) || undefined),
+    hasRun: stored.hasRun ?? (running !== undefined || undefined),
+    ...decideHardware(stored, running),
+  };
+}
+
+function decideTemplate({ source, identity }: GuestContext, view: PairView, stored: MachinePin): Json | undefined {
+  const running = findRunningSide(view);
+  const retained = isTemplateFixed(view, stored) ? stored.template : undefined;
+  const template = retained ?? extractPinnedTemplate(source);
+  return template === undefined || (retained !== undefined && stored.hasRun === true)
+    ? template
+    : adoptRunningNetworks(template, running?.vmi, identity.namespace);
+}
+
+function isTemplateFixed(view: PairView, { hasRun, isAssumed }: MachinePin): boolean {
+  const hasBegun = hasRun === true || findRunningSide(view) !== undefined || hasLiveInstance(findOwnerSide(view));
+  // The owner must be able to revert an edit that is older than the pin.
+  return hasBegun && !(isAssumed === true && view.sides.some(isRefusedByHook));
+}
+
+const isRefusedByHook = ({ vmi }: PairSide): boolean =>
+  vmi !== undefined && findCondition(vmi, "Synchronized")?.message?.includes(MACHINE_DIFFERS_MESSAGE) === true;
+
+/** The pin follows the primary, because a newer libvirt describes the same machine in more detail. */
+function decideHardware(stored: MachinePin, running: PairSide | undefined): Pick<MachinePin, "digest" | "description"> {
+  const { digest, description } = running?.report?.machine ?? {};
+  return digest !== stored.digest && description !== undefined && isValidDescription(description)
+    ? { digest, description }
+    : { digest: stored.digest, description: stored.description };
+}
+
+/** The text comes from a tenant's pod. */
+function isValidDescription(text: string): boolean {
+  try {
+    parseRunningMachine(text);
+    return true;
+  } catch (error) {
+    if (error instanceof RunningMachineFailure) {
+      return false;
+    }
+    throw error;
+  }
+}
