@@ -187,7 +187,9 @@ function isInTransition({ report, node }: PairSide, nowMs: number): boolean {
   }
   const { role, state, primaryNode, wantedShape } = report;
   const isBeingReplaced = role === "starting" && primaryNode === node && wantedShape === undefined;
-  return isBeingReplaced || state === "activating" || role === "fenced";
+  // After a hand-over the VM runs before its engine has read the record of the new term.
+  const isHandedOver = state === "alone" && primaryNode !== undefined && primaryNode !== node;
+  return isBeingReplaced || isHandedOver || state === "activating" || role === "fenced";
 }
 
 type SideInput = {
