@@ -1,6 +1,6 @@
 /** A process stands in for QEMU, and a directory for the root of its pod. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+import { type ChildProcessWithoutNullStreams, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -13,14 +13,14 @@ const domain = readFileSync(new URL("../../test/golden/hook/running.xml", import
 
 let qemuRoot: string;
 let statusPath: string;
-let qemu: ChildProcess;
+let qemu: ChildProcessWithoutNullStreams;
 
 beforeEach(async () => {
   qemuRoot = mkdtempSync(join(tmpdir(), "twinrun-machine-"));
   statusPath = join(qemuRoot, "var/run/libvirt/qemu/run/shop_web.xml");
   mkdirSync(dirname(statusPath), { recursive: true });
-  qemu = spawn("sh", ["-c", "read line", "-name", "guest=shop_web,debug-threads=on"]);
-  await once(qemu, "spawn");
+  qemu = spawn("sh", ["-c", "echo; read line", "-name", "guest=shop_web,debug-threads=on"]);
+  await once(qemu.stdout, "data"); // The event "spawn" can come before /proc has the command line.
 });
 
 afterEach(() => {

@@ -10,7 +10,7 @@ test.each([
   const state = { link: "a" };
   const paused: unknown[] = [];
   const ends = new HostSessionEndpoints({
-    attached: { guest: { found: {} }, standbyDisks: [], listInPeersOrder: () => [disk] },
+    attached: { guest: { found: {}, orderMemory: () => undefined }, standbyDisks: [], listInPeersOrder: () => [disk] },
     links: { connection: () => ({}), setPaused: (...order: unknown[]) => paused.push(order.join(" ")) },
     recovery: { openDisks: () => undefined, watch: () => undefined, openMemory: () => undefined },
     side: () => ({ state }),
