@@ -72,6 +72,8 @@ class SerialLog {
   #descriptor: number | undefined;
   #at = 0;
   #rest = "";
+  /** After a takeover, the first line may carry a time that the guest read before the last checkpoint. */
+  #isFirstLine = true;
 
   constructor(path: string) {
     this.#path = path;
@@ -89,6 +91,9 @@ class SerialLog {
     this.#at += count;
     const lines = (this.#rest + this.#bytes.toString("latin1", 0, count)).split("\n");
     this.#rest = lines.pop() ?? "";
+    if (this.#isFirstLine && lines.shift() !== undefined) {
+      this.#isFirstLine = false;
+    }
     return lines.flatMap((line) => {
       const clock = /^clock (\d+)\r?$/.exec(line)?.[1];
       return clock === undefined ? [] : [Number(clock) / 1e6];
