@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { buildNode, buildPod, oldKernelReport } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { NODE_PROBE_CONTAINER, type NodeReport } from "../../../api/node-report.ts";
 import { trimPod } from "../../informers/cache-transforms.ts";
-import { decidePlacement, type Placement } from "../pair/placement.ts";
+import { decidePlacement, NO_CONSTRAINTS, type Placement } from "../pair/placement.ts";
 import type { Pod } from "./cluster-objects.ts";
 import { findNodeReport } from "./node-reports.ts";
 
@@ -13,13 +13,7 @@ function place(names: readonly string[], report: Partial<NodeReport>): Placement
     instanceSpec: {},
     nodes: names.map((name) => buildNode(name)),
     agents: names.map((name) => trimPod(buildPod("agent", name, "True", name === "node-a" ? report : {}))),
-    load: new Map(),
-    isolated: new Set(),
-    isolatedForOthers: new Set(),
-    current: undefined,
-    unreachable: new Map(),
-    avoided: new Map(),
-    saturatedLinks: new Map(),
+    ...NO_CONSTRAINTS,
   });
 }
 

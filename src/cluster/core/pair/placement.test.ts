@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { buildNode, buildPod } from "../../../../test/fixtures/ui/doctor-facts.ts";
 import { trimNode } from "../../informers/cache-transforms.ts";
-import { decidePlacement } from "./placement.ts";
+import { decidePlacement, NO_CONSTRAINTS } from "./placement.ts";
 
 test("a VM with huge pages is placed by the nodes' huge pages, not by their other memory", () => {
   const allocatable = {
@@ -18,13 +18,7 @@ test("a VM with huge pages is placed by the nodes' huge pages, not by their othe
       return trimNode(given);
     }),
     agents: Object.keys(allocatable).map((name) => buildPod("agent", name)),
-    load: new Map(),
-    isolated: new Set(),
-    isolatedForOthers: new Set(),
-    current: undefined,
-    unreachable: new Map(),
-    avoided: new Map(),
-    saturatedLinks: new Map(),
+    ...NO_CONSTRAINTS,
   });
   expect(placement).toMatchObject({
     first: { metadata: { name: "node-b" } },
