@@ -47,8 +47,8 @@ export type TrialPlan = {
 /** The stored trial, unless its standby is gone or current, or there is another launcher or hook to try. */
 function findTrial(observed: Observed, { notes: { trial }, sides }: PairView): TrialNote | undefined {
   const standby = sides.find(({ vmi }) => vmi !== undefined && vmi.metadata.uid === trial?.standby);
-  const isCurrent = findOutdatedPart(observed, standby?.vmi) !== undefined;
-  return isCurrent && trial?.target === identifyRenewalTarget(observed) ? trial : undefined;
+  const isOutdated = findOutdatedPart(observed, standby?.vmi) !== undefined;
+  return isOutdated && trial?.target === identifyRenewalTarget(observed) ? trial : undefined;
 }
 
 export type RetainedStandby = { readonly message: string; readonly isRetryDue: boolean };
