@@ -1710,6 +1710,128 @@ spec:
                     - phase
                     - cpus
                   description: The hardware that the VM has now, and the progress of a change.
+                retiredVolumes:
+                  maxItems: 260
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      claim:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        description: The name of the PersistentVolumeClaim.
+                      namespace:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        description: The namespace of the claim.
+                      uid:
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        description: The UID of the claim.
+                      disk:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        description: The name of the disk in the VM's spec, or firmware.state.
+                      node:
+                        description: The node of the replica that used the volume; absent if that is unknown.
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      replica:
+                        description: The name of that replica's VMI. Volumes with the same replica and namespace belong
+                          together.
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      reason:
+                        type: string
+                        enum:
+                          - Replaced
+                          - Diverged
+                          - Detached
+                          - Unknown
+                        description: "Replaced: the primary continues its content, so it is deleted once the new standby is
+                          in sync. Diverged: it may have writes that the primary lacks. Detached:
+                          its disk was detached. Unknown: there is no record of it. The last three
+                          stay until they are released."
+                      since:
+                        description: When the volume was retired; absent if that is unknown.
+                        type: string
+                        format: date-time
+                      content:
+                        description: The content as its replica last reported it; absent if that is unknown.
+                        type: object
+                        properties:
+                          state:
+                            type: string
+                            enum:
+                              - Empty
+                              - Inconsistent
+                              - Consistent
+                            description: The state of the content.
+                          time:
+                            description: The time that the replica reported with that state.
+                            type: string
+                            format: date-time
+                        required:
+                          - state
+                      isNewest:
+                        description: "For a detached disk: whether the VM last ran from this copy."
+                        type: boolean
+                      isUserOwned:
+                        description: Whether the claim is the user's own. Twinrun never deletes it.
+                        type: boolean
+                    required:
+                      - claim
+                      - namespace
+                      - uid
+                      - disk
+                      - reason
+                  x-kubernetes-list-type: atomic
+                  description: Volumes with data of the VM that no replica uses; absent while there are none.
+                volumeRelease:
+                  type: object
+                  properties:
+                    id:
+                      type: string
+                      minLength: 1
+                      maxLength: 64
+                      description: The ID that the requester chose.
+                    uids:
+                      maxItems: 260
+                      type: array
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                      x-kubernetes-list-type: atomic
+                      description: The UIDs of the claims to release.
+                    phase:
+                      type: string
+                      enum:
+                        - Deleting
+                        - Succeeded
+                        - Failed
+                      description: "Failed: the request was refused, and deleted nothing."
+                    message:
+                      type: string
+                      minLength: 1
+                      maxLength: 1024
+                      description: The progress, result or error.
+                  required:
+                    - id
+                    - uids
+                    - phase
+                    - message
+                  description: The latest request to release retired volumes.
                 cpu:
                   type: object
                   properties:

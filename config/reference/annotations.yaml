@@ -86,6 +86,9 @@ ProtectedVM annotations:
     snapshot-request:
       - JSON
       - Written by `kubectl twinrun snapshot NAME` and `restore`. The operator moves it to `status.snapshots.request`.
+    release-volumes:
+      - JSON
+      - Releases retired volumes, by the UIDs of their claims. The operator moves it to `status.volumeRelease`.
     discard-disks:
       - "true"
       - >-

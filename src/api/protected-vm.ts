@@ -40,6 +40,7 @@ import { disasterRecovery, disasterRecoveryStatus } from "./recovery-schemas.ts"
 import { withRule, withTransitionRule } from "./structural.ts";
 import { vmAddresses } from "./vm-addresses.ts";
 import { verification } from "./verification.ts";
+import { retiredVolumes, volumeRelease } from "./retired-volumes.ts";
 import { snapshotsStatus } from "./snapshot-schemas.ts";
 import { powerStatus, runState } from "./power.ts";
 import { cpuStatus } from "./cpu-status.ts";
@@ -340,6 +341,8 @@ const status = struct({
     .optional()
     .describe("The group that failover.group names; absent without a group."),
   hardware: hardwareStatus.optional(),
+  retiredVolumes: retiredVolumes.optional(),
+  volumeRelease: volumeRelease.optional(),
   cpu: cpuStatus.optional(),
   liveProtection: liveProtectionStatus.optional(),
   recovery: recoveryStatus.optional(),
