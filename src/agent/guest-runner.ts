@@ -213,6 +213,15 @@ export class GuestRunner {
     return this.#supervisor.engine !== undefined || this.#supervisor.state === "migrating";
   }
 
+  /** Lets the primary overwrite this side. Returns false unless an override has retired it. */
+  releaseVolumes(): boolean {
+    const isRetired = this.#supervisor.report?.isRetired === true;
+    if (isRetired) {
+      this.#send({ tag: "releaseVolumes" });
+    }
+    return isRetired;
+  }
+
   /** Switches the guest's active quorum. */
   moveQuorum(to: QuorumName): void {
     this.#send({ tag: "moveQuorum", to });

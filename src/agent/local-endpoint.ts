@@ -7,7 +7,8 @@
  *   GET  /figures?guests=A,B         JSON: the stats of every layer below these guests (node-stats.ts); 400 for a bad list
  *   POST /guests/NAME/switchover     planned switchover; 202 accepted, 409 refused with the reason, 404 no such guest
  *   POST /guests/NAME/start          starts a guest that shut itself down; 202, 409 when it has not
- *   POST /guests/NAME/force-owner?reason=TEXT    makes this replica the owner, and overwrites the other one; 202, 400, 409
+ *   POST /guests/NAME/force-owner?reason=TEXT    makes this replica the owner; 202, 400, 409
+ *   POST /guests/NAME/release-volumes            lets the primary overwrite a replica that an override has retired; 202, 409
  *
  * Nothing listens without authentication. The unix socket RUN/agent.sock belongs to the agent's user and has mode 0600:
  * whoever may open it may already do everything. Over TCP there is only mutual TLS, TLS 1.3, certificates of Twinrun's
@@ -34,7 +35,9 @@ export interface NodeControl {
   readStatus(): unknown;
   readStats(guests: readonly string[]): Promise<NodeStats>;
   /** Undefined when there is no such guest. */
-  findGuest(guest: string): Pick<GuestRunner, "requestSwitchover" | "startEnded" | "force"> | undefined;
+  findGuest(
+    guest: string,
+  ): Pick<GuestRunner, "requestSwitchover" | "startEnded" | "force" | "releaseVolumes"> | undefined;
 }
 
 type HttpReply = { readonly code: number; readonly type: string; readonly body: string };
@@ -138,7 +141,7 @@ export class LocalEndpoint {
     if (access === "stats" && path !== "/figures") {
       return Promise.resolve(messageReply(403, "the operator may read /figures only; use a monitor's certificate"));
     }
-    const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start|force-owner)$/.exec(path);
+    const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start|force-owner|release-volumes)$/.exec(path);
     if (action !== null) {
       const refusal = refuseAction(method, access === "change");
       return refusal === undefined
@@ -184,6 +187,11 @@ export class LocalEndpoint {
     if (action === "force-owner") {
       return forceOwner(runner, new URLSearchParams(query).get("reason")?.trim() ?? "");
     }
+    if (action === "release-volumes") {
+      return runner.releaseVolumes()
+        ? messageReply(202, "the volumes are released; the primary overwrites them")
+        : messageReply(409, "this replica is not retired: /status shows report.isRetired on the host that has one");
+    }
     const { accepted, message } = action === "start" ? runner.startEnded() : await runner.requestSwitchover();
     return messageReply(accepted ? 202 : 409, message);
   }
@@ -203,7 +211,7 @@ export class LocalEndpoint {
       default:
         return messageReply(
           404,
-          "the routes are /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start or /force-owner",
+          "the routes are /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start, /force-owner or /release-volumes",
         );
     }
   }

@@ -217,6 +217,8 @@ export const PROTECTED_VM_REASONS = {
     "Unprotected",
     /** The other replica has data that the primary may lack, so it is not overwritten. */
     "GenerationConflict",
+    /** An override did not select the other replica, whose volumes are not overwritten until a person releases them. */
+    "VolumesRetired",
     NOT_REPORTED,
   ],
   QuorumReachable: [

@@ -332,9 +332,23 @@ const statusSide = struct({
     why: text(1_024).describe("The reason that the user gave."),
     at: text(64).describe("The time of the request."),
     term: counter().describe("The quorum term of the override."),
+    basis: struct({
+      term: counter().describe("The quorum term."),
+      isOwner: z.boolean("true or false").describe("Whether the replica owned the VM in that term."),
+      recordVersion: counter().describe("The latest version of the quorum's record that the owner had seen."),
+      termStartVersion: counter().describe("The first version of that term; 0 if unknown."),
+      syncedVersion: counter().describe("The version that last declared both replicas in sync; 0 if none did."),
+      overrideTerm: counter().describe("The term of the previous override; 0 if there was none."),
+    })
+      .optional()
+      .describe("The generation of the selected replica before the override; absent if it is unknown."),
   })
     .optional()
     .describe("The last manual override of the VM's owner, from the quorum's record."),
+  isRetired: z
+    .boolean("true or false")
+    .optional()
+    .describe("True if this standby refuses its primary, because it may have data that the override has discarded."),
   verification: verification
     .optional()
     .describe("The verification of this replica's standby; absent if there was none."),

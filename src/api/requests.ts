@@ -64,15 +64,17 @@ export type OverrideRequest = {
   readonly at: string;
   /** The user knows that the other side is down, although the cluster cannot see it. */
   readonly isCertain: boolean;
+  /** The claim name of a retired volume on `node`. It selects all volumes of that former replica instead of the current one. */
+  readonly retired?: string | undefined;
 };
 
 /** Begins with `who`, which is what the API server compares: it cannot read JSON (the chart's policies/owner-overrides.yaml). */
-export const encodeOverrideRequest = ({ who, node, why, at, isCertain }: OverrideRequest): string =>
-  JSON.stringify({ who, node, why, at, isCertain });
+export const encodeOverrideRequest = ({ who, node, why, at, isCertain, retired }: OverrideRequest): string =>
+  JSON.stringify({ who, node, why, at, isCertain, retired });
 
 /** Undefined for anything else, and for the same content in another notation: JSON could contain a second `who`. */
 export function parseOverrideRequest(text: string | undefined): OverrideRequest | undefined {
-  const { who, node, why, at, isCertain } = parseObject(text ?? "");
+  const { who, node, why, at, isCertain, retired } = parseObject(text ?? "");
   const isText = (value: unknown, lengthMax: number): value is string =>
     typeof value === "string" && value !== "" && value.length <= lengthMax;
   if (
@@ -84,7 +86,7 @@ export function parseOverrideRequest(text: string | undefined): OverrideRequest 
   ) {
     return undefined;
   }
-  const override = { who, node, why, at, isCertain: isCertain === true };
+  const override = { who, node, why, at, isCertain: isCertain === true, ...(isText(retired, 253) ? { retired } : {}) };
   return encodeOverrideRequest(override) === text ? override : undefined;
 }
 

@@ -56,6 +56,12 @@ export async function requestOverride(
   return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
 }
 
+/** Lets the primary overwrite a replica that an override has retired. */
+export async function requestVolumeRelease(runDirectory: string, guest: string): Promise<SwitchoverResponse> {
+  const response = await sendRequest(runDirectory, "POST", `/guests/${guest}/release-volumes`);
+  return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
+}
+
 function sendRequest(runDirectory: string, method: string, path: string): Promise<AgentResponse | undefined> {
   return new Promise((resolve) => {
     const outgoing = request(

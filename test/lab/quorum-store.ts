@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { assert } from "../../src/lib/assert.ts";
-import { requestOverride } from "./agent-client.ts";
+import { requestOverride, requestVolumeRelease } from "./agent-client.ts";
 import type { Cluster, Problem } from "./cluster.ts";
 import type { PairHost } from "./placement.ts";
 
@@ -10,6 +10,8 @@ import type { PairHost } from "./placement.ts";
 export type QuorumBackup = ReadonlyMap<string, Buffer>;
 
 export const recordLost: Problem = { type: "QuorumReachable", reason: "RecordLost", names: ["force-owner"] };
+
+export const volumesRetired: Problem = { type: "InSync", reason: "VolumesRetired", names: ["release-volumes"] };
 
 const directoryOf = ({ lab }: Cluster): string => join(lab.diskDirectory("q"), "quorum");
 const listRecords = (cluster: Cluster): string[] =>
@@ -45,4 +47,11 @@ export async function forceOwnerOnHost(
     (views) => views.some(({ name, sides }) => name === guest && sides[host]?.report?.override?.why === reason),
     timeoutMs,
   );
+}
+
+/** Waits until an override has retired the replica, and lets the primary overwrite it. */
+export async function releaseOnHost(cluster: Cluster, host: PairHost, guest: string, timeoutMs: number): Promise<void> {
+  await cluster.waitForProblem(host, guest, volumesRetired, timeoutMs);
+  const { accepted, message } = await requestVolumeRelease(cluster.lab.runDirectory(host), guest);
+  assert(accepted, message);
 }

@@ -113,7 +113,8 @@ export class Checks {
 
   #checkGeneration({ node, state, recordConflict }: Side, event: SideEvent): void {
     const refusal = event.tag === "received" && event.message.tag === "refuse" ? event.message.code : undefined;
-    const conflict = refusal === "Diverged" || refusal === "PrimaryOutdated" ? refusal : recordConflict;
+    const conflict =
+      refusal === "Diverged" || refusal === "PrimaryOutdated" || refusal === "Retired" ? refusal : recordConflict;
     if (conflict !== undefined && !this.#wasStoreLost) {
       this.fail(`${node} finds the conflict ${conflict}, although the quorum has lost nothing`);
     }

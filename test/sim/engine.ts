@@ -306,6 +306,11 @@ export class SimEngine {
     void this.#takeover.force({ who: "admin", why: "the quorum was lost", at: "now", term: 0 });
   }
 
+  /** Lets the primary overwrite this side after an override. */
+  releaseVolumes(): void {
+    this.post({ tag: "volumesReleased" });
+  }
+
   /** Runs `work` unless this process is dead; not before it thaws. */
   enter(work: () => void): void {
     this.#process.enter(work);

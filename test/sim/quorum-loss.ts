@@ -1,8 +1,9 @@
 /**
  * A run in which the quorum's store is lost, or restored from a backup that is older than a failover. The conflict has to be
  * reported, and nothing may overwrite the newer replica. An override then selects that replica, and no acknowledged write
- * may be missing.
+ * may be missing. A stale replica that has run the VM meanwhile is overwritten only after its release, any other at once.
  */
+import { isRetired } from "../../src/replication/core/generation-conflict.ts";
 import { peerOf } from "./network.ts";
 import type { World, WorldOptions } from "./world.ts";
 
@@ -56,11 +57,20 @@ async function runQuorumLoss(world: World, { store, moment }: QuorumLoss): Promi
     (random.chance(0.5) ? stale : newer).killEngine();
   }
   await until("the conflict is reported", () => newer.engine?.side.recordConflict !== undefined);
-  if (store === "restored" && moment !== "protected") {
+  const hasDiverged = store === "restored" && moment !== "protected";
+  if (hasDiverged) {
     await until("the stale VM is paused", () => stale.engine?.state === "diverged" && stale.guest?.isRunning === false);
   }
 
   newer.engine?.force();
   await until("the override is recorded", () => quorum.record?.override !== undefined);
+  if (hasDiverged) {
+    const isLoserRetired = (): boolean => stale.engine !== undefined && isRetired(stale.engine.side);
+    await until("the stale replica is retired", isLoserRetired);
+    await until("the VM runs", () => newer.engine?.state === "alone");
+    await pass(5_000);
+    checks.expect(isLoserRetired() && newer.engine?.state === "alone", "a retired replica is overwritten");
+    stale.engine?.releaseVolumes();
+  }
   await until("the standby is declared in sync", () => quorum.record?.peerState === "InSync");
 }

@@ -79,7 +79,7 @@ function encodeActionable(side: SideStatus): string {
   });
   return JSON.stringify([
     [side.observedGeneration, side.protocol, role, state, term, primaryNode, wantedShape, trouble, tracker],
-    [lastTakeover?.at, takeoversCount, conditions, links, disks, faults, quorums, side.override?.at],
+    [lastTakeover?.at, takeoversCount, conditions, links, disks, faults, quorums, side.override?.at, side.isRetired],
     side.traffic?.heldToMiBPerSecond !== undefined,
     verificationKey(side),
     plannedWorkKey(side),

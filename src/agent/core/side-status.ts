@@ -137,9 +137,12 @@ function planFaults({ faults }: SideView): Pick<SideStatus, "faults"> {
     : { faults: faults.map((record) => ({ ...record, incidents: [...record.incidents] })) };
 }
 
-function planOverride({ report, migration }: SideView, before: SideStatus | undefined): Pick<SideStatus, "override"> {
+function planOverride(
+  { report, migration }: SideView,
+  before: SideStatus | undefined,
+): Pick<SideStatus, "override" | "isRetired"> {
   const override = report?.override ?? migration?.override ?? before?.override;
-  return override === undefined ? {} : { override };
+  return omitUndefined({ override, isRetired: report?.isRetired });
 }
 
 /** The last result is kept while no engine reports. */

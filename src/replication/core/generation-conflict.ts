@@ -4,8 +4,18 @@
  * The replica treats the quorum as unreachable: a running VM continues, and nothing boots or fails over. The peer may
  * not know that it is stale, and boot its old disks. So a replica without a session listens for the peer, and its
  * refusal pauses that VM.
+ *
+ * A standby that an override has retired also refuses its primary, but that does not pause the VM.
  */
-import { formatGeneration, findPeerConflict, findRecordConflict } from "./generation.ts";
+import {
+  advanceAsOwner,
+  advanceAsStandby,
+  formatGeneration,
+  findPeerConflict,
+  findRecordConflict,
+  type Generation,
+  isRetiredBy,
+} from "./generation.ts";
 import type { Message, RefusalCode } from "./messages.ts";
 import type { QuorumRecord } from "./quorum-record.ts";
 import type { Side, SideEvent } from "./side-state.ts";
@@ -55,18 +65,49 @@ function endConflict(draft: Draft, record: QuorumRecord | null): void {
   }
 }
 
+/** True for a standby whose volumes must not be overwritten until a person releases them. */
+export const isRetired = ({ state, generation, record, node }: Side): boolean =>
+  "role" in state && state.role === "standby" && record?.owner !== node && isRetiredBy(generation, record?.override);
+
+/** A released replica becomes a standby of the current term that was never in sync. */
+export function releaseVolumes(draft: Draft): Draft {
+  const { record } = draft.side;
+  return record !== null && isRetired(draft.side)
+    ? draft.set({ generation: advanceAsStandby(undefined, advanceAsOwner(undefined, record), false) })
+    : draft;
+}
+
+/** True if the primary knows of an override that this replica has yet to read. Only the record shows what that discards. */
+export const missesOverride = ({ generation, record }: Side, hello: Hello): boolean =>
+  generation !== undefined &&
+  (hello.generation?.overrideTerm ?? 0) > Math.max(generation.overrideTerm, record?.override?.term ?? 0);
+
 /** The refusal of a primary that is behind this replica. A primary of an older release sends no generation. */
 export function decideGenerationRefusal(
-  { generation: own, node, guest }: Side,
-  { generation: primary, node: peer, guest: peersGuest }: Hello,
+  side: Side,
+  hello: Hello,
 ): { readonly code: RefusalCode; readonly message: string } | undefined {
-  if (own === undefined || primary === undefined || guest !== peersGuest) {
+  const { generation: own, node, guest, record } = side;
+  const { generation: primary, node: peer } = hello;
+  if (own === undefined || guest !== hello.guest) {
     return undefined;
   }
-  const code = findPeerConflict(own, primary);
+  if (missesOverride(side, hello)) {
+    return { code: "NotStandby", message: `${node} has not read the override from the quorum yet: try again` };
+  }
+  if (isRetired(side)) {
+    return { code: "Retired", message: describeRetirement(node, own) };
+  }
+  if (primary === undefined) {
+    return undefined;
+  }
+  const code = findPeerConflict(own, primary, record?.override);
   const message = `${node} (${formatGeneration(own)}) has data that ${peer} (${formatGeneration(primary)}) may lack`;
   return code && { code, message };
 }
+
+export const describeRetirement = (node: string, generation: Generation): string =>
+  `the volumes on ${node} (${formatGeneration(generation)}) may have data that an override has discarded`;
 
 /** Responds to the peer's hello on a replica that listens only because of a conflict. */
 export function refuseDuringConflict(draft: Draft, link: string, hello: Hello): Draft {

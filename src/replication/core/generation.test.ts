@@ -37,9 +37,21 @@ test.each([
   ["ran in the same term", owner, {}, "Diverged"],
   ["ran alone", standby, { recordVersion: 9 }, undefined],
   ["has restored or blank disks", standby, { recordVersion: 9, syncedVersion: 0 }, "PrimaryOutdated"],
-  ["was selected by a person", owner, { overrideTerm: 2, syncedVersion: 0 }, undefined],
+  ["was selected by an unknown override", owner, { overrideTerm: 2, syncedVersion: 0 }, "Retired"],
 ])("a primary that %s", (_what, own, change, conflict) => {
   expect(findPeerConflict(own, { ...owner, ...change })).toBe(conflict);
+});
+
+test.each([
+  ["the former primary, by its standby", owner, standby, "Retired"],
+  ["a standby, by its primary", standby, owner, undefined],
+  ["a standby, by a primary on older disks", standby, { ...owner, syncedVersion: 0 }, "Retired"],
+  ["a standby, by volumes of unknown content", standby, undefined, "Retired"],
+  ["the former primary, by the replica that took over", owner, { ...owner, term: 3, termStartVersion: 5 }, undefined],
+  ["the loser of an earlier override", owner, { ...owner, term: 3, termStartVersion: 3e9, overrideTerm: 3 }, "Retired"],
+])("an override against %s", (_what, own, basis, conflict) => {
+  const primary = { ...owner, term: 4, overrideTerm: 4 };
+  expect(findPeerConflict(own, primary, { term: 4, ...(basis && { basis }) })).toBe(conflict);
 });
 
 describe("the state machine", () => {
@@ -55,6 +67,44 @@ describe("the state machine", () => {
     const { side, effects } = receive({ ...waiting, generation }, { ...hello, generation: restored });
     expect(effects[0]).toMatchObject({ message: { tag: "refuse", code: "PrimaryOutdated" } });
     expect(side.generation).toEqual(standby);
+  });
+
+  describe("after an override", () => {
+    const forced = { ...record, term: 3, version: 3e9, override: { ...override, term: 3, basis: standby } };
+    const selected = { ...hello, term: 3, generation: advanceAsOwner(standby, forced) };
+    const loser = { ...waiting, generation: owner, record: forced };
+
+    test.each([
+      ["this release", selected],
+      ["a release without generations", { ...hello, term: 3 }],
+    ])("the former primary refuses a primary of %s until it is released", (_what, message) => {
+      const refused = receive(loser, message);
+      expect(refused.effects[0]).toMatchObject({ message: { tag: "refuse", code: "Retired" } });
+      expect(refused.side.generation).toEqual(owner);
+      const { side } = step(refused.side, { tag: "volumesReleased" });
+      expect(receive(side, message).effects[0]).toMatchObject({ message: { tag: "welcome" } });
+    });
+
+    test("a standby reads the override before it accepts its primary", () => {
+      const { side, effects } = receive({ ...waiting, generation: standby }, selected);
+      expect(effects).toMatchObject([{ message: { code: "NotStandby" } }, { tag: "closeLink" }, { tag: "readRecord" }]);
+      const read = step(side, {
+        tag: "recordRead",
+        record: { ...forced, override: { ...forced.override, basis: owner } },
+      });
+      expect(receive(read.side, selected).effects[0]).toMatchObject({ message: { tag: "welcome" } });
+    });
+
+    test("a release that arrives before the override has no effect", () => {
+      expect(step({ ...waiting, generation: owner }, { tag: "volumesReleased" }).side.generation).toEqual(owner);
+    });
+
+    test("the refusal does not pause the VM, and an older primary can parse it", () => {
+      const refusal = { tag: "refuse", code: "Retired", message: "retained", term: 3 } as const;
+      const alone = buildSide("a", { role: "primary", tag: "alone", last: null }, ["one"], 0);
+      expect(receive(alone, refusal).side.state.tag).toBe("alone");
+      expect(downgradeMessage(refusal, 7)).toEqual({ ...refusal, code: "NotStandby" });
+    });
   });
 
   test("accepts a primary of an older release, and accepts it again after its upgrade", () => {

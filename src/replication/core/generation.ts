@@ -5,9 +5,10 @@
  * Each rule detects something that cannot happen while the quorum retains its records. A generation that is missing or out of
  * date, as after a rollback to a release without generations, therefore causes no conflict with the record.
  *
- * An override that a replica has not seen yet is a person's consent to overwrite it.
+ * An override selects the replica that runs the VM, but is no consent to overwrite the other one. That one is retired until a
+ * person releases it, unless the selected replica continued its content before the override.
  */
-import type { QuorumRecord } from "./quorum-record.ts";
+import type { Override, QuorumRecord } from "./quorum-record.ts";
 import { aBoolean, anObject, aNumber, type ParsedBy } from "../../lib/message-parsers.ts";
 
 export type Generation = ParsedBy<typeof aGeneration>;
@@ -31,8 +32,11 @@ export type RecordConflict = "Missing" | "Outdated";
 /**
  * `Diverged`: the replica ran the VM, and the primary did not take over from that state.
  * `PrimaryOutdated`: the replica holds a copy that is newer than the primary's disks.
+ * `Retired`: an override has selected another replica, which is not known to continue this one.
  */
-export type PeerConflict = "Diverged" | "PrimaryOutdated";
+export type PeerConflict = "Diverged" | "PrimaryOutdated" | "Retired";
+
+type OverrideBasis = Pick<Override, "term" | "basis">;
 
 const overrideTermOf = (record: QuorumRecord): number => record.override?.term ?? 0;
 
@@ -56,10 +60,15 @@ export function findRecordConflict(
 
 /**
  * Finds a conflict that forbids overwriting this replica. Checking the record is not enough: a restored one can catch up.
+ * `override` is the latest one in the record.
  */
-export function findPeerConflict(own: Generation, primary: Generation): PeerConflict | undefined {
+export function findPeerConflict(
+  own: Generation,
+  primary: Generation,
+  override?: OverrideBasis,
+): PeerConflict | undefined {
   if (primary.overrideTerm > own.overrideTerm) {
-    return undefined;
+    return override?.term === primary.overrideTerm && !isRetiredBy(own, override) ? undefined : "Retired";
   }
   if (primary.term > own.term) {
     const isFork = primary.termStartVersion !== 0 && primary.termStartVersion <= own.recordVersion;
@@ -69,6 +78,14 @@ export function findPeerConflict(own: Generation, primary: Generation): PeerConf
     return "Diverged";
   }
   return primary.term < own.term || primary.syncedVersion < own.syncedVersion ? "PrimaryOutdated" : undefined;
+}
+
+/** True if a replica that the override did not select may have data that the selected one lacks. */
+export function isRetiredBy(own: Generation | undefined, override: OverrideBasis | undefined): boolean {
+  if (own === undefined || override === undefined || override.term <= own.overrideTerm) {
+    return false;
+  }
+  return override.basis === undefined || findPeerConflict(own, override.basis) !== undefined;
 }
 
 /** The generation of the record's owner. Returns `own` itself if nothing changes. */

@@ -93,9 +93,10 @@ const aRefusalCode = anEnum(
   "DiskTooSmall",
   "NotStandby",
   "TakeoverPending",
-  // The two values of PeerConflict (generation.ts).
+  // The values of PeerConflict (generation.ts).
   "Diverged",
   "PrimaryOutdated",
+  "Retired",
 );
 
 /** The starting point of a resync: `delta` copies the changes since the standby's epoch. */

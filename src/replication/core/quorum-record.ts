@@ -21,6 +21,7 @@
  */
 import { unreachable } from "../../lib/assert.ts";
 import {
+  aBoolean,
   aLenientObject,
   aLenientVariant,
   aList,
@@ -49,7 +50,22 @@ const aNodePair = refined(aList(aNode), ({ length }) => length === 2, "is not a 
 const aRequestId = aNameOf(128);
 /** The record's next version is computed from it, and must remain a safe integer. */
 const aForcedTerm = refined(aNumber, (term) => term <= TERM_MAX, `is above ${TERM_MAX}`);
-const auditFields = { who: aNameOf(253), why: aNameOf(1024), at: aNameOf(64) };
+const overrideFields = {
+  who: aNameOf(253),
+  why: aNameOf(1024),
+  at: aNameOf(64),
+  /** The selected replica's generation (generation.ts) before the override. Absent if unknown; an older quorum drops it. */
+  basis: optional(
+    aLenientObject({
+      term: aNumber,
+      isOwner: aBoolean,
+      recordVersion: aNumber,
+      termStartVersion: aNumber,
+      syncedVersion: aNumber,
+      overrideTerm: aNumber,
+    }),
+  ),
+};
 
 /** The two quorums that a guest may have, of which one is active at a time; see active-quorum.ts. */
 export type QuorumName = ParsedBy<typeof aQuorumName>;
@@ -61,7 +77,7 @@ const aQuorumName = anEnum("preferred", "alternate");
  * that the new record supersedes any cached one.
  */
 export type Override = ParsedBy<typeof anOverride>;
-const anOverride = aLenientObject({ ...auditFields, term: aNumber });
+const anOverride = aLenientObject({ ...overrideFields, term: aNumber });
 
 export type QuorumRecord = ParsedBy<typeof aQuorumRecord>;
 export const aQuorumRecord = aLenientObject({
@@ -101,7 +117,7 @@ const aChange = aLenientVariant({
   /** `record` as it was frozen at the other quorum. */
   settle: { record: aQuorumRecord },
   /** `term` is the latest known term. */
-  force: { peer: aNode, term: aForcedTerm, override: aLenientObject(auditFields) },
+  force: { peer: aNode, term: aForcedTerm, override: aLenientObject(overrideFields) },
 });
 
 export type QuorumRequest = ParsedBy<typeof aQuorumRequest>;

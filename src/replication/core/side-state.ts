@@ -227,6 +227,8 @@ export type SideEvent =
   | { readonly tag: "stopAsked" }
   /** Cancels a hand-over that takes too long. Ignored once the quorum request is sent. */
   | { readonly tag: "stayAsked" }
+  /** A person allows the primary to overwrite this replica, which an override has retired. Ignored by any other replica. */
+  | { readonly tag: "volumesReleased" }
   | { readonly tag: "timerFired"; readonly timer: TimerName };
 
 /**

@@ -25,7 +25,7 @@
  * of a partial copy.
  */
 import { unreachable } from "../../lib/assert.ts";
-import { decideGenerationRefusal } from "./generation-conflict.ts";
+import { decideGenerationRefusal, missesOverride, releaseVolumes } from "./generation-conflict.ts";
 import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
 import { compareLayouts } from "./machine-layout.ts";
 import { type StandbyPosition, type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
@@ -78,6 +78,8 @@ function inAnyState(draft: Draft, event: SideEvent, state: StandbyState): Draft 
       return event.timer === "recheck" ? draft.set({ loadProblem: undefined }) : undefined;
     case "stopAsked":
       return mayStop(state) ? stop(draft, state) : undefined;
+    case "volumesReleased":
+      return releaseVolumes(draft);
     case "received":
       if (event.message.tag === "hello") {
         return onHello(draft, event.link, event.message, state);
@@ -127,7 +129,8 @@ function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState):
   const term = draft.side.record?.term ?? 0;
   if (refusal !== undefined) {
     draft.send(link, { tag: "refuse", code: refusal.code, message: refusal.message, term });
-    return draft.add({ tag: "closeLink", link });
+    draft.add({ tag: "closeLink", link });
+    return missesOverride(draft.side, hello) ? draft.add({ tag: "readRecord" }) : draft;
   }
   const holds = positionOf(draft.side, state);
   if (state.tag === "asking") {

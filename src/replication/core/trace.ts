@@ -108,7 +108,9 @@ const aRecord = anObject({
   peerState: anEnum("InSync", "Stale"),
   epoch: aNumber,
   lastRequestId: aLongText,
-  override: optional(anObject({ who: aLongText, why: aLongText, at: aLongText, term: aNumber })),
+  override: optional(
+    anObject({ who: aLongText, why: aLongText, at: aLongText, term: aNumber, basis: optional(aGeneration) }),
+  ),
 });
 const aCpu = anObject({
   count: aNumber,
@@ -165,6 +167,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
   releaseAsked: {},
   stopAsked: {},
   stayAsked: {},
+  volumesReleased: {},
   timerFired: {
     timer: anEnum(
       "retry",

@@ -72,6 +72,10 @@ export class AgentRequests {
       case "force":
         void this.#parts.takeover.force(message.override);
         return;
+      case "releaseVolumes":
+        this.#parts.log.warn({}, "a user has released this replica's retired volumes");
+        this.#parts.post({ tag: "volumesReleased" });
+        return;
       case "health":
         this.#isNodeImpaired = message.isImpaired;
         this.updateHealth();

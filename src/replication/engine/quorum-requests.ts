@@ -149,9 +149,12 @@ export class QuorumRequests {
    * or resumes from the state that it holds. `onGranted` is called before the state machine gets the event, even if
    * only a later record shows that the override was applied.
    */
-  async force({ term: reportedTerm, ...override }: ForceOwnerRequest, onGranted: () => void): Promise<void> {
+  async force(request: ForceOwnerRequest, onGranted: () => void): Promise<void> {
     const { quorums, guest, peerNode, log, post, problems, side } = this.#options;
-    const term = Math.max(reportedTerm, side().generation?.term ?? 0);
+    const { term: reportedTerm, hasOtherVolumes = false, ...audit } = request;
+    const { generation } = side();
+    const override = generation === undefined || hasOtherVolumes ? audit : { ...audit, basis: generation };
+    const term = Math.max(reportedTerm, generation?.term ?? 0);
     const outcome = await quorums.force(guest, { tag: "force", peer: peerNode, term, override });
     if (outcome.tag === "granted") {
       this.#applyOverride({ override, onGranted }, outcome.record);

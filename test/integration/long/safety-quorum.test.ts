@@ -4,8 +4,15 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import type { Problem } from "../../lab/cluster.ts";
-import { pairHosts, type PairHost } from "../../lab/placement.ts";
-import { backUpQuorum, forceOwnerOnHost, recordLost, replaceQuorumStore } from "../../lab/quorum-store.ts";
+import { otherHost, pairHosts, type PairHost } from "../../lab/placement.ts";
+import {
+  backUpQuorum,
+  forceOwnerOnHost,
+  recordLost,
+  releaseOnHost,
+  replaceQuorumStore,
+  volumesRetired,
+} from "../../lab/quorum-store.ts";
 import { waitTimeoutMs, type Scenario, runGuestScenario, waitUntilOn } from "../guest-scenario.ts";
 
 const conflict: Problem = { type: "InSync", reason: "GenerationConflict", names: ["term 1", "term 2", "force-owner"] };
@@ -40,12 +47,6 @@ async function loseStoreAfterFailover(scenario: Scenario, store: "empty" | "back
   await replaceQuorumStore(cluster, store === "backup" ? backup : undefined);
 }
 
-async function select(scenario: Scenario, host: PairHost): Promise<void> {
-  await forceOwnerOnHost(scenario.cluster, host, scenario.guest.name, waitTimeoutMs);
-  await waitUntilOn(scenario, host);
-  await write(scenario, 1);
-}
-
 test(
   "with an empty store neither replica starts until a user selects one",
   () =>
@@ -57,7 +58,9 @@ test(
         const { sides } = await cluster.waitForProblem(host, guest.name, recordLost, waitTimeoutMs);
         expect(sides[host]?.qemu).toBeNull();
       }
-      await select(scenario, "b");
+      await forceOwnerOnHost(cluster, "b", guest.name, waitTimeoutMs);
+      await waitUntilOn(scenario, "b");
+      await write(scenario, 1);
       expect(listHostsWith(scenario, ON_B)).toEqual(["a", "b"]);
     }),
   4 * waitTimeoutMs,
@@ -67,7 +70,7 @@ test.each([
   ["FaultTolerant", "b", ON_B, ON_A],
   ["HighAvailability", "a", ON_A, ON_B],
 ] as const)(
-  "%s: after a restore both histories survive until a user selects %s",
+  "%s: after a restore both histories survive until a user selects %s and releases the other",
   (mode, host, retained, discarded) =>
     runGuestScenario({ mode }, async (scenario) => {
       const { cluster, guest } = scenario;
@@ -79,7 +82,12 @@ test.each([
       await cluster.waitForProblem("a", guest.name, conflict, waitTimeoutMs);
       expect(await tryWrite(scenario, 2)).toBe(false);
       expect([listHostsWith(scenario, ON_A), listHostsWith(scenario, ON_B)]).toEqual([["a"], ["b"]]);
-      await select(scenario, host);
+      await forceOwnerOnHost(cluster, host, guest.name, waitTimeoutMs);
+      await cluster.waitForProblem(host, guest.name, volumesRetired, waitTimeoutMs);
+      await write(scenario, 1);
+      expect([listHostsWith(scenario, ON_A), listHostsWith(scenario, ON_B)]).toEqual([["a"], ["b"]]);
+      await releaseOnHost(cluster, otherHost(host), guest.name, waitTimeoutMs);
+      await waitUntilOn(scenario, host);
       expect([listHostsWith(scenario, retained), listHostsWith(scenario, discarded)]).toEqual([["a", "b"], []]);
     }),
   4 * waitTimeoutMs,

@@ -1122,11 +1122,49 @@ spec:
                             type: integer
                             minimum: 0
                             description: The quorum term of the override.
+                          basis:
+                            description: The generation of the selected replica before the override; absent if it is unknown.
+                            type: object
+                            properties:
+                              term:
+                                type: integer
+                                minimum: 0
+                                description: The quorum term.
+                              isOwner:
+                                type: boolean
+                                description: Whether the replica owned the VM in that term.
+                              recordVersion:
+                                type: integer
+                                minimum: 0
+                                description: The latest version of the quorum's record that the owner had seen.
+                              termStartVersion:
+                                type: integer
+                                minimum: 0
+                                description: The first version of that term; 0 if unknown.
+                              syncedVersion:
+                                type: integer
+                                minimum: 0
+                                description: The version that last declared both replicas in sync; 0 if none did.
+                              overrideTerm:
+                                type: integer
+                                minimum: 0
+                                description: The term of the previous override; 0 if there was none.
+                            required:
+                              - term
+                              - isOwner
+                              - recordVersion
+                              - termStartVersion
+                              - syncedVersion
+                              - overrideTerm
                         required:
                           - who
                           - why
                           - at
                           - term
+                      isRetired:
+                        description: True if this standby refuses its primary, because it may have data that the override
+                          has discarded.
+                        type: boolean
                       verification:
                         description: The verification of this replica's standby; absent if there was none.
                         type: object

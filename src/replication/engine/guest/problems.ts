@@ -20,6 +20,7 @@ export class Problems extends Map<string, string> {
     } else if (message.tag === "welcome" || message.tag === "syncBegin") {
       this.delete("refusal");
       this.delete("generation");
+      this.delete("retired");
     }
   }
 
@@ -36,6 +37,8 @@ export class Problems extends Map<string, string> {
   recordRefusal(code: string, message: string): void {
     if (code === "Diverged" || code === "PrimaryOutdated") {
       this.set("generation", message);
+    } else if (code === "Retired") {
+      this.set("retired", message);
     }
     if (this.get("refusal") !== message) {
       this.set("refusal", message);
