@@ -45,6 +45,7 @@ import { hardwareFaultsOf } from "./hardware-fault.ts";
 import { pairLiveProtection, sideLiveProtection } from "./live-protection.ts";
 import { machineReport } from "./pinned-machine.ts";
 import { courierStatus, pairRecovery } from "./recovery-schemas.ts";
+import { replicaContent } from "./replica-content.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { verification } from "./verification.ts";
 import { VMI_SHAPES } from "./vmi-contract.ts";
@@ -349,6 +350,7 @@ const statusSide = struct({
     .boolean("true or false")
     .optional()
     .describe("True if this standby refuses its primary, because it may have data that the override has discarded."),
+  content: replicaContent.optional(),
   verification: verification
     .optional()
     .describe("The verification of this replica's standby; absent if there was none."),

@@ -37,6 +37,7 @@ import { monitoring } from "./monitoring.ts";
 import { monitoringStatus } from "./monitoring-status.ts";
 import { recoverFrom, recoveryStatus } from "./recover-from.ts";
 import { disasterRecovery, disasterRecoveryStatus } from "./recovery-schemas.ts";
+import { replicaContent } from "./replica-content.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { vmAddresses } from "./vm-addresses.ts";
 import { verification } from "./verification.ts";
@@ -276,6 +277,13 @@ const status = struct({
     })
     .optional()
     .describe("The replica that can take over; absent while there is none."),
+  replicas: listByKey(
+    struct({ node: shortName().describe("The node of this replica."), content: replicaContent.optional() }),
+    "node",
+    { max: 2 },
+  )
+    .optional()
+    .describe("Both replicas as they last reported, also while the VM is stopped or their nodes are down."),
   addresses: vmAddresses.optional(),
   links: listByKey(link, "name", { max: 8 })
     .optional()

@@ -81,6 +81,7 @@ function encodeActionable(side: SideStatus): string {
     [side.observedGeneration, side.protocol, role, state, term, primaryNode, wantedShape, trouble, tracker],
     [lastTakeover?.at, takeoversCount, conditions, links, disks, faults, quorums, side.override?.at, side.isRetired],
     side.traffic?.heldToMiBPerSecond !== undefined,
+    contentKey(side),
     verificationKey(side),
     plannedWorkKey(side),
     [side.guestState, side.power?.state, side.power?.cycle],
@@ -92,6 +93,9 @@ function encodeActionable(side: SideStatus): string {
     machineKey(side),
   ]);
 }
+
+/** The time of a current replica advances constantly. */
+const contentKey = ({ content }: SideStatus): unknown => content && { ...content, time: undefined };
 
 const plannedWorkKey = ({ checksTrials, trial, switchoverFailure }: SideStatus): unknown => [
   checksTrials,
@@ -123,7 +127,7 @@ const verificationKey = ({ verification }: SideStatus): unknown =>
   verification && [verification.percent === undefined, verification.last?.at, verification.refusal?.at];
 
 function encodeStats(side: SideStatus): string {
-  return JSON.stringify({ ...side, reportedAt: "" });
+  return JSON.stringify({ ...side, reportedAt: "", content: undefined });
 }
 
 type Stats = { readonly percents: readonly number[]; readonly measures: readonly number[] };

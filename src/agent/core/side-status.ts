@@ -74,6 +74,7 @@ export function planSideStatus(view: SideView, before: SideStatus | undefined, n
     ...planError(view),
     ...planStats(view),
     ...planOverride(view, before),
+    ...planContent(view, before),
     ...planVerification(view, before),
     takeoversCount: (before?.takeoversCount ?? 0) + takeovers.count,
     ...(lastTakeover === undefined ? {} : { lastTakeover: { ...lastTakeover } }),
@@ -143,6 +144,11 @@ function planOverride(
 ): Pick<SideStatus, "override" | "isRetired"> {
   const override = report?.override ?? migration?.override ?? before?.override;
   return omitUndefined({ override, isRetired: report?.isRetired });
+}
+
+/** The volumes of a stopped VM keep the content that its last engine reported. */
+function planContent({ report }: SideView, before: SideStatus | undefined): Pick<SideStatus, "content"> {
+  return omitUndefined({ content: report === null ? before?.content : report.content });
 }
 
 /** The last result is kept while no engine reports. */

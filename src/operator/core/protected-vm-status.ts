@@ -23,6 +23,7 @@ import { listSideHardware, type PairView, peerOf, type PairSide } from "../../cl
 import type { EventReason, Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import { readCompletedRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { encodeVmAddresses } from "./address-status.ts";
+import { encodeReplicas } from "./replica-status.ts";
 import { recordRoleChange } from "./role-history.ts";
 import { findRoundTrip, exceedsRoundTripBound } from "./split-sites.ts";
 import { SWITCHOVER_CAUSE } from "../../cluster/core/faults/takeover-tracker.ts";
@@ -198,6 +199,7 @@ function encodePairStatus(view: PairView, previous: ProtectedVmStatus | undefine
   const lastFailover = encodeLastFailover(view) ?? previous?.lastFailover;
   return {
     ...encodeRoles(view),
+    ...encodeReplicas(view),
     ...(report === undefined ? {} : encodeReport(report)),
     ...encodeVerification(report?.verification, previous?.verification, report?.reportedAt),
     ...omitUndefined({ lastFailover, cpu: summarizeCpu(view.notes.machine) }),

@@ -1264,6 +1264,117 @@ spec:
                   required:
                     - node
                     - vmi
+                replicas:
+                  description: Both replicas as they last reported, also while the VM is stopped or their nodes are
+                    down.
+                  maxItems: 2
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      node:
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        description: The node of this replica.
+                      content:
+                        type: object
+                        properties:
+                          state:
+                            type: string
+                            enum:
+                              - Empty
+                              - Inconsistent
+                              - Consistent
+                            description: "Empty: a volume does not have the VM's data, because it is new, was lost, or belongs
+                              to something else. Inconsistent: a resync has begun and not ended.
+                              Consistent: the volumes hold the VM as it was at one time. The VM
+                              boots only from a Consistent replica."
+                          time:
+                            description: For a Consistent replica, the last time at which it is known to have had the VM's
+                              current data. Otherwise, when the state began. Absent if unknown, and
+                              in a ProtectedVM while the replica is current.
+                            type: string
+                            format: date-time
+                          message:
+                            description: Why the replica is not Consistent.
+                            type: string
+                            minLength: 1
+                            maxLength: 1024
+                          generation:
+                            description: How far the VM's history had come when the volumes were last written; absent if they
+                              never were.
+                            type: object
+                            properties:
+                              term:
+                                type: integer
+                                minimum: 0
+                                description: The term of the quorum's record that the volumes belong to.
+                              isOwner:
+                                type: boolean
+                                description: Whether this replica was the primary in that term.
+                              recordVersion:
+                                type: integer
+                                minimum: 0
+                                description: The latest version of the record that the primary was known to have seen.
+                              termStartVersion:
+                                type: integer
+                                minimum: 0
+                                description: The first version that the primary saw in that term; 0 if unknown.
+                              syncedVersion:
+                                type: integer
+                                minimum: 0
+                                description: The version that last declared the replicas in sync in that term; 0 if none.
+                              overrideTerm:
+                                type: integer
+                                minimum: 0
+                                description: The term of the latest override; 0 if there was none.
+                            required:
+                              - term
+                              - isOwner
+                              - recordVersion
+                              - termStartVersion
+                              - syncedVersion
+                              - overrideTerm
+                          volumes:
+                            maxItems: 66
+                            type: array
+                            items:
+                              type: object
+                              properties:
+                                name:
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 253
+                                  description: The name of the disk, or firmware.variables or firmware.tpm for the firmware state.
+                                id:
+                                  description: The identity of the volume; absent until the VM's data is written to it.
+                                  type: string
+                                  minLength: 1
+                                  maxLength: 64
+                                state:
+                                  type: string
+                                  enum:
+                                    - Empty
+                                    - Inconsistent
+                                    - Consistent
+                                  description: The state of this volume.
+                              required:
+                                - name
+                                - state
+                            x-kubernetes-list-type: atomic
+                            description: The replica's persistent, writable volumes.
+                        required:
+                          - state
+                          - volumes
+                        description: What the replica's volumes contain; absent while that is unknown, as with agents of
+                          earlier releases.
+                    required:
+                      - node
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys:
+                    - node
                 addresses:
                   maxItems: 64
                   type: array
