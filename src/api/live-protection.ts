@@ -89,7 +89,6 @@ const REFUSAL_REASONS = [
 
 /** docs/troubleshooting/conditions.md says what to do about each; a test compares them. */
 export const LIVE_PROTECTION_REASONS = [...MIGRATION_ABORT_REASONS, ...REFUSAL_REASONS] as const;
-export type LiveProtectionReason = (typeof LIVE_PROTECTION_REASONS)[number];
 
 export const liveProtectionStatus = struct({
   phase: oneOf(["Preparing", "Disks", "Memory", "Switch", "Moved", "Refused"]).describe(

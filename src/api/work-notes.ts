@@ -1,7 +1,7 @@
 /** The guest notes of planned work: the trial of a standby's successor, and a switchover that rebooted the VM. */
 import { z } from "zod";
 
-const trialNote = z.object({
+export const trialNote = z.object({
   /** The uid of the VMI that the successor would replace. */
   standby: z.string(),
   /** Identifies the launcher and the hook that are tried. */
@@ -20,13 +20,7 @@ const trialNote = z.object({
 
 export type TrialNote = Readonly<z.output<typeof trialNote>>;
 
-export const parseTrialNote = (value: unknown): TrialNote | undefined =>
-  value === undefined ? undefined : trialNote.safeParse(value).data;
-
 /** It stays after it is cleared, because the agent's report of the reboot stays too. */
-const rebootNote = z.object({ term: z.number(), node: z.string(), at: z.string(), isCleared: z.boolean() });
+export const rebootNote = z.object({ term: z.number(), node: z.string(), at: z.string(), isCleared: z.boolean() });
 
 export type RebootNote = Readonly<z.output<typeof rebootNote>>;
-
-export const parseRebootNote = (value: unknown): RebootNote | undefined =>
-  value === undefined ? undefined : rebootNote.safeParse(value).data;

@@ -136,7 +136,7 @@ export function planPowerOnly(
   } = view.pair;
   // A pause of planned work concerns all VMs, so it must begin and end here too.
   const reboot = planRebootNote(observed, view);
-  const notes = isSameJson(reboot, view.notes.reboot) ? undefined : encodeNotes({ ...view.notes, reboot });
+  const notes = isSameJson(reboot, view.notes.reboot) ? undefined : encodeNotes({ ...view.notes, reboot }, view.pair);
   const noted = notes === undefined ? annotations : { ...annotations, [NOTES_ANNOTATION]: notes };
   const pair = {
     apiVersion,

@@ -102,7 +102,7 @@ test.each([
       findVmi: () => ({ metadata: { name: "web", uid: "uid-1" }, status: { evacuationNodeName: "node-a" } }),
     } as unknown as Observed;
     const pair = parseGuestPair(buildGuestPair(), "pair");
-    const annotations = { [NOTES_ANNOTATION]: encodeNotes({ first: "node-a", machine: {}, drained }) };
+    const annotations = { [NOTES_ANNOTATION]: encodeNotes({ first: "node-a", machine: {}, drained }, undefined) };
     const noted = { ...pair, metadata: { ...pair.metadata, annotations } };
     expect(viewPair(observed, noted).sides[0]).toMatchObject({ node: "node-a", isEvacuated });
   },
