@@ -394,11 +394,15 @@ spec:
                     verifyEvery:
                       description: "How often the standby's memory and disks are verified against the running primary,
                         such as 24h or 7d. Differences are copied again and recorded as a fault.
-                        Default: only on request (kubectl twinrun verify)."
+                        Default: 7d."
                       type: string
                       minLength: 1
                       maxLength: 16
                       pattern: ^([1-9][0-9]*[mhd])+$
+                    verifyOnSchedule:
+                      description: "If false, the standby is verified only on request (kubectl twinrun verify). Default:
+                        true."
+                      type: boolean
                   x-kubernetes-validations:
                     - rule: self.minIntervalMs <= self.maxIntervalMs
                       message: must not be greater than maxIntervalMs

@@ -8,6 +8,7 @@ import type { Log } from "../../../platform/telemetry/log.ts";
 import { FaultReporter } from "../guest/fault-reporter.ts";
 import type { Replication } from "./replication.ts";
 import { type Verified, VerificationEnded } from "./verification.ts";
+import { latestSlotMs } from "./verification-schedule.ts";
 import { findVerificationBlocker, type VerificationContext, VerificationWatch } from "./verification-watch.ts";
 
 const silence = (): void => undefined;
@@ -23,21 +24,29 @@ const found = (area: Partial<typeof equal> = {}): Verified => ({
 });
 
 let runDirectory = "";
+let stateDirectory = "";
+let watches: VerificationWatch[] = [];
 let reported: EngineMessage[] = [];
 
 beforeEach(() => {
   runDirectory = mkdtempSync(join(tmpdir(), "twinrun-watch-"));
+  stateDirectory = mkdtempSync(join(tmpdir(), "twinrun-state-"));
   reported = [];
+  watches = [];
 });
 
-afterEach(() => {
+afterEach(async () => {
+  await Promise.all(watches.map(({ saved }) => saved));
+  rmSync(stateDirectory, { recursive: true });
   jest.restoreAllMocks();
   rmSync(runDirectory, { recursive: true });
 });
 
-const startWatch = (requested?: string): VerificationWatch =>
-  new VerificationWatch({
+function startWatch(requested?: string): VerificationWatch {
+  const watch = new VerificationWatch({
     guest: "web",
+    node: "node-a",
+    stateDirectory,
     peerNode: "node-b",
     runDirectory,
     initialRequest: requested,
@@ -46,6 +55,9 @@ const startWatch = (requested?: string): VerificationWatch =>
     onChanged: silence,
     faultReporter: new FaultReporter((message) => reported.push(message)),
   });
+  watches.push(watch);
+  return watch;
+}
 
 /** A fake session whose verifications the test completes. */
 function fakeSession(): { readonly replication: Replication; readonly ends: ((how: Verified | Error) => void)[] } {
@@ -179,4 +191,48 @@ test("a clock that was a year ahead does not delay the next scheduled verificati
     watch.tick(contextOf(replication, { every: "24h" }));
     expect(ends).toHaveLength(days);
   }
+});
+
+describe("the weekly schedule", () => {
+  const hourMs = 3_600_000;
+  const slotMs = latestSlotMs("web", 168 * hourMs, Date.now());
+  const setHour = (hour: number): unknown => jest.spyOn(Date, "now").mockReturnValue(slotMs + hour * hourMs);
+
+  test("makes up for a slot that passed while the node was off, once", async () => {
+    const { replication, ends } = fakeSession();
+    const counts: number[] = [];
+    for (const bootHour of [-10, 1, 20]) {
+      rmSync(join(runDirectory, "verification.json"), { force: true });
+      setHour(bootHour);
+      const watch = startWatch();
+      for (const hour of [bootHour, bootHour + 5]) {
+        setHour(hour);
+        watch.tick(contextOf(replication, { every: "7d" }));
+        counts.push(ends.length);
+      }
+      ends.at(-1)?.(found());
+      await settle();
+      await watch.saved;
+    }
+    expect(counts).toEqual([0, 0, 0, 1, 1, 1]);
+  });
+
+  test("does not repeat the former primary's verification after a switchover", () => {
+    const { replication, ends } = fakeSession();
+    setHour(-1);
+    const watch = startWatch();
+    const counts = (
+      [
+        [1, "holding"],
+        [2, "protected"],
+        [100, "protected"],
+        [169, "protected"],
+      ] as const
+    ).map(([hour, state]) => {
+      setHour(hour);
+      watch.tick(contextOf(replication, { every: "7d", state }));
+      return ends.length;
+    });
+    expect(counts).toEqual([0, 0, 0, 1]);
+  });
 });

@@ -334,7 +334,7 @@ const commandTable = {
         "HighAvailability the standby has no copy of the memory, so only the disks are compared. It uses a fifth of " +
         "a CPU at most, and the VM stays protected.",
       "Differences are recopied immediately, compared again, and recorded as a fault of the standby's node; the " +
-        "exit status is then 1. spec.checkpoint.verifyEvery repeats the comparison on a schedule.",
+        "exit status is then 1. The comparison also runs every 7 days; see spec.checkpoint.verifyEvery.",
     ],
     examples: [
       { line: "verify web", summary: "compare, and wait for the result" },
