@@ -4,11 +4,14 @@ import { explore, type ExplorationResult, isProtected } from "./explore.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
 import { type Fault, listMoves, applyMove } from "./moves.ts";
 import { productionRules, type Rules } from "./shell.ts";
-import { type Budget, createWorld, type World } from "./world.ts";
+import { type Budget, createWorld, emptyLink, type World } from "./world.ts";
 
 export type Configuration = {
   readonly name: string;
-  readonly from: "nothing" | "protected";
+  /** `stopped`: after a clean stop, and the standby is told to start the VM. */
+  readonly from: "nothing" | "protected" | "stopped";
+  /** The owner is told to leave that start to the standby. Otherwise they race. */
+  readonly ownerWaits?: boolean;
   readonly mode?: AvailabilityMode;
   readonly links: number;
   readonly budget: Budget;
@@ -61,6 +64,25 @@ export const configurations: readonly Configuration[] = [
     budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 1, releases: 0, modes: 0 },
     faults: ["loadFails", "handOverCancelled"],
   })),
+  {
+    // The modes differ only once the VM runs. With a lost host as well, this has 26,000 states and also passes.
+    name: "both replicas start after a clean stop",
+    from: "stopped",
+    mode: "HighAvailability",
+    mayBootCold: true,
+    links: 1,
+    budget: { faults: 1, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
+    faults: ["responseLost"],
+  },
+  {
+    name: "the standby starts after a clean stop",
+    from: "stopped",
+    ownerWaits: true,
+    mayBootCold: true,
+    links: 1,
+    budget: { faults: 1, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
+    faults: ["responseLost", "requestLost", "moved"],
+  },
   {
     name: "release",
     from: "protected",
@@ -196,10 +218,25 @@ export function runConfiguration(configuration: Configuration, rules: Rules = pr
   const none = { faults: 0, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 };
   const start: World =
     from === "nothing" ? createWorld(links, budget, mode) : { ...startProtected(links, none, mode), budget };
+  if (from === "stopped") {
+    stopCleanly(start, configuration.ownerWaits === true);
+  }
   if (store !== undefined) {
     start.storeLoss = { replacement: store === "lost" ? null : start.record, hasHappened: false };
   }
   return explore({ start, faults: new Set(faults), rules, worldsMax: 4_000_000, mayBootCold });
+}
+
+function stopCleanly(world: World, ownerWaits: boolean): void {
+  const { hosts, links } = world;
+  const stopped = { engine: null, guest: null, isShutDown: false, isCleanStop: true, text: "" };
+  const generation = hosts[0].generation;
+  world.hosts = [
+    { ...stopped, generation, coldStart: ownerWaits ? "Wait" : undefined },
+    { ...stopped, generation: generation && { ...generation, isOwner: false }, coldStart: "Claim" },
+  ];
+  world.links = links.map(({ name }) => emptyLink(name));
+  world.calls = [];
 }
 
 /** The nearest protected world with production's rules. */

@@ -91,6 +91,7 @@ function encodeField(name: string, value: unknown): string {
     case "finalEpoch":
       return value === 0 ? "-" : mark(EPOCH, value as number);
     case "term":
+    case "stoppedTerm":
       return mark(TERM, value as number);
     case "session":
       return sessionMarks(value as string);
@@ -126,8 +127,8 @@ function encodeEngine(engine: Engine): string {
 
 function encodeHost(host: Host): string {
   if (host.text === "") {
-    const { engine, guest, isShutDown } = host;
-    host.text = `${engine === null ? "-" : encodeEngine(engine)}/${encodeValue(guest)}${isShutDown ? "r" : ""}`;
+    const { engine, guest, isShutDown, isCleanStop } = host;
+    host.text = `${engine === null ? "-" : encodeEngine(engine)}/${encodeValue(guest)}${isShutDown ? "r" : ""}${isCleanStop === true ? "c" : ""}`;
   }
   return host.text;
 }

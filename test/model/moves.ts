@@ -252,6 +252,9 @@ function startEngine(shell: Shell, host: HostIndex): void {
     shape: found === "none" ? null : LAYOUT,
     generation: world.hosts[host].generation,
   });
+  if (world.hosts[host].coldStart !== undefined) {
+    shell.post(host, { tag: "coldStartAsked", request: world.hosts[host].coldStart });
+  }
 }
 
 /** A nonce that nothing in the world references can be reused. */
@@ -299,16 +302,18 @@ function lastSession(engine: Engine | null): string {
 
 function provideGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): void {
   const { world } = shell;
-  const waiting = world.hosts[host].guest;
+  const { guest: waiting, isCleanStop } = world.hosts[host];
+  const stoppedTerm = isCleanStop === true ? 1 : undefined;
   if (waiting !== null) {
     shell.setEngine(host, { starting: null });
-    shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: toPosition(waiting.holds) });
+    shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: toPosition(waiting.holds), stoppedTerm });
     return;
   }
   const isPrimary = as === "primary";
   let past = "";
   let life = "";
   if (isPrimary) {
+    shell.bootFromDisks(host);
     const isFirst = world.incarnationsCount === 0;
     life = newIncarnation(world);
     past = isFirst ? "" : `!${life}`;
@@ -320,7 +325,7 @@ function provideGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): vo
   shell.setEngine(host, { starting: null });
   const mode = isPrimary ? "prelaunch" : "incoming";
   shell.setGuest(host, { mode, life, past, gate: "held", consumed: past.length, holds: null });
-  shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: null });
+  shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: null, stoppedTerm });
 }
 
 const toPosition = (holds: Content): StandbyPosition | null => holds && { session: holds.session, epoch: holds.epoch };

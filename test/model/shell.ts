@@ -92,6 +92,14 @@ export class Shell {
     this.world.hosts = withElement(hosts, host, { ...hosts[host], ...change, text: "" });
   }
 
+  /** A boot changes the disks. Those of the clean stop are outdated once the VM has booted elsewhere. */
+  bootFromDisks(host: HostIndex): void {
+    if (this.world.hosts[host].isCleanStop === true && this.world.released.startsWith("!")) {
+      throw new Violation(`${NODES[host]} boots from the clean stop, although the VM has run since`);
+    }
+    this.#setHost(host, { isCleanStop: false });
+  }
+
   /** Installs a new engine process. */
   putEngine(host: HostIndex, engine: Engine): void {
     this.#setHost(host, { engine });
@@ -372,8 +380,8 @@ export class Shell {
   }
 
   #request(host: HostIndex, { request }: EffectOf<"askQuorum">): void {
-    const { guest } = this.world.hosts[host];
-    if (request.change.tag === "takeOver" && guest !== null && guest.holds === null) {
+    const { guest, isCleanStop } = this.world.hosts[host];
+    if (request.change.tag === "takeOver" && guest !== null && guest.holds === null && isCleanStop !== true) {
       throw new Violation(`${NODES[host]} asks for the guest without a complete state`);
     }
     const standby = this.world.hosts[other(host)].guest;
@@ -469,6 +477,7 @@ export class Shell {
       throw new Violation(`${NODES[host]} is sent the difference to an epoch that it does not hold`);
     }
     this.changeGuest(host, { holds: null });
+    this.#setHost(host, { isCleanStop: false });
     this.setEngine(host, { reception: { session, staged: null } });
   }
 

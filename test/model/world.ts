@@ -9,7 +9,7 @@
 import type { Generation } from "../../src/replication/core/generation.ts";
 import type { AvailabilityMode, Message } from "../../src/replication/core/messages.ts";
 import type { QuorumDecision, QuorumRecord, QuorumRequest } from "../../src/replication/core/quorum-record.ts";
-import type { Side } from "../../src/replication/core/side-state.ts";
+import type { ColdStartRequest, Side } from "../../src/replication/core/side-state.ts";
 
 export type HostIndex = 0 | 1;
 export const NODES = ["a", "b"] as const;
@@ -79,6 +79,10 @@ export type Host = {
   /** The guest shut itself down, so nothing is restarted. */
   readonly isShutDown: boolean;
   readonly generation?: Generation | undefined;
+  /** The disks hold the end of the clean stop from which the exploration starts. */
+  readonly isCleanStop?: boolean;
+  /** Given to each of its engines. */
+  readonly coldStart?: ColdStartRequest | undefined;
   /** An externally visible history that exists only on these disks. */
   readonly unshared?: string | undefined;
   /** Cached encoding; see fingerprint.ts. */

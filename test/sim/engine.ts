@@ -212,6 +212,9 @@ export class SimEngine {
     if (side.generation !== before.generation) {
       this.#host.generation = side.generation;
     }
+    if (side.state.tag === "receiving" || side.state.tag === "booting") {
+      this.#host.stoppedTerm = undefined;
+    }
     if (before.state.tag !== side.state.tag) {
       this.#world.log(() => `${node}: ${before.state.tag} -> ${side.state.tag} (${formatEvent(event)})`);
     }
@@ -276,7 +279,10 @@ export class SimEngine {
   start(): void {
     this.#process.time.after(5 + this.#world.random.below(60), () => {
       this.#tick();
-      const { generation } = this.#host;
+      const { generation, coldStart } = this.#host;
+      if (coldStart !== undefined) {
+        this.post({ tag: "coldStartAsked", request: coldStart });
+      }
       const { guest } = this.#attached;
       if (guest?.isAlive !== true) {
         this.#attached.guest = undefined;
@@ -390,7 +396,7 @@ export class SimEngine {
 
   #notifyGuestReady(guest: SimGuest, holds: StandbyPosition | null): void {
     guest.setMode("held");
-    this.post({ tag: "guestReady", shape: LAYOUT, holds });
+    this.post({ tag: "guestReady", shape: LAYOUT, holds, stoppedTerm: this.#host.stoppedTerm });
   }
 
   /** Attaches the requested QEMU. */

@@ -4,7 +4,7 @@
 import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
 import type { Generation } from "../../src/replication/core/generation.ts";
 import type { StandbyPosition } from "../../src/replication/core/messages.ts";
-import type { ExitReason } from "../../src/replication/core/side-state.ts";
+import type { ColdStartRequest, ExitReason } from "../../src/replication/core/side-state.ts";
 import type { Cell } from "./history.ts";
 import { SimEngine } from "./engine.ts";
 import { SimDisk, SimGuest } from "./guest.ts";
@@ -21,6 +21,10 @@ export class SimHost {
   readonly trace: string[] | undefined;
   /** Stored with the disk. */
   generation: Generation | undefined;
+  /** The disk holds the end of a clean stop in this term. */
+  stoppedTerm: number | undefined;
+  /** Given to each engine. */
+  coldStart: ColdStartRequest | undefined;
   isOn = true;
   isAgentUp = false;
   /** Extra time for a write. */

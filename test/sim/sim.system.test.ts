@@ -1,5 +1,6 @@
 /** Simulator tests: the protocol passes a few seeds (main.ts runs thousands), and the mutants fail. */
 import { describe, expect, test } from "@jest/globals";
+import { cleanStopCases, planCleanStop } from "./clean-stop.ts";
 import { highAvailabilityMutants, highAvailabilityPlans, mutants, plans } from "./mutants.ts";
 import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
 import { type Outcome, PRODUCTION, World, type WorldOptions } from "./world.ts";
@@ -96,6 +97,12 @@ describe("the quorum's store", () => {
       expect((await findViolation(options, 1))?.violation).toMatch(/newer replica on b is overwritten/);
     },
   );
+});
+
+test.each(cleanStopCases)("after a clean stop the standby is told to start the VM, and its owner %s", async (owner) => {
+  for (const mode of ["FaultTolerant", "HighAvailability"] as const) {
+    expect(await findViolation({ mode, ...planCleanStop(owner) }, owner === "races" ? 6 : 2)).toBeUndefined();
+  }
 });
 
 describe("a broken rule is found", () => {

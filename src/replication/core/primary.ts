@@ -33,6 +33,7 @@
  * Superseding a request is safe because each names its expected version, so one of the two is refused.
  */
 import { unreachable } from "../../lib/assert.ts";
+import { defersColdStart } from "./cold-start.ts";
 import { refuseDuringConflict } from "./generation-conflict.ts";
 import { advanceAsOwner } from "./generation.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
@@ -775,12 +776,14 @@ function whileColdWaiting(draft: Draft, event: SideEvent, state: StateOf<"coldWa
   switch (event.tag) {
     case "timerFired":
       if (event.timer === "coldGrace") {
-        return requestRunAlone(draft.becomePrimary({ tag: "coldWaiting", requesting: true }));
+        return requestBoot(draft);
       }
       return state.requesting ? retryRequest(draft) : draft.add({ tag: "readRecord" });
     case "recordRead":
     case "recordUnread":
-      return state.requesting ? draft : draft.arm("look");
+      return state.requesting ? draft : requestBoot(draft.arm("look"));
+    case "coldStartAsked":
+      return state.requesting ? draft : requestBoot(draft);
     case "quorumAnswered":
       return isStaleResponse(draft, event) ? draft : onColdStartResponse(draft, event);
     case "stopAsked":
@@ -788,6 +791,13 @@ function whileColdWaiting(draft: Draft, event: SideEvent, state: StateOf<"coldWa
     default:
       return draft;
   }
+}
+
+/** Does nothing while the standby has priority. */
+function requestBoot(draft: Draft): Draft {
+  return draft.side.timers.includes("coldGrace") || defersColdStart(draft.side)
+    ? draft
+    : requestRunAlone(draft.becomePrimary({ tag: "coldWaiting", requesting: true }));
 }
 
 function onColdStartResponse(draft: Draft, event: QuorumResponseEvent): Draft {

@@ -45,6 +45,9 @@ export type LinkLossCause = "closed" | "silent";
 /** The state in which a new engine found its guest. */
 export type FoundGuestState = "none" | "incoming" | "running";
 
+/** Which replica starts a stopped VM; see cold-start.ts. `Claim`: this one, also as the standby. `Wait`: not this one, or not yet. */
+export type ColdStartRequest = "Claim" | "Wait";
+
 /** A quorum request without a definite response yet; the `ask` field of a side. */
 export type PendingQuorumRequest = {
   readonly request: QuorumRequest;
@@ -104,7 +107,13 @@ export type PrimaryState =
 
 export type StandbyState =
   /** Listening, or (`ready` false) starting QEMU. `holds`: the position that a previous engine left in it. */
-  | { readonly tag: "waiting"; readonly ready: boolean; readonly holds: StandbyPosition | null }
+  | {
+      readonly tag: "waiting";
+      readonly ready: boolean;
+      readonly holds: StandbyPosition | null;
+      /** Its volumes hold the end of a clean stop in this term. */
+      readonly stoppedTerm?: number;
+    }
   | { readonly tag: "receiving"; readonly session: SessionId; readonly link: string; readonly term: number }
   /**
    * Complete at `epoch`, so it may take over. `link` is null if the stream was lost. `expectsGuest`: the primary has
@@ -155,6 +164,7 @@ export type Side = {
   readonly loadProblem?: string | undefined;
   /** Standby: its QEMU was given the final state of a switchover. It can run that state, but never receive another. */
   readonly hasLoaded?: boolean | undefined;
+  readonly coldStart?: ColdStartRequest | undefined;
   readonly ask: PendingQuorumRequest | null;
   /** Links with a connection, in the order they came up. */
   readonly links: readonly string[];
@@ -185,7 +195,13 @@ export type SideEvent =
   | { readonly tag: "recordUnread" }
   | { readonly tag: "quorumAnswered"; readonly requestId: string; readonly outcome: QuorumOutcome }
   /** The QEMU of `startGuest` is attached and stopped, with output buffered. `holds`: saved by an earlier `keepHolding`. */
-  | { readonly tag: "guestReady"; readonly shape: MachineLayout; readonly holds: StandbyPosition | null }
+  | {
+      readonly tag: "guestReady";
+      readonly shape: MachineLayout;
+      readonly holds: StandbyPosition | null;
+      /** The volumes hold the end of a clean stop in this term. */
+      readonly stoppedTerm?: number | undefined;
+    }
   | { readonly tag: "guestFailed" }
   /** QEMU has exited, or the guest cannot continue because its disk or the engine's attachment failed. */
   | { readonly tag: "guestDied" }
@@ -216,6 +232,8 @@ export type SideEvent =
   /** A disk of the standby was expanded. */
   | { readonly tag: "layoutChanged"; readonly shape: MachineLayout }
   | { readonly tag: "switchoverAsked" }
+  /** Replaces the previous request. Without one, the owner starts the VM. */
+  | { readonly tag: "coldStartAsked"; readonly request?: ColdStartRequest | undefined }
   /** Requests a mode change. Sent only while the quorum is reachable, because the change may end the session. */
   | { readonly tag: "modeAsked"; readonly mode: AvailabilityMode }
   /**

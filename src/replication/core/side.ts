@@ -14,6 +14,7 @@
  *   may take over, and only we can change that.
  * - Otherwise output leaves only up to an epoch that the standby acknowledged in this session.
  * - A standby requests a takeover only with a complete state, and drops that claim before its first byte is overwritten.
+ *   After a clean stop its disks are that state (cold-start.ts).
  * - A FaultTolerant standby is declared in sync only after its load check, and gets a hand-over only after it has loaded the state.
  * - Terms and epochs never decrease.
  * - A replica whose generation is ahead of the record or of the primary is not overwritten without an override (generation.ts).
@@ -115,6 +116,8 @@ function recordEvent(side: Side, event: SideEvent): Side {
       return recordResponse(side, event);
     case "healthChanged":
       return { ...side, isImpaired: event.isImpaired };
+    case "coldStartAsked":
+      return { ...side, coldStart: event.request };
     case "modeAsked":
       return { ...side, mode: event.mode };
     default:

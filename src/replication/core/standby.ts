@@ -20,11 +20,13 @@
  * loaded the final state of a switchover still takes over like any other. If the guest stays on the primary instead, it needs a new
  * QEMU, which it gets only when the next session begins: until then a hand-over may have been granted.
  *
- * `holding` is the only state that allows a takeover. The first frame of a new session ends it, before a byte of the state
- * is overwritten. While a quorum request may be in flight, no session is accepted: a late grant would make us owner
+ * Except after a clean stop (cold-start.ts), only `holding` allows a takeover. The first frame of a new session ends it, before
+ * a byte of the state is overwritten. While a quorum request may be in flight, no session is accepted: a late grant would make us owner
  * of a partial copy.
  */
 import { unreachable } from "../../lib/assert.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
+import { claimColdStart } from "./cold-start.ts";
 import { decideGenerationRefusal, missesOverride, releaseVolumes } from "./generation-conflict.ts";
 import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
 import { compareLayouts } from "./machine-layout.ts";
@@ -133,8 +135,8 @@ function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState):
     return missesOverride(draft.side, hello) ? draft.add({ tag: "readRecord" }) : draft;
   }
   const holds = positionOf(draft.side, state);
+  draft.abandonRequest();
   if (state.tag === "asking") {
-    draft.abandonRequest();
     becomeHolding(draft, state);
   }
   draft.disarm("grace", "retry", "look");
@@ -187,7 +189,8 @@ function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal
 }
 
 function decideTransientRefusal({ side: { shape, ask } }: Draft, state: StandbyState): Refusal | undefined {
-  if (state.tag === "activating" || (state.tag === "asking" && (ask === null || ask.inFlight || ask.mayBeDelivered))) {
+  const mayBeGranted = ask === null ? state.tag === "asking" : ask.inFlight || ask.mayBeDelivered;
+  if (state.tag === "activating" || mayBeGranted) {
     return { code: "TakeoverPending", message: "a failover request is pending: try again" };
   }
   return shape === null ? { code: "NotStandby", message: "the standby's QEMU is not ready yet: try again" } : undefined;
@@ -217,7 +220,12 @@ function whileWaiting(draft: Draft, event: SideEvent, state: StateOf<"waiting">)
   switch (event.tag) {
     case "guestReady":
       return draft
-        .becomeStandby({ ...state, ready: true, holds: event.holds })
+        .becomeStandby({
+          ...state,
+          ready: true,
+          holds: event.holds,
+          ...omitUndefined({ stoppedTerm: event.stoppedTerm }),
+        })
         .add({ tag: "openLinks", as: "listen" })
         .arm("look");
     case "guestFailed":
@@ -227,9 +235,11 @@ function whileWaiting(draft: Draft, event: SideEvent, state: StateOf<"waiting">)
     case "timerFired":
       return draft.side.links.length === 0 ? draft.add({ tag: "readRecord" }) : draft;
     case "recordRead":
-      return draft.side.record?.owner === draft.side.node
-        ? draft.end("restart", "this replica owns the VM but has only its disks")
-        : schedulePoll(draft);
+    case "quorumAnswered":
+      if (draft.side.record?.owner === draft.side.node) {
+        return draft.end("restart", "this replica owns the VM but has only its disks");
+      }
+      return schedulePoll(event.tag === "recordRead" ? claimColdStart(draft, state.stoppedTerm) : draft);
     case "recordUnread":
     case "linkDown":
       return schedulePoll(draft);

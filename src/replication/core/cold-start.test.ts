@@ -1,0 +1,74 @@
+import { describe, expect, test } from "@jest/globals";
+import { advanceAsOwner } from "./generation.ts";
+import { type Message, PROTOCOL_VERSION } from "./messages.ts";
+import type { QuorumRecord } from "./quorum-record.ts";
+import { startSide, step } from "./side.ts";
+import type { Effect, Side, SideEvent } from "./side-state.ts";
+
+const shape = { qemuVersion: "", machine: "", ramBlocks: [], disks: [], devices: [] };
+const stopped: QuorumRecord = {
+  guest: "web",
+  version: 3,
+  term: 1,
+  owner: "a",
+  peer: "b",
+  peerState: "InSync",
+  epoch: 1,
+  lastRequestId: "a1:2:declareInSync",
+};
+const read = (change: Partial<QuorumRecord> = {}): SideEvent => ({
+  tag: "recordRead",
+  record: { ...stopped, ...change },
+});
+
+function run(node: "a" | "b", events: readonly SideEvent[]): { side: Side; effects: Effect[]; requests: string[] } {
+  const peer = node === "a" ? "b" : "a";
+  const generation = { ...advanceAsOwner(undefined, stopped), isOwner: node === "a", syncedVersion: 3 };
+  let side = startSide({ guest: "web", node, peer, createsRecord: false, mode: "FaultTolerant", nonce: "n" });
+  const effects: Effect[] = [];
+  for (const event of [{ tag: "started", found: "none", shape: null, generation } as const, read(), ...events]) {
+    const next = step(side, event);
+    side = next.side;
+    effects.push(...next.effects);
+  }
+  const requests = effects.flatMap((effect) => (effect.tag === "askQuorum" ? effect.request.change.tag : []));
+  return { side, effects, requests };
+}
+
+describe("a standby", () => {
+  const claim: SideEvent = { tag: "coldStartAsked", request: "Claim" };
+  const ready: SideEvent = { tag: "guestReady", shape, holds: null, stoppedTerm: 1 };
+
+  test.each<[string, readonly SideEvent[], readonly string[]]>([
+    ["after a clean stop", [claim, ready, read()], ["takeOver"]],
+    ["after the record has moved", [claim, ready, read({ version: 5, lastRequestId: "b:4:settle" })], ["takeOver"]],
+    ["only on request", [ready, read()], []],
+    ["not without a clean stop", [claim, { tag: "guestReady", shape, holds: null }, read()], []],
+    ["not once the owner may boot", [claim, ready, read({ version: 4, peerState: "Stale" })], []],
+    ["not from an earlier stop", [claim, ready, read({ version: 5 })], []],
+    ["not in a later term", [claim, ready, read({ version: 9, term: 3, lastRequestId: "b:8:settle" })], []],
+  ])("claims the VM %s", (_, events, requests) => {
+    expect(run("b", events).requests).toEqual(requests);
+  });
+
+  test("accepts no session while its request may still be granted", () => {
+    const lost: SideEvent = { tag: "quorumAnswered", requestId: "n:3:takeOver", outcome: { tag: "unknown" } };
+    const hello: Message = { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 1, shape };
+    const received: SideEvent = { tag: "received", link: "l", message: hello };
+    const respond = (...events: readonly SideEvent[]): unknown =>
+      run("b", [claim, ready, read(), lost, ...events, received]).effects.findLast(({ tag }) => tag === "send");
+    expect(respond()).toMatchObject({ message: { code: "TakeoverPending" } });
+    expect(respond(read({ version: 4, peerState: "Stale" }))).toMatchObject({ message: { tag: "welcome" } });
+  });
+});
+
+test("an owner that has to wait keeps the record in sync, until the wait or the choice ends", () => {
+  const waiting: readonly SideEvent[] = [
+    { tag: "coldStartAsked", request: "Wait" },
+    { tag: "timerFired", timer: "coldGrace" },
+    read(),
+  ];
+  expect(run("a", waiting).requests).toEqual([]);
+  expect(run("a", [...waiting, { tag: "coldStartAsked" }]).requests).toEqual(["runAlone"]);
+  expect(run("a", [...waiting, read({ version: 4, peerState: "Stale" })]).requests).toEqual(["runAlone"]);
+});
