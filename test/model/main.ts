@@ -9,13 +9,24 @@ import { exploreSwitch, switchConfigurations } from "./switch/explore.ts";
 
 type Run = {
   readonly name: string;
-  readonly isLong?: true;
+  readonly isLong?: boolean;
   readonly explore: () => SearchResult & { readonly deadlock: Finding | undefined; readonly more?: string };
 };
+
+/** These have two thirds of all states, and CI has no time for them. */
+const LONG_NAMES = [
+  "release",
+  "links and engines",
+  "a standby's engine is replaced",
+  "crashes",
+  "HighAvailability, crashes",
+  "HighAvailability, switchover",
+];
 
 const runs: readonly Run[] = [
   ...configurations.map((configuration) => ({
     name: configuration.name,
+    isLong: LONG_NAMES.includes(configuration.name),
     explore: () => {
       const found = runConfiguration(configuration);
       return { ...found, more: `, ${found.protectedCount} protected, ${found.coldBootsCount} cold boots` };
