@@ -14,7 +14,7 @@ const resizeNote = z.object({
   restartedAt: z.string().optional(),
   /** A request that was rolled back. It is not tried again until it changes. */
   failed: z.object({ request: hardwareSpec, message: z.string() }).optional(),
-  /** For each disk that was detached, the nodes that had it then, the owner first. */
+  /** Written by 0.2.0: the nodes that had each detached disk, the owner first. See cluster/core/sides/detached-volumes.ts. */
   detached: z.record(z.string(), z.array(z.string())).optional(),
   /** Disk sizes that a user has requested by expanding the VM's own claims. */
   expanded: z.record(z.string(), z.number()).optional(),

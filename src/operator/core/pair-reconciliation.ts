@@ -44,7 +44,8 @@ import type { SidePlan } from "../../cluster/core/sides/side-template.ts";
 import { type NamespaceMove, planNamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
 import { planThaw } from "../../cluster/core/sides/thaw.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
-import { planVolumeGarbage } from "../../cluster/core/sides/volumes.ts";
+import { planVolumeGarbage } from "../../cluster/core/sides/retired-list.ts";
+import { planRetiredNote } from "../../cluster/core/sides/retired-notes.ts";
 import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
 import { findIdentityConflict } from "./restore.ts";
@@ -180,6 +181,8 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
   const claims = planClaimNotes(context, view, retained);
+  const leaving = view.sides.filter(({ node }) => node === replacement?.lost.node || node === move.moved?.node);
+  const retired = planRetiredNote(context, view, leaving);
   const desired = encodePair(context, view, {
     rolePlan,
     intent: "Protect",
@@ -187,6 +190,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     moved: move.moved,
     power: goal.power,
     resize: goal.resize,
+    retired,
     work,
     claims,
     firstStart: planFirstStartNote(context, view),
@@ -426,7 +430,7 @@ function planGarbageCollection(
     ...instances
       .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
       .map((vmi) => deleteInstance(vmi, isTrial(vmi) ? TRIAL_OVER : "its node has no replica of the VM any more")),
-    ...(isComplete ? planVolumeGarbage(observed, [...view.sides, ...successors]) : []),
+    ...(isComplete ? planVolumeGarbage(observed, view, successors) : []),
   ];
 }
 

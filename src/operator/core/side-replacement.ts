@@ -30,6 +30,7 @@ import { satisfiesPlacement } from "../../cluster/core/objects/placement-rule.ts
 import type { Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import type { Findings } from "./plan-findings.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
+import { chooseSideSuffix } from "../../cluster/core/sides/side-suffix.ts";
 import { chooseReplacementNamespace } from "../../cluster/core/sides/namespace-move.ts";
 
 /** Finds a node for the side that is on a node in maintenance, or violates its placement. */
@@ -99,7 +100,9 @@ function findPlacementExcluding(
   const port =
     node === undefined ? undefined : findPort(observed, ownPort(view), [sideNodes.survivor, node.metadata.name]);
   const namespace = chooseReplacementNamespace(context, view, lost);
-  return node === undefined || port === undefined ? undefined : { lost, node, port, namespace };
+  return node === undefined || port === undefined
+    ? undefined
+    : { lost, node, port, namespace, suffix: chooseSideSuffix(context, view, node.metadata.name) };
 }
 
 function encodeReplacementInput(context: GuestContext, view: PairView, lost: PairSide): PlacementInput {

@@ -34,7 +34,7 @@ export function findMissingOriginal(
 const isReleased = ({ sides }: PairView): boolean => sides.some(({ report }) => report?.role === "released");
 
 /** The second replica was complete once, and the VM has not been released from it. */
-const hasSecondCopy = (view: PairView): boolean =>
+export const hasSecondCopy = (view: PairView): boolean =>
   (view.isInSync || view.term > 1 || readRecordedTerm(view.notes) > 0) && !isReleased(view);
 
 /** A quorum that was lost or restored may name the stale replica as the owner. Agents keep reporting the highest term then. */

@@ -85,5 +85,5 @@ const hadNoClaim = (recorded: object | undefined): boolean =>
   recorded !== undefined && Object.keys(recorded).length === 0;
 
 /** True if a user has accepted this side's disks with an override. The override expires with the next sync. */
-const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>
+export const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>
   report?.override?.term === term && notes.inSyncTerm !== term;

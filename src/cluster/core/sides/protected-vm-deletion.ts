@@ -8,6 +8,8 @@
  * A template may reference pre-existing claims, as for an imported guest. They belong to the user and are retained, so
  * the guest first moves back to them too, or its later writes would be lost. Users can opt out with an annotation.
  *
+ * In both cases the deletion waits while another volume may have newer data; see deletion-guard.ts.
+ *
  * A guest that now runs at another site is neither moved back nor released, because it would run twice. Its VMIs are
  * deleted, and an adopted VirtualMachine is restored as Halted.
  *
@@ -38,8 +40,15 @@ import type { GuestContext } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
-import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, describeLastCopy } from "./last-copy.ts";
-import { isStopRequested, readPower, isStoppedBySpec } from "../guest/power-view.ts";
+import {
+  findMissingOriginal,
+  findOutdatedRecord,
+  findUncopiedWrites,
+  describeLastCopy,
+  hasSecondCopy,
+} from "./last-copy.ts";
+import { findUnprovenPeer, findUnreleased, formatUnreleased } from "./deletion-guard.ts";
+import { findOwnerSide, findRunningSide, isStopRequested, readPower, isStoppedBySpec } from "../guest/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
@@ -64,16 +73,43 @@ export function planDeletion(
   view: PairView | undefined,
   context: GuestContext | undefined,
 ): DeletionStep {
-  if (view === undefined) {
-    return planWithLostPair(observed, guest) ?? planRemovalAndRestore(observed, guest);
-  }
+  return view === undefined
+    ? (planWithLostPair(observed, guest) ?? planRemovalAndRestore(observed, guest))
+    : addRetiredWarning(observed, view, planWithPair(observed, guest, view, context));
+}
+
+function planWithPair(
+  observed: Observed,
+  guest: string,
+  view: PairView,
+  context: GuestContext | undefined,
+): DeletionStep {
   if (isMarkedForHalt(observed) && mayDiscard(observed)) {
     return planDiscard(observed, view);
   }
-  if (hasFailedBack(observed) || runsAtOtherSite(view) || isMarkedForHalt(observed)) {
-    return guardUncopiedWrites(observed, view) ?? planSuperseded(observed, view);
+  const isElsewhere = hasFailedBack(observed) || runsAtOtherSite(view) || isMarkedForHalt(observed);
+  const step = isElsewhere
+    ? (guardUncopiedWrites(observed, view) ?? planSuperseded(observed, view))
+    : (planLastCopy(observed, view, context) ?? planHandBack(observed, guest, view));
+  if (!endsProtection(view, step) || !hasOwnDisks(observed) || mayDiscard(observed)) {
+    return step;
   }
-  return planLastCopy(observed, view, context) ?? planHandBack(observed, guest, view);
+  const message = findUnreleased(observed, view) ?? (isElsewhere ? undefined : findUnprovenPeer(observed, view));
+  return message === undefined ? step : { tag: "handBack", node: findOwnerSide(view).node, message };
+}
+
+/** A release cannot be taken back once it was requested. */
+const endsProtection = ({ pair }: PairView, step: DeletionStep): boolean =>
+  step.tag === "release" ? pair.spec.intent !== "Release" : step.tag === "remove" && step.stalled === undefined;
+
+/** The user has asked to delete the VM's disks, but may have forgotten these. */
+function addRetiredWarning(observed: Observed, view: PairView, step: DeletionStep): DeletionStep {
+  const claims = formatUnreleased(observed, view);
+  if (step.tag !== "remove" || step.stalled !== undefined || claims === "") {
+    return step;
+  }
+  const message = `retired volumes ${claims} are deleted with the ProtectedVM`;
+  return { ...step, events: [...(step.events ?? []), { type: "Warning", reason: "VolumesReleased", message }] };
 }
 
 /** Without its agent, nothing would keep the VM from booting half-restored disks. */
@@ -147,7 +183,14 @@ const hasOwnDisks = (observed: Observed): boolean =>
 function planHandBack(observed: Observed, guest: string, view: PairView): DeletionStep {
   return observed.protectedVm.spec.virtualMachineTemplate === undefined
     ? planHandBackToVm(observed, guest, view)
-    : (planHandBackToClaims(observed, view) ?? planPairDeletion(view));
+    : (planHandBackToClaims(observed, view) ?? planClaimsRelease(observed, view) ?? planPairDeletion(view));
+}
+
+/** Only the owner's release proves that no failover has happened since its last report, and that none will. */
+function planClaimsRelease(observed: Observed, view: PairView): DeletionStep | undefined {
+  const running = findRunningSide(view);
+  const isNeeded = running?.isOrigin === true && hasSecondCopy(view) && listRetainedClaims(observed).length > 0;
+  return isNeeded && !mayDiscard(observed) ? planRelease(view, running) : undefined;
 }
 
 const hasFailedBack = ({ previous }: Observed): boolean =>

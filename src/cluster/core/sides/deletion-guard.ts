@@ -1,0 +1,59 @@
+/**
+ * The rule for destruction (volume-disposal.ts) at the end of a protection that leaves the VM's own disks behind. All other volumes
+ * are deleted then, so the deletion waits while one of them may have data that those disks lack.
+ */
+import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
+import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
+import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
+import { type PairView, peerOf } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { findOwnerSide, findRunningSide, isSideDown } from "../guest/power-view.ts";
+import { explainStaleReport } from "../guest/stale-report.ts";
+import { hasSecondCopy } from "./last-copy.ts";
+import { formatClaims, listRetiredVolumes } from "./retired-list.ts";
+import { continuesPeer } from "./volume-disposal.ts";
+
+/** Lists the claims that only a user may give up; empty if there are none. */
+export const formatUnreleased = (observed: Observed, view: PairView): string =>
+  formatClaims(
+    listRetiredVolumes(observed, view).filter(
+      ({ reason, isUserOwned }) => reason !== "Replaced" && isUserOwned !== true,
+    ),
+  );
+
+export function findUnreleased(observed: Observed, view: PairView): string | undefined {
+  const claims = formatUnreleased(observed, view);
+  return claims === ""
+    ? undefined
+    : `retired volumes ${claims} have data that the VM's remaining disks may lack: release them ` +
+        `(${formatReleaseCommand(observed.protectedVm.metadata, ["CLAIM..."])}), or keep them by removing the label ` +
+        `${GUEST_LABEL} from their claims and DataVolumes`;
+}
+
+/** Explains why the replica that is not the owner may have newer data. */
+export function findUnprovenPeer(observed: Observed, view: PairView): string | undefined {
+  if (!hasSecondCopy(view) || isPeerBehind(observed, view)) {
+    return undefined;
+  }
+  const owner = findOwnerSide(view);
+  if (view.isInTransition) {
+    return `waiting for the replica on ${owner.node} to report that it runs the VM`;
+  }
+  const { node } = peerOf(view, owner);
+  return (
+    `the replica on ${node} may have newer data than the disks on ${owner.node}, which are retained: waiting for the agents on ` +
+    `both nodes to report; or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard that replica`
+  );
+}
+
+function isPeerBehind(observed: Observed, view: PairView): boolean {
+  if (findRunningSide(view) !== undefined) {
+    return continuesPeer(observed, view);
+  }
+  const peer = peerOf(view, findOwnerSide(view));
+  if (view.hasShutDown) {
+    return !isSideDown(peer) || peer.report?.role === "ended";
+  }
+  // The owner waits for its QEMU. Without any primary, a failover may be unreported.
+  return view.primary !== undefined && explainStaleReport(view, observed) === undefined && !isSideDown(peer);
+}

@@ -1,0 +1,184 @@
+/**
+ * Volumes of detached disks. Only the owner's copy is known to be current, and no later replica receives one. If such a disk were
+ * attached on any other side, a stale or empty volume would overwrite it.
+ */
+import { parsePin } from "../../../api/pinned-machine.ts";
+import { formatReleaseCommand, type RetiredNote } from "../../../api/retired-volumes.ts";
+import { sideName } from "../../../api/guest-names.ts";
+import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
+import { readObjects } from "../../../lib/json-merge.ts";
+import { claimNameOf, type GuestSource, listClaimVolumes, listWritableVolumes } from "../guest/guest-source.ts";
+import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { findOwnerSide, findRunningSide } from "../guest/power-view.ts";
+import { buildResizedSpec } from "../guest/resized-spec.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
+import { readHardware, readItemName } from "../objects/vm-hardware.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { isForced } from "./owner-volumes.ts";
+import { STATE_VOLUME } from "./state-claims.ts";
+import {
+  findNotedSide,
+  findNotedVolume,
+  findStoredVolume,
+  isNamedForSide,
+  isNoteOf,
+  listManagedVolumes,
+  parseDiskName,
+  type StoredVolume,
+} from "./stored-volumes.ts";
+import { isNewerThanRun } from "./volume-disposal.ts";
+import { listSideVolumes } from "./volumes.ts";
+
+type DetachedVolume = {
+  readonly side: PairSide;
+  readonly disk: string;
+  readonly volume: StoredVolume;
+  /** Undefined if that is unknown. */
+  readonly isNewest: boolean | undefined;
+};
+
+/** True if `spec.hardware` adds the disk, so that its claims may exist before it is attached. */
+export const isRequestedDisk = ({ protectedVm }: Observed, disk: string): boolean =>
+  protectedVm.spec.hardware?.disks?.some(({ name, state }) => name === disk && state !== "Absent") === true;
+
+/** Lists the volumes of present sides whose disks the VM no longer has. */
+export function listDetachedVolumes(context: GuestContext, view: PairView): readonly DetachedVolume[] {
+  return view.sides.flatMap((side) => {
+    const known = listKnownDetached(context, view, side);
+    const others = listUnattached(context, view, side).filter(
+      ({ volume }) => !known.some((each) => each.volume.uid === volume.uid),
+    );
+    return [...known, ...others];
+  });
+}
+
+/** The notes still name the claims from which the VM ran last. Earlier releases noted only the nodes of a detached disk. */
+function listKnownDetached(context: GuestContext, view: PairView, side: PairSide): readonly DetachedVolume[] {
+  const { notes } = view;
+  const attached = listSideVolumes(context.source, side, context.identity.namespace).map(({ volume }) => volume);
+  const [claims, nodesByDisk] = [
+    notes.claims?.[side.node] ?? {},
+    new Map(Object.entries(notes.resize?.detached ?? {})),
+  ];
+  const disks = new Set([...Object.keys(claims), ...nodesByDisk.keys()]);
+  return [...disks]
+    .filter((disk) => disk !== STATE_VOLUME && !attached.includes(disk))
+    .flatMap((disk) => {
+      const nodes = nodesByDisk.get(disk);
+      const volume = listCandidates(context, view, side, disk).find(({ uid }) =>
+        nodes === undefined ? uid === claims[disk] : nodes.includes(side.node),
+      );
+      const isNewest = nodes === undefined ? side === findOwnerSide(view) : nodes[0] === side.node;
+      return volume === undefined ? [] : [{ side, disk, volume, isNewest }];
+    });
+}
+
+/** The origin may have the user's own claim, whose name is only in an earlier spec. */
+function listCandidates(
+  { observed }: GuestContext,
+  { pair }: PairView,
+  side: PairSide,
+  disk: string,
+): readonly StoredVolume[] {
+  const listOwnNames = (): readonly (string | undefined)[] => [
+    ...readObjects(parsePin(pair.metadata.annotations).template, "spec", "volumes")
+      .filter((volume) => readItemName(volume) === disk)
+      .map(claimNameOf),
+    readHardware(buildResizedSpec(observed, { disks: [{ name: disk, size: "1Gi", state: "Present" }] })).disks.find(
+      ({ name }) => name === disk,
+    )?.claim,
+  ];
+  return [sideName(disk, side.suffix), ...(side.isOrigin ? listOwnNames() : [])].flatMap((name) =>
+    name === undefined ? [] : (findStoredVolume(observed, { namespace: side.vmiName.namespace, name }) ?? []),
+  );
+}
+
+/** Finds volumes without a record, as after a restore. Those of a resize that is pending or was withdrawn have no data. */
+function listUnattached({ observed, source }: GuestContext, view: PairView, side: PairSide): readonly DetachedVolume[] {
+  const disks = listClaimVolumes(source).map(readItemName);
+  const requested = (observed.protectedVm.spec.hardware?.disks ?? [])
+    .map(({ name }) => name)
+    .filter((name) => isRequestedDisk(observed, name));
+  const used = [...disks, ...requested, STATE_VOLUME].map((disk) => sideName(disk, side.suffix));
+  return listManagedVolumes(observed)
+    .filter((volume) => isNamedForSide(volume, side) && !used.includes(volume.name))
+    .map((volume) => ({ side, disk: parseDiskName(volume.name), volume, isNewest: undefined }))
+    .filter(({ volume }) => findRunningSide(view) !== undefined && !isNewerThanRun(view, volume));
+}
+
+/** Of an earlier release's note, only the disks remain that have no volume left to record. */
+export function pruneDetachedNodes(
+  { source }: GuestContext,
+  note: ResizeNote | undefined,
+  retired: readonly RetiredNote[] = [],
+): ResizeNote | undefined {
+  const known = [...retired.map(({ disk }) => disk), ...listWritableVolumes(source).map(readItemName)];
+  const lost = Object.entries(note?.detached ?? {}).filter(([disk]) => !known.includes(disk));
+  return parseResizeNote({ ...note, detached: lost.length === 0 ? undefined : Object.fromEntries(lost) });
+}
+
+/** Explains why a resize to `next` would attach a detached disk without its data. */
+export function findAttachProblem(context: GuestContext, view: PairView, next: GuestSource): string | undefined {
+  const attached = listWritableVolumes(context.source).map(readItemName);
+  const deleted = listWritableVolumes(next)
+    .map(readItemName)
+    .find((disk) => !attached.includes(disk) && Object.hasOwn(view.notes.resize?.detached ?? {}, disk));
+  return deleted === undefined
+    ? findStaleDisk({ ...context, source: next }, view, findOwnerSide(view))
+    : `the volumes of detached disk ${deleted} no longer exist; give the new disk another name`;
+}
+
+/** The same check before a boot, because the owner may have changed, and a VirtualMachine can be edited without a resize. */
+export function findDetachedCopy(context: GuestContext, view: PairView, side: PairSide): string | undefined {
+  const problem = isForced(view, side) ? undefined : findStaleDisk(context, view, side);
+  return problem && `${problem}. To start the VM now, detach the disk again`;
+}
+
+function findStaleDisk(context: GuestContext, view: PairView, side: PairSide): string | undefined {
+  const { observed, source, identity } = context;
+  const exists = (note: RetiredNote): boolean =>
+    findNotedVolume(observed, note)?.objects.some((object) => !isTerminating(object)) === true;
+  const detached = (view.notes.retired ?? []).filter((note) => note.reason === "Detached" && exists(note));
+  return listSideVolumes(source, side, identity.namespace)
+    .map(({ volume: disk, claim }) => {
+      const copies = detached.filter((note) => note.disk === disk);
+      return copies.length === 0
+        ? undefined
+        : describeWrongCopy(context, view, { side, own: findStoredVolume(observed, claim), copies });
+    })
+    .find((problem) => problem !== undefined);
+}
+
+type Copies = {
+  readonly side: PairSide;
+  readonly own: StoredVolume | undefined;
+  readonly copies: readonly RetiredNote[];
+};
+
+function describeWrongCopy(
+  { identity }: GuestContext,
+  view: PairView,
+  { side, own, copies }: Copies,
+): string | undefined {
+  const newest = copies.filter(({ isNewest }) => isNewest === true);
+  const [best, rival] = newest.length > 0 ? newest : copies;
+  if (best === undefined || (rival === undefined && own !== undefined && isNoteOf(best, own))) {
+    return undefined;
+  }
+  const { disk, node, namespace, claim } = best;
+  if (rival !== undefined) {
+    return (
+      `it is unknown whether claim ${claim} or ${rival.claim} has the newest data of detached disk ${disk}; ` +
+      `release the one that you do not need (${formatReleaseCommand(identity, ["CLAIM"])})`
+    );
+  }
+  const release = formatReleaseCommand(
+    identity,
+    copies.map((copy) => copy.claim),
+  );
+  return findNotedSide(view, best) === peerOf(view, side)
+    ? `the data of detached disk ${disk} is on ${node}; switch over to that node first`
+    : `the data of detached disk ${disk} is in claim ${namespace}/${claim} on ${node}, which no replica uses; export it, give ` +
+        `the new disk another name, or discard the data (${release})`;
+}

@@ -1,0 +1,79 @@
+/** The retired volumes of a VM: those in its notes, and all others of the operator that no side uses. */
+import { RETIRED_VOLUMES_MAX, type RetiredNote, type RetiredVolume } from "../../../api/retired-volumes.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import type { Action, Observed } from "../guest/plan-types.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
+import {
+  findNotedVolume,
+  findRetiredNote,
+  findStoredVolume,
+  isBackInUse,
+  isNamedForSide,
+  listManagedVolumes,
+  parseDiskName,
+  type StoredVolume,
+} from "./stored-volumes.ts";
+import { isStillContinued, isTemporary, mayDestroy } from "./volume-disposal.ts";
+import { deleteVolume } from "./volumes.ts";
+
+const isLive = ({ objects }: StoredVolume): boolean => objects.some((object) => !isTerminating(object));
+
+/** Without a pair nothing shows which volumes are in use, so the list only loses those that are deleted. */
+export function listRetiredVolumes(observed: Observed, view: PairView | undefined): RetiredVolume[] {
+  if (view === undefined) {
+    return (observed.previous?.retiredVolumes ?? []).filter(({ namespace, claim, uid }) => {
+      const volume = findStoredVolume(observed, { namespace, name: claim });
+      return volume?.uid === uid && isLive(volume);
+    });
+  }
+  const noted = (view.notes.retired ?? []).flatMap((note) => {
+    const volume = isBackInUse(view, note) ? undefined : findNotedVolume(observed, note);
+    return volume !== undefined && isLive(volume) ? [encodeNoted(view, note, volume)] : [];
+  });
+  const unknown = listUnused(observed, view.sides)
+    .filter(
+      (volume) => isLive(volume) && findRetiredNote(view, volume) === undefined && !isTemporary(observed, view, volume),
+    )
+    .map(({ name, namespace, uid }) => ({
+      claim: name,
+      namespace,
+      uid,
+      disk: parseDiskName(name),
+      reason: "Unknown" as const,
+    }))
+    .toSorted((left, right) => left.claim.localeCompare(right.claim));
+  return [...noted, ...unknown].slice(0, RETIRED_VOLUMES_MAX);
+}
+
+function encodeNoted(view: PairView, note: RetiredNote, { uid, isManaged }: StoredVolume): RetiredVolume {
+  const { claim, namespace, disk, node, replica, since, content, isNewest } = note;
+  const reason = note.reason === "Replaced" && !isStillContinued(view, note) ? "Diverged" : note.reason;
+  const optional = omitUndefined({ since, content, isNewest, isUserOwned: isManaged ? undefined : true });
+  return { claim, namespace, uid, disk, node, replica, reason, ...optional };
+}
+
+/** Volumes are matched by name, because the template may have changed while the guest still uses its earlier volumes. */
+const listUnused = (observed: Observed, sides: readonly PairSide[]): readonly StoredVolume[] =>
+  listManagedVolumes(observed).filter((volume) => !sides.some((side) => isNamedForSide(volume, side)));
+
+/** Only for a VM whose sides are in sync, because a previous standby is its second copy until then. */
+export function planVolumeGarbage(
+  observed: Observed,
+  view: PairView,
+  successors: readonly PairSide[],
+): readonly Action[] {
+  return listUnused(observed, [...view.sides, ...successors])
+    .filter((volume) => mayDestroy(observed, view, volume))
+    .flatMap((volume) => planVolumeDeletion(volume));
+}
+
+export const planVolumeDeletion = ({ objects }: StoredVolume, reason?: string): readonly Action[] =>
+  objects.filter((object) => !isTerminating(object)).map((object) => deleteVolume(object, reason));
+
+const CLAIMS_SHOWN_MAX = 8;
+
+export function formatClaims(volumes: readonly RetiredVolume[]): string {
+  const names = volumes.slice(0, CLAIMS_SHOWN_MAX).map(({ claim }) => claim);
+  return names.join(", ") + (volumes.length > CLAIMS_SHOWN_MAX ? ", ..." : "");
+}

@@ -1,0 +1,38 @@
+/** The names of a new side's objects. A side takes over any volume that has its name, and the first resync overwrites it. */
+import { hasSideSuffix, sideName, sideSuffix } from "../../../api/guest-names.ts";
+import type { PairView } from "../guest/pair-view.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { listClaimVolumes } from "../guest/guest-source.ts";
+import { readItemName } from "../objects/vm-hardware.ts";
+import { STATE_VOLUME } from "./state-claims.ts";
+import { findRetiredNote, findStoredVolume, listManagedVolumes } from "./stored-volumes.ts";
+import { mayDestroy } from "./volume-disposal.ts";
+
+/**
+ * The node's usual suffix, unless a volume with it must stay. A previous standby that the primary continues is used again, because
+ * its node may have no room for a second one. A detached disk does not count: no side writes to it before it is attached again.
+ */
+export function chooseSideSuffix({ observed, source, identity }: GuestContext, view: PairView, node: string): string {
+  const disks = [...listClaimVolumes(source).map(readItemName), STATE_VOLUME];
+  const namespaces = [identity.namespace, observed.settings.guestsNamespace];
+  const isFree = (suffix: string): boolean => {
+    // A user may have removed the label from a volume, in order to keep it.
+    const named = namespaces.flatMap((namespace) =>
+      disks.flatMap((disk) => findStoredVolume(observed, { namespace, name: sideName(disk, suffix) }) ?? []),
+    );
+    const managed = listManagedVolumes(observed).filter(({ name }) => hasSideSuffix(name, suffix));
+    return (
+      !view.sides.some((side) => side.suffix === suffix) &&
+      [...named, ...managed].every(
+        (volume) => findRetiredNote(view, volume)?.reason === "Detached" || mayDestroy(observed, view, volume),
+      ) &&
+      !view.notes.retired?.some(({ reason, replica }) => reason === "Diverged" && hasSideSuffix(replica, suffix))
+    );
+  };
+  for (let attempt = 0; ; attempt += 1) {
+    const suffix = sideSuffix(identity.uid, attempt === 0 ? node : `${node}/${attempt}`);
+    if (isFree(suffix)) {
+      return suffix;
+    }
+  }
+}

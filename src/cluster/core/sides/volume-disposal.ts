@@ -1,0 +1,117 @@
+/**
+ * The rule for destruction: a volume is deleted or overwritten automatically only if the primary is known to continue its
+ * content. That takes a positive record, so notes that are lost, late or restored from a backup lead to a volume that stays.
+ *
+ * A report alone proves nothing, because a restore of etcd brings old reports back. But a VM whose replica was overtaken has to
+ * boot again, in a new VMI. All evidence is therefore tied to the VMI in which the VM runs now.
+ */
+import { hasSideSuffix } from "../../../api/guest-names.ts";
+import type { RetiredNote } from "../../../api/retired-volumes.ts";
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { findPeerConflict } from "../../../replication/core/generation.ts";
+import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { findRunningSide, readPower } from "../guest/power-view.ts";
+import { findGenerationConflict } from "../guest/replica-conflict.ts";
+import { explainStaleReport } from "../guest/stale-report.ts";
+import type { ClusterObject } from "../objects/cluster-objects.ts";
+import { findOutdatedRecord } from "./last-copy.ts";
+import { isForced } from "./owner-volumes.ts";
+import { findRetiredNote, isNamedForSide, type StoredVolume } from "./stored-volumes.ts";
+import { isReplicaVolume } from "./volumes.ts";
+
+type Continuation = NonNullable<RetiredNote["continuedBy"]>;
+
+/** Decides for a volume that no side uses. A user's release is the only other way to delete one while the VM is protected. */
+export function mayDestroy(observed: Observed, view: PairView, volume: StoredVolume): boolean {
+  const note = findRetiredNote(view, volume);
+  if (note !== undefined) {
+    return note.reason === "Replaced" && isStillContinued(view, note);
+  }
+  return isTemporary(observed, view, volume);
+}
+
+/**
+ * True for a volume that no VM has run from: one that a recovery was filled through, or one that was prepared for a replica's
+ * move out of the shared namespace (namespace-move.ts).
+ */
+export function isTemporary(observed: Observed, { sides }: PairView, volume: StoredVolume): boolean {
+  const { namespace } = observed.protectedVm.metadata;
+  const isPrepared = sides.some((side) => hasSideSuffix(volume.name, side.suffix) && !isNamedForSide(volume, side));
+  return (
+    volume.isManaged &&
+    ((isPrepared && volume.namespace === namespace) ||
+      !volume.objects.some((object) => isReplicaVolume(observed, object)))
+  );
+}
+
+/** True if the VM runs, and has every acknowledged write that the other side's volumes have. */
+export function continuesPeer(observed: Observed, view: PairView): boolean {
+  const primary = findRunningSide(view);
+  const doubt = findGenerationConflict(view) ?? findOutdatedRecord(view) ?? explainStaleReport(view, observed);
+  if (primary === undefined || doubt !== undefined) {
+    return false;
+  }
+  if (view.isInSync || (hasTakenOver(primary) && !isForced(view, primary))) {
+    return true;
+  }
+  return hasSeenBoot(view, primary) && reportsNoConflict(view, primary);
+}
+
+/** A VMI that was started as a standby runs the VM only if it was in sync with the side that ran it before. */
+const hasTakenOver = ({ vmi }: PairSide): boolean =>
+  vmi?.metadata.annotations?.[vmiAnnotations.startedAs] === "standby";
+
+/** The peer's engine has compared its generation with the quorum's record since the primary's VMI was created. */
+function hasSeenBoot(view: PairView, primary: PairSide): boolean {
+  const { report } = peerOf(view, primary);
+  return (
+    report?.term === view.term &&
+    report.primaryNode === primary.node &&
+    Date.parse(report.reportedAt) >= createdAtMs(primary.vmi)
+  );
+}
+
+/** Agents of earlier releases report no content. Their engines accept any override as consent to be overwritten. */
+function reportsNoConflict(view: PairView, primary: PairSide): boolean {
+  const { content, isRetired } = peerOf(view, primary).report ?? {};
+  const [own, primaryGeneration] = [content?.generation, primary.report?.content?.generation];
+  if (isRetired === true) {
+    return false;
+  }
+  if (content?.state === "Empty" && content.volumes.every(({ state }) => state === "Empty")) {
+    return true;
+  }
+  return own === undefined || primaryGeneration === undefined
+    ? !isForced(view, primary)
+    : findPeerConflict(own, primaryGeneration, primary.report?.override) === undefined;
+}
+
+/** NaN if it is unknown, so that every comparison fails. */
+const createdAtMs = (object: Pick<ClusterObject, "metadata"> | undefined): number =>
+  Date.parse(object?.metadata.creationTimestamp ?? "");
+
+/** Such a volume is empty, or has only what this run of the VM has copied to it. */
+export const isNewerThanRun = (view: PairView, { objects }: StoredVolume): boolean =>
+  objects.every((object) => createdAtMs(object) > createdAtMs(findRunningSide(view)?.vmi));
+
+/** Identifies the present run of the VM; undefined if it does not run. */
+export function readContinuation(view: PairView): Continuation | undefined {
+  const vmi = findRunningSide(view)?.vmi?.metadata.uid;
+  return vmi === undefined ? undefined : { vmi, cycle: readPower(view).cycle, overrideAt: readOverrideAt(view) };
+}
+
+const readOverrideAt = ({ sides, term }: PairView): string | undefined =>
+  sides.find(({ report }) => report?.term === term && report.override !== undefined)?.report?.override?.at;
+
+/** A failover, a switchover and a requested restart continue the run. An override or a boot after a fault may not. */
+export function isStillContinued(view: PairView, { continuedBy }: RetiredNote): boolean {
+  const [primary, present] = [findRunningSide(view), readContinuation(view)];
+  if (continuedBy === undefined || primary === undefined || present === undefined) {
+    return continuedBy !== undefined;
+  }
+  return (
+    (present.overrideAt ?? continuedBy.overrideAt) === continuedBy.overrideAt &&
+    (present.vmi === continuedBy.vmi || present.cycle > continuedBy.cycle || hasTakenOver(primary))
+  );
+}
