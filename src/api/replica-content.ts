@@ -38,4 +38,3 @@ export const replicaContent = struct({
 }).describe("What the replica's volumes contain; absent while that is unknown, as with agents of earlier releases.");
 
 export type ReplicaContent = z.output<typeof replicaContent>;
-export type ContentState = ReplicaContent["state"];

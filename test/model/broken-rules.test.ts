@@ -196,6 +196,21 @@ const brokenRules: readonly Broken[] = [
     },
     finds: /does not know the difference/,
   },
+  ...(
+    [
+      ["Empty", "volumesLost"],
+      ["Inconsistent", "forcedInResync"],
+    ] as const
+  ).map(([content, fault]): Broken => ({
+    rule: `an owner boots from volumes that are ${content}`,
+    from: "nothing",
+    mayBootCold: true,
+    faults: [fault],
+    rules: {
+      step: (side, event) => step(side, event.tag === "volumesChecked" ? { ...event, isUnbootable: false } : event),
+    },
+    finds: new RegExp(`runs the guest on volumes that are ${content}`),
+  })),
   {
     rule: "a standby never asks for the guest of a dead primary",
     faults: ["hostCrash"],

@@ -199,6 +199,14 @@ export const configurations: readonly Configuration[] = [
     budget: { faults: 0, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 1 },
     faults: [],
   },
+  {
+    name: "volumes that are empty or half copied",
+    from: "nothing",
+    mayBootCold: true,
+    links: 1,
+    budget: { faults: 1, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
+    faults: ["volumesLost", "forcedInResync"],
+  },
   ...(["FaultTolerant", "HighAvailability"] as const).flatMap((mode) =>
     (["lost", "restored"] as const).map((store): Configuration => ({
       name: `${mode}, the quorum's store is ${store}`,
@@ -221,6 +229,7 @@ export function runConfiguration(configuration: Configuration, rules: Rules = pr
   if (from === "stopped") {
     stopCleanly(start, configuration.ownerWaits === true);
   }
+  start.tracksContent = faults.includes("volumesLost") || faults.includes("forcedInResync");
   if (store !== undefined) {
     start.storeLoss = { replacement: store === "lost" ? null : start.record, hasHappened: false };
   }

@@ -2,6 +2,7 @@
  * Exhaustive model checker for a pair. From every reachable world (global state), the pair must be able to become
  * protected again without another fault; otherwise that world is a deadlock.
  */
+import type { Side } from "../../src/replication/core/side-state.ts";
 import { checkWorld, hasConflict, type Rules } from "./shell.ts";
 import { type Fault, listMoves, applyMove, type Move } from "./moves.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
@@ -43,11 +44,13 @@ export function isProtected({ hosts, record, mode }: World): boolean {
   );
 }
 
+const needsOverride = (side: Side): boolean => hasConflict(side) || side.isUnbootable === true;
+
 /** Goal states: protected, the guest shut itself down, or a replica reports that it needs an override. */
 function isGoal(world: World): boolean {
   return (
     isProtected(world) ||
-    world.hosts.some(({ isShutDown, engine }) => isShutDown || (engine !== null && hasConflict(engine.side)))
+    world.hosts.some(({ isShutDown, engine }) => isShutDown || (engine !== null && needsOverride(engine.side)))
   );
 }
 

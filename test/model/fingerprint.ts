@@ -127,8 +127,8 @@ function encodeEngine(engine: Engine): string {
 
 function encodeHost(host: Host): string {
   if (host.text === "") {
-    const { engine, guest, isShutDown, isCleanStop } = host;
-    host.text = `${engine === null ? "-" : encodeEngine(engine)}/${encodeValue(guest)}${isShutDown ? "r" : ""}${isCleanStop === true ? "c" : ""}`;
+    const { engine, guest, isShutDown, isCleanStop, content = "" } = host;
+    host.text = `${engine === null ? "-" : encodeEngine(engine)}/${encodeValue(guest)}${isShutDown ? "r" : ""}${isCleanStop === true ? "c" : ""}${content}`;
   }
   return host.text;
 }

@@ -36,6 +36,10 @@ export type Fault =
   | "engineReplaced"
   | "guestCrash"
   | "hostCrash"
+  /** Both hosts die, and one comes back with empty volumes. */
+  | "volumesLost"
+  /** Both hosts die during a resync, and an override selects the standby. */
+  | "forcedInResync"
   | "responseLost"
   | "requestLost"
   | "duplicate"
@@ -99,6 +103,7 @@ export function listMoves(world: World, faults: ReadonlySet<Fault>): Move[] {
     });
   }
   addStoreLossMoves(moves, world);
+  addVolumeFaults(moves, world, faults);
   const eager = moves.find(({ isEager }) => isEager === true);
   // A QEMU that does not start is the one alternative to a move that is eager.
   return eager === undefined ? moves : [eager, ...moves.filter(({ isAlternative }) => isAlternative === true)];
@@ -302,7 +307,10 @@ function lastSession(engine: Engine | null): string {
 
 function provideGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): void {
   const { world } = shell;
-  const { guest: waiting, isCleanStop } = world.hosts[host];
+  const { guest: waiting, isCleanStop, content } = world.hosts[host];
+  if (content !== undefined) {
+    shell.post(host, { tag: "volumesChecked", isUnbootable: as === "primary", isLost: content === "Empty" });
+  }
   const stoppedTerm = isCleanStop === true ? 1 : undefined;
   if (waiting !== null) {
     shell.setEngine(host, { starting: null });
@@ -544,6 +552,33 @@ function addHostFaults(moves: Move[], world: World, { host, faults }: HostFaults
   }
   if (engine !== null) {
     addEngineFaults(moves, engine, { host, faults, runs: guest?.mode === "running" });
+  }
+}
+
+function addVolumeFaults(moves: Move[], { hosts, record, budget }: World, faults: ReadonlySet<Fault>): void {
+  const losePower = (shell: Shell): void => {
+    for (const host of HOSTS) {
+      shell.dropEngine(host);
+      shell.setGuest(host, null);
+    }
+  };
+  for (const host of budget.faults > 0 ? HOSTS : []) {
+    const node = NODES[host];
+    if (faults.has("volumesLost") && hosts[host].generation !== undefined) {
+      fault(moves, `both hosts die, and ${node} loses its volumes`, (shell) => {
+        losePower(shell);
+        shell.setContent(host, "Empty");
+      });
+    }
+    if (faults.has("forcedInResync") && hosts[host].content === "Inconsistent" && record?.peer === node) {
+      fault(moves, `both hosts die, and an override selects ${node}`, (shell) => {
+        const [term, version] = [record.term + 1, record.version + 1];
+        const override = { who: "admin", why: "the primary is down", at: "now", term };
+        const roles = { owner: node, peer: record.owner, peerState: "Stale" } as const;
+        losePower(shell);
+        storeRecord(shell.world, { ...record, ...roles, term, version, override, lastRequestId: `force:${version}` });
+      });
+    }
   }
 }
 

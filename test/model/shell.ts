@@ -109,6 +109,12 @@ export class Shell {
     this.#setHost(host, { engine: { ...this.#engine(host), ...change } });
   }
 
+  setContent(host: HostIndex, content: Host["content"]): void {
+    if (this.world.tracksContent === true) {
+      this.#setHost(host, { content });
+    }
+  }
+
   setGuest(host: HostIndex, guest: Guest | null): void {
     this.#setHost(host, { guest });
   }
@@ -479,6 +485,7 @@ export class Shell {
     this.changeGuest(host, { holds: null });
     this.#setHost(host, { isCleanStop: false });
     this.setEngine(host, { reception: { session, staged: null } });
+    this.setContent(host, "Inconsistent");
   }
 
   #content(host: HostIndex): Content {
@@ -493,6 +500,7 @@ export class Shell {
       return;
     }
     this.changeGuest(host, { holds: staged });
+    this.setContent(host, undefined);
     this.setEngine(host, { reception: { ...reception, staged: null } });
     const { engine, unshared } = this.world.hosts[other(host)];
     // Unless the epoch is older, it continues that past, or a boot from the same disks.
@@ -535,6 +543,10 @@ export class Shell {
 export function checkWorld(world: World): void {
   for (const host of HOSTS) {
     checkClaim(world, host);
+    const { guest, content } = world.hosts[host];
+    if (content !== undefined && guest?.mode === "running") {
+      throw new Violation(`${NODES[host]} runs the guest on volumes that are ${content}`);
+    }
   }
   if (isStoreLost(world)) {
     return;

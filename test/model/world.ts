@@ -85,6 +85,8 @@ export type Host = {
   readonly coldStart?: ColdStartRequest | undefined;
   /** An externally visible history that exists only on these disks. */
   readonly unshared?: string | undefined;
+  /** The state of the volumes, in a world that tracks it; absent while they are Consistent. */
+  readonly content?: "Empty" | "Inconsistent" | undefined;
   /** Cached encoding; see fingerprint.ts. */
   text: string;
 };
@@ -143,6 +145,8 @@ export type World = {
   record: QuorumRecord | null;
   /** Set where the quorum's store may be replaced once: by an empty one (null), or by a backup. */
   storeLoss?: { readonly replacement: QuorumRecord | null; readonly hasHappened: boolean };
+  /** Set where a fault depends on the state of the volumes. Elsewhere it would only multiply the worlds. */
+  tracksContent?: boolean;
   hosts: [Host, Host];
   links: readonly Link[];
   calls: readonly Call[];

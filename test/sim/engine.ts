@@ -215,6 +215,9 @@ export class SimEngine {
     if (side.state.tag === "receiving" || side.state.tag === "booting") {
       this.#host.stoppedTerm = undefined;
     }
+    if (side.state.tag === "receiving" || side.state.tag === "holding") {
+      this.#host.content = side.state.tag === "holding" ? "Consistent" : "Inconsistent";
+    }
     if (before.state.tag !== side.state.tag) {
       this.#world.log(() => `${node}: ${before.state.tag} -> ${side.state.tag} (${formatEvent(event)})`);
     }
@@ -266,7 +269,11 @@ export class SimEngine {
         this.#host.killGuest();
       },
       pauseGuest: () => this.#attached.guest?.stop(),
-      resumeGuest: () => this.#attached.guest?.resume(),
+      resumeGuest: () => {
+        const { node, content } = this.#host;
+        this.#world.checks.expect(content === "Consistent", `${node} runs the guest on volumes that are ${content}`);
+        this.#attached.guest?.resume();
+      },
       announceGuest: ignore, // Simulated clients reach the guest wherever it is.
       exit: ({ reason, message }) => {
         this.#exit(reason, message);
@@ -395,7 +402,10 @@ export class SimEngine {
   }
 
   #notifyGuestReady(guest: SimGuest, holds: StandbyPosition | null): void {
+    const { content } = this.#host;
     guest.setMode("held");
+    const isUnbootable = !guest.isIncoming && content !== "Consistent";
+    this.post({ tag: "volumesChecked", isUnbootable, isLost: content === "Empty" });
     this.post({ tag: "guestReady", shape: LAYOUT, holds, stoppedTerm: this.#host.stoppedTerm });
   }
 

@@ -1,6 +1,7 @@
 /**
  * Simulated host: power, disk, the agent's restart policy, the guest's QEMU, and the network paths to quorum and clients.
  */
+import type { ReplicaContent } from "../../src/api/replica-content.ts";
 import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
 import type { Generation } from "../../src/replication/core/generation.ts";
 import type { StandbyPosition } from "../../src/replication/core/messages.ts";
@@ -21,6 +22,8 @@ export class SimHost {
   readonly trace: string[] | undefined;
   /** Stored with the disk. */
   generation: Generation | undefined;
+  /** Stored with the disk. The first primary has the VM's image, and the other host is overwritten before it can boot. */
+  content: ReplicaContent["state"] = "Consistent";
   /** The disk holds the end of a clean stop in this term. */
   stoppedTerm: number | undefined;
   /** Given to each engine. */
@@ -174,7 +177,7 @@ export class SimHost {
       }
       this.guest?.kill();
       this.guest = new SimGuest(this.#world, this, as);
-      if (as === "primary") {
+      if (as === "primary" && this.content === "Consistent") {
         this.guest.term = this.#world.quorum.record?.term ?? 0;
         this.#world.checks.checkStart(this, this.guest, "boot");
       }
@@ -207,6 +210,13 @@ export class SimHost {
   }
 
   // Disk.
+
+  /** The disk comes back empty, but the node retains its generation. */
+  loseVolumes(): void {
+    this.disk.cells.fill(undefined);
+    this.disk.sync();
+    this.content = "Empty";
+  }
 
   diskDelayMs(): number {
     return this.slowDiskMs > 0 ? this.#world.random.below(this.slowDiskMs) : 0;

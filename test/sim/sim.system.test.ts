@@ -1,6 +1,7 @@
 /** Simulator tests: the protocol passes a few seeds (main.ts runs thousands), and the mutants fail. */
 import { describe, expect, test } from "@jest/globals";
 import { cleanStopCases, planCleanStop } from "./clean-stop.ts";
+import { lostContents, planLostContent } from "./lost-content.ts";
 import { highAvailabilityMutants, highAvailabilityPlans, mutants, plans } from "./mutants.ts";
 import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
 import { type Outcome, PRODUCTION, World, type WorldOptions } from "./world.ts";
@@ -103,6 +104,21 @@ test.each(cleanStopCases)("after a clean stop the standby is told to start the V
   for (const mode of ["FaultTolerant", "HighAvailability"] as const) {
     expect(await findViolation({ mode, ...planCleanStop(owner) }, owner === "races" ? 6 : 2)).toBeUndefined();
   }
+});
+
+describe.each(lostContents)("an owner whose volumes are %s", (content) => {
+  test("does not boot, and the VM continues from the other replica", async () => {
+    for (const mode of ["FaultTolerant", "HighAvailability"] as const) {
+      expect(await findViolation({ mode, ...planLostContent(content) }, 3)).toBeUndefined();
+    }
+  });
+
+  test("boots if the check is ignored", async () => {
+    const step: typeof PRODUCTION.step = (side, event) =>
+      PRODUCTION.step(side, event.tag === "volumesChecked" ? { ...event, isUnbootable: false } : event);
+    const outcome = await findViolation({ rules: { ...PRODUCTION, step }, ...planLostContent(content) }, 1);
+    expect(outcome?.violation).toContain(`runs the guest on volumes that are ${content}`);
+  });
 });
 
 describe("a broken rule is found", () => {

@@ -234,7 +234,12 @@ function boot(draft: Draft): Draft {
 
 function whileBooting(draft: Draft, event: SideEvent): Draft {
   switch (event.tag) {
+    case "volumesChecked":
+      return event.isUnbootable ? draft.set({ isUnbootable: true }) : draft;
     case "guestReady":
+      if (draft.side.isUnbootable === true) {
+        return draft;
+      }
       enterAlone(draft, null);
       return draft.add({ tag: "resumeGuest" }, { tag: "openLinks", as: "dial" });
     case "guestFailed":

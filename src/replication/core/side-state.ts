@@ -165,6 +165,8 @@ export type Side = {
   /** Standby: its QEMU was given the final state of a switchover. It can run that state, but never receive another. */
   readonly hasLoaded?: boolean | undefined;
   readonly coldStart?: ColdStartRequest | undefined;
+  /** Owner: its volumes are Empty or Inconsistent (replica-record.ts). It stays `booting` until an override selects the peer. */
+  readonly isUnbootable?: boolean | undefined;
   readonly ask: PendingQuorumRequest | null;
   /** Links with a connection, in the order they came up. */
   readonly links: readonly string[];
@@ -202,6 +204,8 @@ export type SideEvent =
       /** The volumes hold the end of a clean stop in this term. */
       readonly stoppedTerm?: number | undefined;
     }
+  /** Precedes `guestReady`. `isLost`: no disk has any of the VM's data. */
+  | { readonly tag: "volumesChecked"; readonly isUnbootable: boolean; readonly isLost: boolean }
   | { readonly tag: "guestFailed" }
   /** QEMU has exited, or the guest cannot continue because its disk or the engine's attachment failed. */
   | { readonly tag: "guestDied" }

@@ -16,6 +16,7 @@
  * - A standby requests a takeover only with a complete state, and drops that claim before its first byte is overwritten.
  *   After a clean stop its disks are that state (cold-start.ts).
  * - A FaultTolerant standby is declared in sync only after its load check, and gets a hand-over only after it has loaded the state.
+ * - Volumes that are Empty or Inconsistent (replica-record.ts) are never booted, and so never copied to the peer.
  * - Terms and epochs never decrease.
  * - A replica whose generation is ahead of the record or of the primary is not overwritten without an override (generation.ts).
  *

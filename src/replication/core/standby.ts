@@ -228,6 +228,9 @@ function whileWaiting(draft: Draft, event: SideEvent, state: StateOf<"waiting">)
         })
         .add({ tag: "openLinks", as: "listen" })
         .arm("look");
+    case "volumesChecked":
+      // The generation described data that is gone, and would keep any primary from replacing it.
+      return event.isLost ? draft.set({ generation: undefined }) : draft;
     case "guestFailed":
       return draft.end("failed", "the standby's QEMU could not be started");
     case "received":

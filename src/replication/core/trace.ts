@@ -148,6 +148,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
     holds: orNull(anObject({ session: aLongText, epoch: aNumber })),
     stoppedTerm: optional(aNumber),
   },
+  volumesChecked: { isUnbootable: aBoolean, isLost: aBoolean },
   guestFailed: {},
   guestDied: {},
   guestShutDown: {},

@@ -192,8 +192,8 @@ export class QuorumRequests {
   }
 }
 
-const awaitsOverride = ({ recordConflict, state }: Side): boolean =>
-  recordConflict !== undefined || state.tag === "diverged";
+const awaitsOverride = ({ recordConflict, isUnbootable, state }: Side): boolean =>
+  recordConflict !== undefined || isUnbootable === true || state.tag === "diverged";
 
 /** If a request has been sent meanwhile, its response brings the record. */
 function isPollRelevant(side: Side, record: QuorumRecord | null): boolean {
