@@ -5,6 +5,7 @@ import { expect, test } from "@jest/globals";
 import type { Page } from "playwright-core";
 import { parse, parseAllDocuments } from "yaml";
 import { parseProtectedVm } from "../../src/api/protected-vm.ts";
+import { RELEASE_VOLUMES_ANNOTATION, releaseRequest } from "../../src/api/retired-volumes.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { FAILED_REQUEST_LOG, awaitNoDialog, waitForCondition } from "./console-browser.ts";
@@ -48,6 +49,26 @@ describePages("tasks in the console", (browser) => {
       placement: { nodes: ["node-b", "node-c"] },
     });
     expect(errors).toEqual([]);
+  });
+
+  test("a retired volume is released after the VM's name is typed, and only with permission to patch the VM", async () => {
+    const { api } = browser();
+    const { page, errors } = await openState(browser(), "machine-releasing");
+    const dialog = page.getByRole("dialog");
+    await dialog.getByText("Content of the replica on node-c: Inconsistent since").waitFor();
+    await fill(page, "Type web to confirm", "web");
+    await dialog.getByRole("button", { name: "Release" }).click();
+    await see(page, "Waiting for the operator.");
+    const sent = readText(findSample(api, "ProtectedVM", "web"), "metadata", "annotations", RELEASE_VOLUMES_ANNOTATION);
+    const { id, uids } = releaseRequest.parse(JSON.parse(sent ?? ""));
+    const volumeRelease = { id, uids, phase: "Succeeded", message: "the volume was deleted" };
+    changeSample(api, "ProtectedVM", "web", { status: { volumeRelease } });
+    await see(page, "The volume was deleted.");
+    expect([uids, errors]).toEqual([["uid-system-aaaaaa"], []]);
+    api.allowsChanges = false;
+    await page.reload();
+    await page.getByRole("button", { name: "Release", disabled: true }).first().focus();
+    await see(page, "You have no permission to patch protectedvms in shop.");
   });
 
   test("a running VM is protected with the entered pause limit, if that is valid", async () => {

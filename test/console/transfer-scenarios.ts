@@ -8,7 +8,8 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Locator, Page } from "playwright-core";
 import { listOvaParts } from "../../src/transfer/core/ova-writer.ts";
-import { readPath } from "../../src/lib/json-merge.ts";
+import { mergeJson, readPath } from "../../src/lib/json-merge.ts";
+import { buildRetiredVolume } from "../fixtures/ui/retired-volumes.ts";
 import type { TransferBench } from "./transfer-bench.ts";
 
 export type StateCallback = (state: string, page: Page) => Promise<void>;
@@ -300,8 +301,27 @@ const exportAll: Scenario = async (bench, onState) => {
   await page.close();
 };
 
+const exportRetired: Scenario = async (bench, onState) => {
+  const { cluster } = bench;
+  cluster.putGuest("db", ["system"]);
+  const status = { retiredVolumes: [buildRetiredVolume("old")] };
+  cluster.put("protectedvms", mergeJson(cluster.objects.get("protectedvms/shop/db") ?? {}, { status }));
+  cluster.put("persistentvolumeclaims", { metadata: { name: "old", namespace: "shop" } });
+  const disk = randomBytes(MIB);
+  writeFileSync(cluster.pathOf("old"), disk);
+  const page = await bench.openTab("machines/shop/db/export?retired=old");
+  await tabTo(page.getByRole("radio", { checked: true }));
+  await page.keyboard.press("ArrowUp");
+  await onState("export-retired", page);
+  await press(button(page, "Export old"));
+  await save(bench, page, "db-old.raw");
+  assert.ok(readFileSync(bench.file("db-old.raw")).equals(disk));
+  await page.close();
+};
+
 export const transferScenarios: Readonly<Record<string, Scenario>> = {
   "an OVA is imported across a broken connection and a closed tab, and protected": importOva,
   "images that cannot be trusted are refused, and an ISO becomes a volume": importOthers,
   "a running guest is exported across a stop and a closed tab, as OVA, qcow2 and raw": exportAll,
+  "a retired volume is exported without a pause": exportRetired,
 };

@@ -1,11 +1,15 @@
 /** More states of the pages: other clusters, the details and events of a VM, and pages that cannot see their objects. */
 import type { Page } from "playwright-core";
 import type { FakeApiServer } from "../fixtures/cluster/fake-api-server.ts";
+import { retiredStatus } from "../fixtures/ui/retired-volumes.ts";
 import type { PageState } from "./page-states.ts";
 import { buildManyVms, buildPairOfWeb, changeSample } from "./sample-clusters.ts";
 
 const withPair = (api: FakeApiServer): void => {
   api.put(...buildPairOfWeb({ nowMs: Date.now() }));
+};
+const withRetired = (api: FakeApiServer): void => {
+  changeSample(api, "ProtectedVM", "web", { status: retiredStatus });
 };
 const withoutMachines = (api: FakeApiServer): void => void api.forbidden.add("protectedvms");
 const clicking =
@@ -30,6 +34,13 @@ export const viewStates = {
     arrange: withPair,
     act: clicking("Events"),
     expectedText: "The instance has started.",
+  },
+  "machine-retired": { path: "machines/shop/web", arrange: withRetired, expectedText: "system-aaaaaa" },
+  "machine-releasing": {
+    path: "machines/shop/web",
+    arrange: withRetired,
+    act: (page) => page.getByRole("row", { name: "system-aaaaaa" }).getByRole("button", { name: "Release" }).click(),
+    expectedText: "system-aaaaaa is DELETED with its data.",
   },
   "machine-clearing": { path: "machines/bank/ledger", act: clicking("Clear them"), expectedText: "Return to service?" },
   "nodes-many-guests": {

@@ -5,12 +5,14 @@
  * running guest is pre-copied until few changes remain, then paused, compared in full, and resumed.
  */
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
+import type { RetiredVolume } from "../../api/retired-volumes.ts";
 import type { ProtectedVmView, GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 import { formatImageBytes } from "../core/image-limits.ts";
 import { findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
-import { CliFailure } from "../../lib/cli-failure.ts";
+import { present } from "../../lib/assert.ts";
+import { CliFailure, usageError } from "../../lib/cli-failure.ts";
 import { type Json, readObject, readPath, mergeJson } from "../../lib/json-merge.ts";
 import { valueOr } from "../../lib/known.ts";
 import { type BlockTarget, copyBlocks, type CopyProgress } from "./block-copy.ts";
@@ -24,6 +26,7 @@ import {
   listGuestDisks,
 } from "./export-plan.ts";
 import { tryReadPair, readVm } from "../../cluster/informers/guest-reading.ts";
+import { assertStillRetired, chooseRetiredVolumes, toGuestDisk } from "./retired-export.ts";
 import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
@@ -40,6 +43,8 @@ export type FoundExport = {
   readonly machine: Json;
   /** The disks to export. */
   readonly disks: readonly GuestDisk[];
+  /** Set if the disks are these retired volumes. `side` is then their former replica. */
+  readonly retired?: readonly RetiredVolume[];
 };
 
 /** Finds the volumes to read. Throws a CliFailure that says what to do. */
@@ -51,6 +56,10 @@ export async function findExport(
   const { switches, texts } = session.invocation;
   const vm = await readVm(session, namespace, name);
   const pair = await tryReadPair(session, vm);
+  const claim = texts.get("retired");
+  if (claim !== undefined) {
+    return findRetiredExport(session, { vm, pair: valueOr(pair, undefined), claim, isOva });
+  }
   const side = decideCurrentSide(vm, pair, switches.has("live"));
   const machine = await applyPresets(session, await readMachine(session, vm), side, valueOr(pair, undefined));
   const all = listGuestDisks({ vm, pair: valueOr(pair, undefined), side, machine });
@@ -67,6 +76,34 @@ export async function findExport(
   };
 }
 
+type RetiredQuery = {
+  readonly vm: ProtectedVmView;
+  readonly pair: GuestPairView | undefined;
+  readonly claim: string;
+  readonly isOva: boolean;
+};
+
+/** No replica writes to a retired volume, so the VM's state does not matter. */
+async function findRetiredExport(
+  session: TransferSession,
+  { vm, pair, claim, isOva }: RetiredQuery,
+): Promise<FoundExport> {
+  if (session.invocation.texts.get("disk") !== undefined) {
+    throw usageError("--retired selects the volume: omit --disk");
+  }
+  const machine = expandSpec(await readMachine(session, vm), pair && parseNotes(pair)?.expansion);
+  const retired = chooseRetiredVolumes(vm, machine, claim, isOva);
+  const { node = "", namespace, replica = "", content } = present(retired[0], "a retired volume");
+  if (content?.state !== "Consistent") {
+    session.terminal.log(`the content of ${claim} is ${content?.state ?? "Unknown"}: the image may be unusable`);
+  }
+  const disks = retired.map(toGuestDisk);
+  if (disks.at(-1)?.disk === FIRMWARE_DISK) {
+    session.terminal.log(OVA_HAS_KEYS);
+  }
+  return { vm, side: { node, vmi: { namespace, name: replica }, isRunning: false }, machine, disks, retired };
+}
+
 const OVA_HAS_KEYS =
   "the OVA includes the UEFI variables and TPM state, which can unlock encrypted disks: store it securely";
 const IMAGE_HAS_NO_KEYS = "a disk image has no UEFI variables or TPM state: export an OVA to include them";
@@ -77,9 +114,9 @@ async function findFirmwareVolume(
 ): Promise<GuestDisk> {
   const labelSelector = `${STATE_CLAIM_LABEL}=${name}`;
   const claims = await listObjects<KubeObject>(session, kinds.claim, { namespace, labelSelector });
-  const present = claims.filter(({ metadata }) => metadata.deletionTimestamp === undefined);
+  const existing = claims.filter(({ metadata }) => metadata.deletionTimestamp === undefined);
   // If KubeVirt has created a claim next to the operator's, it uses its own.
-  const found = present.find(({ metadata }) => !metadata.name.startsWith(STATE_VOLUME)) ?? present[0];
+  const found = existing.find(({ metadata }) => !metadata.name.startsWith(STATE_VOLUME)) ?? existing[0];
   // Earlier releases of KubeVirt set no label, and used a fixed name.
   return { disk: FIRMWARE_DISK, namespace, claim: found?.metadata.name ?? `${STATE_CLAIM_LABEL}-${name}` };
 }
@@ -130,21 +167,24 @@ export type ExportCopyOptions = FoundExport & {
 
 /** Resolves when the destination has a consistent copy of all disks. */
 export async function copyDisks(session: TransferSession, options: ExportCopyOptions): Promise<void> {
-  const { vm, side, disks } = options;
+  const { vm, side, disks, retired } = options;
+  const { namespace = "", name } = vm.metadata;
   const targets: DiskCopy[] = [];
   try {
-    const stopped = side.isRunning ? undefined : await readStoppedState(session, vm, side);
+    const stopped = side.isRunning || retired !== undefined ? undefined : await readStoppedState(session, vm, side);
     for (const disk of disks) {
       const target = await prepareCopy(session, options, disk);
       targets.push(target);
       await copyOnce(session, target);
     }
-    if (stopped === undefined) {
+    if (retired !== undefined) {
+      assertStillRetired(await readVm(session, namespace, name), retired);
+    } else if (stopped === undefined) {
       await copyPaused(session, options, targets);
     } else {
-      const now = await readVm(session, vm.metadata.namespace ?? "", vm.metadata.name);
+      const now = await readVm(session, namespace, name);
       const sideNow = decideCurrentSide(now, await tryReadPair(session, now), false);
-      assertNotRestarted(vm.metadata.name, stopped, await readStoppedState(session, vm, sideNow));
+      assertNotRestarted(name, stopped, await readStoppedState(session, vm, sideNow));
     }
   } finally {
     for (const { pod } of targets) {

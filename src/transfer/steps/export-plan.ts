@@ -149,7 +149,7 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly
 
 const readBootOrder = ({ bootOrder }: Json): number =>
   typeof bootOrder === "number" ? bootOrder : Number.MAX_SAFE_INTEGER;
-const byBootOrder = (a: Json, b: Json): number => readBootOrder(a) - readBootOrder(b);
+export const byBootOrder = (a: Json, b: Json): number => readBootOrder(a) - readBootOrder(b);
 
 const readClaim = (volume: Json): string | undefined =>
   readText(volume, "persistentVolumeClaim", "claimName") ?? readText(volume, "dataVolume", "name");

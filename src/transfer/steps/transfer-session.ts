@@ -12,6 +12,7 @@ type TextFlag =
   | "storage-class"
   | "size"
   | "disk"
+  | "retired"
   | "image"
   | "pull-secret";
 

@@ -37,6 +37,7 @@ const FLAGS = [
   "storage-class",
   "size",
   "disk",
+  "retired",
   "image",
   "pull-secret",
 ] as const;

@@ -22,6 +22,7 @@ import { runMaintenance } from "./commands/run-maintenance.ts";
 import { runProtect } from "./commands/run-protect.ts";
 import { runRecovery } from "./commands/run-recovery.ts";
 import { runResync } from "./commands/run-resync.ts";
+import { runRetired } from "./commands/run-retired.ts";
 import { runVnc } from "./commands/run-vnc.ts";
 import { runSerial } from "./commands/run-serial.ts";
 import { runAdvise, runSlow } from "./commands/run-slow.ts";
@@ -107,6 +108,7 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   export: runExport,
   snapshot: runSnapshot,
   restore: runRestore,
+  retired: runRetired,
   recovery: runRecovery,
   events: runEvents,
   faults: runFaults,

@@ -9,6 +9,9 @@ import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./req
 import { findVmCondition, isAdopted, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { explainVmState, findVmState } from "./vm-state.ts";
+import { listRetired, needsDecision } from "../../cluster/core/objects/retired-views.ts";
+import { explainContents } from "./content-text.ts";
+import { explainRetired } from "./retired-table.ts";
 import type { FaultStatus } from "../../api/fault.ts";
 
 export type ActionOffer =
@@ -158,6 +161,25 @@ export function buildUnprotectConfirmation(vm: ProtectedVmView): ConfirmationPro
       asks: `End the test ${name}?`,
     };
   }
+  const confirmation = buildDeletionConfirmation(vm);
+  return { ...confirmation, explains: [...confirmation.explains, ...explainContents(vm), ...explainRetiredFate(vm)] };
+}
+
+function explainRetiredFate(vm: ProtectedVmView): readonly string[] {
+  const volumes = listRetired(vm).filter((volume) => needsDecision(volume) && volume.isUserOwned !== true);
+  if (volumes.length === 0) {
+    return [];
+  }
+  const deleted = "These retired volumes are DELETED too";
+  const waits = "waits until you release these retired volumes (kubectl twinrun retired release)";
+  const fate = isAdopted(vm)
+    ? `The deletion ${waits}.`
+    : `${deleted}. If pre-existing PVCs are kept, the deletion ${waits}.`;
+  return [...volumes.map(explainRetired), isDiscarding(vm) ? `${deleted}.` : fate];
+}
+
+function buildDeletionConfirmation(vm: ProtectedVmView): ConfirmationPrompt {
+  const { name } = vm.metadata;
   const unusual = findSpecialOutcome(vm);
   if (unusual !== undefined) {
     return { explains: unusual.explains, asks: `Delete ProtectedVM ${name}?`, word: name };

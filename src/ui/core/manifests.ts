@@ -18,6 +18,7 @@ import type { ClusterObject } from "../../cluster/core/objects/cluster-objects.t
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
 import { ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
+import { RELEASE_VOLUMES_ANNOTATION } from "../../api/retired-volumes.ts";
 import { SNAPSHOT_REQUEST_ANNOTATION } from "../../api/snapshot-request.ts";
 
 const OMITTED_KEYS = new Set<string>([
@@ -37,6 +38,7 @@ const OMITTED_KEYS = new Set<string>([
   ORIGINAL_ANNOTATION,
   POWER_ERROR_ANNOTATION,
   RECOVERY_REQUESTER_ANNOTATION,
+  RELEASE_VOLUMES_ANNOTATION,
   SNAPSHOT_REQUEST_ANNOTATION,
   VERIFY_ANNOTATION,
 ]);

@@ -8,6 +8,7 @@ import {
 import type { ListedSnapshot } from "../../api/snapshot-schemas.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT } from "../../lib/snapshot-names.ts";
+import { explainContents } from "./content-text.ts";
 import type { GuestChange } from "./guest-changes.ts";
 import type { WaitStep } from "./requests.ts";
 
@@ -50,6 +51,7 @@ export function offerRestore(vm: ProtectedVmView, target: string, id: string): G
       `The disks of ${name} are rolled back to ${source}${found === undefined ? "" : ` of ${found.at}`}.`,
       "A running VM is shut down and boots again. Its clients lose their connections.",
       "The present disks are saved as a snapshot first, so you can undo the restore.",
+      ...explainContents(vm),
     ],
     asks: `Restore ${name} to ${source}?`,
     word: name,

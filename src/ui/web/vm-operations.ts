@@ -37,6 +37,7 @@ import { call } from "./api-client.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { offerPower, type PowerAction } from "../core/power-changes.ts";
 import { defaultSnapshotName, offerRestore, offerSnapshot, offerSnapshotDeletion } from "../core/snapshot-changes.ts";
+import { offerRelease } from "../core/release-request.ts";
 import { offerResize, type ResizeRequest } from "../core/resize-request.ts";
 
 /** The observed state after a request was sent. */
@@ -215,6 +216,11 @@ export const snapshotDeletionOperation = (cluster: string, vm: ProtectedVmView, 
 /** `target` is the name of a snapshot or the number of a recovery point. */
 export const restoreOperation = (cluster: string, vm: ProtectedVmView, target: string): Operation => ({
   ...changeOf(cluster, vm, offerRestore(vm, target, createRequestId()), "Restore"),
+  isDangerous: true,
+});
+
+export const releaseOperation = (cluster: string, vm: ProtectedVmView, claim: string): Operation => ({
+  ...changeOf(cluster, vm, offerRelease(vm, [claim], createRequestId()), "Release"),
   isDangerous: true,
 });
 

@@ -5,7 +5,13 @@ import {
   encodeRequest,
   offerFailover,
 } from "../../core/confirmations.ts";
-import { buildForceOwnerConfirmation, findOwnerBlocker } from "../../core/owner-confirmation.ts";
+import {
+  buildForceOwnerConfirmation,
+  findOwnerBlocker,
+  listOwnerCandidates,
+  resolveOwnerChoice,
+} from "../../core/owner-confirmation.ts";
+import { listReplicaViews } from "../../core/content-text.ts";
 import { confirm } from "../shell/confirm.ts";
 import { listEvents } from "../../doctor/guest-events.ts";
 import { shouldWait, type VmWaitOptions, waitForVm } from "../shell/follow.ts";
@@ -71,6 +77,9 @@ export async function runSwitchover(session: Session): Promise<number> {
 export async function runFailover(session: Session): Promise<number> {
   const vm = await readNamed(session);
   const owner = session.invocation.texts.get("force-owner");
+  if (owner === undefined && session.invocation.texts.has("retired")) {
+    throw usageError("--retired needs --force-owner with the volume's node");
+  }
   return owner === undefined ? failOver(session, vm) : overrideQuorum(session, vm, owner);
 }
 
@@ -87,22 +96,23 @@ async function failOver(session: Session, vm: ProtectedVmView): Promise<number> 
 async function overrideQuorum(session: Session, vm: ProtectedVmView, node: string): Promise<number> {
   const { invocation } = session;
   const why = invocation.texts.get("reason");
-  const nodes = listNodes(vm);
+  const nodes = listOwnerCandidates(vm);
   if (why === undefined) {
     throw usageError("--force-owner needs --reason: it is stored in the VM's record");
   }
   // An unreachable side may be missing from the list; the operator checks that case.
-  if (nodes.length > 1 && !nodes.includes(node)) {
+  if (listReplicaViews(vm).length > 1 && !nodes.includes(node)) {
     throw usageError(`--force-owner must be a node of one of its replicas (${nodes.join(", ")}), not ${node}`);
   }
-  const blocker = findOwnerBlocker(vm, node);
+  const choice = resolveOwnerChoice(vm, { node, retired: invocation.texts.get("retired") });
+  const blocker = findOwnerBlocker(vm, choice);
   if (blocker !== undefined) {
     throw new CliFailure("Refused", blocker);
   }
-  await confirm(session, buildForceOwnerConfirmation(vm, node));
+  await confirm(session, buildForceOwnerConfirmation(vm, choice));
   const isCertain = invocation.switches.has("i-know-the-other-side-is-down");
   const who = await readUsername(session);
-  const override = { who, node, why: why.slice(0, 1_024), at: new Date().toISOString(), isCertain };
+  const override = { ...choice, who, why: why.slice(0, 1_024), at: new Date().toISOString(), isCertain };
   return sendRequest(session, vm, { tag: "override", override });
 }
 

@@ -11,6 +11,8 @@ import { kinds } from "../shell/session.ts";
 import { listContexts, openCluster } from "../shell/connection.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CLEAR_SUBCOMMAND } from "./run-faults.ts";
+import { RELEASE_SUBCOMMAND } from "./run-retired.ts";
+import { listRetired } from "../../../cluster/core/objects/retired-views.ts";
 
 /** Short, because the user is waiting at the prompt. */
 const TIMEOUT_MS = 2_000;
@@ -38,8 +40,8 @@ async function lookUpNames(lookup: Lookup, environment: NodeJS.ProcessEnv): Prom
   const cluster = openCluster(flags, environment);
   try {
     const names =
-      source === "fault"
-        ? await listFaultArguments(cluster, lookup)
+      source === "fault" || source === "retired"
+        ? await listSubcommandArguments(cluster, source, lookup)
         : await listNames(cluster, source, flags.namespace);
     return completeNames(names, prefix);
   } finally {
@@ -49,7 +51,7 @@ async function lookUpNames(lookup: Lookup, environment: NodeJS.ProcessEnv): Prom
 
 async function listNames(
   cluster: Cluster,
-  source: Exclude<Lookup["source"], "context" | "fault">,
+  source: Exclude<Lookup["source"], "context" | "fault" | "retired">,
   given: string | undefined,
 ): Promise<readonly string[]> {
   const namespaced = { protectedVm: kinds.protectedVm, virtualMachine: kinds.virtualMachine } as const;
@@ -59,21 +61,37 @@ async function listNames(
   return items.map(({ metadata }) => metadata.name);
 }
 
-/** The first word is a protected VM or `clear`; after `clear` comes a VM, and then one of its faults. */
-async function listFaultArguments(cluster: Cluster, { flags, given = [] }: Lookup): Promise<readonly string[]> {
-  const [first, name] = given;
-  if (first !== CLEAR_SUBCOMMAND || name === undefined) {
+/** Commands of the form `[NAME...] | SUBCOMMAND NAME ITEM...`. */
+const SUBCOMMANDS = {
+  fault: {
+    word: CLEAR_SUBCOMMAND,
+    itemsMax: 1,
+    list: ({ status }: ProtectedVmView) => (status?.faults ?? []).map(({ node, component }) => `${node}/${component}`),
+  },
+  retired: {
+    word: RELEASE_SUBCOMMAND,
+    itemsMax: Infinity,
+    list: (vm: ProtectedVmView) => listRetired(vm).map(({ claim }) => claim),
+  },
+} as const;
+
+/** The first word is a protected VM or the subcommand; after the subcommand comes a VM, and then its items. */
+async function listSubcommandArguments(
+  cluster: Cluster,
+  source: keyof typeof SUBCOMMANDS,
+  { flags, given = [] }: Lookup,
+): Promise<readonly string[]> {
+  const { word, itemsMax, list } = SUBCOMMANDS[source];
+  const [first, name, ...items] = given;
+  if (first !== word || name === undefined) {
     const vms = await listNames(cluster, "protectedVm", flags.namespace);
-    return first === undefined ? [CLEAR_SUBCOMMAND, ...vms] : vms;
+    return first === undefined ? [word, ...vms] : vms;
   }
-  return given.length > 2 ? [] : listFaultsOf(cluster, name, flags.namespace);
+  const vm = items.length < itemsMax ? await findVm(cluster, name, flags.namespace) : undefined;
+  return vm === undefined ? [] : [...new Set(list(vm))].filter((item) => !items.includes(item));
 }
 
-async function listFaultsOf(cluster: Cluster, name: string, given: string | undefined): Promise<readonly string[]> {
+async function findVm(cluster: Cluster, name: string, given: string | undefined): Promise<ProtectedVmView | undefined> {
   const namespace = given ?? (await cluster.readOwnNamespace()) ?? "default";
-  const vm = await cluster.read<ProtectedVmView>(
-    { kind: kinds.protectedVm, namespace, name },
-    { timeoutMs: TIMEOUT_MS },
-  );
-  return [...new Set((vm?.status?.faults ?? []).map(({ node, component }) => `${node}/${component}`))];
+  return cluster.read<ProtectedVmView>({ kind: kinds.protectedVm, namespace, name }, { timeoutMs: TIMEOUT_MS });
 }

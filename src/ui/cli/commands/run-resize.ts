@@ -25,6 +25,8 @@ export async function runResize(session: Session): Promise<number> {
   }
   if (request.restartAt !== undefined) {
     await confirm(session, confirmation);
+  } else if (request.removeDisks !== undefined) {
+    terminal.log(confirmation.explains.join("\n"));
   }
   await cluster.patch({ kind: kinds.protectedVm, namespace, name }, patch, {
     ...call,

@@ -2,7 +2,7 @@
 import type { ListedSnapshot } from "../../../api/snapshot-schemas.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../../lib/age.ts";
-import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
+import { usageError } from "../../../lib/cli-failure.ts";
 import { type Column, formatTable } from "../../../lib/table.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import type { GuestChange } from "../../core/guest-changes.ts";
@@ -13,10 +13,8 @@ import {
   offerSnapshot,
   offerSnapshotDeletion,
 } from "../../core/snapshot-changes.ts";
-import { confirm } from "../shell/confirm.ts";
-import { shouldWait, waitForVm } from "../shell/follow.ts";
-import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
-import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+import { readNamespace, readVm, type Session } from "../shell/session.ts";
+import { submitChange } from "./submit-change.ts";
 
 export async function runSnapshot(session: Session): Promise<number> {
   const { names, switches } = session.invocation;
@@ -45,40 +43,9 @@ export async function runRestore(session: Session): Promise<number> {
   return submit(session, vm, offerRestore(vm, target, new Date().toISOString()), true);
 }
 
-async function submit(
-  session: Session,
-  vm: ProtectedVmView,
-  change: GuestChange,
-  isDestructive: boolean,
-): Promise<number> {
-  const { cluster, terminal, call } = session;
+function submit(session: Session, vm: ProtectedVmView, change: GuestChange, isDestructive: boolean): Promise<number> {
   const { name, namespace = "" } = vm.metadata;
-  if (change.refused !== undefined) {
-    throw new CliFailure("Refused", change.refused);
-  }
-  if (isDestructive) {
-    await confirm(session, change.confirmation);
-  }
-  await cluster.patch({ kind: kinds.protectedVm, namespace, name }, change.patch, {
-    ...call,
-    fieldManager: CLI_FIELD_MANAGER,
-  });
-  const timeoutHint = `it continues in the background; check with: kubectl twinrun snapshot ${name} -n ${namespace} --list`;
-  if (!shouldWait(session)) {
-    terminal.print([`requested; ${timeoutHint}`]);
-    return 0;
-  }
-  const message = await waitForVm(session, {
-    namespace,
-    name,
-    timeoutHint,
-    decide: (current) =>
-      current === undefined
-        ? { tag: "refused", message: "the ProtectedVM was deleted meanwhile" }
-        : change.evaluate(current),
-  });
-  terminal.print([message]);
-  return 0;
+  return submitChange(session, vm, change, { isDestructive, statusCommand: `snapshot ${name} -n ${namespace} --list` });
 }
 
 const COLUMNS: readonly Column<ListedSnapshot>[] = [

@@ -21,6 +21,9 @@ import { isProbed, summarizeService } from "../../core/service-summary.ts";
 import { listProbeViews, probeColumns } from "../../core/service-tables.ts";
 import { round } from "../../../lib/round.ts";
 import { type Column, oneLine, formatTable } from "../../../lib/table.ts";
+import { listContentFields } from "../../core/content-text.ts";
+import { listRetiredColumns } from "../../core/retired-table.ts";
+import { listRetired } from "../../../cluster/core/objects/retired-views.ts";
 import { listVerificationFields } from "../../core/verification-text.ts";
 
 export type DescribeInput = {
@@ -40,6 +43,8 @@ export function formatVmDescription(input: DescribeInput, palette: Palette): rea
     ...formatSection("Services", formatServices(vm, input.nowMs, palette)),
     ...formatSection("Links", formatLinks(vm)),
     ...formatSection("Disks", formatDisks(vm)),
+    ...formatSection("Replica content", formatFieldLines("  ", listContentFields(vm))),
+    ...formatSection("Retired volumes", formatRetired(vm, input.nowMs, palette)),
     ...formatSection(
       "Verification",
       formatFieldLines("  ", listVerificationFields(vm.status?.verification, input.nowMs)),
@@ -118,6 +123,11 @@ function formatResync(resync: NonNullable<ProtectedVmView["status"]>["resync"]):
   const { percent, leftBytes, secondsLeft } = resync;
   const estimate = secondsLeft === undefined ? "" : `, about ${secondsLeft} s`;
   return [`copying: the standby has ${round(percent)}%, ${Math.ceil(leftBytes / 2 ** 20)} MiB are left${estimate}`];
+}
+
+function formatRetired(vm: ProtectedVmView, nowMs: number, palette: Palette): readonly string[] {
+  const volumes = listRetired(vm);
+  return volumes.length === 0 ? [] : indentLines(formatTable(listRetiredColumns(nowMs), volumes, { palette }));
 }
 
 function formatFaults(vm: ProtectedVmView, nowMs: number, palette: Palette): readonly string[] {

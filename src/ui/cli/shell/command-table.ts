@@ -6,6 +6,7 @@
 import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
 import { RESIZE_COMMAND, RESIZE_FLAGS } from "./resize-command.ts";
 import { parseDuration } from "../../../lib/duration.ts";
+import { RETIRED_COMMAND } from "./retired-command.ts";
 import { POWER_COMMANDS } from "./power-commands.ts";
 
 export type Choice = readonly [string, ...string[]];
@@ -15,7 +16,8 @@ export type Flag = Omit<FlagSpec, "value"> & {
   /** Completion source for the flag's value: a kind of cluster object, or files. */
   readonly completes?: CompletionSource;
 };
-export type CompletionSource = "protectedVm" | "fault" | "virtualMachine" | "namespace" | "node" | "context" | "file";
+export type CompletionSource =
+  "protectedVm" | "fault" | "retired" | "virtualMachine" | "namespace" | "node" | "context" | "file";
 
 export const DURATION_VALUE = {
   placeholder: "DURATION",
@@ -79,6 +81,7 @@ const flagTable = {
     help: "make this node the VM's owner, overriding the quorum",
     completes: "node",
   },
+  retired: { value: "CLAIM", help: "use this retired volume instead of the VM's current ones" },
   reason: { value: "TEXT", help: "the reason to record" },
   "i-know-the-other-side-is-down": {
     help: "confirm that the other replica is not running the VM and will not start it, whatever the cluster reports",
@@ -288,7 +291,7 @@ const commandTable = {
     summary: "kill the primary and let the standby take over, as after a fault",
     usage: "NAME",
     arguments: oneProtectedVm,
-    flags: ["yes", "force-owner", "reason", "i-know-the-other-side-is-down", "wait", "timeout"],
+    flags: ["yes", "force-owner", "retired", "reason", "i-know-the-other-side-is-down", "wait", "timeout"],
     waits: { isDefault: true, until: "the failover is complete", timeoutMs: 5 * MINUTE_MS },
     details: [
       "Use it for drills, or for a primary that is degraded but still running. The primary's QEMU is killed, and the standby " +
@@ -299,6 +302,8 @@ const commandTable = {
         "the other replica's node or agent is up, unless you add --i-know-the-other-side-is-down. The user, time " +
         "and reason are stored in the quorum's record, in the annotation twinrun.dev/last-override, in an event and in the " +
         "agent's log.",
+      "A replica whose content is Empty or Inconsistent is refused. With --retired, the VM boots from the former replica " +
+        "that this retired volume belongs to. Volumes that may have newer writes are retired, not overwritten.",
       "--force-owner also resumes a VM that is stuck in the Switch phase of live protection. Name the " +
         "source node to resume it there unprotected, or the target node to resume it there.",
     ],
@@ -395,6 +400,7 @@ const commandTable = {
       { line: "restore web 812", summary: "a point that `recovery points web` lists" },
     ],
   },
+  retired: RETIRED_COMMAND,
   recovery: {
     summary: "show recovery points, test them, and start VMs from them after the loss of a site",
     usage:
@@ -483,12 +489,13 @@ const commandTable = {
     summary: "write a protected VM's disk to a file (raw, qcow2, vmdk) or all of them to an OVA",
     usage: "NAME",
     arguments: oneProtectedVm,
-    flags: ["file", "format", "disk", "live", "image", "pull-secret", "yes"],
+    flags: ["file", "format", "disk", "retired", "live", "image", "pull-secret", "yes"],
     details: [
       "The VM must be shut down, so that the disk is consistent. With --live the VM may keep running: the " +
         "disk is copied, then the VM is paused, the changes are copied, and the VM resumes. " +
         "The file is crash-consistent. The pause lasts as long as it takes to read the disk from end " +
         "to end.",
+      "--retired exports a volume that `retired` lists, or as an OVA all volumes of its former replica. The VM is not paused.",
       "You can interrupt an export at any time: repeat the command to resume it.",
     ],
     examples: [

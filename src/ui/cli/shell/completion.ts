@@ -107,7 +107,7 @@ function planArgument(before: readonly string[], current: string, flags: GivenFl
     return choose(words, current);
   }
   const plan = given.length < max ? planLookup(completes, current, flags) : { tag: "words" as const, candidates: [] };
-  return plan.tag === "lookup" && plan.source === "fault" ? { ...plan, given } : plan;
+  return plan.tag === "lookup" && (plan.source === "fault" || plan.source === "retired") ? { ...plan, given } : plan;
 }
 
 /** Returns the fixed choices for the argument at this position, if it has any. */

@@ -2,7 +2,7 @@
 export const RESIZE_FLAGS = {
   instancetype: { value: "NAME", help: "the new instance type, for a VM that has one" },
   "add-disk": { value: "NAME=SIZE,...", multiple: true, help: "add empty disks" },
-  "remove-disk": { value: "NAME,...", multiple: true, help: "detach disks; their volumes stay" },
+  "remove-disk": { value: "NAME,...", multiple: true, help: "detach disks; their volumes are retired" },
   nic: { value: "NAME=NETWORK,...", multiple: true, help: "add network interfaces, or move them to another network" },
   "remove-nic": { value: "NAME,...", multiple: true, help: "remove network interfaces" },
   restart: { value: "WHEN", help: "now, a delay such as 8h, or a time such as 2027-01-31T02:00:00Z" },

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { WebSocket } from "ws";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { FakeVolumes } from "../../../../test/fixtures/ui/fake-volumes.ts";
+import { buildRetiredVolume } from "../../../../test/fixtures/ui/retired-volumes.ts";
 import { KEY_PROTOCOL_PREFIX } from "../../api/console-protocol.ts";
 import {
   type TransferBlockRequest,
@@ -16,7 +17,7 @@ import {
   TRANSFER_PROTOCOL,
   type TransferMessage,
 } from "../../api/transfer-protocol.ts";
-import { readPath } from "../../../lib/json-merge.ts";
+import { mergeJson, readPath } from "../../../lib/json-merge.ts";
 import { VOLUME_BLOCK_BYTES } from "../../../transfer/core/volume-frames.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { ConsoleServer } from "../console-server.ts";
@@ -279,6 +280,62 @@ describe("export", () => {
     cluster.denied.add(denied);
     expect(await startFakePage(request).last).toMatchObject({ tag: "failed", says: textWith(message) });
     expect(cluster.frames).toEqual([]);
+  });
+
+  describe("of a retired volume", () => {
+    const OLD = Buffer.from(DISK).reverse();
+    const retire = (...retiredVolumes: readonly object[]): void =>
+      cluster.put(
+        "protectedvms",
+        mergeJson(cluster.objects.get("protectedvms/shop/db") ?? {}, { status: { retiredVolumes } }),
+      );
+    const volume = buildRetiredVolume("old", { disk: "disk" });
+    const firmware = buildRetiredVolume("keys", { disk: "firmware.state" });
+    const exportingRetired = (texts: object = {}, changes: object = {}): object =>
+      exporting({ texts: { retired: "old", ...texts }, isLive: false, ...changes });
+
+    beforeEach(() => {
+      retire(
+        firmware,
+        buildRetiredVolume("extra", { disk: "extra" }),
+        volume,
+        buildRetiredVolume("x", { replica: "x" }),
+      );
+      cluster.put("persistentvolumeclaims", { metadata: { name: "old", namespace: "shop" } });
+      writeFileSync(cluster.pathOf("old"), OLD);
+    });
+
+    test("reads that volume, and does not pause the running guest", async () => {
+      const disk = Buffer.alloc(DISK.length);
+      const fakePage = startFakePage(exportingRetired(), { disk });
+      expect(await fakePage.last).toMatchObject({ tag: "done" });
+      expect(disk.equals(OLD)).toBe(true);
+      expect(fakePage.received.filter(({ tag }) => tag === "paused")).toEqual([]);
+    });
+
+    test("as an OVA has all volumes of its former replica: the boot disk first, the firmware state last", async () => {
+      expect(await startFakePage(exportingRetired({}, { step: "check", isOva: true })).last).toMatchObject({
+        result: { disks: [{ disk: "disk" }, { disk: "extra" }, { disk: "twinrun-firmware" }] },
+      });
+    });
+
+    test("fails if a replica has used the volume meanwhile", async () => {
+      const held = cluster.holdAt((type) => type === "read");
+      const { last } = startFakePage(exportingRetired(), { disk: Buffer.alloc(DISK.length) });
+      const resume = await held;
+      retire({ ...volume, since: "2026-01-31T09:00:00Z" });
+      resume();
+      expect(await last).toMatchObject({ tag: "failed", says: textWith(["old", "used again"]) });
+    });
+
+    test.each([
+      { texts: { retired: "db-disk" }, message: "no retired volume db-disk" },
+      { texts: { retired: "keys" }, message: "export an OVA" },
+      { texts: { disk: "disk" }, message: "omit --disk" },
+    ])("is refused with $texts", async ({ texts, message }) => {
+      expect(await startFakePage(exportingRetired(texts)).last).toMatchObject({ says: textWith([message]) });
+      expect(cluster.frames).toEqual([]);
+    });
   });
 
   test("a guest resumes when the page disconnects during the pause", async () => {

@@ -31,6 +31,7 @@ import { checkVolumeLocality } from "./volume-checks.ts";
 import { explainVmState, findVmState } from "../../core/vm-state.ts";
 import { allowsNetworkLoss, listAttachmentKeys, listNetworkBlockers } from "../../../api/network-blockers.ts";
 import { checkPlannedWork } from "./planned-work-checks.ts";
+import { checkRetiredVolumes } from "./retired-checks.ts";
 
 const keyOf = ({ namespace = "", name }: ProtectedVmView["metadata"]): string => `${namespace}/${name}`;
 
@@ -40,6 +41,7 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkConditions(guest.vm),
     ...checkFaults(guest.vm),
     ...checkPlannedWork(guest.vm),
+    ...checkRetiredVolumes(guest.vm),
     ...checkSides(guest, cluster.nowMs),
     ...checkVirtualMachine(guest),
     ...checkLiveProtection(cluster, guest),

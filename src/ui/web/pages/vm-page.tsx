@@ -21,6 +21,7 @@ import { classOfFeeds, STATE_UNKNOWN_MESSAGE, formatMissingVm } from "../compone
 import { StateMark } from "../components/state-mark.tsx";
 import type { VmAddress } from "../route.ts";
 import { VmActions } from "../components/vm-actions.tsx";
+import { ReplicaContents, RetiredList } from "../components/vm-copies.tsx";
 import { UsageTiles } from "../components/vm-usage.tsx";
 import { PendingResize, PendingSnapshot } from "../components/pending-work.tsx";
 
@@ -52,6 +53,8 @@ export function VmPage({ namespace, name }: VmAddress): ReactNode {
               <CurrentMetrics machine={machine} nowMs={nowMs} />
               <VmTimeline vm={machine.vm} nowMs={isStale ? feed.liveAtMs : nowMs} isLive={!isStale} />
               <VmServices vm={machine.vm} nowMs={nowMs} onSent={setSent} />
+              <ReplicaContents vm={machine.vm} />
+              <RetiredList vm={machine.vm} nowMs={nowMs} onSent={setSent} />
             </>
           )}
           <FaultList vm={machine.vm} nowMs={nowMs} onSent={setSent} />

@@ -14,6 +14,7 @@ import { type FieldValues, pickNonEmpty, PodFields, TransferRadios, TransferFiel
 import { requestTransferCheck } from "./transfer-socket.ts";
 import { useRun } from "./transfer-run.ts";
 import { discardTransferRecord, UnfinishedList } from "./unfinished-list.tsx";
+import { useUrlState } from "../use-url-state.ts";
 import { FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 
 type ExportTarget = { readonly namespace: string; readonly name: string };
@@ -26,9 +27,11 @@ const FORMATS = [
 ] as const;
 
 export function ExportPage({ namespace, name }: ExportTarget): ReactNode {
-  useTitle(`Export ${name}`);
+  const [{ retired }] = useUrlState("retired");
+  const subject = retired === "" ? name : `retired volume ${retired}`;
+  useTitle(`Export ${subject}`);
   const { cluster } = useConsole();
-  const [run, setRun] = useRun<ExportJob, Blob>(`export ${cluster} ${namespace} ${name}`);
+  const [run, setRun] = useRun<ExportJob, Blob>(`export ${cluster} ${namespace} ${name} ${retired}`.trim());
   const reset = (): void => {
     setRun(undefined);
   };
@@ -40,7 +43,7 @@ export function ExportPage({ namespace, name }: ExportTarget): ReactNode {
       </nav>
       <header className="tw-head">
         <div>
-          <h1>Export {name}</h1>
+          <h1>Export {subject}</h1>
           <p className="tw-head__sentence">
             {run?.isBusy === true
               ? "Keep this tab open; you can use other console pages in it."
@@ -51,7 +54,7 @@ export function ExportPage({ namespace, name }: ExportTarget): ReactNode {
       {run === undefined ? (
         <>
           <UnfinishedList tag="export" />
-          <ExportForm key={cluster} namespace={namespace} name={name} onStart={setRun} />
+          <ExportForm key={cluster + retired} namespace={namespace} name={name} retired={retired} onStart={setRun} />
         </>
       ) : (
         <>
@@ -81,13 +84,15 @@ function PauseAlert({ run: { state, job } }: { readonly run: ExportRun }): React
 
 type CheckState = { readonly result?: ExportResult; readonly problem?: string };
 
-function ExportForm({
-  namespace,
-  name,
-  onStart,
-}: ExportTarget & { readonly onStart: (run: ExportRun) => void }): ReactNode {
+type ExportFormProps = ExportTarget & {
+  /** The claim of a retired volume, or empty for the VM's current disks. */
+  readonly retired: string;
+  readonly onStart: (run: ExportRun) => void;
+};
+
+function ExportForm({ namespace, name, retired, onStart }: ExportFormProps): ReactNode {
   const { cluster } = useConsole();
-  const [values, setValues] = useState<FieldValues>({ format: "ova" });
+  const [values, setValues] = useState<FieldValues>({ format: "ova", retired });
   const form = {
     values,
     change: (field: string, value: string) => {
@@ -95,7 +100,7 @@ function ExportForm({
     },
   };
   /** The fields for the check request. A new object triggers another check. */
-  const [checkedFields, setCheckedFields] = useState<ExportRequest["texts"]>({});
+  const [checkedFields, setCheckedFields] = useState<ExportRequest["texts"]>(pickNonEmpty(values, ["retired"]));
   const [{ result, problem }, setCheck] = useState<CheckState>({});
   const [isConfirming, setConfirming] = useState(false);
   useEffect(() => {
@@ -129,12 +134,12 @@ function ExportForm({
   const disks = result?.disks.map(({ disk }) => disk).filter((disk) => disk !== FIRMWARE_DISK) ?? [];
   const fileFormat = values["format"] as ExportFileFormat;
   const isOva = fileFormat === "ova";
-  const needsDisk = !isOva && disks.length > 1;
-  const texts = pickNonEmpty(values, ["image", "pull-secret"]);
+  const needsDisk = !isOva && disks.length > 1 && retired === "";
+  const texts = pickNonEmpty(values, ["image", "pull-secret", "retired"]);
   const start = (isLive: boolean): void => {
     const disk = needsDisk ? (values["disk"] ?? disks[0]) : undefined;
     const request = { tag: "export", step: "copy", cluster, namespace, name, isOva, isLive, wasPaused: false } as const;
-    const fileName = `${[name, disk].filter(Boolean).join("-")}.${fileFormat}`;
+    const fileName = `${[name, disk, retired].filter(Boolean).join("-")}.${fileFormat}`;
     onStart(
       prepareExport({ ...request, texts: { ...texts, ...pickNonEmpty({ disk }, ["disk"]) } }, fileFormat, fileName),
     );
@@ -162,7 +167,9 @@ function ExportForm({
           <PodFields form={form} />
         </details>
         <button type="submit" className="pf-v6-c-button pf-m-primary">
-          <span className="pf-v6-c-button__text">{result === undefined ? "Check again" : `Export ${name}`}</span>
+          <span className="pf-v6-c-button__text">
+            {result === undefined ? "Check again" : `Export ${retired || name}`}
+          </span>
         </button>
       </form>
       {isConfirming && (

@@ -1,0 +1,42 @@
+/** What a VM's replicas contain, as text for tables, descriptions and confirmation prompts. */
+import type { ReplicaContent } from "../../api/replica-content.ts";
+import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts";
+import { listNodes, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { DescribedField } from "./described-fields.ts";
+
+export type ContentView = Pick<ReplicaContent, "state" | "time" | "message">;
+
+/** `content` is undefined while it is unknown. */
+export type ReplicaView = { readonly node: string; readonly content?: ContentView | undefined };
+
+/** An earlier operator reports no replicas, and the report of one that is down may be outdated. */
+export function listReplicaViews(vm: ProtectedVmView): readonly ReplicaView[] {
+  const replicas = vm.status?.replicas ?? listNodes(vm).map((node) => ({ node }));
+  return readOutageMessage(vm) === undefined ? replicas : replicas.map(({ node }) => ({ node }));
+}
+
+export const isUnbootable = (content: ContentView | undefined): boolean =>
+  content !== undefined && content.state !== "Consistent";
+
+export function formatContent(content: ContentView | undefined): string {
+  if (content === undefined) {
+    return "Unknown";
+  }
+  const { state, time, message } = content;
+  const when =
+    time === undefined ? "" : ` ${state === "Consistent" ? "as of" : "since"} ${time.replace(/[.]\d+Z$/, "Z")}`;
+  return `${state}${when}${message === undefined ? "" : ` (${message})`}`;
+}
+
+export const listContentFields = (vm: ProtectedVmView): readonly DescribedField[] =>
+  listReplicaViews(vm).map(({ node, content }) => [node, formatContent(content)]);
+
+/** Has no spaces, so that scripts can split the row. */
+export const formatContentCell = (vm: ProtectedVmView): string =>
+  listReplicaViews(vm)
+    .map(({ node, content }) => `${node}=${content?.state ?? "Unknown"}`)
+    .join(",") || "<none>";
+
+/** For every prompt that selects or discards a copy. */
+export const explainContents = (vm: ProtectedVmView): readonly string[] =>
+  listReplicaViews(vm).map(({ node, content }) => `Content of the replica on ${node}: ${formatContent(content)}.`);
