@@ -44,6 +44,7 @@ import type { SidePlan } from "../../cluster/core/sides/side-template.ts";
 import { type NamespaceMove, planNamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
 import { planThaw } from "../../cluster/core/sides/thaw.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
+import { pruneDetachedNodes } from "../../cluster/core/sides/detached-volumes.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/retired-list.ts";
 import { planRetiredNote } from "../../cluster/core/sides/retired-notes.ts";
 import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
@@ -189,7 +190,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     replacement,
     moved: move.moved,
     power: goal.power,
-    resize: goal.resize,
+    resize: { ...goal.resize, note: pruneDetachedNodes(context, goal.resize.note, retired) },
     retired,
     work,
     claims,

@@ -54,6 +54,7 @@ import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
 import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
 import { planDeletedVmInstance } from "../../cluster/core/power/kubevirt-requests.ts";
 import { findExpansionProblem } from "../../cluster/core/guest/guest-presets.ts";
+import { addRetiredVolumes } from "./volume-release.ts";
 import { addSnapshotPlan } from "../../recovery/core/plan/plan-snapshots.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
@@ -212,7 +213,7 @@ function buildPlan(
       findReportExpiry(findings.view, observed.nowMs),
     ].reduce(minDelay),
   };
-  return addSnapshotPlan(plan, observed, findings.view);
+  return addSnapshotPlan(addRetiredVolumes(plan, observed, findings.view), observed, findings.view);
 }
 
 const minDelay = (left: number | undefined, right: number | undefined): number | undefined =>

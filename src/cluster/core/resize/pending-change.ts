@@ -18,7 +18,7 @@ import type { GuestContext } from "../pair/pair-spec.ts";
 import type { SourceContext } from "../pair/placement-input.ts";
 import { findBootBlockerOn, findSideMismatch } from "../pair/replica-fit.ts";
 import { findRunningSide } from "../guest/power-view.ts";
-import { findStaleDisk, planDetachedNote } from "./detached-disks.ts";
+import { findAttachProblem } from "../sides/detached-volumes.ts";
 import { planAddedClaims } from "./added-claims.ts";
 
 export type PendingChange = {
@@ -70,10 +70,8 @@ function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<Pe
     findBlocker(context, next) ??
     findSmallNode(view, next) ??
     findUnfitNode({ observed, source: next }, view) ??
-    findStaleDisk(view, source, next);
-  return problem === undefined
-    ? { ...planAddedClaims(context, view, next), detached: planDetachedNote(view, source, next) }
-    : { problem, actions: [] };
+    findAttachProblem(context, view, next);
+  return problem === undefined ? planAddedClaims(context, view, next) : { problem, actions: [] };
 }
 
 function findInvalidSize(spec: Json, { cpus, memory, instancetype }: HardwareSpec = {}): string | undefined {

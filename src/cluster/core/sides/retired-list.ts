@@ -1,4 +1,5 @@
 /** The retired volumes of a VM: those in its notes, and all others of the operator that no side uses. */
+import { requestAnnotations } from "../../../api/requests.ts";
 import { RETIRED_VOLUMES_MAX, type RetiredNote, type RetiredVolume } from "../../../api/retired-volumes.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
@@ -70,6 +71,14 @@ export function planVolumeGarbage(
 
 export const planVolumeDeletion = ({ objects }: StoredVolume, reason?: string): readonly Action[] =>
   objects.filter((object) => !isTerminating(object)).map((object) => deleteVolume(object, reason));
+
+/** Names an operation that may be about to take a retired volume back into use. */
+export function findReleaseBlocker({ protectedVm }: Observed, { notes }: PairView): string | undefined {
+  if (protectedVm.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined) {
+    return "the end of the override";
+  }
+  return notes.resize?.step === undefined ? undefined : "the VM to run with its new hardware";
+}
 
 const CLAIMS_SHOWN_MAX = 8;
 

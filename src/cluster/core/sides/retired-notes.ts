@@ -10,6 +10,7 @@ import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { isRequestedDisk, listDetachedVolumes } from "./detached-volumes.ts";
+import { findReleaseBlocker } from "./retired-list.ts";
 import { listSideState, STATE_VOLUME } from "./state-claims.ts";
 import {
   findNotedVolume,
@@ -35,7 +36,7 @@ export function planRetiredNote(
   const { observed } = context;
   const known = (view.notes.retired ?? []).flatMap((note) => updateNote(observed, view, note) ?? []);
   const detached = listDetachedVolumes(context, view)
-    .filter(({ volume }) => !known.some((note) => isNoteOf(note, volume)))
+    .filter(({ volume }) => !known.some((note) => isNoteOf(note, volume)) && !isGivenBack(observed, view, volume))
     .map(({ side, isNewest, ...each }) =>
       encodeNote(observed, side, each, {
         reason: "Detached",
@@ -108,7 +109,7 @@ function listAttachedVolumes(context: GuestContext, side: PairSide): readonly Di
 /** Returns undefined if the volume is no longer retired. */
 function updateNote(observed: Observed, view: PairView, note: RetiredNote): RetiredNote | undefined {
   const volume = findNotedVolume(observed, note);
-  if (volume === undefined || (!volume.isManaged && isReleased(observed, note))) {
+  if (volume === undefined || isGivenBack(observed, view, volume)) {
     return undefined;
   }
   if (note.reason === "Detached") {
@@ -123,8 +124,12 @@ function updateNote(observed: Observed, view: PairView, note: RetiredNote): Reti
   return note.reason === "Replaced" && !volume.isManaged && isCurrentStandbyInSync(view) ? undefined : note;
 }
 
-const isReleased = ({ previous }: Observed, { uid }: RetiredNote): boolean =>
-  previous?.volumeRelease?.phase === "Deleting" && previous.volumeRelease.uids.includes(uid);
+/** The release of a user's own claim deletes nothing but its note. */
+function isGivenBack(observed: Observed, view: PairView, { uid, isManaged }: StoredVolume): boolean {
+  const release = observed.previous?.volumeRelease;
+  const isReleased = release?.phase === "Deleting" && release.uids.includes(uid);
+  return !isManaged && isReleased && findReleaseBlocker(observed, view) === undefined;
+}
 
 /** The note stays until the VM has run with the disk, because the resize may be rolled back before that. */
 function updateDetached(view: PairView, note: RetiredNote): RetiredNote | undefined {
