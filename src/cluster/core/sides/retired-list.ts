@@ -80,7 +80,8 @@ export function findReleaseBlocker({ protectedVm }: Observed, { notes }: PairVie
   return notes.resize?.step === undefined ? undefined : "the VM to run with its new hardware";
 }
 
-const CLAIMS_SHOWN_MAX = 8;
+/** Three names of the greatest length fit into the message of a status. */
+const CLAIMS_SHOWN_MAX = 3;
 
 export function formatClaims(volumes: readonly RetiredVolume[]): string {
   const names = volumes.slice(0, CLAIMS_SHOWN_MAX).map(({ claim }) => claim);
