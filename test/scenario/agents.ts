@@ -7,22 +7,25 @@ import type { HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/agent/core/peer-watch.ts";
 import { SWITCHOVER_CAUSE } from "../../src/cluster/core/faults/takeover-tracker.ts";
-import { type Json, readText } from "../../src/lib/json-merge.ts";
+import { type Json, readObject, readText } from "../../src/lib/json-merge.ts";
 import type { Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
-import type { QuorumName } from "../../src/replication/core/quorum-record.ts";
-import { isAssigned, nameOf, type SimulatedCluster } from "./cluster.ts";
+import type { Override, QuorumName, QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import { isAssigned, nameOf, readNotes, type SimulatedCluster } from "./cluster.ts";
 import { SimulatedMachines } from "./machines.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
 import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignment.ts";
 import { present } from "../../src/lib/assert.ts";
-import { isPairPending, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";
+import { isPairPending } from "../../src/cluster/core/objects/guest-notes.ts";
 import type { PowerRequest } from "../../src/replication/core/assignment.ts";
 import { SimulatedSnapshots } from "./snapshots.ts";
 import { SimulatedRenewals } from "./renewals.ts";
+import { SimulatedReplica } from "./replicas.ts";
+import type { Volume } from "./volumes.ts";
 
 type Record = {
+  version: number;
   term: number;
   owner: string;
   peer: string;
@@ -35,13 +38,15 @@ type Record = {
   /** Time spent copying memory for a switchover. */
   movingSeconds: number;
   seat?: QuorumName;
-  override?: OverrideRequest;
+  override?: OverrideRequest & Pick<Override, "term" | "basis">;
 };
 type Side = {
   role: string;
   state: string;
   hasGuest: boolean;
   ended: boolean;
+  /** The uid of the VMI in which a standby has a complete state. */
+  holds?: string | undefined;
   /** The power state that the agent has applied. */
   power?: PowerRequest | undefined;
   wanted: string | undefined;
@@ -65,12 +70,19 @@ export type Traffic = {
 const SYNC_SECONDS = 3;
 /** The heartbeat timeout. */
 const SILENT_SECONDS = 3;
+/** See quorum-record.ts. */
+const VERSIONS_PER_TERM = 1_000_000_000;
+/** States of a primary in which no client sees a write. */
+const HELD_STATES = ["arbitrating", "diverged"];
 
 export class SimulatedAgents {
   hardwareFaults: readonly HardwareFault[] = [];
   readonly #cluster: SimulatedCluster;
   readonly #records = new Map<string, Record>();
   readonly #sides = new Map<string, Side>();
+  readonly #replicas = new Map<string, SimulatedReplica>();
+  /** The replica of each node that had a QEMU last. */
+  readonly #attached = new Map<string, SimulatedReplica>();
   readonly #offSeconds = new Map<string, number>();
   /** Owners that refuse to hand over, with their messages. */
   readonly refusals = new Map<string, string>();
@@ -82,9 +94,12 @@ export class SimulatedAgents {
   readonly #stopped = new Set<string>();
   /** Quorums that a node cannot reach, as `NODE preferred|alternate`. */
   readonly unreachableQuorums = new Set<string>();
+  hasQuorum = true;
+  /** See EngineEnvironment. */
+  engines: "earlier" | "current" = "current";
   /** Nodes whose reports do not reach the API server. */
   readonly mute = new Set<string>();
-  readonly snapshots = new SimulatedSnapshots();
+  readonly snapshots: SimulatedSnapshots;
   readonly machines = new SimulatedMachines();
   readonly vault = new SimulatedVault();
   readonly migrators: SimulatedMigrators;
@@ -92,6 +107,7 @@ export class SimulatedAgents {
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
+    this.snapshots = new SimulatedSnapshots(cluster.volumes, (node) => this.#attached.get(node)?.volumes ?? []);
     this.migrators = new SimulatedMigrators(cluster);
     this.renewals = new SimulatedRenewals(cluster);
   }
@@ -100,7 +116,7 @@ export class SimulatedAgents {
     for (const node of this.#cluster.listKind("Node").map(({ metadata }) => metadata.name)) {
       this.#offSeconds.set(node, this.#cluster.isOff(node) ? (this.#offSeconds.get(node) ?? 0) + 1 : 0);
     }
-    for (const pair of this.#cluster.listPairs().filter((each) => !isPairPending(parseNotes(each)))) {
+    for (const pair of this.#cluster.listPairs().filter((each) => !isPairPending(readNotes(each)))) {
       this.#migrate(pair);
       this.#moveRecord(pair);
       this.#override(pair);
@@ -112,6 +128,89 @@ export class SimulatedAgents {
         this.#runSide(pair, node);
       }
     }
+    this.#runGuests();
+  }
+
+  /** The quorum's record of a VM. */
+  recordOf(guest: string): Readonly<Record> | undefined {
+    return this.#records.get(guest);
+  }
+
+  replicaOf(guest: string, node: string): SimulatedReplica {
+    const environment = { iso: () => this.#cluster.iso(), isEarlier: () => this.engines === "earlier" };
+    const replica = this.#replicas.get(`${guest} ${node}`) ?? new SimulatedReplica(guest, node, environment);
+    this.#replicas.set(`${guest} ${node}`, replica);
+    return replica;
+  }
+
+  isStopped = (node: string): boolean => this.#stopped.has(node);
+
+  /** True if the VM in this VMI is paused, or its output is held. */
+  isHeld({ metadata: { annotations = {} }, status }: Pick<Vmi, "metadata" | "status">): boolean {
+    const side = this.#sides.get(`${annotations[vmiAnnotations.guest] ?? ""} ${status?.nodeName ?? ""}`);
+    return HELD_STATES.includes(side?.state ?? "");
+  }
+
+  /** Returns a function that restores the quorum's records as they are now. */
+  backUpRecords(): () => void {
+    const records = structuredClone(this.#records);
+    return () => records.forEach((record, guest) => this.#records.set(guest, { ...record }));
+  }
+
+  /** Ends the QEMUs of a node's replicas, and returns their volumes. */
+  unplugVolumes(node: string): readonly Volume[] {
+    return this.#cluster.listPairs().flatMap((pair) => {
+      this.#kill(pair, node);
+      return pair.spec.sides.some((side) => side.node === node) ? this.replicaOf(pair.spec.guest, node).volumes : [];
+    });
+  }
+
+  /** Each running VM writes to its disks, and to those of a standby that is in sync. */
+  #runGuests(): void {
+    const { volumes } = this.#cluster;
+    for (const vmi of volumes.listRunning().filter((each) => !this.isHeld(each))) {
+      const guest = vmi.metadata.annotations?.[vmiAnnotations.guest];
+      const pair = this.#cluster.listPairs().find(({ spec }) => spec.guest === guest);
+      const record = pair && this.#records.get(pair.spec.guest);
+      const isMirrored = pair !== undefined && record?.isInSync === true && this.#holdsState(pair, record.peer);
+      const standby = isMirrored ? this.replicaOf(pair.spec.guest, record.peer) : undefined;
+      // A write that the standby does not acknowledge waits for the quorum.
+      if (isMirrored || record?.isInSync !== true) {
+        volumes.write(volumes.listOf(vmi), standby?.volumes);
+        standby?.markCurrent();
+        this.#replicas.get(`${guest ?? ""} ${readText(vmi, "status", "nodeName") ?? ""}`)?.markCurrent();
+      }
+    }
+  }
+
+  /** Changes the quorum's record. */
+  #change(record: Record | undefined, change: Partial<Record>): void {
+    if (record !== undefined) {
+      Object.assign(record, { syncSeconds: 0 }, change, { version: change.version ?? record.version + 1 });
+    }
+  }
+
+  #dropStandby(record: Record | undefined): void {
+    if (record?.isInSync === true) {
+      this.#change(record, { isInSync: false });
+    }
+    Object.assign(record ?? {}, { syncSeconds: 0 });
+  }
+
+  /** False if the node does not reach the active quorum, or finds a record that is behind its replica. */
+  #readsRecord({ spec: { guest } }: GuestPair, node: string): boolean {
+    const record = this.#records.get(guest);
+    return (
+      this.#reaches(node, record?.seat ?? "preferred") &&
+      this.replicaOf(guest, node).acceptRecord(record === undefined ? null : encodeQuorumRecord(guest, record))
+    );
+  }
+
+  #attach(pair: GuestPair, node: string): SimulatedReplica {
+    const replica = this.replicaOf(pair.spec.guest, node);
+    replica.attach(this.#cluster.volumes.listOf(this.#findVmi(pair, node)));
+    this.#attached.set(node, replica);
+    return replica;
   }
 
   #migrate(pair: GuestPair): void {
@@ -120,8 +219,17 @@ export class SimulatedAgents {
       const owner = pair.spec.sides.find(({ node }) => node !== peer)?.node ?? "";
       const record = encodeRecord(pair, { term: 2, owner, peer });
       const override = parseOverrideRequest(pair.metadata.annotations?.[requestAnnotations.forceOwner]);
-      this.#records.set(pair.spec.guest, override === undefined ? record : { ...record, override });
-      this.#start(pair, owner, this.#sideOf(pair, owner), "runs the guest that has migrated");
+      this.#records.set(
+        pair.spec.guest,
+        override === undefined ? record : { ...record, override: { ...override, term: 2 } },
+      );
+      const source = pair.spec.sides.find(({ node }) => node === peer)?.vmi;
+      const { volumes } = this.#cluster;
+      const sources = volumes.listOf(source && this.#cluster.get("VirtualMachineInstance", source));
+      volumes.copy(sources, this.#attach(pair, owner).volumes, true);
+      this.replicaOf(pair.spec.guest, peer).attach(sources);
+      this.replicaOf(pair.spec.guest, peer).markConsistent();
+      this.#start(pair, owner, "resume", "runs the guest that has migrated");
     }
   }
 
@@ -131,7 +239,7 @@ export class SimulatedAgents {
     for (const pair of this.#cluster.listPairs().filter(({ spec }) => spec.sides.some((side) => side.node === node))) {
       const side = this.#sideOf(pair, node);
       const record = this.#records.get(pair.spec.guest);
-      if (record?.owner === node && record.isInSync) {
+      if (record?.owner === node && record.isInSync && this.#mayHandOver(pair, record)) {
         this.#cluster.log(node, `hands over to ${record.peer}`);
         this.#kill(pair, node);
         this.#swapRoles(pair, { record, next: record.peer, cause: undefined });
@@ -168,7 +276,7 @@ export class SimulatedAgents {
   }
 
   #reaches(node: string, seat: QuorumName): boolean {
-    return !this.#cluster.isOff(node) && !this.unreachableQuorums.has(`${node} ${seat}`);
+    return this.hasQuorum && !this.#cluster.isOff(node) && !this.unreachableQuorums.has(`${node} ${seat}`);
   }
 
   /** Any side that reaches both quorums moves the record. */
@@ -200,14 +308,22 @@ export class SimulatedAgents {
       return;
     }
     const { node } = override;
-    if (!this.#cluster.isOff(node)) {
+    const seats = spec.quorum === undefined ? (["preferred"] as const) : (["preferred", "alternate"] as const);
+    const isAssigned = spec.sides.some((side) => side.node === node) && !this.#stopped.has(node);
+    const replica = this.replicaOf(spec.guest, node);
+    if (isAssigned && replica.mayBeForced && seats.some((seat) => this.#reaches(node, seat))) {
       const peer = spec.sides.find((side) => side.node !== node)?.node ?? "";
       const record =
         known ?? encodeRecord(pair, { term: Math.max(1, assign(pair, node).request.latestTerm), owner: node, peer });
       this.#records.set(spec.guest, record);
-      Object.assign(record, { term: record.term + 1, owner: node, peer, isInSync: false, syncSeconds: 0, override });
+      const term = Math.max(record.term, assign(pair, node).request.latestTerm) + 1;
+      const version = Math.max(record.version + 1, VERSIONS_PER_TERM * term);
+      const applied = { ...override, term, basis: replica.generation };
+      this.#change(record, { version, term, owner: node, peer, isInSync: false, override: applied });
       this.#cluster.log(node, `owns the guest, because ${override.who} said so`);
-      this.#kill(pair, node);
+      if (!this.#sideOf(pair, node).hasGuest) {
+        this.#kill(pair, node);
+      }
     }
   }
 
@@ -216,6 +332,14 @@ export class SimulatedAgents {
     for (const [key, side] of this.#sides) {
       if (key.endsWith(` ${node}`) && side.hasGuest) {
         side.ended = true;
+      }
+    }
+    const { volumes } = this.#cluster;
+    for (const vmi of volumes
+      .listRunning()
+      .filter(({ metadata }) => vmiAnnotations.startedAs in { ...metadata.annotations })) {
+      if ((vmi as Vmi).status?.nodeName === node) {
+        volumes.stop(vmi);
       }
     }
   }
@@ -243,7 +367,7 @@ export class SimulatedAgents {
     const isRequested = pair.metadata.annotations?.[requestAnnotations.start] === "true";
     if ((isRequested || (side.power?.cycle ?? 0) !== before) && (side.ended || side.role === "ended")) {
       Object.assign(side, { ended: false, hasGuest: false, role: "starting", state: "starting" });
-      Object.assign(this.#records.get(pair.spec.guest) ?? {}, { isInSync: false, syncSeconds: 0 });
+      this.#dropStandby(this.#records.get(pair.spec.guest));
       this.#kill(pair, node);
       this.#cluster.log(node, "does not rest any more");
     }
@@ -276,15 +400,19 @@ export class SimulatedAgents {
     }
     if (this.#cluster.isOff(node)) {
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, ended: false, watch: [] });
+      this.replicaOf(pair.spec.guest, node).restart();
       return;
     }
     this.#watchPeer(pair, node, side);
     const record = this.#records.get(pair.spec.guest);
+    this.#killWrongShape(pair, node, side);
     if (side.power?.state === "Off") {
       this.#powerOff(pair, node, side);
     } else if ((this.migrators.report(pair, node)?.phase ?? "Moved") !== "Moved") {
       const wanted = this.migrators.wantsTarget(pair, node) ? "standby" : undefined;
       Object.assign(side, { role: "starting", state: "migrating", wanted });
+    } else if (this.#awaitsRecord(pair, node, side)) {
+      Object.assign(side, { role: "starting", state: "starting", wanted: undefined });
     } else if (record === undefined) {
       this.#bootstrap(pair, node, side);
     } else if (record.owner === node) {
@@ -295,12 +423,30 @@ export class SimulatedAgents {
     this.#report(pair, node, side);
   }
 
+  /** The operator does not delete the VMI of a replica that reports itself as the primary. */
+  #killWrongShape(pair: GuestPair, node: string, { wanted, role }: Side): void {
+    if (role === "primary" && wanted === "primary" && this.#findQemu(pair, node)?.shape === "standby") {
+      this.#kill(pair, node);
+    }
+  }
+
+  /** A new engine does nothing until it has read the record. */
+  #awaitsRecord(pair: GuestPair, node: string, side: Side): boolean {
+    const hasQemu = this.#findQemu(pair, node) !== undefined;
+    if (side.hasGuest && !side.ended && side.role !== "released" && !hasQemu) {
+      Object.assign(side, { hasGuest: false, role: "starting", state: "starting" });
+      this.#cluster.log(node, "lost its QEMU");
+    }
+    const hasRole = side.hasGuest || side.state === "booting" || (side.role === "standby" && hasQemu);
+    return !this.#readsRecord(pair, node) && !hasRole && side.role !== "ended";
+  }
+
   #powerOff(pair: GuestPair, node: string, side: Side): void {
     if (side.hasGuest && !side.ended) {
       this.#cluster.log(node, "powers the guest off");
     }
     Object.assign(side, { role: "ended", state: "ended", ended: true, hasGuest: false, wanted: undefined });
-    Object.assign(this.#records.get(pair.spec.guest) ?? {}, { isInSync: false, syncSeconds: 0 });
+    this.#dropStandby(this.#records.get(pair.spec.guest));
     this.#kill(pair, node);
   }
 
@@ -375,13 +521,22 @@ export class SimulatedAgents {
     if (isFirst) {
       const peer = pair.spec.sides.find((each) => each.node !== node)?.node ?? "";
       this.#records.set(pair.spec.guest, encodeRecord(pair, { term: 1, owner: node, peer }));
-      this.#start(pair, node, side);
+      this.#start(pair, node, "boot");
     }
   }
 
-  #start(pair: GuestPair, node: string, side: Side, message = "runs the guest"): void {
-    Object.assign(side, { role: "primary", state: "alone", hasGuest: true, wanted: undefined });
+  #start(pair: GuestPair, node: string, how: "boot" | "resume", message = "runs the guest"): void {
+    const { guest } = pair.spec;
+    Object.assign(this.#sideOf(pair, node), { role: "primary", state: "alone", hasGuest: true, wanted: undefined });
     this.#claimQemu(pair, node);
+    const [replica, record] = [this.#attach(pair, node), present(this.#records.get(guest), "a record")];
+    replica.restart();
+    replica.markConsistent();
+    replica.own(encodeQuorumRecord(guest, record), true);
+    const vmi = this.#findVmi(pair, node);
+    if (vmi !== undefined) {
+      this.#cluster.volumes.start(vmi, how);
+    }
     this.#cluster.log(node, message);
   }
 
@@ -390,55 +545,113 @@ export class SimulatedAgents {
       side.role = side.ended ? "ended" : "released";
       return;
     }
-    if (side.hasGuest && this.#findQemu(pair, node) === undefined) {
-      Object.assign(side, { hasGuest: false, role: "starting", state: "starting" });
-      this.#cluster.log(node, "lost its QEMU");
-    }
+    this.replicaOf(pair.spec.guest, node).own(encodeQuorumRecord(pair.spec.guest, record), side.hasGuest);
     if (side.hasGuest) {
       this.#protect(pair, { node, side, record });
-    } else if (record.isInSync && this.#canTakeOver(pair, record.peer)) {
+    } else if (this.#mayTakeOver(pair, record)) {
       side.wanted = undefined; // The standby is quicker.
     } else if (this.snapshots.isRefused(pair, node)) {
       Object.assign(side, { wanted: undefined, role: "primary", state: "booting" });
     } else if (this.#isFresh(pair, node, "primary")) {
-      Object.assign(record, { isInSync: false, syncSeconds: 0 });
+      this.#dropStandby(record);
       Object.assign(side, { wanted: undefined, role: "primary", state: "booting" });
-      if (!this.snapshots.withholds(pair, node)) {
-        this.#start(pair, node, side);
-      }
+      this.#boot(pair, node);
     } else {
+      this.#dropStandby(record);
       Object.assign(side, { wanted: "primary", role: "primary", state: "booting" });
     }
   }
 
-  #canTakeOver = (pair: GuestPair, node: string): boolean =>
+  /** A QEMU that must not boot stays paused before its first instruction. */
+  #boot(pair: GuestPair, node: string): void {
+    const [replica, restoring] = [this.#attach(pair, node), this.snapshots.replicaOf(node)];
+    const { restored } = restoring.record;
+    if ((replica.mayBoot || this.snapshots.hasDiskTask(pair, node)) && !this.snapshots.withholds(pair, node)) {
+      this.#start(pair, node, "boot");
+    } else if (restoring.record.restored !== restored && restoring.record.restored !== undefined) {
+      replica.markConsistent();
+    }
+  }
+
+  #isStandby = (pair: GuestPair, node: string): boolean =>
     this.#sideOf(pair, node).role === "standby" && this.#findQemu(pair, node) !== undefined;
+
+  #holdsState = (pair: GuestPair, node: string): boolean =>
+    this.#isStandby(pair, node) && this.#sideOf(pair, node).holds === this.#findVmi(pair, node)?.metadata.uid;
+
+  #mayTakeOver = (pair: GuestPair, { isInSync, peer }: Record): boolean =>
+    isInSync && this.#holdsState(pair, peer) && this.#readsRecord(pair, peer);
+
+  #mayHandOver = (pair: GuestPair, { owner, peer }: Record): boolean =>
+    this.#holdsState(pair, peer) && this.#readsRecord(pair, owner);
 
   #protect(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
     const peer = pair.spec.sides.find((each) => each.node !== node)?.node ?? "";
-    if (record.peer !== peer) {
-      Object.assign(record, { peer, isInSync: false, syncSeconds: 0 });
+    const hasQuorum = this.#readsRecord(pair, node);
+    if (record.peer !== peer && hasQuorum) {
+      this.replicaOf(pair.spec.guest, node).restart();
+      this.#change(record, { peer, isInSync: false });
     }
-    this.#followMode(pair, node, record);
-    const fits = this.machines.fits(this.#findVmi(pair, node), this.#findVmi(pair, peer));
-    if (!this.#canTakeOver(pair, peer) || !fits || !this.renewals.canFollow(pair, node)) {
-      if (record.isInSync) {
-        this.#cluster.log(node, "goes on alone");
-      }
-      Object.assign(record, { isInSync: false, syncSeconds: 0 });
-      side.state = "alone";
+    if (hasQuorum) {
+      this.#followMode(pair, node, record);
+    }
+    const conflict = record.isInSync ? undefined : this.#greet(pair, node, peer);
+    if (conflict !== undefined || side.state === "arbitrating" || !this.#canFollow(pair, node, record)) {
+      this.#runAlone(pair, { node, side, record }, conflict === "Diverged");
     } else if (!record.isInSync) {
-      record.syncSeconds += 1;
-      record.isInSync = record.syncSeconds > SYNC_SECONDS;
-      side.state = record.isInSync ? "protected" : "syncing";
-      this.snapshots.resync(pair, node, peer, record.isInSync);
+      this.#resync(pair, { node, side, record });
     }
-    if (pair.spec.intent === "Release") {
+    if (pair.spec.intent === "Release" && !HELD_STATES.includes(side.state) && (hasQuorum || !record.isInSync)) {
       side.role = "released";
       this.#cluster.log(node, "lets the guest go on without protection");
-    } else if (record.isInSync) {
+    } else if (record.isInSync && side.state !== "arbitrating") {
       this.#applyRequests(pair, { node, peer, record }, side);
     }
+  }
+
+  /** A peer answers as a standby, or while it has found the quorum's record outdated. */
+  #greet(pair: GuestPair, node: string, peer: string): string | undefined {
+    const replica = this.replicaOf(pair.spec.guest, peer);
+    const listens = this.#isStandby(pair, peer) || replica.lostTerm !== undefined;
+    return listens ? replica.greet(this.replicaOf(pair.spec.guest, node)) : undefined;
+  }
+
+  #canFollow(pair: GuestPair, node: string, { peer, isInSync }: Record): boolean {
+    const fits = this.machines.fits(this.#findVmi(pair, node), this.#findVmi(pair, peer));
+    const isThere = isInSync ? this.#holdsState(pair, peer) : this.#isStandby(pair, peer);
+    return isThere && fits && this.renewals.canFollow(pair, node);
+  }
+
+  #runAlone(
+    pair: GuestPair,
+    { node, side, record }: { node: string; side: Side; record: Record },
+    isDiverged: boolean,
+  ): void {
+    if (record.isInSync && !this.#readsRecord(pair, node)) {
+      side.state = "arbitrating";
+      return;
+    }
+    if (record.isInSync) {
+      this.#cluster.log(node, "goes on alone");
+    }
+    this.#dropStandby(record);
+    side.state = isDiverged ? "diverged" : "alone";
+  }
+
+  #resync(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
+    const { guest } = pair.spec;
+    const [own, standby] = [this.replicaOf(guest, node), this.replicaOf(guest, record.peer)];
+    record.syncSeconds += 1;
+    if (record.syncSeconds > SYNC_SECONDS && this.#readsRecord(pair, node)) {
+      this.#change(record, { isInSync: true });
+      own.own(encodeQuorumRecord(guest, record), true);
+    }
+    const { isInSync } = record;
+    side.state = isInSync ? "protected" : "syncing";
+    this.#sideOf(pair, record.peer).holds = isInSync ? this.#findVmi(pair, record.peer)?.metadata.uid : undefined;
+    standby.follow(own, isInSync);
+    this.#cluster.volumes.copy(own.volumes, standby.volumes, isInSync);
+    this.snapshots.resync(pair, record.peer, isInSync);
   }
 
   /** A change to FaultTolerant copies memory in the background; a change to HighAvailability resyncs incrementally. */
@@ -448,7 +661,7 @@ export class SimulatedAgents {
       record.raisedSeconds = 0;
     } else if (pair.spec.mode === "HighAvailability") {
       this.#cluster.log(node, "gives the copy of the memory up");
-      Object.assign(record, { mode: pair.spec.mode, isInSync: false, syncSeconds: 0 });
+      this.#change(record, { mode: pair.spec.mode, isInSync: false });
     } else {
       record.raisedSeconds += 1;
       if (record.raisedSeconds > SYNC_SECONDS) {
@@ -470,7 +683,7 @@ export class SimulatedAgents {
     } else if ((isRequested || side.state === "handingOver") && record.movingSeconds < this.moveSeconds) {
       side.state = "handingOver";
       record.movingSeconds += 1;
-    } else if (isRequested || side.state === "handingOver") {
+    } else if ((isRequested || side.state === "handingOver") && this.#mayHandOver(pair, record)) {
       this.#switchOver(pair, { node, peer, record });
     }
   }
@@ -482,7 +695,7 @@ export class SimulatedAgents {
     const target = this.#sideOf(pair, peer);
     if (this.renewals.switchovers === "abort") {
       this.#cluster.log(node, `continues, because ${peer} cannot load the state`);
-      Object.assign(record, { isInSync: false, syncSeconds: 0, movingSeconds: 0 });
+      this.#change(record, { isInSync: false, movingSeconds: 0 });
       this.#sideOf(pair, node).state = "alone";
       this.renewals.recordFailure(pair, node, "Aborted", record.term);
       this.#kill(pair, peer);
@@ -509,12 +722,12 @@ export class SimulatedAgents {
     pair: GuestPair,
     { record, next, cause }: { record: Record; next: string; cause: string | undefined },
   ): void {
-    Object.assign(record, { term: record.term + 1, peer: record.owner, owner: next, isInSync: false, syncSeconds: 0 });
+    this.#change(record, { term: record.term + 1, peer: record.owner, owner: next, isInSync: false });
     record.movingSeconds = 0;
     const [old, side] = [this.#sideOf(pair, record.peer), this.#sideOf(pair, next)];
     Object.assign(old, { hasGuest: false, role: "fenced", state: "fenced" });
     const isBoot = cause !== undefined && record.mode === "HighAvailability";
-    this.#start(pair, next, side, isBoot ? "boots the guest from its disks" : undefined);
+    this.#start(pair, next, isBoot ? "boot" : "resume", isBoot ? "boots the guest from its disks" : undefined);
     side.takeover = {
       cause: cause ?? SWITCHOVER_CAUSE,
       at: this.#cluster.iso(),
@@ -529,16 +742,32 @@ export class SimulatedAgents {
       Object.assign(side, { role: "ended", wanted: undefined });
       return;
     }
-    const isOwnerGone = this.#findQemu(pair, record.owner) === undefined;
-    if (record.peer === node && record.isInSync && isOwnerGone && this.#canTakeOver(pair, node)) {
+    if (side.state === "booting" && this.#readsRecord(pair, node)) {
+      this.#kill(pair, node);
+    }
+    if (side.hasGuest && side.role === "primary") {
+      this.#fence(pair, node, side);
+      return;
+    }
+    const isOwnerGone = this.#findQemu(pair, record.owner) === undefined || !this.#sideOf(pair, record.owner).hasGuest;
+    if (record.peer === node && isOwnerGone && this.#mayTakeOver(pair, record)) {
       this.#swapRoles(pair, { record, next: node, cause: `${record.owner} is silent` });
     } else if (side.role === "standby" && this.#findQemu(pair, node) !== undefined) {
       side.wanted = undefined;
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {
       this.#claimQemu(pair, node);
+      this.#attach(pair, node);
       Object.assign(side, { role: "standby", state: "waiting", hasGuest: false, wanted: undefined });
     } else {
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, wanted: "standby" });
+    }
+  }
+
+  /** A primary whose term an override has ended. */
+  #fence(pair: GuestPair, node: string, side: Side): void {
+    if (this.#readsRecord(pair, node)) {
+      Object.assign(side, { hasGuest: false, role: "fenced", state: "fenced" });
+      this.#kill(pair, node);
     }
   }
 
@@ -549,7 +778,7 @@ export class SimulatedAgents {
       observedGeneration: pair.metadata.generation ?? 1,
       role: side.role,
       state: side.state,
-      term: record?.term ?? 0,
+      term: this.replicaOf(pair.spec.guest, node).lostTerm ?? record?.term ?? 0,
       epoch: 0,
       ...(record === undefined ? {} : { primaryNode: record.owner }),
       ...(side.wanted === undefined ? {} : { wantedShape: side.wanted }),
@@ -572,13 +801,15 @@ export class SimulatedAgents {
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
       machine: this.machines.report(pair, this.#findVmi(pair, node), side.role),
+      ...this.replicaOf(pair.spec.guest, node).report(),
       ...this.#listHardware(node),
       ...this.#reportRenewal(pair, node),
       ...this.#reportPower(pair, node, side),
       ...this.#sendPoints(pair, node, { side, record }),
       conditions: this.#listConditions(pair, node, record),
     };
-    const text = JSON.stringify(item);
+    // The time of a current replica changes each second, and is written with the next heartbeat.
+    const text = JSON.stringify({ ...item, content: { ...readObject(item, "content"), time: undefined } });
     if (!this.#isDue(node, text !== side.report)) {
       return;
     }
@@ -627,7 +858,7 @@ export class SimulatedAgents {
     });
     return {
       ...(spec.quorum === undefined ? {} : { quorums }),
-      ...(record?.override === undefined ? {} : { override: { ...record.override, term: record.term } }),
+      ...(record?.override === undefined ? {} : { override: record.override }),
     };
   }
 
@@ -636,7 +867,8 @@ export class SimulatedAgents {
     const { role, state } = side;
     const traffic = this.#trafficOf(pair);
     const isPrimary = role === "primary" || role === "released";
-    const isInSync = (isPrimary || role === "standby") && record?.isInSync === true && state !== "handingOver";
+    const isInSync =
+      (isPrimary || role === "standby") && record?.isInSync === true && !["handingOver", "arbitrating"].includes(state);
     const reason = isInSync ? "Protected" : state === "syncing" ? "Synchronising" : "Unprotected";
     const status = isInSync ? "True" : "False";
     side.sync = side.sync.status === status ? side.sync : { status, lastTransitionTime: this.#cluster.iso() };
@@ -648,19 +880,32 @@ export class SimulatedAgents {
       message: "",
       status: isHealthy ? "True" : "False",
     });
+    const conflicts = this.replicaOf(pair.spec.guest, node).listConditions();
     return [
       { type: "InSync", ...inSync },
-
       healthy("QuorumReachable", reachesQuorum ? "Reachable" : "Unreachable", reachesQuorum),
       healthy("LatencyWithinBound", "WithinBound", traffic?.isLate !== true),
       healthy("DisksHealthy", "Healthy"),
       healthy("LinksHealthy", "Healthy"),
-    ].map((condition) => ({ lastTransitionTime: "2026-11-27T12:00:00Z", ...condition }));
+    ].map((condition) => ({
+      lastTransitionTime: "2026-11-27T12:00:00Z",
+      ...condition,
+      ...conflicts.find(({ type }) => type === condition["type"]),
+    }));
   }
 }
 
+const assignments = new WeakMap<GuestPair, Map<string, PlannedGuest>>();
+
 /** Computes the assignment as the real agent of `node` does. */
 function assign(pair: GuestPair, node: string): PlannedGuest {
+  const byNode = assignments.get(pair) ?? new Map<string, PlannedGuest>();
+  const planned = byNode.get(node) ?? planAssignment(pair, node);
+  assignments.set(pair, byNode.set(node, planned));
+  return planned;
+}
+
+function planAssignment(pair: GuestPair, node: string): PlannedGuest {
   const { annotations = {} } = pair.metadata;
   const object = { ...nameOf(pair), generation: 1 };
   return present(planPair(pair, { object, annotations, recoveryDirectory: "" }, node), "a side on this node");
@@ -668,8 +913,24 @@ function assign(pair: GuestPair, node: string): PlannedGuest {
 
 const outputModeOf = (record: Record | undefined): string => (record?.mode === "HighAvailability" ? "leased" : "held");
 
+const encodeQuorumRecord = (
+  guest: string,
+  { version, term, owner, peer, isInSync, override }: Record,
+): QuorumRecord => ({
+  guest,
+  version,
+  term,
+  owner,
+  peer,
+  peerState: isInSync ? "InSync" : "Stale",
+  epoch: 0,
+  lastRequestId: "",
+  override,
+});
+
 const encodeRecord = ({ spec }: GuestPair, roles: Pick<Record, "term" | "owner" | "peer">): Record => ({
   ...roles,
+  version: roles.term,
   isInSync: false,
   syncSeconds: 0,
   mode: spec.mode,

@@ -51,6 +51,7 @@ import {
 import { viewRecovered } from "../../src/recovery/core/plan/recovered-view.ts";
 import { describe, type ReconcileMemo, type ProtectedVmCluster } from "../../src/operator/protected-vm-reconciler.ts";
 
+import { SimulatedCaches } from "./caches.ts";
 import { parseOnce } from "./parse-once.ts";
 import { SimulatedRecoverySite } from "./recovery-site.ts";
 import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts";
@@ -66,6 +67,7 @@ import { SimulatedDomainStarts } from "./domain-starts.ts";
 import { SimulatedPresets } from "./presets.ts";
 import { SimulatedScheduler } from "./scheduler.ts";
 import { SimulatedStorage } from "./storage.ts";
+import { SimulatedVolumes } from "./volumes.ts";
 
 export class RefusedBySimulation extends Error {}
 
@@ -77,6 +79,8 @@ const START_MS = Date.parse("2026-11-27T12:00:00Z");
 
 const readProtectedVm = parseOnce(parseProtectedVm);
 const readGuestPair = parseOnce(parseGuestPair);
+const readDrPolicy = parseOnce(parseDrPolicy);
+export const readNotes = parseOnce(parseNotes);
 
 type Stored = { -readonly [Key in keyof ClusterObject]: ClusterObject[Key] } & { status?: Json };
 
@@ -86,6 +90,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly #objects = new Map<string, Stored>();
   readonly #poweredOff = new Set<string>();
   readonly storage = new SimulatedStorage(this);
+  readonly volumes = new SimulatedVolumes(this);
+  readonly caches = new SimulatedCaches(this);
   readonly recoverySite = new SimulatedRecoverySite(this);
   readonly domainStarts = new SimulatedDomainStarts(this);
   readonly scheduler = new SimulatedScheduler(this);
@@ -229,7 +235,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   #setStatus(object: Stored, patch: Json): void {
-    object.status = mergeJson(object.status ?? {}, patch);
+    const status = mergeJson(object.status ?? {}, patch);
+    if (!isSameJson(status, object.status)) {
+      object.status = status;
+    }
   }
 
   setStatus(kind: string, name: { namespace?: string | undefined; name: string }, patch: Json): void {
@@ -252,6 +261,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return [...this.#objects.values()].filter((object) => object.kind === kind);
   }
 
+  listKinds(): readonly string[] {
+    return [...new Set([...this.#objects.values()].map(({ kind }) => kind))];
+  }
+
   put(object: Stored): Stored {
     const before = this.get(object.kind, object.metadata);
     this.#counter += before === undefined ? 1 : 0;
@@ -264,6 +277,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         generation: 1,
         ...before?.metadata,
         ...object.metadata,
+        resourceVersion: undefined,
         ...(before === undefined || hasSameSpec ? {} : { generation: (before.metadata.generation ?? 1) + 1 }),
       },
       ...(before?.status === undefined || object.status !== undefined ? {} : { status: before.status }),
@@ -305,13 +319,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   observe(key: string, remembered: ReconcileMemo, nowMs: number): Observed | undefined {
     const [namespace = "", name = ""] = key.split("/");
-    const object = this.get("ProtectedVM", { namespace, name });
+    const object = this.caches.get("ProtectedVM", { namespace, name });
     if (object === undefined) {
       return undefined;
     }
     const given = readProtectedVm(object, key);
     const protectedVm = viewRecovered(given);
-    const pairs = this.listPairs();
+    const pairs = this.caches.listKind("GuestPair").map((pair) => readGuestPair(pair));
     const previous = remembered.previous ?? protectedVm.status;
     const claims = this.#listTrimmed("PersistentVolumeClaim", trimClaim);
     const dataVolumes = this.#listTrimmed("DataVolume", trimDataVolume);
@@ -390,7 +404,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   /** Trims objects as the operator's caches do. */
   #listTrimmed<Trimmed>(kind: string, trim: (object: RawObject) => Trimmed): readonly Trimmed[] {
-    return this.listKind(kind).map((object) => trim(object));
+    return this.caches.listKind(kind).map((object) => trimOnce(object, trim));
   }
 
   #trim<Trimmed>(
@@ -398,8 +412,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
     name: { namespace?: string | undefined; name: string },
     trim: (object: RawObject) => Trimmed,
   ): Trimmed | undefined {
-    const object = this.get(kind, name);
-    return object === undefined ? undefined : trim(object);
+    const object = this.caches.get(kind, name);
+    return object === undefined ? undefined : trimOnce(object, trim);
   }
 
   listPairs(): readonly GuestPair[] {
@@ -413,7 +427,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 
   #listPolicies(): readonly DrPolicy[] {
-    return this.listKind("DRPolicy").map((policy) => parseDrPolicy(policy, policy.metadata.name));
+    return this.listKind("DRPolicy").map((policy) => readDrPolicy(policy));
   }
 
   /** Updates DRPolicy statuses, as the operator does. */
@@ -526,7 +540,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return error instanceof RefusedBySimulation ? error.message : undefined;
   }
 
-  async perform(action: Action, { protectedVm, guest }: Observed): Promise<void> {
+  async perform(action: Action, observed: Observed): Promise<void> {
+    if (this.caches.admit(action, observed.pair)) {
+      this.#perform(action, observed);
+    }
+  }
+
+  #perform(action: Action, { protectedVm, guest }: Observed): void {
     const description = describe(action);
     this.lastAction = [description.action, description.object ?? "", this.#detail(action)].join(" ").trim();
     if (this.#changesOnlyLaunchers(action)) {
@@ -548,6 +568,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         return;
       case "applyPair":
         this.put(this.release === "earlier" ? shareSecondReplica(action.pair) : action.pair);
+        this.caches.notePairWritten();
         this.#secondSuffixes.add(parseSideSuffix(action.pair.spec.sides[1]?.vmi.name ?? "") ?? "");
         return;
       case "createObject":
@@ -661,7 +682,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.put({ ...(others as unknown as Stored), metadata: metadata as Stored["metadata"] });
       const stored = this.get(kind, name);
       if (stored !== undefined) {
-        stored.metadata = { ...(metadata as Stored["metadata"]), generation: stored.metadata.generation };
+        const { generation } = stored.metadata;
+        stored.metadata = { ...(metadata as Stored["metadata"]), generation, resourceVersion: undefined };
       }
     }
   }
@@ -892,11 +914,19 @@ export class SimulatedCluster implements ProtectedVmCluster {
   }
 }
 
+const trimmers = new Map<unknown, (object: ClusterObject) => unknown>();
+
+function trimOnce<Trimmed>(object: ClusterObject, trim: (object: RawObject) => Trimmed): Trimmed {
+  const trimmer = trimmers.get(trim) ?? parseOnce((each) => trim(each));
+  trimmers.set(trim, trimmer);
+  return trimmer(object) as Trimmed;
+}
+
 const podUidOf = ({ metadata }: Pick<ClusterObject, "metadata">): string => `pod-${metadata.uid ?? ""}`;
 
 /** Whether the agent on `node` would accept the QEMU of this instance. */
 export const isAssigned = (pair: GuestPair, node: string, vmi: Pick<ClusterObject, "metadata">): boolean => {
-  const pods = parseNotes(pair)?.launcherPods;
+  const pods = readNotes(pair)?.launcherPods;
   return pods === undefined || pods[node]?.includes(podUidOf(vmi)) === true;
 };
 

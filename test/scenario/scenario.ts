@@ -62,6 +62,7 @@
  *   volumes                                      prints what each DataVolume is filled from, and the disks that are noted as empty
  *   power NODE off|on, cordon NODE, uncordon NODE, drain NODE, kill NODE [NAME], shutdown NODE
  *   agent NODE off|on                            it is replaced by another one
+ *   crash-agent NODE                             it is killed, and stays away until `agent NODE on`
  *   maintain NODE, maintained NODE, resume NODE  kubectl twinrun maintenance NODE begin, status, end
  *   outdate                                      KubeVirt has a new launcher: every instance there is has an old one
  *     [differs|unknown]                          its QEMU cannot load the state of an old one, or no check of it completes
@@ -81,7 +82,7 @@
  *   port-range LOW HIGH                          the operator gives engines other ports from here on
  *   ports                                        prints which guest has which
  *
- * The objects of a second replica have `second` in place of their NAMESPACE.
+ * data-commands.ts has more commands. The objects of a second replica have `second` in place of their NAMESPACE.
  */
 import {
   encodeOverrideRequest,
@@ -109,6 +110,7 @@ import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { SimulatedAgents } from "./agents.ts";
 import { LOCAL_ANNOTATION, nameOf, SimulatedCluster, SYSTEM } from "./cluster.ts";
 import type { VaultState } from "./vault.ts";
+import { listDataCommands } from "./data-commands.ts";
 import { listPowerCommands } from "./power.ts";
 
 class SimulatedCrash extends Error {}
@@ -198,6 +200,11 @@ export class OperatorScenario {
   readonly #machines = new Map<string, Json>();
   readonly #backups = new Map<string, ClusterObject>();
   readonly #crashes = new Set<string>();
+  readonly #dataCommands = listDataCommands(this.#cluster, this.#agents, NAMESPACE);
+  /** When the operator wants to see each ProtectedVM again, in seconds. */
+  readonly #requeues = new Map<string, number>();
+  /** If false, the operator runs only after an event or at the time that it has requested, like the real one. */
+  reconcilesEverySecond = true;
   #reconciler = this.#createReconciler();
   #crashesAlways = false;
   #hasOperator = true;
@@ -248,6 +255,7 @@ export class OperatorScenario {
   }
 
   #createReconciler(): ProtectedVmReconciler {
+    this.#cluster.caches.relist();
     return new ProtectedVmReconciler({
       cluster: this.#cluster,
       expand: this.#cluster.presets.expand,
@@ -531,9 +539,14 @@ export class OperatorScenario {
         this.#patchNode(name, { metadata: { annotations: { [IGNORE_HARDWARE_ANNOTATION]: parts } } });
         this.#cluster.log(name, `is to ignore ${parts}`);
       },
+      "crash-agent": ([node = ""]) => {
+        this.#cluster.setAgentReady(node, false);
+        this.#agents.crash(node);
+      },
       shutdown: ([node = ""]) => {
         this.#agents.end(node);
       },
+      ...this.#dataCommands,
       ...listPowerCommands(this.#cluster, NAMESPACE),
       spoil: ([name = ""]) => {
         this.#tamperWithPair(name);
@@ -913,23 +926,29 @@ export class OperatorScenario {
       this.#cluster.runKubeVirt();
       this.#agents.run();
       this.#cluster.reportPolicies();
+      this.#cluster.caches.run();
       if (this.#hasOperator) {
         await this.#reconcileAll();
       }
     }
   }
 
-  /** Reconciles every object every second, which also checks idempotence. */
+  /** To reconcile every object every second also checks idempotence. */
   async #reconcileAll(): Promise<void> {
-    for (const { metadata } of this.#cluster.listKind("ProtectedVM")) {
-      await this.#reconcile(`${NAMESPACE}/${metadata.name}`);
+    const hasEvents = this.reconcilesEverySecond || this.#cluster.caches.takeEvents();
+    for (const { metadata } of this.#cluster.caches.listKind("ProtectedVM")) {
+      const key = `${NAMESPACE}/${metadata.name}`;
+      if (hasEvents || this.#cluster.seconds >= (this.#requeues.get(key) ?? 0)) {
+        await this.#reconcile(key);
+      }
     }
   }
 
   async #reconcile(key: string): Promise<void> {
     for (let restarts = 0; restarts < 100; restarts += 1) {
       try {
-        await this.#reconciler.reconcile(key);
+        const afterMs = (await this.#reconciler.reconcile(key)) ?? Infinity;
+        this.#requeues.set(key, this.#cluster.seconds + afterMs / 1_000);
         return;
       } catch (error) {
         if (!(error instanceof SimulatedCrash)) {

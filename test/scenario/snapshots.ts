@@ -1,4 +1,4 @@
-/** Simulated snapshot tasks of agents, under the real boot rules. A disk's content is a word, and each step takes a second. */
+/** Simulated snapshot tasks of agents, under the real boot rules. A snapshot is the label of a write, and each step takes a second. */
 import type { GuestPair } from "../../src/api/guest-pair.ts";
 import type { SideSnapshots } from "../../src/api/snapshot-schemas.ts";
 import {
@@ -10,8 +10,14 @@ import {
   type RestoreRecord,
 } from "../../src/recovery/core/node/restore-state.ts";
 import type { SnapshotProgress, SnapshotTask } from "../../src/replication/core/journal/snapshot-task.ts";
+import type { SimulatedVolumes, Volume } from "./volumes.ts";
 
-type Replica = { content: string; record: RestoreRecord; stepsCount: number };
+type Replica = {
+  /** The label of its first disk, or "mixed". To set it writes to all disks. */
+  content: string;
+  record: RestoreRecord;
+  stepsCount: number;
+};
 type Snapshot = { readonly content: string; readonly task: string; readonly point: number };
 
 export class SimulatedSnapshots {
@@ -21,10 +27,32 @@ export class SimulatedSnapshots {
   /** The step that the vault refuses. */
   failingStep: SnapshotTask["step"] | undefined;
   readonly #replicas = new Map<string, Replica>();
+  readonly #volumes: SimulatedVolumes;
+  readonly #listVolumes: (node: string) => readonly Volume[];
   #changesCount = 0;
 
+  constructor(volumes: SimulatedVolumes, listVolumes: (node: string) => readonly Volume[]) {
+    this.#volumes = volumes;
+    this.#listVolumes = listVolumes;
+  }
+
+  #createReplica(node: string): Replica {
+    const [volumes, listVolumes] = [this.#volumes, this.#listVolumes];
+    return {
+      get content() {
+        const { write, mixedBy } = listVolumes(node)[0]?.content ?? {};
+        return mixedBy === undefined ? (write?.label ?? "new") : "mixed";
+      },
+      set content(label) {
+        volumes.write(listVolumes(node), [], label);
+      },
+      record: { isPartial: false },
+      stepsCount: 0,
+    };
+  }
+
   replicaOf(node: string): Replica {
-    const replica = this.#replicas.get(node) ?? { content: "new", record: { isPartial: false }, stepsCount: 0 };
+    const replica = this.#replicas.get(node) ?? this.#createReplica(node);
     this.#replicas.set(node, replica);
     return replica;
   }
@@ -33,23 +61,30 @@ export class SimulatedSnapshots {
     return decideRestoreBoot(this.replicaOf(node).record, spec.recovery) === "refuse";
   }
 
+  /** True if a task has to use the disks before they boot. */
+  hasDiskTask({ spec: { recovery } }: GuestPair, node: string): boolean {
+    return recovery?.snapshotTask !== undefined && decideRestoreBoot(this.replicaOf(node).record, recovery) !== "boot";
+  }
+
   /** Called while the owner has a fresh QEMU. Returns false if that QEMU boots. */
-  withholds({ spec: { recovery } }: GuestPair, node: string): boolean {
+  withholds(pair: GuestPair, node: string): boolean {
+    const { recovery } = pair.spec;
     const replica = this.replicaOf(node);
     const task = recovery?.snapshotTask;
-    if (task === undefined || decideRestoreBoot(replica.record, recovery) === "boot") {
+    if (task === undefined || !this.hasDiskTask(pair, node)) {
       this.boots.push(replica.content);
       return false;
     }
     const result =
-      findTaskResult(replica.record, task) ?? this.#copy(replica, task, isRestoreIncomplete(replica.record, recovery));
+      findTaskResult(replica.record, task) ?? this.#copy(node, task, isRestoreIncomplete(replica.record, recovery));
     if (result !== undefined) {
       Object.assign(replica, { record: recordTaskResult(replica.record, task, result), stepsCount: 0 });
     }
     return true;
   }
 
-  #copy(replica: Replica, task: SnapshotTask, isIncomplete: boolean): SnapshotProgress | undefined {
+  #copy(node: string, task: SnapshotTask, isIncomplete: boolean): SnapshotProgress | undefined {
+    const replica = this.replicaOf(node);
     replica.stepsCount += 1;
     if (this.failingStep === "Disks") {
       return isIncomplete ? undefined : { state: "Failed", message: "the vault is full" };
@@ -59,7 +94,8 @@ export class SimulatedSnapshots {
     } else if (task.action === "Take") {
       return { state: "Done", message: "taken" };
     } else if (replica.stepsCount < 4) {
-      Object.assign(replica, { content: "mixed", record: { isPartial: true } });
+      replica.record = { isPartial: true };
+      this.#volumes.beginRestore(this.#listVolumes(node));
     } else {
       replica.content = [...this.stored.values()].find(({ point }) => point === task.point)?.content ?? "missing";
       return { state: "Done", message: "restored", point: task.point, savedAs: task.savedAs };
@@ -74,9 +110,8 @@ export class SimulatedSnapshots {
     }
   }
 
-  resync({ spec }: GuestPair, owner: string, peer: string, isComplete: boolean): void {
-    const [{ content }, replica] = [this.replicaOf(owner), this.replicaOf(peer)];
-    replica.content = isComplete || replica.content === content ? content : "mixed";
+  resync({ spec }: GuestPair, peer: string, isComplete: boolean): void {
+    const replica = this.replicaOf(peer);
     replica.record = applySyncReport(replica.record, spec.recovery, { state: isComplete ? "holding" : "receiving" });
   }
 

@@ -103,7 +103,7 @@ test("a disk that outlives its ProtectedVM retains the TPM that unlocks it", asy
 
 test("a UEFI VM that was shut down under 0.1.0, which left no claim and no record of claims, starts", async () => {
   const scenario = new PresetScenario();
-  await scenario.play("node node-a; node node-b; apply web nodes=node-a,node-b");
+  await scenario.play("engines earlier; node node-a; node node-b; apply web nodes=node-a,node-b");
   editDomain(scenario, { firmware: { bootloader: { efi: { secureBoot: false, persistent: true } } } });
   await scenario.play("wait 15; shutdown node-a; wait 60");
   listClaims(scenario).forEach(({ kind, metadata }) => scenario.cluster.erase(kind, metadata));
@@ -116,6 +116,6 @@ test("a UEFI VM that was shut down under 0.1.0, which left no claim and no recor
       metadata: { annotations: { [NOTES_ANNOTATION]: JSON.stringify(notes) } },
     },
   );
-  await scenario.play("annotate web twinrun.dev/start true; wait 30");
+  await scenario.play("engines current; annotate web twinrun.dev/start true; wait 30");
   expectOnePerReplica(scenario);
 });

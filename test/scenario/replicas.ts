@@ -1,0 +1,220 @@
+/**
+ * What simulated engines store about their replicas, and the decisions that they base on it. The rules for generations are the
+ * real ones. Nothing here may look at a volume's true content (volumes.ts), because a real engine cannot.
+ */
+import type { ReplicaContent } from "../../src/api/replica-content.ts";
+import type { Json } from "../../src/lib/json-merge.ts";
+import {
+  advanceAsOwner,
+  advanceAsStandby,
+  findPeerConflict,
+  findRecordConflict,
+  formatGeneration,
+  type Generation,
+  isRetiredBy,
+  type PeerConflict,
+} from "../../src/replication/core/generation.ts";
+import type { QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import { FIRMWARE_DISK, type Volume } from "./volumes.ts";
+
+type ContentState = ReplicaContent["state"];
+
+/** The record of one set of volumes. The node and each of the volumes have a copy. */
+type Stored = {
+  /** VM@NODE. */
+  readonly replica: string;
+  state: ContentState;
+  time: string | undefined;
+  generation: Generation | undefined;
+  /** The identity of each disk's volume. */
+  ids: ReadonlyMap<string, string>;
+};
+
+export type VolumeRecord = { readonly id: string; readonly stored: Stored };
+
+export type EngineEnvironment = {
+  readonly iso: () => string;
+  /** Engines of release 0.2.0 know nothing of contents, and take an override as consent to overwrite the other replica. */
+  readonly isEarlier: () => boolean;
+};
+
+/** The operator does not replace the loser of an override yet. */
+const CHECKS_OVERRIDES = false as boolean;
+const FORCE_ADVICE = "select the newer replica with kubectl twinrun failover NAME --force-owner NODE";
+
+/** One VM's replica on one node. */
+export class SimulatedReplica {
+  /** The volumes of the QEMU that was attached last. */
+  volumes: readonly Volume[] = [];
+  readonly #node: string;
+  readonly #environment: EngineEnvironment;
+  #stored: Stored;
+  /** The disks whose volumes were not those of the record when they were attached. */
+  #lost: readonly string[] = [];
+  #isChecked = false;
+  #idsCount = 0;
+  #record: QuorumRecord | null = null;
+  #recordProblem: string | undefined;
+  #peerConflict: { readonly code: PeerConflict; readonly message: string } | undefined;
+
+  constructor(guest: string, node: string, environment: EngineEnvironment) {
+    this.#node = node;
+    this.#environment = environment;
+    const replica = `${guest}@${node}`;
+    this.#stored = { replica, state: "Empty", time: undefined, generation: undefined, ids: new Map() };
+  }
+
+  get generation(): Generation | undefined {
+    return this.#stored.generation;
+  }
+
+  get #state(): ContentState {
+    return this.#lost.length > 0 ? "Empty" : this.#stored.state;
+  }
+
+  /** A replica without a generation and without a record boots the VM for the first time. */
+  get mayBoot(): boolean {
+    const isNew = this.#stored.ids.size === 0 && this.#state === "Empty";
+    return this.#environment.isEarlier() || this.#state === "Consistent" || isNew;
+  }
+
+  get mayBeForced(): boolean {
+    return !CHECKS_OVERRIDES || this.#environment.isEarlier() || !this.#isChecked || this.#state === "Consistent";
+  }
+
+  get isRetired(): boolean {
+    const record = !CHECKS_OVERRIDES || this.#environment.isEarlier() ? null : this.#record;
+    return record !== null && record.owner !== this.#node && isRetiredBy(this.generation, record.override);
+  }
+
+  /** An engine sees the volumes of a pod only through its QEMU. */
+  attach(volumes: readonly Volume[]): void {
+    this.volumes = volumes;
+    this.#isChecked = true;
+    const belongsTo = ({ disk, record }: Volume, stored: Stored): boolean =>
+      record?.stored.replica === this.#stored.replica && stored.ids.get(disk) === record.id;
+    const carried = volumes.find((volume) => volume.record !== undefined && belongsTo(volume, volume.record.stored));
+    if (this.#stored.ids.size > 0 && !volumes.some((volume) => belongsTo(volume, this.#stored))) {
+      this.#stored = carried?.record?.stored ?? {
+        ...this.#stored,
+        state: "Empty",
+        time: undefined,
+        generation: undefined,
+      };
+    }
+    this.#lost = volumes
+      .filter((volume) => this.#stored.ids.has(volume.disk) && !belongsTo(volume, this.#stored))
+      .map(({ disk }) => disk);
+  }
+
+  /** Returns false if the record is behind this replica. */
+  acceptRecord(record: QuorumRecord | null): boolean {
+    const { generation } = this;
+    const conflict = findRecordConflict(generation, record, this.#node);
+    this.#record = conflict === undefined ? record : null;
+    this.#recordProblem =
+      conflict &&
+      generation &&
+      `the quorum's record is behind the disks on ${this.#node} (${formatGeneration(generation)}); ${FORCE_ADVICE}`;
+    return conflict === undefined;
+  }
+
+  /** Called while this replica owns the record. The first generation begins when the VM runs. */
+  own(record: QuorumRecord, isRunning: boolean): void {
+    if (this.#recordProblem === undefined && (isRunning || this.generation !== undefined)) {
+      const generation = advanceAsOwner(this.generation, record);
+      const isInSync = isRunning && record.peerState === "InSync";
+      this.#stored.generation = isInSync ? { ...generation, syncedVersion: record.version } : generation;
+    }
+  }
+
+  /** The VM begins to run on these volumes, or they have become a complete copy. */
+  markConsistent(): void {
+    this.#store("Consistent");
+  }
+
+  /** Called each second in which the volumes have the VM's current data. */
+  markCurrent(): void {
+    this.#stored.time = this.#environment.iso();
+  }
+
+  /** The primary's hello. Returns why this replica refuses to be overwritten, which both then report. */
+  greet(primary: SimulatedReplica): PeerConflict | undefined {
+    const found =
+      this.generation &&
+      primary.generation &&
+      findPeerConflict(this.generation, primary.generation, this.#record?.override);
+    const code = found === "Retired" && (!CHECKS_OVERRIDES || this.#environment.isEarlier()) ? undefined : found;
+    const message =
+      code === "Retired"
+        ? `the volumes on ${this.#node} may have data that an override has discarded, so they are not overwritten`
+        : `${this.#node} has data that ${primary.#node} may lack; ${FORCE_ADVICE}`;
+    this.#peerConflict = code && { code, message };
+    primary.#peerConflict = this.#peerConflict;
+    return code;
+  }
+
+  /** A second of a resync, as the standby. */
+  follow(primary: SimulatedReplica, isComplete: boolean): void {
+    this.#stored.generation = primary.generation && advanceAsStandby(this.generation, primary.generation, isComplete);
+    this.#store(isComplete ? "Consistent" : "Inconsistent");
+  }
+
+  #store(state: ContentState): void {
+    const stored = this.#stored;
+    const recorded = this.#environment.isEarlier() ? [] : this.volumes;
+    for (const volume of recorded) {
+      const isKnown = volume.record?.stored.replica === stored.replica && !this.#lost.includes(volume.disk);
+      const id = (isKnown ? volume.record?.id : undefined) ?? `${this.#node}-${(this.#idsCount += 1)}`;
+      volume.record = { id, stored };
+    }
+    stored.ids = new Map(recorded.map(({ disk, record }) => [disk, record?.id ?? ""]));
+    stored.time = state === "Inconsistent" && stored.state === state ? stored.time : this.#environment.iso();
+    stored.state = state;
+    this.#lost = [];
+  }
+
+  /** The engine has ended, and with it what it knew only in memory. */
+  restart(): void {
+    [this.#recordProblem, this.#peerConflict, this.#record] = [undefined, undefined, null];
+  }
+
+  /** The term that an override has to exceed, if the quorum has lost it. */
+  get lostTerm(): number | undefined {
+    return this.#recordProblem === undefined ? undefined : this.generation?.term;
+  }
+
+  /** The fields of the side's report. */
+  report(): Json {
+    const isKnown = this.#isChecked && !this.#environment.isEarlier();
+    return { ...(isKnown ? { content: this.#encodeContent() } : {}), ...(this.isRetired ? { isRetired: true } : {}) };
+  }
+
+  #encodeContent(): ReplicaContent {
+    const { time, generation, ids, state: stored } = this.#stored;
+    const volumes = this.volumes.map(({ disk }) => {
+      const id = this.#lost.includes(disk) ? undefined : ids.get(disk);
+      return {
+        name: disk === FIRMWARE_DISK ? "firmware.tpm" : disk,
+        id,
+        state: id === undefined ? "Empty" : stored,
+      } as const;
+    });
+    const state = this.#state;
+    const messages = {
+      Empty: `the volume of ${this.#lost[0] ?? "each disk"} does not have the VM's data`,
+      Inconsistent: "a resync has not ended",
+      Consistent: undefined,
+    };
+    return { state, time: state === stored ? time : undefined, message: messages[state], generation, volumes };
+  }
+
+  /** These replace the usual conditions of the same type. */
+  listConditions(): readonly Json[] {
+    const reason = this.#peerConflict?.code === "Retired" ? "VolumesRetired" : "GenerationConflict";
+    return [
+      { type: "InSync", status: "False", reason, message: this.#peerConflict?.message },
+      { type: "QuorumReachable", status: "False", reason: "RecordLost", message: this.#recordProblem },
+    ].filter(({ message }) => message !== undefined);
+  }
+}
