@@ -2,6 +2,7 @@
 import type { ReplicaContent } from "../../api/replica-content.ts";
 import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts";
 import { listNodes, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { Column } from "../../lib/table.ts";
 import type { DescribedField } from "./described-fields.ts";
 
 export type ContentView = Pick<ReplicaContent, "state" | "time" | "message">;
@@ -27,6 +28,12 @@ export function formatContent(content: ContentView | undefined): string {
     time === undefined ? "" : ` ${state === "Consistent" ? "as of" : "since"} ${time.replace(/[.]\d+Z$/, "Z")}`;
   return `${state}${when}${message === undefined ? "" : ` (${message})`}`;
 }
+
+export const CONTENT_COLUMN: Column<Pick<ReplicaView, "content">> = {
+  header: "CONTENT",
+  cell: ({ content }) => formatContent(content),
+  color: ({ content }) => (isUnbootable(content) ? "bad" : undefined),
+};
 
 export const listContentFields = (vm: ProtectedVmView): readonly DescribedField[] =>
   listReplicaViews(vm).map(({ node, content }) => [node, formatContent(content)]);

@@ -38,6 +38,10 @@ function listChosenVolumes(vm: ProtectedVmView, { retired }: OwnerChoice): reado
 }
 
 function listChosenContents(vm: ProtectedVmView, choice: OwnerChoice): readonly (ContentView | undefined)[] {
+  // During live protection the VM may still be in its original VMI, which no replica's content describes.
+  if (findMigration(vm) !== undefined) {
+    return [];
+  }
   return choice.retired === undefined
     ? [listReplicaViews(vm).find(({ node }) => node === choice.node)?.content]
     : listChosenVolumes(vm, choice).map(({ content }) => content);
@@ -69,8 +73,7 @@ function findSelectionProblem(vm: ProtectedVmView, { node, retired }: OwnerChoic
 }
 
 function findContentProblem(vm: ProtectedVmView, choice: OwnerChoice, subject: string): string | undefined {
-  // During live protection the VM may still be in its original VMI, which no replica's content describes.
-  const content = findMigration(vm) === undefined ? listChosenContents(vm, choice).find(isUnbootable) : undefined;
+  const content = listChosenContents(vm, choice).find(isUnbootable);
   return content && `${subject} is ${formatContent(content)}, so the VM cannot run from it; ${formatAlternatives(vm)}`;
 }
 

@@ -2,7 +2,7 @@
 import type { RetiredVolume } from "../../api/retired-volumes.ts";
 import { formatAgeOf } from "../../lib/age.ts";
 import type { Column } from "../../lib/table.ts";
-import { formatContent, isUnbootable } from "./content-text.ts";
+import { CONTENT_COLUMN, formatContent } from "./content-text.ts";
 
 const formatReason = ({ reason, isNewest }: RetiredVolume): string => (isNewest === true ? `${reason},Newest` : reason);
 
@@ -12,11 +12,7 @@ export const listRetiredColumns = (nowMs: number): readonly Column<RetiredVolume
   { header: "NODE", cell: ({ node }) => node ?? "<none>" },
   { header: "REASON", cell: formatReason },
   { header: "AGE", cell: ({ since }) => formatAgeOf(since, nowMs) },
-  {
-    header: "CONTENT",
-    cell: ({ content }) => formatContent(content),
-    color: ({ content }) => (isUnbootable(content) ? "bad" : undefined),
-  },
+  CONTENT_COLUMN,
 ];
 
 const REASON_TEXTS: Readonly<Record<RetiredVolume["reason"], string>> = {

@@ -2,20 +2,22 @@
 import type { ReactNode } from "react";
 import { listRetired } from "../../../cluster/core/objects/retired-views.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { listContentFields } from "../../core/content-text.ts";
+import { CONTENT_COLUMN, listReplicaViews, type ReplicaView } from "../../core/content-text.ts";
+import type { Column } from "../../../lib/table.ts";
 import { listRetiredColumns } from "../../core/retired-table.ts";
 import { PageLink, useConsole } from "../live.tsx";
 import { releaseOperation } from "../vm-operations.ts";
 import { ColumnTable } from "./column-table.tsx";
-import { DescriptionList } from "./description-list.tsx";
 import { OperationButton, type SentOperation } from "./operation-button.tsx";
 
+const COLUMNS: readonly Column<ReplicaView>[] = [{ header: "NODE", cell: ({ node }) => node }, CONTENT_COLUMN];
+
 export function ReplicaContents({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
-  const fields = listContentFields(vm);
-  return fields.length === 0 ? null : (
+  const replicas = listReplicaViews(vm);
+  return replicas.length === 0 ? null : (
     <section className="tw-section" aria-labelledby="replica-content">
       <h2 id="replica-content">Replica content</h2>
-      <DescriptionList items={fields} />
+      <ColumnTable label="Replica content table" columns={COLUMNS} rows={replicas} />
     </section>
   );
 }
