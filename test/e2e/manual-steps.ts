@@ -32,7 +32,7 @@ export async function runBlocks(
 ): Promise<string> {
   const script = blocks
     .join("")
-    .replaceAll(/(?<![\w=-]|columns=|,)(CLAIM|VOLUME)\b|node-[ab]\b/g, (word) => values[word] ?? word)
+    .replaceAll(/\b(CLAIM|VOLUME|node-[ab])\b/g, (word) => values[word] ?? word)
     .replaceAll(PROMPTING, "$& --yes");
   const directory = mkdtempSync(join(tmpdir(), "twinrun-manual-"));
   try {

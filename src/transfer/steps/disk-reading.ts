@@ -26,7 +26,7 @@ import {
   listGuestDisks,
 } from "./export-plan.ts";
 import { tryReadPair, readVm } from "../../cluster/informers/guest-reading.ts";
-import { assertStillRetired, chooseRetiredVolumes, toGuestDisk } from "./retired-export.ts";
+import { assertStillRetired, chooseRetiredVolumes, listContentWarnings, toGuestDisk } from "./retired-export.ts";
 import { removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
@@ -93,9 +93,9 @@ async function findRetiredExport(
   }
   const machine = expandSpec(await readMachine(session, vm), pair && parseNotes(pair)?.expansion);
   const retired = chooseRetiredVolumes(vm, machine, claim, isOva);
-  const { node = "", namespace, replica = "", content } = present(retired[0], "a retired volume");
-  if (content?.state !== "Consistent") {
-    session.terminal.log(`the content of ${claim} is ${content?.state ?? "Unknown"}: the image may be unusable`);
+  const { node = "", namespace, replica = "" } = present(retired[0], "a retired volume");
+  for (const warning of listContentWarnings(retired)) {
+    session.terminal.log(warning);
   }
   const disks = retired.map(toGuestDisk);
   if (disks.at(-1)?.disk === FIRMWARE_DISK) {

@@ -45,6 +45,14 @@ function orderForOva(volumes: readonly RetiredVolume[], machine: Json): readonly
   return [...disks, ...volumes.filter(({ disk }) => disk === STATE_VOLUME)];
 }
 
+/** Parts of such a volume can still be salvaged, so its export is not refused. */
+export const listContentWarnings = (volumes: readonly RetiredVolume[]): readonly string[] =>
+  volumes
+    .filter(({ content }) => content?.state !== "Consistent")
+    .map(
+      ({ claim, content }) => `the content of ${claim} is ${content?.state ?? "Unknown"}: its image may be unusable`,
+    );
+
 export const toGuestDisk = ({ disk, namespace, claim }: RetiredVolume): GuestDisk => ({
   disk: disk === STATE_VOLUME ? FIRMWARE_DISK : disk,
   namespace,

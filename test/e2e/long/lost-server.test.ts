@@ -63,11 +63,11 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
     async () => {
       await twinrun(platform, "switchover", guest.name, "--to", "node-a", "--namespace", tenantNamespace);
       await platform.waitUntilReady(guest.name);
+      const client = await ClusterWitness.watch(platform, guest);
       await platform.lab.powerOff("node-b");
-      await platform.waitForProtectedVm(
-        guest.name,
-        ({ status }) => status?.conditions?.find(({ type }) => type === "InSync")?.status === "False",
-      );
+      // These replies prove that node-a has continued alone, so node-b cannot take over by itself.
+      await client.waitForReplies();
+      await client.stop();
       await destroyServer("node-a");
       await platform.lab.powerOn("node-b");
       await kubectl(platform, "wait", "node/node-a", "--for=condition=Ready=Unknown", "--timeout=3m");

@@ -90,6 +90,8 @@ type ExportFormProps = ExportTarget & {
   readonly onStart: (run: ExportRun) => void;
 };
 
+const formatSubmitLabel = (name: string, retired: string): string => `Export ${retired === "" ? name : retired}`;
+
 function ExportForm({ namespace, name, retired, onStart }: ExportFormProps): ReactNode {
   const { cluster } = useConsole();
   const [values, setValues] = useState<FieldValues>({ format: "ova", retired });
@@ -168,7 +170,7 @@ function ExportForm({ namespace, name, retired, onStart }: ExportFormProps): Rea
         </details>
         <button type="submit" className="pf-v6-c-button pf-m-primary">
           <span className="pf-v6-c-button__text">
-            {result === undefined ? "Check again" : `Export ${retired || name}`}
+            {result === undefined ? "Check again" : formatSubmitLabel(name, retired)}
           </span>
         </button>
       </form>
