@@ -37,6 +37,8 @@ type Record = {
   raisedSeconds: number;
   /** Time spent copying memory for a switchover. */
   movingSeconds: number;
+  /** The term of a clean stop after which no replica has asked for the VM. The real record is still in sync then. */
+  stoppedTerm?: number | undefined;
   seat?: QuorumName;
   override?: OverrideRequest & Pick<Override, "term" | "basis">;
 };
@@ -47,6 +49,8 @@ type Side = {
   ended: boolean;
   /** The uid of the VMI in which a standby has a complete state. */
   holds?: string | undefined;
+  /** The volumes hold the end of a clean stop. */
+  isCleanStop?: boolean;
   /** The power state that the agent has applied. */
   power?: PowerRequest | undefined;
   wanted: string | undefined;
@@ -122,6 +126,7 @@ export class SimulatedAgents {
       this.#override(pair);
       for (const { node } of pair.spec.sides) {
         this.#completeShutdown(pair, node);
+        this.#markCleanStop(pair, node);
         this.#wake(pair, node);
       }
       for (const { node } of pair.spec.sides) {
@@ -459,6 +464,27 @@ export class SimulatedAgents {
     }
   }
 
+  /** A VM that is powered off by force leaves no mark here, because a real standby may stop before it has the last writes. */
+  #markCleanStop(pair: GuestPair, node: string): void {
+    const [side, record] = [this.#sideOf(pair, node), this.#records.get(pair.spec.guest)];
+    const isClean = side.ended && side.state === "protected" && side.role === "primary" && this.engines === "current";
+    if (isClean && record?.isInSync === true && this.#holdsState(pair, record.peer)) {
+      record.stoppedTerm = record.term;
+      side.isCleanStop = true;
+      this.#sideOf(pair, record.peer).isCleanStop = true;
+    }
+  }
+
+  /** See replication/core/cold-start.ts. */
+  #claimColdStart(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
+    const isAllowed = side.isCleanStop === true && record.stoppedTerm === record.term && record.peer === node;
+    const isRequested = isAllowed && assign(pair, node).assignment.coldStart === "Claim";
+    if (isRequested && this.replicaOf(pair.spec.guest, node).mayBoot && this.#readsRecord(pair, node)) {
+      this.#change(record, { term: record.term + 1, peer: record.owner, owner: node, isInSync: false });
+      this.#cluster.log(node, "claims the stopped guest");
+    }
+  }
+
   #reportPower(pair: GuestPair, node: string, { power, role }: Side): Json {
     const isPaused = role === "primary" && readText(this.#findQemu(pair, node)?.vmi.status, "guest") === "paused";
     return { power, guestState: isPaused ? "Paused" : undefined };
@@ -528,6 +554,7 @@ export class SimulatedAgents {
   #start(pair: GuestPair, node: string, how: "boot" | "resume", message = "runs the guest"): void {
     const { guest } = pair.spec;
     Object.assign(this.#sideOf(pair, node), { role: "primary", state: "alone", hasGuest: true, wanted: undefined });
+    this.#sideOf(pair, node).isCleanStop = false;
     this.#claimQemu(pair, node);
     const [replica, record] = [this.#attach(pair, node), present(this.#records.get(guest), "a record")];
     replica.restart();
@@ -546,6 +573,11 @@ export class SimulatedAgents {
       return;
     }
     this.replicaOf(pair.spec.guest, node).own(encodeQuorumRecord(pair.spec.guest, record), side.hasGuest);
+    if (record.stoppedTerm === record.term && assign(pair, node).assignment.coldStart === "Wait") {
+      Object.assign(side, { wanted: undefined, role: "primary", state: "coldWaiting" });
+      return;
+    }
+    record.stoppedTerm = undefined;
     if (side.hasGuest) {
       this.#protect(pair, { node, side, record });
     } else if (this.#mayTakeOver(pair, record)) {
@@ -649,6 +681,7 @@ export class SimulatedAgents {
     const { isInSync } = record;
     side.state = isInSync ? "protected" : "syncing";
     this.#sideOf(pair, record.peer).holds = isInSync ? this.#findVmi(pair, record.peer)?.metadata.uid : undefined;
+    this.#sideOf(pair, record.peer).isCleanStop = false;
     standby.follow(own, isInSync);
     this.#cluster.volumes.copy(own.volumes, standby.volumes, isInSync);
     this.snapshots.resync(pair, record.peer, isInSync);
@@ -754,6 +787,7 @@ export class SimulatedAgents {
       this.#swapRoles(pair, { record, next: node, cause: `${record.owner} is silent` });
     } else if (side.role === "standby" && this.#findQemu(pair, node) !== undefined) {
       side.wanted = undefined;
+      this.#claimColdStart(pair, { node, side, record });
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {
       this.#claimQemu(pair, node);
       this.#attach(pair, node);
@@ -801,7 +835,7 @@ export class SimulatedAgents {
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
       machine: this.machines.report(pair, this.#findVmi(pair, node), side.role),
-      ...this.replicaOf(pair.spec.guest, node).report(),
+      ...this.replicaOf(pair.spec.guest, node).report(side.isCleanStop === true),
       ...this.#listHardware(node),
       ...this.#reportRenewal(pair, node),
       ...this.#reportPower(pair, node, side),

@@ -66,7 +66,7 @@ import type { Vmi as LabVmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import { SimulatedDomainStarts } from "./domain-starts.ts";
 import { SimulatedPresets } from "./presets.ts";
 import { SimulatedScheduler } from "./scheduler.ts";
-import { SimulatedStorage } from "./storage.ts";
+import { findRequestError, SimulatedStorage } from "./storage.ts";
 import { SimulatedVolumes } from "./volumes.ts";
 
 export class RefusedBySimulation extends Error {}
@@ -579,6 +579,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         return;
       case "patchObject":
         this.#refuse(`patch-${action.kind}`);
+        this.#validatePatch(action);
         this.patch(action.kind, action.name, action.patch);
         return;
       case "deleteObject":
@@ -659,6 +660,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
     const runStrategy = action.tag === "patchObject" ? readText(action.patch, "spec", "runStrategy") : undefined;
     return runStrategy === undefined ? "" : `to runStrategy ${runStrategy}`;
+  }
+
+  #validatePatch({ kind, name, patch }: Extract<Action, { tag: "patchObject" }>): void {
+    const error = kind === "PersistentVolumeClaim" ? findRequestError(this.get(kind, name), patch) : undefined;
+    if (error !== undefined) {
+      throw new RefusedBySimulation(error);
+    }
   }
 
   #refuse(request: string): void {

@@ -185,9 +185,13 @@ export class SimulatedReplica {
   }
 
   /** The fields of the side's report. */
-  report(): Json {
+  report(isCleanStop: boolean): Json {
     const isKnown = this.#isChecked && !this.#environment.isEarlier();
-    return { ...(isKnown ? { content: this.#encodeContent() } : {}), ...(this.isRetired ? { isRetired: true } : {}) };
+    const mark = isCleanStop && this.#state === "Consistent" ? { isCleanStop } : {};
+    return {
+      ...(isKnown ? { content: { ...this.#encodeContent(), ...mark } } : {}),
+      ...(this.isRetired ? { isRetired: true } : {}),
+    };
   }
 
   #encodeContent(): ReplicaContent {

@@ -164,6 +164,46 @@ test("expanding the VM's own claim grows the disk, and the other claim", async (
   expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 18 * GIB }] });
 });
 
+describe.each(["", "kill node-a; wait 12"])("a size that the storage cannot provide (%s)", (failover) => {
+  async function mistype(): Promise<PresetScenario> {
+    const scenario = await start(SOURCES.adopted);
+    scenario.cluster.storage.claimBytesMax = 100 * GIB;
+    await scenario.play(failover);
+    scenario.edit("ProtectedVM", { hardware: { disks: [{ name: "system", size: "2000Gi" }] } });
+    await scenario.play("wait 3");
+    expect(listRequests(scenario)).toContain("2275556Mi");
+    return scenario;
+  }
+
+  test("can be lowered", async () => {
+    const scenario = await mistype();
+    scenario.edit("ProtectedVM", { hardware: growth });
+    await scenario.play("wait 10");
+    expect(listRequests(scenario)).toEqual(["20480Mi", "20480Mi"]);
+    expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 18 * GIB }] });
+  });
+
+  test("can be cancelled", async () => {
+    const scenario = await mistype();
+    scenario.edit("ProtectedVM", { hardware: null });
+    await scenario.play("wait 10");
+    expect(listRequests(scenario)).toEqual(expect.arrayContaining(["10241Mi"]));
+    expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 9 * GIB }] });
+  });
+});
+
+test("a user's expansion of the VM's own claim can be lowered", async () => {
+  const scenario = await start(SOURCES.adopted);
+  scenario.cluster.storage.claimBytesMax = 100 * GIB;
+  for (const storage of ["2000Gi", "20Gi"]) {
+    const spec = { resources: { requests: { storage } } };
+    scenario.cluster.patch("PersistentVolumeClaim", { namespace: "shop", name: "web-disk" }, { spec });
+    await scenario.play("wait 8");
+  }
+  expect(listRequests(scenario)).toEqual(["20Gi", "20480Mi"]);
+  expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 18 * GIB }] });
+});
+
 test("no claim is expanded under a QEMU of an earlier release", async () => {
   const scenario = await start(SOURCES.template);
   scenario.cluster.storage.reportsSizes = false;

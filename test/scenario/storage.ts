@@ -5,9 +5,23 @@ import { parseQuantity } from "../../src/lib/quantity.ts";
 
 type Store = { listKind(kind: string): readonly { spec?: Json | undefined; status?: Json }[] };
 
+const readCapacity = (claim: unknown): number | undefined =>
+  parseQuantity(readText(claim, "status", "capacity", "storage") ?? "");
+
+/** The API server's rule for a change of a claim's request, since Kubernetes 1.32. */
+export function findRequestError(claim: unknown, patch: Json): string | undefined {
+  const bytes = parseQuantity(readText(patch, "spec", "resources", "requests", "storage") ?? "") ?? Infinity;
+  const before = parseQuantity(readText(claim, "spec", "resources", "requests", "storage") ?? "") ?? 0;
+  return bytes < before && bytes <= (readCapacity(claim) ?? 0)
+    ? "spec.resources.requests.storage: Forbidden: field can not be less than status.capacity"
+    : undefined;
+}
+
 export class SimulatedStorage {
   /** False for QEMUs that an earlier release has started. */
   reportsSizes = true;
+  /** A larger request stays pending. */
+  claimBytesMax = Infinity;
   readonly #store: Store;
   readonly #bytes = new Map<string, number>();
 
@@ -18,9 +32,8 @@ export class SimulatedStorage {
   run(): void {
     for (const claim of this.#store.listKind("PersistentVolumeClaim")) {
       const storage = readText(claim.spec, "resources", "requests", "storage") ?? "";
-      if (
-        (parseQuantity(storage) ?? 0) > (parseQuantity(readText(claim.status, "capacity", "storage") ?? "") ?? Infinity)
-      ) {
+      const bytes = parseQuantity(storage) ?? 0;
+      if (bytes > (readCapacity(claim) ?? Infinity) && bytes <= this.claimBytesMax) {
         claim.status = { ...claim.status, capacity: { storage } };
       }
     }

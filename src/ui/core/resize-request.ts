@@ -170,7 +170,9 @@ function encodeCancel(before: HardwareSpec, now: HardwareStatus): Json {
 
 function explainRequest(request: ResizeRequest): readonly string[] {
   if (request.cancel === true) {
-    return ["Pending changes and a planned restart are cancelled. Claims that were expanded or created stay."];
+    return [
+      "Pending changes and a planned restart are cancelled. Claims that were created, or that the storage has expanded, stay.",
+    ];
   }
   const { growDisks = {}, restartAt } = request;
   const changes = explainRestartChanges(request);

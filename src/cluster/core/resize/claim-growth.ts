@@ -1,6 +1,8 @@
 /**
  * Online disk growth, in the operator: expands the standby's claim, then the primary's, and then gives the engines the size
- * (replication/engine/growth/disk-growth.ts). In that order, a refusal never leaves the VM with a disk that its standby cannot hold.
+ * (replication/engine/growth/disk-growth.ts). Until then the VM has the old size, which fits both.
+ *
+ * An expansion that the storage has not carried out follows the request down again, as far as Kubernetes allows.
  */
 import { DISK_BYTES_MAX } from "../../../api/hardware-limits.ts";
 import { readPath, readText } from "../../../lib/json-merge.ts";
@@ -15,6 +17,10 @@ import { claimBytesFor, diskBytesFor, encodeMebibytes } from "../objects/volume-
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import { type DiskClaim, listDiskClaims } from "./added-claims.ts";
+
+/** On a claim: the request that the operator has set. Any other value is a user's. */
+const REQUESTED_ANNOTATION = "twinrun.dev/requested-storage";
+const MIB = 2 ** 20;
 
 export type GrowthPlan = {
   readonly diskSizes: readonly DiskSize[];
@@ -49,6 +55,8 @@ const requestOf = ({ object }: DiskClaim): number =>
   parseQuantity(readText(object, "spec", "resources", "requests", "storage") ?? "") ?? 0;
 const capacityOf = ({ object }: DiskClaim): number =>
   parseQuantity(readText(object, "status", "capacity", "storage") ?? "") ?? 0;
+const isOwnRequest = (claim: DiskClaim): boolean =>
+  parseQuantity(claim.object?.metadata.annotations?.[REQUESTED_ANNOTATION] ?? "") === requestOf(claim);
 const modeOf = ({ object }: DiskClaim): string | undefined => object?.spec?.volumeMode;
 
 export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
@@ -61,14 +69,12 @@ export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
       bytes: readDiskBytes(context, view, id) ?? 0,
     };
     const specified = readSpecifiedBytes(context, id);
-    const expanded = Math.max(
-      Number(readPath(view.notes.resize, "expanded", id) ?? 0),
-      findExpandedBytes(disk, specified),
-    );
+    const noted = Number(readPath(view.notes.resize, "expanded", id) ?? 0);
+    const expanded = Math.max(limitToOriginal(disk, noted), findExpandedBytes(disk, specified));
     const given = view.pair.spec.diskSizes?.find((each) => each.id === id)?.bytes ?? 0;
     // A size that was reached outlives its override: a replica that missed it, or was recreated from the template, needs it.
-    const requested = Math.max(specified, expanded, given <= disk.bytes ? given : 0);
-    const plan = planDisk(disk, requested);
+    const requested = Math.max(specified, expanded, given <= disk.bytes ? given : 0, findOutgrownBytes(disk));
+    const plan = planLowering(disk, requested, planDisk(disk, requested));
     return { ...plan, id, expanded, requested, bytes: plan.isReady === true ? requested : Math.min(given, requested) };
   });
   const expanded = plans.filter((plan) => plan.expanded > 0).map((plan) => [plan.id, plan.expanded] as const);
@@ -98,8 +104,44 @@ function findExpandedBytes({ claims, bytes }: Disk, specified: number): number {
     return 0;
   }
   const isExpanded =
+    !isOwnRequest(original) &&
     requestOf(original) > Math.max(requestOf(copy), capacityOf(copy), claimBytesFor(specified, modeOf(original)));
   return isExpanded ? Math.min(diskBytesFor(requestOf(original), modeOf(original)), DISK_BYTES_MAX) : 0;
+}
+
+/** A user may lower the request of the original claim again. */
+function limitToOriginal({ claims, bytes }: Disk, noted: number): number {
+  const original = claims.find(({ side }) => side.isOrigin);
+  return original?.object === undefined
+    ? noted
+    : Math.min(noted, Math.max(bytes, diskBytesFor(requestOf(original), modeOf(original))));
+}
+
+/** A VM that boots from the larger of two block devices uses all of it, so the other one has to follow. Returns 0 otherwise. */
+const findOutgrownBytes = ({ claims, bytes }: Disk): number =>
+  claims.some((claim) => modeOf(claim) === "Block" && capacityOf(claim) > 0 && capacityOf(claim) < bytes) ? bytes : 0;
+
+/** Kubernetes accepts a lower request only if it is still above the claim's capacity. */
+function planLowering({ claims }: Disk, requested: number, plan: DiskPlan): DiskPlan {
+  const lowestFor = (claim: DiskClaim): number =>
+    Math.max(claimBytesFor(requested, modeOf(claim)), capacityOf(claim) + MIB);
+  // Earlier releases did not mark their requests.
+  const isBlocking = (claim: DiskClaim): boolean =>
+    !claim.side.isOrigin && capacityOf(claim) < claimBytesFor(requested, modeOf(claim)) && plan.isReady !== true;
+  const excessive = claims.find(
+    (claim) =>
+      capacityOf(claim) > 0 && requestOf(claim) >= lowestFor(claim) + MIB && (isOwnRequest(claim) || isBlocking(claim)),
+  );
+  return excessive === undefined ? plan : { ...plan, action: requestStorage(excessive, lowestFor(excessive)) };
+}
+
+function requestStorage({ claim }: DiskClaim, bytes: number): Action {
+  const storage = encodeMebibytes(bytes);
+  const patch = {
+    metadata: { annotations: { [REQUESTED_ANNOTATION]: storage } },
+    spec: { resources: { requests: { storage } } },
+  };
+  return { tag: "patchObject", kind: "PersistentVolumeClaim", name: claim, patch };
 }
 
 function planDisk({ id, claims, bytes }: Disk, requested: number): DiskPlan {
@@ -117,12 +159,11 @@ function planDisk({ id, claims, bytes }: Disk, requested: number): DiskPlan {
   if (short === undefined) {
     return { isReady: true, waitsFor: reports.at(-1)?.growth ?? "waiting for both replicas, which have to be in sync" };
   }
-  const storage = encodeMebibytes(neededFor(short));
+  const storage = encodeMebibytes(Math.max(neededFor(short), requestOf(short)));
   const waitsFor = `waiting for the storage to expand claim ${short.claim.name} to ${storage}`;
-  const patch = { spec: { resources: { requests: { storage } } } };
   return requestOf(short) >= neededFor(short) || capacityOf(short) === 0
     ? { waitsFor }
-    : { waitsFor, action: { tag: "patchObject", kind: "PersistentVolumeClaim", name: short.claim, patch } };
+    : { waitsFor, action: requestStorage(short, neededFor(short)) };
 }
 
 const explainUnable = ({ node, report, isUnresponsive }: PairSide): string =>
