@@ -5,6 +5,7 @@ import { findVmCondition, isStatusBehind, type ProtectedVmView } from "../../clu
 import { isSameJson, type Json, mergeJson } from "../../lib/json-merge.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import { formatSize } from "../../lib/size.ts";
+import { explainContents } from "./content-text.ts";
 import type { GuestChange } from "./guest-changes.ts";
 import { formatVmHardware } from "./hardware-summary.ts";
 import type { WaitStep } from "./requests.ts";
@@ -52,7 +53,7 @@ export function offerResize(vm: ProtectedVmView, request: ResizeRequest, waitsFo
   const explains = explainRequest(request);
   return {
     refused: explains.length === 0 ? "nothing is to be changed" : findProblem(request, now),
-    confirmation: { explains, asks: `Resize ${name}?` },
+    confirmation: { explains: [...explains, ...explainDetachedContent(vm, request)], asks: `Resize ${name}?` },
     patch: { metadata: { uid }, spec: { hardware } },
     evaluate: (current) => {
       const isStored = current.metadata.generation !== generation || isSameJson(before, mergeJson(before, hardware));
@@ -62,6 +63,9 @@ export function offerResize(vm: ProtectedVmView, request: ResizeRequest, waitsFo
     },
   };
 }
+
+const explainDetachedContent = (vm: ProtectedVmView, { removeDisks = [] }: ResizeRequest): readonly string[] =>
+  removeDisks.length === 0 ? [] : explainContents(vm);
 
 function findProblem(request: ResizeRequest, now: HardwareStatus | undefined): string | undefined {
   if (now === undefined) {
@@ -195,7 +199,7 @@ function explainRestartChanges(request: ResizeRequest): readonly string[] {
       value === undefined ? [] : `${part}: ${value}.`,
     ),
     ...Object.entries(addDisks).map(([name, size]) => `Disk ${name} of ${size} is added.`),
-    ...removeDisks.map((name) => `Disk ${name} is detached; its volumes stay.`),
+    ...removeDisks.map((name) => `Disk ${name} is detached. Its volumes are retired, and stay until you release them.`),
     ...Object.entries(nics).map(([name, network]) => `Interface ${name} is connected to ${network}.`),
     ...removeNics.map((name) => `Interface ${name} is removed.`),
   ];

@@ -92,10 +92,16 @@ describe("what users see", () => {
   test.each([
     "unprotect web",
     "restore web 812",
+    "resize web --remove-disk orders --restart now",
     "retired release web system-aaaaaa",
     "failover web --force-owner node-b --reason lost",
   ])("%s shows the content of both replicas before it asks", async (line) => {
     expect(await twinrun(line)).toMatchObject({ status: 3, errors: textWith([...CONTENTS, "--yes"]) });
+  });
+
+  test("detaching a disk shows the content also when no confirmation is needed", async () => {
+    const result = await twinrun("resize web --remove-disk orders --no-wait");
+    expect(result).toMatchObject({ status: 0, errors: textWith(["retired", ...CONTENTS]) });
   });
 
   test("unprotect names the retired volumes that it depends on", async () => {
