@@ -10,7 +10,7 @@
  *   backup-etcd, restore-etcd          the ProtectedVMs and GuestPairs, with the quorum's records that are stored beside them
  *   lag KIND SECONDS                   the operator's cache of this kind is so far behind; 0 ends that
  *   twinrun stop|start|restart|reset|pause|resume NAME [force]
- *   twinrun resize NAME JSON           a ResizeRequest, in which NOW stands for the time
+ *   twinrun resize NAME JSON           a ResizeRequest, in which NOW stands for the time and SOON for 30 s later
  *   twinrun snapshot|restore NAME SNAPSHOT
  *
  * A disk cannot change under a running QEMU, so the commands for volumes end it.
@@ -28,9 +28,10 @@ import { formatContent, type Volume } from "./volumes.ts";
 type Commands = Readonly<Record<string, (args: readonly string[]) => void>>;
 
 function offer(vm: ProtectedVmView, verb: string, argument: string, now: string): GuestChange {
+  const soon = new Date(Date.parse(now) + 30_000).toISOString();
   switch (verb) {
     case "resize":
-      return offerResize(vm, JSON.parse(argument.replace("NOW", now)) as ResizeRequest);
+      return offerResize(vm, JSON.parse(argument.replace("NOW", now).replace("SOON", soon)) as ResizeRequest);
     case "snapshot":
       return offerSnapshot(vm, argument, now);
     case "restore":

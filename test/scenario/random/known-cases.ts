@@ -1,0 +1,55 @@
+/** Cases that once lost data or left a VM down. Most need a timing that random steps rarely hit. */
+import type { TestCase } from "./cases.ts";
+
+const DETACH = 'twinrun resize db {"removeDisks":["logs"],"restartAt":"NOW"}; wait 30';
+const ATTACH = 'twinrun resize db {"addDisks":{"logs":"9Gi"},"restartAt":"NOW"}; wait 30';
+const RUN_ALONE_AND_FAIL = "power node-b off; wait 20; power node-a off; power node-b on; wait 70";
+
+export const KNOWN_CASES = {
+  "the owner's disk comes back empty": {
+    setup: { source: "template" },
+    steps: ["power P off; power S off; empty-volume P; wait 8; power P on; power S on; wait 20"],
+  },
+  "an override selects a half-copied standby": {
+    setup: { source: "template" },
+    steps: ["kill S; wait 7; power P off; wait 70; override S; wait 20"],
+  },
+  "an override selects the empty successor of a standby": {
+    setup: { source: "template", nodesCount: 3 },
+    steps: ["maintain S; wait 4; power P off; wait 70; override node-c; wait 20"],
+  },
+  "the loser of an override returns under reprotect Manual": {
+    setup: { source: "template" },
+    steps: [
+      RUN_ALONE_AND_FAIL,
+      'spec db {"failover":{"reprotect":"Manual"}}; override node-b; wait 20; power node-a on; wait 20',
+    ],
+  },
+  "the loser of an override is replaced while its node is off": {
+    setup: { source: "template", nodesCount: 3 },
+    steps: [RUN_ALONE_AND_FAIL, "override node-b; wait 30"],
+  },
+  "etcd is restored while the newer replica is off": {
+    setup: { source: "adopted", nodesCount: 3 },
+    steps: [
+      "backup-etcd; power node-a off; wait 30; power node-b off; wait 5",
+      "operator off; restore-etcd; power node-a on; operator on; wait 120",
+    ],
+  },
+  "the protection ends after a failover that was not reported": {
+    setup: { source: "claim" },
+    steps: ["mute S; power P off; wait 60; delete db; wait 30"],
+  },
+  "each node has a maintenance while a disk is detached": {
+    setup: { source: "template", nodesCount: 3, hasAddedDisk: true },
+    steps: [DETACH, "maintain node-a; wait 30; resume node-a; maintain node-b; wait 30; resume node-b", ATTACH],
+  },
+  "a node is cordoned before the restart for a resize": {
+    setup: { source: "template" },
+    steps: ['twinrun resize db {"cpus":4,"restartAt":"SOON"}; wait 3; cordon P; wait 40'],
+  },
+  "a restart is requested while the quorum is down": {
+    setup: { source: "template" },
+    steps: ["quorum off; wait 20; twinrun restart db; wait 10"],
+  },
+} satisfies Readonly<Record<string, TestCase>>;
