@@ -46,6 +46,7 @@ import { snapshotsStatus } from "./snapshot-schemas.ts";
 import { powerStatus, runState } from "./power.ts";
 import { cpuStatus } from "./cpu-status.ts";
 import { hardwareSpec, hardwareStatus } from "./hardware-spec.ts";
+import { stall } from "./stall.ts";
 import { switchoverFailure } from "./switchover-failure.ts";
 
 const virtualMachineRef = withTransitionRule(
@@ -331,6 +332,11 @@ const status = struct({
     .optional()
     .describe("The last failover."),
   switchoverFailure: switchoverFailure.optional(),
+  stall: stall.optional(),
+  deleting: z
+    .boolean("true or false")
+    .optional()
+    .describe("True once the operator has begun to delete the VM's objects, its GuestPair among them."),
   history: atomicList(historyEntry, { max: HISTORY_LENGTH_MAX })
     .optional()
     .describe("The history of the VM's nodes and protection state, the latest change first."),

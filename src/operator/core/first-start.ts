@@ -20,6 +20,7 @@ import {
   type VirtualMachine,
   type Vmi,
 } from "../../cluster/core/objects/cluster-objects.ts";
+import { readStall } from "../../cluster/core/guest/recorded-state.ts";
 import { type FirstStartNote, readRecordedTerm } from "../../cluster/core/objects/guest-notes.ts";
 import { listOwnQuorums } from "../../cluster/core/pair/pair-quorum.ts";
 import type { GuestContext } from "../../cluster/core/pair/pair-spec.ts";
@@ -112,11 +113,10 @@ function findStartError(context: GuestContext, view: PairView, own: PairSide): s
 }
 
 function findRecordedFailure({ previous, protectedVm: { metadata } }: Observed): string | undefined {
-  const stalled = previous?.conditions?.find(({ type, reason }) => type === "Stalled" && reason === "StartFailed");
+  const since = previous?.conditions?.find(({ type }) => type === "Stalled")?.lastTransitionTime;
   const isCurrent =
-    previous?.observedGeneration === metadata.generation &&
-    metadata.annotations?.[TRY_AGAIN_ANNOTATION] !== stalled?.lastTransitionTime;
-  return isCurrent ? stalled?.message : undefined;
+    previous?.observedGeneration === metadata.generation && metadata.annotations?.[TRY_AGAIN_ANNOTATION] !== since;
+  return isCurrent ? readStall({ previous }, "StartFailed")?.message : undefined;
 }
 
 const formatFailure = (error: string, name: string): string =>

@@ -30,6 +30,7 @@ import { SWITCHOVER_CAUSE } from "../../cluster/core/faults/takeover-tracker.ts"
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
+import { encodeStall } from "../../cluster/core/guest/recorded-state.ts";
 import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
 import type { Findings } from "./plan-findings.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
@@ -81,6 +82,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
     ...omitUndefined({ group: groupStatus, power: findings.power, switchoverFailure }),
     ...encodeVmAddresses(observed, findPrimaryVmi(view)),
+    ...encodeRecordedState(findings),
     ...encodeLiveProtection(observed, findings),
     ...encodeHardwareStatus(observed, findings),
     ...encodeRecovery(observed, findings),
@@ -98,7 +100,10 @@ const encodeHardwareStatus = ({ previous }: Observed, findings: Findings): Pick<
 
 const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
 
-/** Only the condition Stalled remembers these states, so an earlier refusal must not take its place. */
+const encodeRecordedState = ({ stalled, deleting }: Findings): Pick<ProtectedVmStatus, "stall" | "deleting"> =>
+  omitUndefined({ stall: encodeStall(stalled), deleting: deleting !== undefined || undefined });
+
+/** A refusal does not hide a stall that puts data at risk. An operator of 0.2.0 also reads those from the condition. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {
   return refusal === undefined ||
     ["PairLost", "LastCopy", "RestoreIncomplete", "StartFailed"].includes(findings.stalled?.reason ?? "")

@@ -15,7 +15,8 @@ import {
 } from "../../api/requests.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
 import { findAnySource, listReplicatedDisks } from "../../cluster/core/guest/guest-source.ts";
-import { hasJustLostPair, isPairLost, wasStalled } from "../../cluster/core/guest/lost-pair.ts";
+import { hasJustLostPair, isPairLost } from "../../cluster/core/guest/lost-pair.ts";
+import { wasStalled } from "../../cluster/core/guest/recorded-state.ts";
 import { readAdoptingGuest } from "../../cluster/core/guest/replaced-vm.ts";
 import type { PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";

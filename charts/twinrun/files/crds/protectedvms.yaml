@@ -1663,6 +1663,32 @@ spec:
                     - message
                     - pausesPlannedWork
                   description: The last switchover that failed.
+                stall:
+                  type: object
+                  properties:
+                    reason:
+                      type: string
+                      enum:
+                        - PairLost
+                        - LastCopy
+                        - RestoreIncomplete
+                        - RestoreUnconfirmed
+                        - StartFailed
+                        - RestartNeeded
+                      description: A reason of the condition Stalled.
+                    message:
+                      type: string
+                      minLength: 1
+                      maxLength: 4096
+                      description: The cause, and what to do.
+                  required:
+                    - reason
+                    - message
+                  description: The operator's record of a stall whose cause it cannot observe again. Read the
+                    condition Stalled instead.
+                deleting:
+                  description: True once the operator has begun to delete the VM's objects, its GuestPair among them.
+                  type: boolean
                 history:
                   description: The history of the VM's nodes and protection state, the latest change first.
                   maxItems: 32

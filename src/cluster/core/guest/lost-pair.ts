@@ -5,17 +5,13 @@
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import type { Observed } from "./plan-types.ts";
-import type { StalledReason } from "../../../api/conditions.ts";
+import { readStall, wasStalled } from "./recorded-state.ts";
 
 type PairLoss = { readonly reason: "PairLost"; readonly message: string };
 
 type PairAndStatus = Pick<Observed, "pair" | "previous">;
 
-export const wasStalled = ({ previous }: Pick<Observed, "previous">, ...reasons: readonly StalledReason[]): boolean =>
-  previous?.conditions?.some(({ type, reason }) => type === "Stalled" && reasons.some((each) => each === reason)) ===
-  true;
-
-/** The loss is recorded as a condition, because the term disappears from the status with the pair. */
+/** The loss is recorded, because the term disappears from the status with the pair. */
 export const isPairLost = ({ pair, previous }: PairAndStatus, guest: string): boolean =>
   pair === undefined && previous?.guest === guest && wasStalled({ previous }, "PairLost");
 
@@ -26,10 +22,8 @@ export const hasJustLostPair = ({ pair, previous }: PairAndStatus, guest: string
   (previous.term ?? previous.liveProtection?.targetNode) !== undefined;
 
 export function describePairLoss(observed: Observed, guest: string): PairLoss {
-  const { previous, settings, claims, dataVolumes } = observed;
-  const existing = isPairLost(observed, guest)
-    ? previous?.conditions?.find(({ type }) => type === "Stalled")
-    : undefined;
+  const { settings, claims, dataVolumes } = observed;
+  const existing = isPairLost(observed, guest) ? readStall(observed, "PairLost") : undefined;
   const volumes = new Set(
     [...dataVolumes, ...claims].map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`),
   );

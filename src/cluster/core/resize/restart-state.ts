@@ -8,14 +8,14 @@
  *
  * The VM is held stopped in every step but Starting. A guest that has run with the new hardware is never rolled back.
  */
-import { isRestoring } from "../../../api/snapshot-request.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
+import { findExclusiveOperation } from "../guest/exclusive-operation.ts";
 import { findExpansionProblem } from "../guest/guest-presets.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { planVmRewrite } from "../guest/resized-spec.ts";
-import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
+import { findCondition } from "../objects/cluster-objects.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { findRunningSide, hasStopped, isPoweredOff, isSideDown, isStopRequested } from "../guest/power-view.ts";
 import { findStartTimeoutSeconds } from "../power/power-state.ts";
@@ -76,8 +76,7 @@ const canApply = ({ observed, view, pending }: RestartInput): boolean =>
   pending.problem === undefined &&
   pending.actions.length === 0 &&
   !view.sides.some(isSideDown) &&
-  !isTerminating(observed.protectedVm) &&
-  !isRestoring(observed.previous);
+  (findExclusiveOperation(observed, view)?.kind ?? "Resize") === "Resize";
 
 function stepIdle(input: RestartInput): ResizeNote {
   const { observed, view, note, pending } = input;

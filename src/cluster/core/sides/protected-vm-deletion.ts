@@ -29,7 +29,8 @@ import {
 import { isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { findAnySource, listWritableVolumes } from "../guest/guest-source.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../guest/courier-view.ts";
-import { hasJustLostPair, isPairLost, describePairLoss, wasStalled } from "../guest/lost-pair.ts";
+import { hasJustLostPair, isPairLost, describePairLoss } from "../guest/lost-pair.ts";
+import { wasDeleting, wasStalled } from "../guest/recorded-state.ts";
 import { isVmReplaced, readAdoptingGuest } from "../guest/replaced-vm.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
 import { LOSS_GRACE_MS, readNodeState } from "../objects/node-eligibility.ts";
@@ -235,9 +236,9 @@ function planWithLostPair(observed: Observed, guest: string): DeletionStep | und
 
 /** The operator deletes the pair only after the status shows Deleting, and never while it waits for consent. */
 function isPairDeletedByOther(observed: Observed, guest: string): boolean {
-  const wasDeleting = observed.previous?.conditions?.some(({ reason }) => reason === "Deleting") === true;
   return (
-    wasStalled(observed, "LastCopy") || (hasJustLostPair(observed, guest) && !wasDeleting && !isReserved(observed))
+    wasStalled(observed, "LastCopy") ||
+    (hasJustLostPair(observed, guest) && !wasDeleting(observed) && !isReserved(observed))
   );
 }
 

@@ -167,6 +167,14 @@ test("local blockers are reported, and a guest that runs at a third site does no
   });
 });
 
+test("a failback waits for the restart of a resize", () => {
+  const view = { pair: { spec: {} }, notes: { resize: { step: "Starting" } } };
+  expect(plan({ request: "true", phase: "Asked", view })).toMatchObject({
+    status: { phase: "Asked", obstacle: textWith("hardware") },
+    steps: [],
+  });
+});
+
 test("a DRPolicy blocks a new failback, but not one in progress", () => {
   expect(plan({ request: "true", hasPolicy: true })).toMatchObject({
     status: { phase: "Asked", obstacle: textWith("spec.disasterRecovery") },

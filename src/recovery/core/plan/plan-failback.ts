@@ -25,6 +25,7 @@ import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { RecoveryStep, FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
 import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
 import { readCompletedRecovery } from "./plan-recovery.ts";
 import { toDiskNames } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -151,7 +152,8 @@ function encodeStep({ observed, recovery, intent }: FailbackContext, { id }: Sta
 /** Agents connect to one vault only. During a failback they would miss that a DRPolicy's vault has started the guest. */
 function findRefusal({ observed, view }: FailbackContext): string | undefined {
   if (observed.protectedVm.spec.disasterRecovery === undefined) {
-    return undefined;
+    const other = findExclusiveOperation(observed, view);
+    return other === undefined || other.kind === "Failback" ? undefined : `${other.message}: the failback follows`;
   }
   const courier = findCourier(view);
   return courier !== undefined && isSuperseded(courier)
