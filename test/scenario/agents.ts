@@ -2,7 +2,7 @@
 import type { GuestPair } from "../../src/api/guest-pair.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
-import type { Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import type { HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/agent/core/peer-watch.ts";
@@ -141,10 +141,13 @@ export class SimulatedAgents {
     return this.#records.get(guest);
   }
 
+  /** A node stores what it knows of a replica under the name of its VMI. */
   replicaOf(guest: string, node: string): SimulatedReplica {
+    const sides = this.#cluster.listPairs().find(({ spec }) => spec.guest === guest)?.spec.sides;
+    const key = encodeReplicaKey(guest, node, sides?.find((side) => side.node === node)?.vmi);
     const environment = { iso: () => this.#cluster.iso(), isEarlier: () => this.engines === "earlier" };
-    const replica = this.#replicas.get(`${guest} ${node}`) ?? new SimulatedReplica(guest, node, environment);
-    this.#replicas.set(`${guest} ${node}`, replica);
+    const replica = this.#replicas.get(key) ?? new SimulatedReplica(guest, node, environment);
+    this.#replicas.set(key, replica);
     return replica;
   }
 
@@ -183,7 +186,9 @@ export class SimulatedAgents {
       if (isMirrored || record?.isInSync !== true) {
         volumes.write(volumes.listOf(vmi), standby?.volumes);
         standby?.markCurrent();
-        this.#replicas.get(`${guest ?? ""} ${readText(vmi, "status", "nodeName") ?? ""}`)?.markCurrent();
+        this.#replicas
+          .get(encodeReplicaKey(guest ?? "", readText(vmi, "status", "nodeName") ?? "", nameOf(vmi)))
+          ?.markCurrent();
       }
     }
   }
@@ -944,6 +949,9 @@ function planAssignment(pair: GuestPair, node: string): PlannedGuest {
   const object = { ...nameOf(pair), generation: 1 };
   return present(planPair(pair, { object, annotations, recoveryDirectory: "" }, node), "a side on this node");
 }
+
+const encodeReplicaKey = (guest: string, node: string, vmi: ObjectName | undefined): string =>
+  `${guest} ${node} ${vmi?.namespace ?? ""}/${vmi?.name ?? ""}`;
 
 const outputModeOf = (record: Record | undefined): string => (record?.mode === "HighAvailability" ? "leased" : "held");
 

@@ -5,6 +5,7 @@
  * operator deletes the primary's VMI for that, once the engine knows that this is not the loss of a pod.
  */
 import type { PairPower, PowerStatus } from "../../../api/power.ts";
+import { findEditedDisk } from "../sides/detached-volumes.ts";
 import {
   encodeLastRequest,
   isRepeatedRequest,
@@ -58,7 +59,8 @@ function readPowerInput(
 ): PowerInput {
   const given = readKubevirtRequest(observed, view);
   const wantsRestart = given.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart);
-  const restartBlocker = wantsRestart && !isStopRequested(view) ? findRestartBlocker?.() : undefined;
+  const restartBlocker =
+    wantsRestart && !isStopRequested(view) ? (findRestartBlocker?.() ?? findEditedDisk(observed, view)) : undefined;
   // KubeVirt keeps virtctl's request and accepts no other, so it stays open until the VM can start.
   const { stoppedInstance } = restartBlocker === undefined ? given.seen : readPower(view);
   const request = { ...given, seen: { ...given.seen, stoppedInstance } };

@@ -1,7 +1,6 @@
 /** The part of `spec.hardware` that waits for a restart, and the checks that it has to pass before the VM is stopped for it. */
 import { DISK_BYTES_MAX, POD_NETWORK } from "../../../api/hardware-limits.ts";
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
-import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { isSameJson, type Json, readText } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { findNetworkRefusal } from "../guest/guest-networks.ts";
@@ -26,8 +25,6 @@ export type PendingChange = {
   readonly changes: readonly string[];
   /** What is wrong with the request, and the fix. */
   readonly problem?: string | undefined;
-  /** The note after the change, if that detaches a disk. */
-  readonly detached?: ResizeNote["detached"];
   /** These create the claims of new disks. */
   readonly actions: readonly Action[];
 };

@@ -104,8 +104,7 @@ function stepStopping(input: RestartInput): ResizeNote {
   }
   if (canApply(input)) {
     const previous = note.previous ?? note.applied ?? {};
-    const detached = pending.detached ?? note.detached;
-    return { ...enter(input, "Applying"), applied: observed.protectedVm.spec.hardware, previous, detached };
+    return { ...enter(input, "Applying"), applied: observed.protectedVm.spec.hardware, previous };
   }
   // The restart is not wasted because an agent is being replaced.
   const isBrief = pending.changes.length > 0 && view.sides.some(isSideDown) && elapsedMs(input) < ERROR_TIMEOUT_MS;

@@ -7,7 +7,13 @@ import { formatReleaseCommand, type RetiredNote } from "../../../api/retired-vol
 import { sideName } from "../../../api/guest-names.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
-import { claimNameOf, type GuestSource, listClaimVolumes, listWritableVolumes } from "../guest/guest-source.ts";
+import {
+  claimNameOf,
+  findAnySource,
+  type GuestSource,
+  listClaimVolumes,
+  listWritableVolumes,
+} from "../guest/guest-source.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide } from "../guest/power-view.ts";
@@ -135,17 +141,26 @@ export function findDetachedCopy(context: GuestContext, view: PairView, side: Pa
   return problem && `${problem}. To start the VM now, detach the disk again`;
 }
 
-function findStaleDisk(context: GuestContext, view: PairView, side: PairSide): string | undefined {
-  const { observed, source, identity } = context;
+/** The same check before a restart, which applies the edits of a VirtualMachine. */
+export function findEditedDisk(observed: Observed, view: PairView): string | undefined {
+  const [side, choice] = [findRunningSide(view), findAnySource(observed)];
+  return side && choice.tag === "found" ? findStaleDisk({ observed, source: choice.source }, view, side) : undefined;
+}
+
+function findStaleDisk(
+  { observed, source }: Pick<GuestContext, "observed" | "source">,
+  view: PairView,
+  side: PairSide,
+): string | undefined {
   const exists = (note: RetiredNote): boolean =>
     findNotedVolume(observed, note)?.objects.some((object) => !isTerminating(object)) === true;
   const detached = (view.notes.retired ?? []).filter((note) => note.reason === "Detached" && exists(note));
-  return listSideVolumes(source, side, identity.namespace)
+  return listSideVolumes(source, side, observed.protectedVm.metadata.namespace ?? "")
     .map(({ volume: disk, claim }) => {
       const copies = detached.filter((note) => note.disk === disk);
       return copies.length === 0
         ? undefined
-        : describeWrongCopy(context, view, { side, own: findStoredVolume(observed, claim), copies });
+        : describeWrongCopy(observed, view, { side, own: findStoredVolume(observed, claim), copies });
     })
     .find((problem) => problem !== undefined);
 }
@@ -157,7 +172,7 @@ type Copies = {
 };
 
 function describeWrongCopy(
-  { identity }: GuestContext,
+  { protectedVm }: Observed,
   view: PairView,
   { side, own, copies }: Copies,
 ): string | undefined {
@@ -170,11 +185,11 @@ function describeWrongCopy(
   if (rival !== undefined) {
     return (
       `it is unknown whether claim ${claim} or ${rival.claim} has the newest data of detached disk ${disk}; ` +
-      `release the one that you do not need (${formatReleaseCommand(identity, ["CLAIM"])})`
+      `release the one that you do not need (${formatReleaseCommand(protectedVm.metadata, ["CLAIM"])})`
     );
   }
   const release = formatReleaseCommand(
-    identity,
+    protectedVm.metadata,
     copies.map((copy) => copy.claim),
   );
   return findNotedSide(view, best) === peerOf(view, side)

@@ -1,5 +1,5 @@
 /** The names of a new side's objects. A side takes over any volume that has its name, and the first resync overwrites it. */
-import { hasSideSuffix, sideName, sideSuffix } from "../../../api/guest-names.ts";
+import { hasSideSuffix, parseSideSuffix, sideName, sideSuffix } from "../../../api/guest-names.ts";
 import type { PairView } from "../guest/pair-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listClaimVolumes } from "../guest/guest-source.ts";
@@ -9,7 +9,7 @@ import { findRetiredNote, findStoredVolume, listManagedVolumes } from "./stored-
 import { mayDestroy } from "./volume-disposal.ts";
 
 /**
- * The node's usual suffix, unless a volume with it must stay. A previous standby that the primary continues is used again, because
+ * Returns a suffix that no volume has that must stay. A previous standby that the primary continues is used again, because
  * its node may have no room for a second one. A detached disk does not count: no side writes to it before it is attached again.
  */
 export function chooseSideSuffix({ observed, source, identity }: GuestContext, view: PairView, node: string): string {
@@ -29,8 +29,12 @@ export function chooseSideSuffix({ observed, source, identity }: GuestContext, v
       !view.notes.retired?.some(({ reason, replica }) => reason === "Diverged" && hasSideSuffix(replica, suffix))
     );
   };
+  const earlier = (view.notes.retired ?? []).filter((note) => note.node === node);
+  const reusable = earlier.flatMap(({ replica }) => parseSideSuffix(replica) ?? []).find(isFree);
+  // A node remembers the generation of a released replica under that replica's name, and would report a conflict.
+  const seed = node + (observed.previous?.volumeRelease?.id ?? "");
   for (let attempt = 0; ; attempt += 1) {
-    const suffix = sideSuffix(identity.uid, attempt === 0 ? node : `${node}/${attempt}`);
+    const suffix = reusable ?? sideSuffix(identity.uid, attempt === 0 ? seed : `${seed}/${attempt}`);
     if (isFree(suffix)) {
       return suffix;
     }

@@ -26,7 +26,7 @@ type Continuation = NonNullable<RetiredNote["continuedBy"]>;
 export function mayDestroy(observed: Observed, view: PairView, volume: StoredVolume): boolean {
   const note = findRetiredNote(view, volume);
   if (note !== undefined) {
-    return note.reason === "Replaced" && isStillContinued(view, note);
+    return note.reason === "Replaced" && findRunningSide(view) !== undefined && isStillContinued(view, note);
   }
   return isTemporary(observed, view, volume);
 }
@@ -106,12 +106,14 @@ const readOverrideAt = ({ sides, term }: PairView): string | undefined =>
 
 /** A failover, a switchover and a requested restart continue the run. An override or a boot after a fault may not. */
 export function isStillContinued(view: PairView, { continuedBy }: RetiredNote): boolean {
-  const [primary, present] = [findRunningSide(view), readContinuation(view)];
-  if (continuedBy === undefined || primary === undefined || present === undefined) {
-    return continuedBy !== undefined;
+  if (continuedBy === undefined || (readOverrideAt(view) ?? continuedBy.overrideAt) !== continuedBy.overrideAt) {
+    return false;
   }
+  const primary = findRunningSide(view);
   return (
-    (present.overrideAt ?? continuedBy.overrideAt) === continuedBy.overrideAt &&
-    (present.vmi === continuedBy.vmi || present.cycle > continuedBy.cycle || hasTakenOver(primary))
+    primary?.vmi === undefined ||
+    primary.vmi.metadata.uid === continuedBy.vmi ||
+    readPower(view).cycle > continuedBy.cycle ||
+    hasTakenOver(primary)
   );
 }
