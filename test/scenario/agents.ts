@@ -30,6 +30,7 @@ type Record = {
   owner: string;
   peer: string;
   isInSync: boolean;
+  wasInSync?: boolean;
   syncSeconds: number;
   /** The mode of the current session with the standby. */
   mode: GuestPair["spec"]["mode"];
@@ -656,7 +657,9 @@ export class SimulatedAgents {
   #canFollow(pair: GuestPair, node: string, { peer, isInSync }: Record): boolean {
     const fits = this.machines.fits(this.#findVmi(pair, node), this.#findVmi(pair, peer));
     const isThere = isInSync ? this.#holdsState(pair, peer) : this.#isStandby(pair, peer);
-    return isThere && fits && this.renewals.canFollow(pair, node);
+    return (
+      isThere && fits && this.replicaOf(pair.spec.guest, peer).mayBeOverwritten && this.renewals.canFollow(pair, node)
+    );
   }
 
   #runAlone(
@@ -680,7 +683,7 @@ export class SimulatedAgents {
     const [own, standby] = [this.replicaOf(guest, node), this.replicaOf(guest, record.peer)];
     record.syncSeconds += 1;
     if (record.syncSeconds > SYNC_SECONDS && this.#readsRecord(pair, node)) {
-      this.#change(record, { isInSync: true });
+      this.#change(record, { isInSync: true, wasInSync: true });
       own.own(encodeQuorumRecord(guest, record), true);
     }
     const { isInSync } = record;
@@ -957,7 +960,7 @@ const outputModeOf = (record: Record | undefined): string => (record?.mode === "
 
 const encodeQuorumRecord = (
   guest: string,
-  { version, term, owner, peer, isInSync, override }: Record,
+  { version, term, owner, peer, isInSync, wasInSync = false, override }: Record,
 ): QuorumRecord => ({
   guest,
   version,
@@ -965,7 +968,7 @@ const encodeQuorumRecord = (
   owner,
   peer,
   peerState: isInSync ? "InSync" : "Stale",
-  epoch: 0,
+  epoch: Number(wasInSync),
   lastRequestId: "",
   override,
 });

@@ -69,7 +69,7 @@ function listVolumeCommands(cluster: SimulatedCluster, agents: SimulatedAgents):
     "foreign-volume": ([node = "", disk]) => {
       for (const volume of unplug(node, disk)) {
         volume.content = { write: { number: 0, parent: undefined, label: "foreign" } };
-        volume.record = volume.record && { ...volume.record, id: `foreign-${cluster.seconds}` };
+        volume.record = volume.record && { id: "other", stored: { ...volume.record.stored, replica: `other@${node}` } };
         cluster.log("cluster", `volume ${volume.claim} on ${node} comes back with another VM's disk`);
       }
     },

@@ -1,6 +1,6 @@
 /**
  * What simulated engines store about their replicas, and the decisions that they base on it. The rules for generations are the
- * real ones. Nothing here may look at a volume's true content (volumes.ts), because a real engine cannot.
+ * real ones. Like a real engine, this sees of a volume's true content (volumes.ts) only whether it is blank.
  */
 import type { ReplicaContent } from "../../src/api/replica-content.ts";
 import type { Json } from "../../src/lib/json-merge.ts";
@@ -42,6 +42,16 @@ export type EngineEnvironment = {
 const CHECKS_OVERRIDES = false as boolean;
 const FORCE_ADVICE = "select the newer replica with kubectl twinrun failover NAME --force-owner NODE";
 
+const createStored = (replica: string): Stored => ({
+  replica,
+  state: "Empty",
+  time: undefined,
+  generation: undefined,
+  ids: new Map(),
+});
+
+const isBlank = ({ content }: Volume): boolean => content.write === undefined && content.mixedBy === undefined;
+
 /** One VM's replica on one node. */
 export class SimulatedReplica {
   /** The volumes of the QEMU that was attached last. */
@@ -51,6 +61,8 @@ export class SimulatedReplica {
   #stored: Stored;
   /** The disks whose volumes were not those of the record when they were attached. */
   #lost: readonly string[] = [];
+  /** Whether one of those belongs to another VM or replica, which protects it from a resync. */
+  #hasForeign = false;
   #isChecked = false;
   #idsCount = 0;
   #record: QuorumRecord | null = null;
@@ -60,8 +72,7 @@ export class SimulatedReplica {
   constructor(guest: string, node: string, environment: EngineEnvironment) {
     this.#node = node;
     this.#environment = environment;
-    const replica = `${guest}@${node}`;
-    this.#stored = { replica, state: "Empty", time: undefined, generation: undefined, ids: new Map() };
+    this.#stored = createStored(`${guest}@${node}`);
   }
 
   get generation(): Generation | undefined {
@@ -72,10 +83,15 @@ export class SimulatedReplica {
     return this.#lost.length > 0 ? "Empty" : this.#stored.state;
   }
 
-  /** A replica without a generation and without a record boots the VM for the first time. */
+  /** A new VM may boot from blank disks. */
   get mayBoot(): boolean {
-    const isNew = this.#stored.ids.size === 0 && this.#state === "Empty";
-    return this.#environment.isEarlier() || this.#state === "Consistent" || isNew;
+    const { term = 0, epoch = 0, override } = this.#record ?? {};
+    const hasHistory = term > 1 || epoch > 0 || override !== undefined || this.generation !== undefined;
+    return this.#environment.isEarlier() || !this.#isChecked || this.#state === "Consistent" || !hasHistory;
+  }
+
+  get mayBeOverwritten(): boolean {
+    return this.#environment.isEarlier() || !this.#hasForeign;
   }
 
   get mayBeForced(): boolean {
@@ -87,24 +103,23 @@ export class SimulatedReplica {
     return record !== null && record.owner !== this.#node && isRetiredBy(this.generation, record.override);
   }
 
-  /** An engine sees the volumes of a pod only through its QEMU. */
+  /** An engine sees the volumes of a pod only through its QEMU. The records on the volumes take precedence over the node's. */
   attach(volumes: readonly Volume[]): void {
-    this.volumes = volumes;
-    this.#isChecked = true;
+    const { replica } = this.#stored;
     const belongsTo = ({ disk, record }: Volume, stored: Stored): boolean =>
-      record?.stored.replica === this.#stored.replica && stored.ids.get(disk) === record.id;
-    const carried = volumes.find((volume) => volume.record !== undefined && belongsTo(volume, volume.record.stored));
-    if (this.#stored.ids.size > 0 && !volumes.some((volume) => belongsTo(volume, this.#stored))) {
-      this.#stored = carried?.record?.stored ?? {
-        ...this.#stored,
-        state: "Empty",
-        time: undefined,
-        generation: undefined,
-      };
+      record?.stored.replica === replica && stored.ids.get(disk) === record.id;
+    if (!volumes.some((volume) => belongsTo(volume, this.#stored))) {
+      const carried = volumes.find((volume) => volume.record !== undefined && belongsTo(volume, volume.record.stored));
+      const lost = { ...this.#stored, state: "Empty", time: undefined, generation: undefined } as const;
+      this.#stored = carried?.record?.stored ?? (this.#stored.ids.size > 0 ? lost : this.#stored);
     }
-    this.#lost = volumes
-      .filter((volume) => this.#stored.ids.has(volume.disk) && !belongsTo(volume, this.#stored))
-      .map(({ disk }) => disk);
+    const lost = volumes.filter((volume) => this.#stored.ids.has(volume.disk) && !belongsTo(volume, this.#stored));
+    this.volumes = volumes;
+    this.#lost = lost.map(({ disk }) => disk);
+    this.#hasForeign = lost.some(({ record }) => (record?.stored.replica ?? replica) !== replica);
+    // Data without any record may be the VM's, for example after a restore from a backup.
+    const isUnrecorded = this.#stored.state === "Empty" && this.#stored.ids.size === 0;
+    this.#isChecked = !isUnrecorded || volumes.every(isBlank);
   }
 
   /** Returns false if the record is behind this replica. */
@@ -165,13 +180,13 @@ export class SimulatedReplica {
     const recorded = this.#environment.isEarlier() ? [] : this.volumes;
     for (const volume of recorded) {
       const isKnown = volume.record?.stored.replica === stored.replica && !this.#lost.includes(volume.disk);
-      const id = (isKnown ? volume.record?.id : undefined) ?? `${this.#node}-${(this.#idsCount += 1)}`;
+      const id = (isKnown ? volume.record?.id : undefined) ?? `${volume.uid.slice(-4)}-${(this.#idsCount += 1)}`;
       volume.record = { id, stored };
     }
     stored.ids = new Map(recorded.map(({ disk, record }) => [disk, record?.id ?? ""]));
     stored.time = state === "Inconsistent" && stored.state === state ? stored.time : this.#environment.iso();
     stored.state = state;
-    this.#lost = [];
+    [this.#lost, this.#hasForeign, this.#isChecked] = [[], false, true];
   }
 
   /** The engine has ended, and with it what it knew only in memory. */

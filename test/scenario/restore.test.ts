@@ -44,7 +44,9 @@ const edit = (object: ClusterObject, metadata: Json): ClusterObject => mergeJson
 
 function restore({ cluster }: OperatorScenario, objects: readonly ClusterObject[]): void {
   for (const object of objects) {
-    cluster.put(edit(asRestored(object), { uid: uuidOf(JSON.stringify(object.metadata)) }));
+    const uid = uuidOf(JSON.stringify(object.metadata));
+    cluster.put(edit(asRestored(object), { uid }));
+    cluster.volumes.restored.add(uid);
   }
 }
 

@@ -68,6 +68,8 @@ export class SimulatedVolumes {
   onStart: (vmi: ClusterObject, how: "boot" | "resume") => void = () => {};
   /** Is called after each write of a VM, and after a restore. */
   onWrite: (volume: Volume) => void = () => {};
+  /** The uids of claims that a backup tool has filled with data, but without Twinrun's records. */
+  readonly restored = new Set<string>();
   readonly #cluster: SimulatedCluster;
   readonly #volumes = new Map<string, Volume>();
   /** By the uid of a VMI in which a VM has started: whether it still executes there. */
@@ -94,7 +96,8 @@ export class SimulatedVolumes {
       if (uid === undefined) {
         return [];
       }
-      const volume = this.#volumes.get(uid) ?? { uid, claim: `${namespace}/${name}`, disk, content: {} };
+      const content = this.restored.has(uid) ? { write: { number: 0, parent: undefined, label: "restored" } } : {};
+      const volume = this.#volumes.get(uid) ?? { uid, claim: `${namespace}/${name}`, disk, content };
       this.#volumes.set(uid, volume);
       return [volume];
     });

@@ -264,6 +264,18 @@ export class World {
     }
   }
 
+  /** NODE DISK of each replica's volumes that belong to another. Swapped ones are first put back, if the VM does not run. */
+  #listForeign(): readonly string[] {
+    const { guest = "", sides = [] } = this.pair?.spec ?? {};
+    const isSwappedBack = this.#swapped !== undefined && this.oracle.running === undefined;
+    return (isSwappedBack ? [] : sides).flatMap(({ node }) =>
+      this.scenario.agents
+        .replicaOf(guest, node)
+        .volumes.filter(({ record }) => record !== undefined && record.stored.replica !== `${guest}@${node}`)
+        .map(({ disk }) => `${node} ${disk}`),
+    );
+  }
+
   async #heal(): Promise<void> {
     const { cluster, agents } = this.scenario;
     // The end of an obstacle must not hide that the VM was stopped in spite of it.
@@ -281,6 +293,7 @@ export class World {
       }),
       ...this.#lagging.map((kind) => [true, `lag ${kind} 0`] as const),
       [this.#swapped !== undefined && this.oracle.running === undefined, this.#swapped ?? ""],
+      ...this.#listForeign().map((volume) => [true, `empty-volume ${volume}`] as const),
       [!this.#hasOperator, "operator on"],
       [!agents.hasQuorum, "quorum on"],
       [agents.vault.state !== "on", "vault on"],
