@@ -25,7 +25,7 @@ test("each side gets its half: its own addresses, the peer's, and devices to loo
       },
     ],
     disks: [{ id: "system", device: "ua-system" }],
-    qemu: { tag: "pod", namespace: "shop" },
+    qemu: { tag: "pod", namespace: "shop", instance: "web-node-a" },
     checkpoint: {
       maxAddedLatencyMs: 50,
       minIntervalMs: 5,

@@ -107,7 +107,7 @@ export function planPair(
         ...(notes?.origin === node && notes.copied?.includes(id) === true ? { isOriginal: true } : {}),
       })),
       diskSizes: spec.diskSizes,
-      qemu: { tag: "pod", namespace: own.vmi.namespace },
+      qemu: { tag: "pod", namespace: own.vmi.namespace, instance: own.vmi.name },
       launcherPods: readLauncherPods(notes, node),
       ...encodeTrialPods(notes, node),
       checkpoint,

@@ -30,6 +30,8 @@ export type CourierEnvironment = {
   readonly log: Log;
   /** Called when the report of the guest's courier changes or disappears. */
   readonly onChanged: (guest: string) => void;
+  /** Called when a restore or failback has replaced the content of the guest's disks, before it may boot from them. */
+  readonly onDisksRestored?: ((guest: string) => void) | undefined;
 };
 
 type Options = CourierEnvironment & {
@@ -196,6 +198,7 @@ export class FailbackSupervisor {
     const isRestored = await failback.isRestored;
     if (isRestored) {
       entry.isVaultReachable = true;
+      this.#options.onDisksRestored?.(guest);
       this.#options.onFailbackComplete(guest);
     }
     return isRestored;

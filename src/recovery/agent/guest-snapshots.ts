@@ -212,7 +212,7 @@ export class GuestSnapshots {
       await watchForRun(qemu, ended);
       courier?.stop();
       close();
-      this.#record = readRestoreRecord(recordPath);
+      this.#reloadRecord();
     }
     throw new Error("the pod was started for a restore or snapshot: recreating it");
   }
@@ -232,17 +232,26 @@ export class GuestSnapshots {
       onRestoreProgress: (progress) => {
         this.#listDueAtMs = progress.state === this.#progress?.state ? this.#listDueAtMs : 0;
         this.#progress = progress;
-        this.#record = readRestoreRecord(restoring.recordPath);
+        this.#reloadRecord();
         onChanged(guest);
       },
     });
     // At once, because the next engine may request a boot before `useVolumes` continues.
     ended.addEventListener("abort", () => {
       courier.stop();
-      this.#record = readRestoreRecord(restoring.recordPath);
+      this.#reloadRecord();
     });
     this.#courier = courier;
     return courier;
+  }
+
+  /** Reads what the restore courier has recorded. */
+  #reloadRecord(): void {
+    const before = this.#record;
+    this.#record = readRestoreRecord(this.#options.recordPath);
+    if (this.#record.restored !== before.restored) {
+      this.#options.onDisksRestored?.(this.#assignment.guest);
+    }
   }
 
   close(): void {

@@ -58,7 +58,9 @@ export class GuestLifecycle {
     try {
       const holds = await this.#parts.attached.takeHolding();
       this.#parts.log.info({ holds }, "reusing the waiting QEMU");
-      this.#postGuestReady(holds);
+      if (await this.#parts.volumeGuard.check("standby", holds !== null)) {
+        this.#postGuestReady(holds);
+      }
       return true;
     } catch (error) {
       this.#parts.log.warn({ error }, "the waiting QEMU cannot be reused and is replaced");
@@ -81,9 +83,11 @@ export class GuestLifecycle {
     if (this.#requestedRole === undefined) {
       return;
     }
+    const as = this.#requestedRole;
     this.#requestedRole = undefined;
     try {
       await this.attach(found);
+      if (!(await this.#parts.volumeGuard.check(as))) return;
       this.#postGuestReady(null);
     } catch (error) {
       this.#parts.log.error({ error }, "the engine cannot attach to the QEMU that was started");
@@ -100,9 +104,11 @@ export class GuestLifecycle {
     }
   }
 
-  attach(found: FoundGuest): Promise<FoundGuestState> {
+  async attach(found: FoundGuest): Promise<FoundGuestState> {
     this.#parts.watch.reset();
-    return this.#parts.attached.attach(found);
+    const state = await this.#parts.attached.attach(found);
+    await this.#parts.volumeGuard.onAttached(state);
+    return state;
   }
 
   async #releaseGuest(): Promise<void> {

@@ -1,7 +1,6 @@
 /** The VM has run alone on B. Then B loses power, and the quorum returns with an empty store or with an old backup. */
 import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import type { Problem } from "../../lab/cluster.ts";
 import { otherHost, pairHosts, type PairHost } from "../../lab/placement.ts";
@@ -14,24 +13,10 @@ import {
   volumesRetired,
 } from "../../lab/quorum-store.ts";
 import { waitTimeoutMs, type Scenario, runGuestScenario, waitUntilOn } from "../guest-scenario.ts";
+import { tryWrite, writeNumber } from "../numbered-writes.ts";
 
 const conflict: Problem = { type: "InSync", reason: "GenerationConflict", names: ["term 1", "term 2", "force-owner"] };
 const [ON_B, ON_A] = [1002, 1003];
-
-/** Returns whether the VM replies that the number is on its disk. */
-async function tryWrite({ lab, guest }: Scenario, number: number): Promise<boolean> {
-  const request = `exec 3<>/dev/tcp/${guest.address}/7000 && echo ${number} >&3 && head -n 1 <&3`;
-  const reply = await lab.execute("c", ["timeout", "3", "bash", "-c", request]).catch(() => "");
-  return reply.startsWith(`${number} `);
-}
-
-async function write(scenario: Scenario, number: number): Promise<void> {
-  const deadlineMs = Date.now() + waitTimeoutMs;
-  while (!(await tryWrite(scenario, number))) {
-    expect(Date.now()).toBeLessThan(deadlineMs);
-    await sleep(300);
-  }
-}
 
 const listHostsWith = ({ guest }: Scenario, number: number): PairHost[] =>
   pairHosts.filter((host) =>
@@ -42,7 +27,7 @@ async function loseStoreAfterFailover(scenario: Scenario, store: "empty" | "back
   const { cluster } = scenario;
   const backup = backUpQuorum(cluster);
   await cluster.powerOff("a");
-  await write(scenario, ON_B);
+  await writeNumber(scenario, ON_B);
   await cluster.powerOff("b");
   await replaceQuorumStore(cluster, store === "backup" ? backup : undefined);
 }
@@ -60,7 +45,7 @@ test(
       }
       await forceOwnerOnHost(cluster, "b", guest.name, waitTimeoutMs);
       await waitUntilOn(scenario, "b");
-      await write(scenario, 1);
+      await writeNumber(scenario, 1);
       expect(listHostsWith(scenario, ON_B)).toEqual(["a", "b"]);
     }),
   4 * waitTimeoutMs,
@@ -76,7 +61,7 @@ test.each([
       const { cluster, guest } = scenario;
       await loseStoreAfterFailover(scenario, "backup");
       cluster.powerOn("a");
-      await write(scenario, ON_A);
+      await writeNumber(scenario, ON_A);
       cluster.powerOn("b");
       await cluster.waitForProblem("b", guest.name, recordLost, waitTimeoutMs);
       await cluster.waitForProblem("a", guest.name, conflict, waitTimeoutMs);
@@ -84,7 +69,7 @@ test.each([
       expect([listHostsWith(scenario, ON_A), listHostsWith(scenario, ON_B)]).toEqual([["a"], ["b"]]);
       await forceOwnerOnHost(cluster, host, guest.name, waitTimeoutMs);
       await cluster.waitForProblem(host, guest.name, volumesRetired, waitTimeoutMs);
-      await write(scenario, 1);
+      await writeNumber(scenario, 1);
       expect([listHostsWith(scenario, ON_A), listHostsWith(scenario, ON_B)]).toEqual([["a"], ["b"]]);
       await releaseOnHost(cluster, otherHost(host), guest.name, waitTimeoutMs);
       await waitUntilOn(scenario, host);

@@ -1,6 +1,7 @@
 /**
  * Stores a replica's generation (replication/core/generation.ts) beside its disk images. Block devices have no space for it, and the
- * volumes of a pod are inaccessible until its QEMU runs, so their generation is in the node's state directory.
+ * volumes of a pod are inaccessible until its QEMU runs, so their generation is in the node's state directory. The replica's record
+ * (replication/core/replica-record.ts) has a copy, which is stored on a pod's volumes as well.
  *
  * The file is one sector of JSON, overwritten in place. That is atomic, works on a full volume, and does not wait for the file
  * system's journal during a failover.
@@ -16,6 +17,7 @@ import type { EngineConfig } from "../../core/assignment.ts";
 import { aGeneration, type Generation } from "../../core/generation.ts";
 
 type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "stateDirectory">;
+type GenerationFile = { readonly generation: Generation; readonly volumeSet: string | undefined };
 
 const SECTOR_BYTES = 512;
 /** A failover does not wait longer for storage that stalls: the quorum's record still protects the disks. */
@@ -27,10 +29,15 @@ export class GenerationStore {
   readonly #replica: Replica;
   readonly #log: Log;
   #paths: readonly string[] = [];
-  #desired: string | undefined;
+  #generation: Generation | undefined;
   #stored: string | undefined;
   #writing: Promise<void> | undefined;
   #problem: string | undefined;
+  /**
+   * The volumes that the generation belongs to, set once they have a record. Releases that do not maintain the record drop this
+   * when they write the file, which shows that the record is stale.
+   */
+  volumeSet: string | undefined;
 
   constructor(replica: Replica, log: Log) {
     this.#replica = replica;
@@ -43,7 +50,12 @@ export class GenerationStore {
   }
 
   get isDurable(): boolean {
-    return this.#stored === this.#desired;
+    return this.#desired === undefined || this.#stored === this.#desired;
+  }
+
+  get #desired(): string | undefined {
+    const file = { version: 1, generation: this.#generation, volumeSet: this.volumeSet };
+    return file.generation && `${JSON.stringify(file).padEnd(SECTOR_BYTES - 1)}\n`;
   }
 
   get #fallbackDirectory(): string {
@@ -58,12 +70,17 @@ export class GenerationStore {
       join(directory, `${guest}@${node}.generation`),
     );
     const copies = (await Promise.all(this.#paths.map(readGeneration))).filter((copy) => copy !== undefined);
-    return copies.sort((left, right) => right.recordVersion - left.recordVersion || right.term - left.term)[0];
+    const [newest] = copies.sort(
+      ({ generation: left }, { generation: right }) =>
+        right.recordVersion - left.recordVersion || right.term - left.term,
+    );
+    this.volumeSet = newest?.volumeSet;
+    return newest?.generation;
   }
 
   /** Resolves when the generation is durable, the write has failed, or the timeout has passed. Never rejects. */
   async store(generation: Generation | undefined): Promise<void> {
-    this.#desired = generation && `${JSON.stringify({ version: 1, generation }).padEnd(SECTOR_BYTES - 1)}\n`;
+    this.#generation = generation;
     await this.flush();
   }
 
@@ -126,7 +143,7 @@ const isImageFile = (path: string): Promise<boolean> =>
     () => !path.startsWith("/dev/"),
   );
 
-async function readGeneration(path: string): Promise<Generation | undefined> {
+async function readGeneration(path: string): Promise<GenerationFile | undefined> {
   try {
     const text = await readFile(path, "utf8");
     // A power loss or a full volume can interrupt the very first write.
@@ -141,10 +158,13 @@ async function readGeneration(path: string): Promise<Generation | undefined> {
   }
 }
 
-function parseFile(text: string): Generation {
+function parseFile(text: string): GenerationFile {
   try {
-    const { version, generation } = JSON.parse(text) as Record<string, unknown>;
-    return aGeneration(version === 1 ? generation : undefined, "generation");
+    const { version, generation, volumeSet } = JSON.parse(text) as Record<string, unknown>;
+    return {
+      generation: aGeneration(version === 1 ? generation : undefined, "generation"),
+      volumeSet: typeof volumeSet === "string" ? volumeSet : undefined,
+    };
   } catch (cause) {
     throw new Error("it is not a generation file of version 1", { cause });
   }

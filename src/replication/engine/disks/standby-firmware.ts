@@ -18,6 +18,7 @@ export class StandbyFirmware {
   #state: FirmwareState = {};
   #stored: FirmwareState = {};
   #writing: Promise<unknown> = Promise.resolve();
+  #permission: Promise<void> = Promise.resolve();
   /** Set while the files are behind because a write has failed. */
   failure: StandbyDiskFailure | undefined;
 
@@ -28,6 +29,11 @@ export class StandbyFirmware {
   /** The state of the last committed epoch. Empty if the primary has sent none. */
   get state(): FirmwareState {
     return this.#state;
+  }
+
+  /** Delays all later writes until `permission` resolves. They fail if it rejects. */
+  waitFor(permission: Promise<void>): void {
+    this.#permission = permission;
   }
 
   /** Replaces a part, and resolves when it is durable. Later writes to `disks` wait, as they may depend on a new key. */
@@ -50,6 +56,7 @@ export class StandbyFirmware {
   async #store(): Promise<void> {
     const state = this.#state;
     for (const part of FIRMWARE_PARTS.filter((each) => state[each] !== this.#stored[each])) {
+      await this.#permission;
       await writeFirmwareState(this.#files, { [part]: state[part] }).catch((cause: unknown) => {
         const { code: errno = "unknown", message } = cause as NodeJS.ErrnoException;
         const path = this.#files[part] ?? "";

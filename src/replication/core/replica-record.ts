@@ -1,0 +1,100 @@
+/**
+ * A replica's record: the identity and state of its volumes, like DRBD's metadata. One copy is stored beside each image, and one
+ * on the node, which is all that a block device has. volume-loss.ts decides whether the volumes still match it.
+ *
+ *   (none) --the VM runs--> Consistent --a resync begins--> Inconsistent --its first epoch is durable--> Consistent
+ *
+ * Empty is never stored: a volume that was only unmounted has its state again when it returns.
+ */
+import {
+  aBoolean,
+  aLenientObject,
+  aList,
+  aName,
+  anEnum,
+  aNumber,
+  optional,
+  type ParsedBy,
+  refined,
+} from "../../lib/message-parsers.ts";
+import { aGeneration, type Generation } from "./generation.ts";
+
+/** The hash of a block that the VM has not written since. Firmware state has no fixed offsets, so there it is 0. */
+export type VolumeSample = ParsedBy<typeof aSample>;
+const aSample = aLenientObject({ offset: aNumber, hash: aName });
+
+export type VolumeEntry = ParsedBy<typeof aVolume>;
+const aVolume = aLenientObject({
+  name: aName,
+  id: aName,
+  /** The file has its identity in an extended attribute. */
+  isTagged: aBoolean,
+  /** The volume has had data, even if there is no sample of it. */
+  isWritten: aBoolean,
+  samples: aList(aSample),
+  /** The hash of the UEFI variables before the VM first ran. */
+  template: optional(aName),
+});
+
+export type ReplicaRecord = ParsedBy<typeof aReplicaRecord>;
+export const aReplicaRecord = aLenientObject({
+  version: refined(aNumber, (version) => version === 1, "is not 1"),
+  guest: aName,
+  node: aName,
+  /** Counts the writes of the record. */
+  serial: aNumber,
+  state: anEnum("Inconsistent", "Consistent"),
+  time: optional(aName),
+  generation: optional(aGeneration),
+  /** Absent in a record that was derived from the generation of an earlier release, until the volumes are seen. */
+  volumes: optional(aList(aVolume, 66)),
+  /** Only beside an image: its name among `volumes`. */
+  image: optional(aName),
+  /** Only on the node: a boot was refused, so a VM that is found running was resumed by someone else. */
+  isRefused: optional(aBoolean),
+});
+
+export type ReplicaName = Pick<ReplicaRecord, "guest" | "node">;
+
+/** A standby's generation passes its `syncedVersion` when it accepts a primary, and catches up at the end of the resync. */
+export function deriveRecord({ guest, node }: ReplicaName, generation: Generation): ReplicaRecord {
+  const isConsistent = generation.isOwner || generation.syncedVersion >= generation.recordVersion;
+  return { version: 1, guest, node, serial: 0, state: isConsistent ? "Consistent" : "Inconsistent", generation };
+}
+
+export const findEntry = (record: ReplicaRecord | undefined, name: string | undefined): VolumeEntry | undefined =>
+  record?.volumes?.find((entry) => entry.name === name);
+
+const haveSameImage = (copy: ReplicaRecord, record: ReplicaRecord | undefined): boolean =>
+  findEntry(record, copy.image)?.id === findEntry(copy, copy.image)?.id;
+
+/**
+ * Selects the record that describes the volumes. Those beside the images take precedence, because they are lost, restored and
+ * moved with the data. Where they disagree, as after a power loss between two writes, Inconsistent wins.
+ */
+export function selectRecord(
+  { guest, node }: ReplicaName,
+  onNode: ReplicaRecord | undefined,
+  besideImages: readonly ReplicaRecord[],
+): ReplicaRecord | undefined {
+  if (onNode !== undefined && onNode.volumes === undefined) {
+    return onNode; // An earlier release has used the volumes, and has not maintained their records.
+  }
+  const own = besideImages.filter((copy) => copy.guest === guest && copy.node === node);
+  const expected = own.filter((copy) => haveSameImage(copy, onNode));
+  const newest = (expected.length > 0 ? expected : own).toSorted((left, right) => right.serial - left.serial)[0];
+  if (newest === undefined) {
+    return onNode;
+  }
+  const isInconsistent = own.some((copy) => copy.state === "Inconsistent" && haveSameImage(copy, newest));
+  return { ...newest, image: undefined, state: isInconsistent ? "Inconsistent" : newest.state };
+}
+
+/** True if the volumes are from another point of the VM's history than the node knows: it was reinstalled, or they were restored. */
+export function hasOtherHistory(record: ReplicaRecord, onNode: ReplicaRecord | undefined): boolean {
+  const describe = (each: Generation | undefined): string =>
+    [each?.term, each?.isOwner, each?.syncedVersion, each?.overrideTerm].join();
+  const isContinued =
+    onNode !== undefined && record.serial >= onNode.serial && record.volumes?.[0]?.id === onNode.volumes?.[0]?.id;
+  return !isContinued && describe(record.generation) !== describe(onNode?.generation);
+}

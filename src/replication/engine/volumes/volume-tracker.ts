@@ -1,0 +1,131 @@
+/** Keeps the samples of one volume valid while it is written: a write withdraws those that it touches, and others replace them. */
+import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
+import type { ReplicaName, VolumeEntry, VolumeSample } from "../../core/replica-record.ts";
+import { encodeTag } from "../../core/volume-loss.ts";
+import type { Volume } from "./volume-list.ts";
+import {
+  alignToSample,
+  listProbes,
+  readSamples,
+  readTag,
+  SAMPLE_BYTES,
+  sampleFirmware,
+  SAMPLES_MAX,
+  tryTag,
+  withVolume,
+} from "./volume-samples.ts";
+
+const EARLY_REFRESHES_MAX = 20;
+
+export class VolumeTracker {
+  readonly volume: Volume;
+  readonly #tag: string;
+  #entry: VolumeEntry;
+  /** The offsets that are sampled or being read, and have not been written since. */
+  readonly #untouched: Set<number>;
+  /** The entry that a power loss would leave. */
+  #stored: VolumeEntry;
+  /** The offsets of some recent writes, where there is data even on a disk that is almost blank. */
+  readonly #written: number[] = [];
+  #writesCount = 0;
+  /** The value of `#writesCount` at the last refresh. */
+  #refreshedAt: number | undefined;
+  #refreshesCount = 0;
+
+  constructor(replica: ReplicaName, volume: Volume, entry: VolumeEntry) {
+    this.volume = volume;
+    this.#tag = encodeTag(replica, entry.id);
+    this.#entry = entry;
+    this.#stored = entry;
+    this.#untouched = new Set(entry.samples.map(({ offset }) => offset));
+  }
+
+  get entry(): VolumeEntry {
+    return { ...this.#entry, samples: this.#listValid(this.#entry) };
+  }
+
+  /** True if the volume would not be recognized by its stored entry, or its loss not be noticed. */
+  get isStoreRequired(): boolean {
+    const { samples, isWritten } = this.#stored;
+    return (samples.length > 0 && !samples.some(this.#isValid)) || (this.#entry.isWritten && !isWritten);
+  }
+
+  /** True if half of the stored samples are withdrawn. Storing the entry now spares a later write the wait. */
+  get isStoreDue(): boolean {
+    return this.isStoreRequired || this.#listValid(this.#stored).length < this.#stored.samples.length / 2;
+  }
+
+  /** True if the volume has no sample, and might have one now. Not for long: a single busy block would lose each one at once. */
+  get lacksSamples(): boolean {
+    const mayHaveChanged = this.volume.kind !== "disk" || this.#refreshedAt !== this.#writesCount;
+    return this.entry.samples.length === 0 && mayHaveChanged && this.#refreshesCount < EARLY_REFRESHES_MAX;
+  }
+
+  onStored(entry: VolumeEntry): void {
+    this.#stored = entry;
+  }
+
+  recordWrite(offset: number, bytes: number): void {
+    for (const sampled of this.#untouched) {
+      if (sampled < offset + bytes && offset < sampled + SAMPLE_BYTES) {
+        this.#untouched.delete(sampled);
+      }
+    }
+    this.#written[this.#writesCount % SAMPLES_MAX] = offset;
+    this.#writesCount += 1;
+    if (!this.#entry.isWritten) {
+      this.#entry = { ...this.#entry, isWritten: true };
+    }
+  }
+
+  /** Gives the file its identity. swtpm replaces its file with every change, so that one cannot have any. */
+  async tag(): Promise<void> {
+    const { kind, path } = this.volume;
+    const isTagged = kind !== "tpm" && (await withVolume(path, (disk) => tryTag(disk, this.#tag)));
+    this.#entry = { ...this.#entry, isTagged };
+  }
+
+  /** Replaces the samples that were withdrawn or have changed. Reads nothing from a disk that was not written since the last call. */
+  async refresh(): Promise<void> {
+    if (this.volume.kind !== "disk") {
+      this.#refreshesCount += 1;
+      const samples = sampleFirmware(this.volume, this.#entry.template);
+      this.#untouched.add(0);
+      // A file that was removed under the running VM must not look as if it never had any state.
+      this.#entry = samples.length === 0 ? this.#entry : { ...this.#entry, samples };
+    } else if (this.#refreshedAt !== this.#writesCount) {
+      const writesCount = this.#writesCount;
+      this.#refreshesCount += 1;
+      await withVolume(this.volume.path, (disk) => this.#refreshDisk(disk));
+      this.#refreshedAt = writesCount;
+    }
+  }
+
+  async #refreshDisk(disk: OpenedDisk): Promise<void> {
+    if (this.#entry.isTagged && (await readTag(disk)) !== this.#tag) {
+      return; // The path leads to another file than the one that QEMU has open.
+    }
+    const before = this.entry.samples;
+    const known = before.map(({ offset }) => offset);
+    // A stored sample that was withdrawn must not become valid again at the same offset.
+    const isFree = (offset: number): boolean => !this.#stored.samples.some((sample) => sample.offset === offset);
+    const candidates = known.length < SAMPLES_MAX ? [...listProbes(disk), ...this.#written.map(alignToSample)] : [];
+    const offsets = [...known, ...candidates.filter(isFree)];
+    this.#entry = { ...this.#entry, samples: before };
+    offsets.filter((offset) => !known.includes(offset)).forEach((offset) => this.#untouched.add(offset));
+    const samples = (await readSamples(disk, offsets)).slice(0, SAMPLES_MAX);
+    if (samples.some(({ hash }, index) => hash !== before[index]?.hash)) {
+      await disk.file.datasync(); // A sample of data that a power loss takes back would not match.
+    }
+    offsets
+      .filter((offset) => !samples.some((sample) => sample.offset === offset))
+      .forEach((offset) => this.#untouched.delete(offset));
+    this.#entry = { ...this.#entry, samples, isWritten: this.#entry.isWritten || samples.length > 0 };
+  }
+
+  readonly #isValid = ({ offset }: VolumeSample): boolean => this.#untouched.has(offset);
+
+  #listValid({ samples }: VolumeEntry): readonly VolumeSample[] {
+    return samples.filter(this.#isValid);
+  }
+}

@@ -1,0 +1,154 @@
+/** A replica whose volumes are empty or half copied never boots, and never overwrites the good one. */
+import { expect, test } from "@jest/globals";
+import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { readFileSync, rmSync, statSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { ReplicaContent } from "../../../src/api/replica-content.ts";
+import { present } from "../../../src/lib/assert.ts";
+import { requestOverride } from "../../lab/agent-client.ts";
+import { detachLoops } from "../../lab/hosts.ts";
+import { pairHosts, type PairHost } from "../../lab/placement.ts";
+import { forceOwnerOnHost } from "../../lab/quorum-store.ts";
+import { countBoots, runGuestScenario, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+import { writeNumber } from "../numbered-writes.ts";
+
+const NUMBER = 1001;
+const TIMEOUT_MS = 4 * waitTimeoutMs;
+
+const diskOf = ({ guest }: Scenario, host: PairHost): string => present(guest.specs[host].disks[0], "a disk").path;
+const hasNumber = (scenario: Scenario, host: PairHost): boolean =>
+  readFileSync(diskOf(scenario, host)).includes(`0 ${NUMBER}\n`);
+
+async function waitForContent({ cluster }: Scenario, host: PairHost, state: ReplicaContent["state"]): Promise<void> {
+  await cluster.waitFor(
+    `the replica on ${host} is ${state}`,
+    ([view]) => view?.sides[host]?.report?.content?.state === state,
+    waitTimeoutMs,
+  );
+}
+
+/** Both hosts lose power, and `damage` happens to A. Resolves when A has refused to boot. */
+async function expectRefusal(scenario: Scenario, damage: () => void, names: readonly string[]): Promise<void> {
+  const { cluster, guest } = scenario;
+  await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+  damage();
+  pairHosts.forEach((host) => cluster.powerOn(host));
+  const problem = { type: "InSync", names: [...names, "force-owner", "host-b"] } as const;
+  await cluster.waitForProblem("a", guest.name, problem, waitTimeoutMs);
+  await waitForContent(scenario, "a", "Empty");
+  await waitForContent(scenario, "b", "Consistent");
+  expect(countBoots(guest)).toBe(1);
+}
+
+async function expectRecoveryFromB(scenario: Scenario): Promise<void> {
+  expect(hasNumber(scenario, "b")).toBe(true);
+  await forceOwnerOnHost(scenario.cluster, "b", scenario.guest.name, waitTimeoutMs);
+  await waitUntilOn(scenario, "b");
+  await waitForContent(scenario, "a", "Consistent");
+  expect(hasNumber(scenario, "a")).toBe(true);
+}
+
+test(
+  "an owner whose image was recreated does not boot, and is refilled from the selected replica",
+  () =>
+    runGuestScenario({}, async (scenario) => {
+      const disk = diskOf(scenario, "a");
+      const { size } = statSync(disk);
+      await writeNumber(scenario, NUMBER);
+      const recreate = (): void => {
+        rmSync(disk);
+        writeFileSync(disk, "");
+        truncateSync(disk, size);
+      };
+      await expectRefusal(scenario, recreate, ["disk0"]);
+      await expectRecoveryFromB(scenario);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "a block device boots after a power loss, but not after it was wiped",
+  async () => {
+    const files: string[] = [];
+    const prepare = (scenario: Scenario): void => {
+      const [disk, file] = [diskOf(scenario, "a"), join(scenario.lab.diskDirectory("a"), "device.raw")];
+      writeFileSync(file, randomBytes(2 ** 20));
+      truncateSync(file, statSync(disk).size);
+      files.push(file);
+      rmSync(disk);
+      symlinkSync(execFileSync("losetup", ["--find", "--show", file], { encoding: "utf8" }).trim(), disk);
+    };
+    await runGuestScenario({ mode: "HighAvailability", prepare }, async (scenario) => {
+      const { cluster } = scenario;
+      try {
+        await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+        pairHosts.forEach((host) => cluster.powerOn(host));
+        await writeNumber(scenario, NUMBER);
+        await waitUntilOn(scenario, "a");
+        await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+        execFileSync("blkdiscard", ["--force", "--zeroout", diskOf(scenario, "a")], { stdio: "ignore" });
+        pairHosts.forEach((host) => cluster.powerOn(host));
+        await waitForContent(scenario, "a", "Empty");
+        await waitForContent(scenario, "b", "Consistent");
+        await expectRecoveryFromB(scenario);
+      } finally {
+        detachLoops(files);
+      }
+    });
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "an owner without its TPM's state does not boot until the state is back",
+  () =>
+    runGuestScenario({ options: { tpm: "crb" } }, async (scenario) => {
+      const tpmOf = (host: PairHost): string => join(dirname(diskOf(scenario, host)), "tpm/tpm2-00.permall");
+      const saved: Buffer[] = [];
+      const remove = (): void => {
+        saved.push(...pairHosts.map((host) => readFileSync(tpmOf(host))));
+        rmSync(tpmOf("a"));
+      };
+      await expectRefusal(scenario, remove, ["TPM"]);
+      expect(readFileSync(tpmOf("b")).equals(present(saved[1], "a state"))).toBe(true);
+      writeFileSync(tpmOf("a"), present(saved[0], "a state"));
+      await waitUntilOn(scenario, "a");
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "a standby whose resync was interrupted does not boot with an override, and the primary's disk survives",
+  () =>
+    runGuestScenario({}, async (scenario) => {
+      const { lab, cluster, guest } = scenario;
+      await cluster.powerOff("b");
+      await writeNumber(scenario, NUMBER);
+      // A copy of this much takes long enough to be interrupted.
+      const data = randomBytes(96 * 2 ** 20);
+      writeFileSync(
+        diskOf(scenario, "b"),
+        Buffer.concat([readFileSync(diskOf(scenario, "b")).subarray(0, 2 ** 20), data]),
+        {
+          flag: "r+",
+        },
+      );
+      cluster.powerOn("b");
+      const recordPath = `${diskOf(scenario, "b")}.replica`;
+      for (const endMs = Date.now() + waitTimeoutMs; !readFileSync(recordPath).includes("Inconsistent");) {
+        expect(Date.now()).toBeLessThan(endMs);
+        await sleep(2);
+      }
+      await cluster.powerOff("a");
+      await waitForContent(scenario, "b", "Inconsistent");
+      await requestOverride(lab.runDirectory("b"), guest.name, "A is dead");
+      await sleep(10_000);
+      expect(countBoots(guest)).toBe(1);
+      cluster.powerOn("a");
+      await waitUntilOn(scenario, "a");
+      expect(pairHosts.map((host) => hasNumber(scenario, host))).toEqual([true, true]);
+    }),
+  TIMEOUT_MS,
+);
