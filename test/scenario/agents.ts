@@ -2,7 +2,7 @@
 import type { GuestPair } from "../../src/api/guest-pair.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
-import type { ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import type { ClusterObject, ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import type { HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/agent/core/peer-watch.ts";
@@ -187,11 +187,14 @@ export class SimulatedAgents {
       if (isMirrored || record?.isInSync !== true) {
         volumes.write(volumes.listOf(vmi), standby?.volumes);
         standby?.markCurrent();
-        this.#replicas
-          .get(encodeReplicaKey(guest ?? "", readText(vmi, "status", "nodeName") ?? "", nameOf(vmi)))
-          ?.markCurrent();
+        this.#findReplicaIn(vmi)?.markCurrent();
       }
     }
+  }
+
+  #findReplicaIn(vmi: ClusterObject): SimulatedReplica | undefined {
+    const guest = vmi.metadata.annotations?.[vmiAnnotations.guest] ?? "";
+    return this.#replicas.get(encodeReplicaKey(guest, readText(vmi, "status", "nodeName") ?? "", nameOf(vmi)));
   }
 
   /** Changes the quorum's record. */

@@ -43,21 +43,27 @@ export function addRetiredVolumes(plan: Plan, observed: Observed, view: PairView
     text === undefined ? [] : [{ tag: "clearRequest", annotation: RELEASE_VOLUMES_ANNOTATION }];
   const refusals: readonly PlannedEvent[] =
     refusal === undefined ? [] : [{ type: "Warning", reason: "ReleaseRefused", message: refusal }];
-  // A full quota may refuse the other actions until the release has freed space. A refused deletion must not block them either.
-  const wasRefused = actions.some(
-    (action) => action.tag === "deleteObject" && observed.refusal?.includes(action.name.name) === true,
-  );
-  const isReleaseFirst = actions.length > 0 && !(wasRefused && plan.actions.length > 0);
+  const work = chooseWork(observed, plan, actions);
   return {
-    actions: [...clear, ...(isReleaseFirst ? limitActions(actions) : plan.actions)],
+    actions: [...clear, ...work.actions],
     status: {
       ...plan.status,
       ...omitUndefined({ retiredVolumes: retired.length === 0 ? undefined : retired, volumeRelease: release }),
     },
-    events: [...(isReleaseFirst ? [] : plan.events), ...refusals],
+    events: [...work.events, ...refusals],
     changes: [...plan.changes, ...listRetirementEvents(observed, retired), ...listReleaseEvents(observed, release)],
     recheckAfterMs: release?.phase === "Deleting" ? RECHECK_MS : plan.recheckAfterMs,
   };
+}
+
+/** A full quota may refuse the other actions until the release has freed space. A refused deletion must not block them either. */
+function chooseWork({ refusal }: Observed, plan: Plan, deletions: readonly Action[]): Pick<Plan, "actions" | "events"> {
+  const wasRefused = deletions.some(
+    (action) => action.tag === "deleteObject" && refusal?.includes(action.name.name) === true,
+  );
+  return deletions.length === 0 || (wasRefused && plan.actions.length > 0)
+    ? plan
+    : { actions: limitActions(deletions), events: [] };
 }
 
 function parseRequest(text: string): ReleaseRequest | undefined {

@@ -26,7 +26,7 @@ export function chooseSideSuffix({ observed, source, identity }: GuestContext, v
       [...named, ...managed].every(
         (volume) => findRetiredNote(view, volume)?.reason === "Detached" || mayDestroy(observed, view, volume),
       ) &&
-      !view.notes.retired?.some(({ reason, replica }) => reason === "Diverged" && hasSideSuffix(replica, suffix))
+      !(view.notes.retired ?? []).some(({ reason, replica }) => reason === "Diverged" && hasSideSuffix(replica, suffix))
     );
   };
   const earlier = (view.notes.retired ?? []).filter((note) => note.node === node);

@@ -6,6 +6,7 @@
  * boot again, in a new VMI. All evidence is therefore tied to the VMI in which the VM runs now.
  */
 import { hasSideSuffix } from "../../../api/guest-names.ts";
+import type { ReplicaContent } from "../../../api/replica-content.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { findPeerConflict } from "../../../replication/core/generation.ts";
@@ -75,17 +76,19 @@ function hasSeenBoot(view: PairView, primary: PairSide): boolean {
 /** Agents of earlier releases report no content. Their engines accept any override as consent to be overwritten. */
 function reportsNoConflict(view: PairView, primary: PairSide): boolean {
   const { content, isRetired } = peerOf(view, primary).report ?? {};
-  const [own, primaryGeneration] = [content?.generation, primary.report?.content?.generation];
+  const { content: primaryContent, override } = primary.report ?? {};
   if (isRetired === true) {
     return false;
   }
-  if (content?.state === "Empty" && content.volumes.every(({ state }) => state === "Empty")) {
-    return true;
+  if (content?.generation !== undefined && primaryContent?.generation !== undefined) {
+    return findPeerConflict(content.generation, primaryContent.generation, override) === undefined;
   }
-  return own === undefined || primaryGeneration === undefined
-    ? !isForced(view, primary)
-    : findPeerConflict(own, primaryGeneration, primary.report?.override) === undefined;
+  return isAllEmpty(content) || !isForced(view, primary);
 }
+
+/** A replica is Empty as soon as one of its volumes is. */
+const isAllEmpty = (content: ReplicaContent | undefined): boolean =>
+  content?.state === "Empty" && content.volumes.every(({ state }) => state === "Empty");
 
 /** NaN if it is unknown, so that every comparison fails. */
 const createdAtMs = (object: Pick<ClusterObject, "metadata"> | undefined): number =>
