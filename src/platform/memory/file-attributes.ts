@@ -4,7 +4,7 @@ import { fgetxattrAsync, fsetxattrAsync } from "./libc.ts";
 const VALUE_BYTES_MAX = 1024;
 
 /** Undefined if the file has no such attribute, or cannot have any. */
-export async function readAttribute(fd: number, name: string): Promise<string | undefined> {
+export async function readFileAttribute(fd: number, name: string): Promise<string | undefined> {
   const value = Buffer.alloc(VALUE_BYTES_MAX);
   // SAFETY: the kernel writes at most `value.length` bytes, and the buffer is used again after the call.
   const bytes = await fgetxattrAsync(fd, name, value, value.length);
@@ -12,7 +12,7 @@ export async function readAttribute(fd: number, name: string): Promise<string | 
 }
 
 /** Returns false if the attribute cannot be set, as on a block device or on NFS before version 4.2. */
-export async function tryWriteAttribute(fd: number, name: string, text: string): Promise<boolean> {
+export async function tryWriteFileAttribute(fd: number, name: string, text: string): Promise<boolean> {
   const value = Buffer.from(text);
   // SAFETY: the kernel reads `value.length` bytes, and koffi retains the arguments until the call returns.
   return (await fsetxattrAsync(fd, name, value, value.length, 0)) === 0;

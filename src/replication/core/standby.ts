@@ -21,18 +21,18 @@
  * QEMU, which it gets only when the next session begins: until then a hand-over may have been granted.
  *
  * Except after a clean stop (cold-start.ts), only `holding` allows a takeover. The first frame of a new session ends it, before
- * a byte of the state is overwritten. While a quorum request may be in flight, no session is accepted: a late grant would make us owner
- * of a partial copy.
+ * a byte of the state is overwritten. While a quorum request may be in flight, no session is accepted: a late grant would make us
+ * owner of a partial copy.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { claimColdStart } from "./cold-start.ts";
-import { decideGenerationRefusal, missesOverride, releaseVolumes } from "./generation-conflict.ts";
+import { missesOverride, releaseVolumes } from "./generation-conflict.ts";
 import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
-import { compareLayouts } from "./machine-layout.ts";
-import { type StandbyPosition, type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
+import { type StandbyPosition, type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { enterAlone, pollOwnRecord } from "./primary.ts";
 import type { SideEvent, StandbySide, StandbyState } from "./side-state.ts";
+import { decideHelloRefusal, engineOf } from "./standby-refusal.ts";
 import { Draft } from "./step.ts";
 
 type StateOf<Tag extends StandbyState["tag"]> = Extract<StandbyState, { readonly tag: Tag }>;
@@ -127,7 +127,7 @@ function stop(draft: Draft, state: StandbyState): Draft {
 }
 
 function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState): Draft {
-  const refusal = decideRefusal(draft, hello, state);
+  const refusal = decideHelloRefusal(draft, hello, state);
   const term = draft.side.record?.term ?? 0;
   if (refusal !== undefined) {
     draft.send(link, { tag: "refuse", code: refusal.code, message: refusal.message, term });
@@ -159,41 +159,6 @@ function onResume(draft: Draft, link: string, session: string, state: StandbySta
     .becomeStandby({ ...state, link })
     .add({ tag: "discardStaged" })
     .send(link, { tag: "resumed", session, epoch: state.epoch });
-}
-
-type Refusal = { readonly code: RefusalCode; readonly message: string };
-
-function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal | undefined {
-  const { guest, shape, record, loadProblem } = draft.side;
-  if (hello.version !== PROTOCOL_VERSION) {
-    const versions = `version ${hello.version.toString()}, this replica ${PROTOCOL_VERSION.toString()}`;
-    return { code: "ProtocolVersion", message: `the primary speaks protocol ${versions}: upgrade the older one` };
-  }
-  if (hello.guest !== guest) {
-    return { code: "WrongGuest", message: `this port belongs to VM ${guest}, not ${hello.guest}: correct the port` };
-  }
-  if (record !== null && hello.term < record.term) {
-    const terms = `term ${hello.term.toString()} ended, the record is at term ${record.term.toString()}`;
-    return { code: "StaleTerm", message: `${terms}: read the record and rejoin as the standby` };
-  }
-  // A hello on another link can be older than what the session has delivered, and can arrive after the session's end.
-  const isOfSession = "link" in state && (state.link !== null || engineOf(state.session) === hello.engine);
-  const conflict = isOfSession ? undefined : decideGenerationRefusal(draft.side, hello);
-  // Persistent causes come first, or a transient one would replace them in the status each time the standby reads the record.
-  return (
-    conflict ??
-    (shape === null ? undefined : compareLayouts(hello.shape, shape, { record, checksLoad: hello.checksLoad })) ??
-    (loadProblem === undefined ? undefined : { code: "MachineMismatch", message: loadProblem }) ??
-    decideTransientRefusal(draft, state)
-  );
-}
-
-function decideTransientRefusal({ side: { shape, ask } }: Draft, state: StandbyState): Refusal | undefined {
-  const mayBeGranted = ask === null ? state.tag === "asking" : ask.inFlight || ask.mayBeDelivered;
-  if (state.tag === "activating" || mayBeGranted) {
-    return { code: "TakeoverPending", message: "a failover request is pending: try again" };
-  }
-  return shape === null ? { code: "NotStandby", message: "the standby's QEMU is not ready yet: try again" } : undefined;
 }
 
 function positionOf({ hasLoaded }: Draft["side"], state: StandbyState): StandbyPosition | null {
@@ -285,9 +250,6 @@ function isFromPreviousEngine({ state, links }: Draft["side"], link: string, ses
     links.indexOf(link) < links.indexOf(state.link)
   );
 }
-
-/** A session id consists of term, engine nonce and count. */
-const engineOf = (session: string): string | undefined => session.split(".")[1];
 
 function whileReceiving(draft: Draft, event: SideEvent, state: StateOf<"receiving">): Draft {
   switch (event.tag) {

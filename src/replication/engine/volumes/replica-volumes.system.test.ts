@@ -10,7 +10,7 @@ import type { SideState } from "../../core/side-state.ts";
 import { GenerationStore } from "../disks/generation-store.ts";
 import { markRestored } from "./record-files.ts";
 import { ReplicaVolumes } from "./replica-volumes.ts";
-import type { Volume } from "./volume-list.ts";
+import type { ReplicaVolume } from "./volume-list.ts";
 import { VolumeTracker } from "./volume-tracker.ts";
 
 const DISK_BYTES = 1024 * 1024;
@@ -62,11 +62,11 @@ async function startEngine({ guest = "web", instance = "web-a", state = booting,
   const loaded = await volumes.load();
   side.generation = generation ?? loaded;
   await generations.store(side.generation);
-  const firmware: readonly Volume[] = [
+  const firmware: readonly ReplicaVolume[] = [
     { name: "firmware.tpm", path: at("tpm"), kind: "tpm" },
     { name: "firmware.variables", path: at("variables"), kind: "variables" },
   ];
-  const disks = names.map((name): Volume => ({ name, path: image(name), kind: "disk" }));
+  const disks = names.map((name): ReplicaVolume => ({ name, path: image(name), kind: "disk" }));
   await volumes.inspect(instance === "web-a" ? [...disks, ...firmware] : disks);
   return { volumes, loaded };
 }

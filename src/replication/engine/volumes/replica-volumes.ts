@@ -15,7 +15,7 @@ import { describeContent, type VolumeLoss } from "../../core/volume-loss.ts";
 import type { GenerationStore } from "../disks/generation-store.ts";
 import { RecordFiles, type Replica, volumeSetOf } from "./record-files.ts";
 import { type Inspection, inspectVolumes } from "./volume-inspection.ts";
-import type { Volume } from "./volume-list.ts";
+import type { ReplicaVolume } from "./volume-list.ts";
 import { hashFirmware } from "./volume-samples.ts";
 import { VolumeTracker } from "./volume-tracker.ts";
 
@@ -130,7 +130,7 @@ export class ReplicaVolumes {
   }
 
   /** Checks the volumes of a QEMU that was just attached, or checks them again. Rejects if they cannot be read. */
-  async inspect(volumes: readonly Volume[]): Promise<void> {
+  async inspect(volumes: readonly ReplicaVolume[]): Promise<void> {
     this.#trackers = undefined;
     await this.#writes;
     const onNode = this.#derived ?? (await this.#files.readOnNode());
@@ -268,7 +268,7 @@ export class ReplicaVolumes {
   #track(state: ReplicaRecord["state"]): void {
     const isNewVm = !this.#hasHistory;
     const isUnused = (isNewVm && this.#options.side().state.tag === "booting") || this.isLost;
-    const createTracker = (volume: Volume): VolumeTracker => {
+    const createTracker = (volume: ReplicaVolume): VolumeTracker => {
       const known = isNewVm || this.#losses.has(volume.name) ? undefined : findEntry(this.#record, volume.name);
       const entry = known ?? {
         name: volume.name,

@@ -3,13 +3,13 @@ import { statPinned } from "../../../platform/linux/pinned-files.ts";
 import { findEntry, type ReplicaName, type ReplicaRecord, selectRecord } from "../../core/replica-record.ts";
 import { findUnrecordedLosses, findVolumeLoss, type VolumeEvidence, type VolumeLoss } from "../../core/volume-loss.ts";
 import type { RecordFiles } from "./record-files.ts";
-import type { Volume } from "./volume-list.ts";
+import type { ReplicaVolume } from "./volume-list.ts";
 import { compareSamples, readTag, withVolume } from "./volume-samples.ts";
 
 export type Inspection = {
-  readonly volumes: readonly Volume[];
+  readonly volumes: readonly ReplicaVolume[];
   /** The disks that are image files, and so have a record beside them. */
-  readonly images: readonly Volume[];
+  readonly images: readonly ReplicaVolume[];
   readonly onNode: ReplicaRecord | undefined;
   readonly record: ReplicaRecord | undefined;
   readonly losses: ReadonlyMap<string, VolumeLoss>;
@@ -18,7 +18,7 @@ export type Inspection = {
 type InspectionInput = {
   readonly replica: ReplicaName;
   readonly files: RecordFiles;
-  readonly volumes: readonly Volume[];
+  readonly volumes: readonly ReplicaVolume[];
   readonly onNode: ReplicaRecord | undefined;
 };
 

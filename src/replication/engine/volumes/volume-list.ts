@@ -6,14 +6,14 @@ import { FIRMWARE_VOLUMES } from "../../core/volume-loss.ts";
 import { findMachineDisk } from "../disks/resolved-disks.ts";
 import type { Guest } from "../guest/guest.ts";
 
-export type Volume = { readonly name: string; readonly path: string; readonly kind: "disk" | FirmwarePart };
+export type ReplicaVolume = { readonly name: string; readonly path: string; readonly kind: "disk" | FirmwarePart };
 
-export function listVolumes(guest: Guest, assigned: readonly DiskAssignment[]): readonly Volume[] {
+export function listVolumes(guest: Guest, assigned: readonly DiskAssignment[]): readonly ReplicaVolume[] {
   const isOfPod = (id: string): boolean => assigned.some((disk) => disk.id === id && "isOfPod" in disk && disk.isOfPod);
   const disks = guest.disks
     .filter((disk) => !isOfPod(disk.id) && findMachineDisk(guest.machine, disk)?.isReadOnly !== true)
-    .map(({ id, path }): Volume => ({ name: id, path, kind: "disk" }));
-  const firmware = FIRMWARE_PARTS.flatMap((kind): Volume[] => {
+    .map(({ id, path }): ReplicaVolume => ({ name: id, path, kind: "disk" }));
+  const firmware = FIRMWARE_PARTS.flatMap((kind): ReplicaVolume[] => {
     const path = guest.firmware?.files[kind];
     return path !== undefined && isPersistent(guest.found, path) ? [{ name: FIRMWARE_VOLUMES[kind], path, kind }] : [];
   });

@@ -1,16 +1,16 @@
 /** Reads the samples and the identity of a volume, by which replication/core/volume-loss.ts recognizes it. */
 import { createHash } from "node:crypto";
 import { allocateAligned, type OpenedDisk, openForReading } from "../../../platform/memory/block-device.ts";
-import { readAttribute, tryWriteAttribute } from "../../../platform/memory/file-attributes.ts";
+import { readFileAttribute, tryWriteFileAttribute } from "../../../platform/memory/file-attributes.ts";
 import { findData } from "../../../platform/memory/sparse-file.ts";
 import { readFirmwareFile } from "../../../platform/qemu/firmware-files.ts";
 import type { VolumeEntry, VolumeSample } from "../../core/replica-record.ts";
 import type { VolumeEvidence } from "../../core/volume-loss.ts";
 import { readFully } from "../disks/granule-hashes.ts";
-import type { Volume } from "./volume-list.ts";
+import type { ReplicaVolume } from "./volume-list.ts";
 
 export const SAMPLE_BYTES = 4096;
-export const SAMPLES_MAX = 16;
+export const VOLUME_SAMPLES_MAX = 16;
 const TAG_ATTRIBUTE = "user.twinrun.volume";
 /** Partition tables and file systems have data in this first part of a disk. */
 const HEAD_BYTES = 8 * 1024 * 1024;
@@ -34,14 +34,14 @@ export async function withVolume<Result>(path: string, use: (disk: OpenedDisk) =
   }
 }
 
-export const readTag = ({ file }: OpenedDisk): Promise<string | undefined> => readAttribute(file.fd, TAG_ATTRIBUTE);
+export const readTag = ({ file }: OpenedDisk): Promise<string | undefined> => readFileAttribute(file.fd, TAG_ATTRIBUTE);
 
 /** Returns true once the file durably has the tag. An unchanged one is not written, because that would change the file's ctime. */
 export async function tryTag(disk: OpenedDisk, tag: string): Promise<boolean> {
   if (disk.isDevice || (await readTag(disk)) === tag) {
     return !disk.isDevice;
   }
-  const isTagged = await tryWriteAttribute(disk.file.fd, TAG_ATTRIBUTE, tag);
+  const isTagged = await tryWriteFileAttribute(disk.file.fd, TAG_ATTRIBUTE, tag);
   await (isTagged ? disk.file.sync() : undefined);
   return isTagged;
 }
@@ -64,8 +64,10 @@ export const alignToSample = (offset: number): number => offset - (offset % SAMP
 
 /** Offsets that are likely to have data: spread over the disk, and then densely at its start. */
 export function listProbes({ file, bytes, isDevice }: OpenedDisk): readonly number[] {
-  const spread = Array.from({ length: SAMPLES_MAX }, (_, index) => Math.floor((index * bytes) / SAMPLES_MAX));
-  const dense = Array.from({ length: SAMPLES_MAX }, (_, index) => SAMPLE_BYTES * 2 ** index);
+  const spread = Array.from({ length: VOLUME_SAMPLES_MAX }, (_, index) =>
+    Math.floor((index * bytes) / VOLUME_SAMPLES_MAX),
+  );
+  const dense = Array.from({ length: VOLUME_SAMPLES_MAX }, (_, index) => SAMPLE_BYTES * 2 ** index);
   return [...spread, ...dense]
     .flatMap((from) => (isDevice ? from : (findData(file.fd, from, bytes) ?? [])))
     .map(alignToSample);
@@ -80,7 +82,7 @@ async function isBlank(disk: OpenedDisk): Promise<boolean> {
   return !isDistinctive(head);
 }
 
-export function hashFirmware({ path }: Volume): string | undefined {
+export function hashFirmware({ path }: ReplicaVolume): string | undefined {
   const content = readFirmwareFile(path);
   return content && hashOf(content);
 }
@@ -89,7 +91,7 @@ export function hashFirmware({ path }: Volume): string | undefined {
  * A TPM is known by its seeds, of which clearing it changes only some; a short hash reveals nothing of 64 random bytes.
  * UEFI variables have nothing that is unique to a VM, so their one sample shows only that they are not a new store.
  */
-export function sampleFirmware({ path, kind }: Volume, template: string | undefined): readonly VolumeSample[] {
+export function sampleFirmware({ path, kind }: ReplicaVolume, template: string | undefined): readonly VolumeSample[] {
   const content = readFirmwareFile(path) ?? Buffer.alloc(0);
   if (kind === "variables") {
     return content.includes(BOOT_ORDER) && hashOf(content) !== template ? [{ offset: 0, hash: "used" }] : [];
@@ -101,12 +103,12 @@ export function sampleFirmware({ path, kind }: Volume, template: string | undefi
       samples.push({ offset: 0, hash: hashOf(seed) });
     }
   }
-  return samples.slice(0, SAMPLES_MAX);
+  return samples.slice(0, VOLUME_SAMPLES_MAX);
 }
 
 /** Compares a volume with its entry in the record. Without samples, it finds whether a disk is blank. */
 export async function compareSamples(
-  volume: Volume,
+  volume: ReplicaVolume,
   entry: VolumeEntry | undefined,
 ): Promise<VolumeEvidence["samples"]> {
   const { samples = [], template } = entry ?? {};

@@ -2,7 +2,7 @@
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
 import type { ReplicaName, VolumeEntry, VolumeSample } from "../../core/replica-record.ts";
 import { encodeTag } from "../../core/volume-loss.ts";
-import type { Volume } from "./volume-list.ts";
+import type { ReplicaVolume } from "./volume-list.ts";
 import {
   alignToSample,
   listProbes,
@@ -10,7 +10,7 @@ import {
   readTag,
   SAMPLE_BYTES,
   sampleFirmware,
-  SAMPLES_MAX,
+  VOLUME_SAMPLES_MAX,
   tryTag,
   withVolume,
 } from "./volume-samples.ts";
@@ -18,7 +18,7 @@ import {
 const EARLY_REFRESHES_MAX = 20;
 
 export class VolumeTracker {
-  readonly volume: Volume;
+  readonly volume: ReplicaVolume;
   readonly #tag: string;
   #entry: VolumeEntry;
   /** The offsets that are sampled or being read, and have not been written since. */
@@ -32,7 +32,7 @@ export class VolumeTracker {
   #refreshedAt: number | undefined;
   #refreshesCount = 0;
 
-  constructor(replica: ReplicaName, volume: Volume, entry: VolumeEntry) {
+  constructor(replica: ReplicaName, volume: ReplicaVolume, entry: VolumeEntry) {
     this.volume = volume;
     this.#tag = encodeTag(replica, entry.id);
     this.#entry = entry;
@@ -71,7 +71,7 @@ export class VolumeTracker {
         this.#untouched.delete(sampled);
       }
     }
-    this.#written[this.#writesCount % SAMPLES_MAX] = offset;
+    this.#written[this.#writesCount % VOLUME_SAMPLES_MAX] = offset;
     this.#writesCount += 1;
     if (!this.#entry.isWritten) {
       this.#entry = { ...this.#entry, isWritten: true };
@@ -109,11 +109,12 @@ export class VolumeTracker {
     const known = before.map(({ offset }) => offset);
     // A stored sample that was withdrawn must not become valid again at the same offset.
     const isFree = (offset: number): boolean => !this.#stored.samples.some((sample) => sample.offset === offset);
-    const candidates = known.length < SAMPLES_MAX ? [...listProbes(disk), ...this.#written.map(alignToSample)] : [];
+    const candidates =
+      known.length < VOLUME_SAMPLES_MAX ? [...listProbes(disk), ...this.#written.map(alignToSample)] : [];
     const offsets = [...known, ...candidates.filter(isFree)];
     this.#entry = { ...this.#entry, samples: before };
     offsets.filter((offset) => !known.includes(offset)).forEach((offset) => this.#untouched.add(offset));
-    const samples = (await readSamples(disk, offsets)).slice(0, SAMPLES_MAX);
+    const samples = (await readSamples(disk, offsets)).slice(0, VOLUME_SAMPLES_MAX);
     if (samples.some(({ hash }, index) => hash !== before[index]?.hash)) {
       await disk.file.datasync(); // A sample of data that a power loss takes back would not match.
     }
