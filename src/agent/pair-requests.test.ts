@@ -70,6 +70,10 @@ function open(): PairRequests {
       done.push(`force for ${who} after term ${term}`);
       return true;
     },
+    releaseVolumes: () => {
+      done.push("release");
+      return true;
+    },
   };
   const control = { findGuest: (guest: string) => (guest === "web" ? web : undefined) };
   return new PairRequests({ node: "host-a", runDirectory: directory, control, log: silentLog });
@@ -110,6 +114,18 @@ test("a failover is performed once per request, even across an agent restart", (
   next.setRequests([baseline]);
   next.setRequests([failing]);
   expect(done).toEqual(["fail", "fail"]);
+});
+
+test.each([
+  [6, ["release"]],
+  [7, []],
+])("volumes that were released in term 6 and retired in term %i", (term, expected) => {
+  const before = status.report;
+  const override = { who: "admin", why: "fire", at: "2026-01-31T08:30:00Z", term };
+  Object.assign(status, { report: buildReport({ role: "standby", term, override, isRetired: true }) });
+  open().setRequests([{ ...baseline, releasedTerm: 6 }]);
+  Object.assign(status, { report: before });
+  expect(done).toEqual(expected);
 });
 
 test("a quorum change and an override are retried at intervals until the engine reports them", () => {

@@ -16,7 +16,7 @@ import { tryWriteStateFile, removeStateFile } from "../platform/linux/state-file
 /** The guest runner's operations that requests use. */
 export type RequestTarget = Pick<
   GuestRunner,
-  "readStatus" | "requestSwitchover" | "failGuest" | "startEnded" | "moveQuorum" | "force"
+  "readStatus" | "requestSwitchover" | "failGuest" | "startEnded" | "moveQuorum" | "force" | "releaseVolumes"
 >;
 
 /** The agent's operations that this module uses. */
@@ -114,9 +114,12 @@ export class PairRequests {
       case "force": {
         const { who, why, at } = action.override;
         this.#forcedAtMs.set(guest, monotonicMs());
-        target.force({ who, why, at, term: request.latestTerm });
+        target.force({ who, why, at, term: request.latestTerm, hasOtherVolumes: request.hasOtherVolumes });
         break;
       }
+      case "releaseVolumes":
+        target.releaseVolumes();
+        break;
       case "moveQuorum":
         this.#movedAtMs.set(guest, monotonicMs());
         target.moveQuorum(action.to);

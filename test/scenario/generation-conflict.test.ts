@@ -36,7 +36,7 @@ test("the replica is not replaced until a person selects the other one", async (
   const scenario = await reportAndFail("QuorumReachable", "RecordLost");
   expect(readCondition(scenario, "Stalled")).toMatchObject({
     reason: "GenerationConflict",
-    message: "use --force-owner",
+    message: expect.stringMatching(/^use --force-owner; select the replica on node-a: .*--force-owner node-a/),
   });
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "Stalled" });
   expect(scenario.lines.join()).not.toContain("Reprotecting");

@@ -140,14 +140,15 @@ test.each(["mixed", "good"])(
   },
 );
 
-test("a standby in the middle of its resync boots only after another restore", async () => {
+test("a standby in the middle of its resync does not boot, even with an override", async () => {
   const site = await Site.start();
   await site.finish(site.request(offerRestore, "good"));
   await site.until(() => site.contents[1] === "mixed");
   await site.run("power node-a off; wait 100; force db node-b certain; wait 20");
   expect(site.agents.snapshots.boots).toEqual(["good"]);
   await site.run("power node-a on");
-  await site.expectRestored(site.request(offerRestore, "good"));
+  await site.until(() => site.isReady);
+  expect([site.vm.status?.primary?.node, site.contents]).toEqual(["node-a", ["good", "good"]]);
 });
 
 test.each([

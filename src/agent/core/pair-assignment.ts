@@ -48,6 +48,10 @@ export type RoleRequest = {
   readonly isStartRequested: boolean;
   /** An override of the quorum in favour of this node; undefined unless requested. */
   readonly override?: OverrideRequest | undefined;
+  /** The override selects other volumes than this node had last. */
+  readonly hasOtherVolumes?: true | undefined;
+  /** The term of an override whose retired volumes on this node a user has released. */
+  readonly releasedTerm?: number | undefined;
   /** The latest term of the quorum's record that either side has ever reported. */
   readonly latestTerm: number;
   /** The desired active quorum; undefined for a guest without quorums of its own. */
@@ -134,6 +138,7 @@ export function planPair(
       failoverFrom: annotations[requestAnnotations.failoverFrom],
       isStartRequested: annotations[requestAnnotations.start] === "true",
       override: findOverride(annotations, node),
+      ...readOverrideNote(notes, node),
       latestTerm: Math.max(recordedTerm, ...reports.map(({ term }) => term)),
       activeQuorum: spec.quorum?.inForce,
       filteredMacs: findFilteredMacs(spec, annotations, node),
@@ -189,6 +194,17 @@ function findFilteredMacs(
 ): readonly string[] | undefined {
   const macs = parseMacAddresses(annotations);
   return macs.length === 0 || intent === "Release" || liveProtection?.sourceNode === node ? undefined : macs;
+}
+
+function readOverrideNote(
+  notes: GuestNotes | undefined,
+  node: string,
+): Pick<RoleRequest, "hasOtherVolumes" | "releasedTerm"> {
+  const { otherVolumesOn, released } = notes?.override ?? {};
+  return omitUndefined({
+    hasOtherVolumes: otherVolumesOn === node || undefined,
+    releasedTerm: released?.node === node ? released.term : undefined,
+  });
 }
 
 function findOverride(annotations: Readonly<Record<string, string>>, node: string): OverrideRequest | undefined {

@@ -38,6 +38,7 @@ export type RoleRequestAction =
   | { readonly tag: "startGuest" }
   | { readonly tag: "moveQuorum"; readonly to: QuorumName }
   | { readonly tag: "force"; readonly override: OverrideRequest }
+  | { readonly tag: "releaseVolumes" }
   /** The switchover has completed or was refused. */
   | { readonly tag: "forgetSwitchover" }
   | { readonly tag: "forgetFailover" };
@@ -45,7 +46,14 @@ export type RoleRequestAction =
 export function planRoleRequest(view: RoleRequestView): readonly RoleRequestAction[] {
   const start: readonly RoleRequestAction[] =
     view.isShutDown && view.request.isStartRequested ? [{ tag: "startGuest" }] : [];
-  return [...planSwitchover(view), ...planFailover(view), ...start, ...planQuorumMove(view), ...planOverride(view)];
+  return [
+    ...planSwitchover(view),
+    ...planFailover(view),
+    ...start,
+    ...planQuorumMove(view),
+    ...planOverride(view),
+    ...planVolumeRelease(view),
+  ];
 }
 
 /** Repeats the override until the record has it, because an engine may be down and the quorum's response may be lost. */
@@ -59,6 +67,12 @@ function planOverride({
   const isDue = current !== undefined && sinceOverrideMs >= OVERRIDE_RETRY_MS;
   return override !== undefined && isDue && current.override?.at !== override.at ? [{ tag: "force", override }] : [];
 }
+
+/** A release applies to one override only, because a later one may retire newer data. */
+const planVolumeRelease = ({ request: { releasedTerm }, report }: RoleRequestView): readonly RoleRequestAction[] =>
+  report?.isRetired === true && releasedTerm !== undefined && report.override?.term === releasedTerm
+    ? [{ tag: "releaseVolumes" }]
+    : [];
 
 const OVERRIDE_RETRY_MS = 10_000;
 

@@ -49,6 +49,10 @@ import { planVolumeGarbage } from "../../cluster/core/sides/retired-list.ts";
 import { planRetiredNote } from "../../cluster/core/sides/retired-notes.ts";
 import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
+import { findReleaseCommand } from "../../cluster/core/sides/override-loser.ts";
+import { adviseNewerReplica } from "../../cluster/core/sides/replica-choice.ts";
+import { planDisplacedVm, planLoserReplacement, planOverrideNote } from "./loser-replacement.ts";
+import { planOverrideRequest } from "./override-request.ts";
 import { findIdentityConflict } from "./restore.ts";
 import {
   findSubstitute,
@@ -85,7 +89,10 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   }
   // A VM in conflict keeps its standby, because it may be the right one.
   const plan = planSteadyState(context, view);
-  const stalled = findIdentityConflict(context.observed) ?? findGenerationConflict(view);
+  const conflict = findGenerationConflict(view);
+  const stalled =
+    findIdentityConflict(context.observed) ??
+    (conflict && { ...conflict, message: `${conflict.message}; ${adviseNewerReplica(context, view)}` });
   if (stalled === undefined) {
     return plan;
   }
@@ -165,23 +172,37 @@ function planRoleChanges(
   context: GuestContext,
   view: PairView,
   { handBackTo, isStopping }: ReplicaGoal,
-): Moves & { readonly rolePlan: RolePlan } {
+): Moves & { readonly rolePlan: RolePlan; readonly otherVolumesOn?: string | undefined } {
+  const override = isStopping ? undefined : planOverrideRequest(context, view);
+  if (override !== undefined) {
+    return { ...noMoves, ...override };
+  }
+  const loser = isStopping ? undefined : planLoserReplacement(context, view);
+  if (loser?.move !== undefined || loser?.switchover !== undefined) {
+    const { move = {}, switchover } = loser;
+    return { ...noMoves, move, rolePlan: planRoles(context.observed, view, { switchover }) };
+  }
   // Without a primary nothing moves, but a node's maintenance still needs to know that.
   const mayMove = handBackTo === undefined && (!isStopping || view.primary === undefined);
   const moves = mayMove ? planMoves(context, view) : noMoves;
   const rolePlan = isStopping
     ? refuseRoleRequests(context.observed, view)
     : planRoles(context.observed, view, { handBackTo, switchover: moves.switchover });
-  return { ...moves, rolePlan };
+  return { ...moves, waiting: { ...moves.waiting, deferred: moves.waiting.deferred ?? loser?.deferred }, rolePlan };
 }
 
 function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal): PartialPlan {
   const { observed } = context;
-  const { work, replacement, move, rolePlan, trial, waiting } = planRoleChanges(context, view, goal);
+  const { work, replacement, move, rolePlan, trial, waiting, otherVolumesOn } = planRoleChanges(context, view, goal);
   const renewal = planRecreation(work, trial);
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
-  const claims = planClaimNotes(context, view, retained);
+  // Reinstated volumes stay different from the recorded ones, so that the VM does not boot from them before the override.
+  const claims = planClaimNotes(
+    context,
+    view,
+    retained.filter(({ node }) => node !== move.moved?.node || node === otherVolumesOn),
+  );
   const leaving = view.sides.filter(({ node }) => node === replacement?.lost.node || node === move.moved?.node);
   const retired = planRetiredNote(context, view, leaving);
   const desired = encodePair(context, view, {
@@ -192,13 +213,14 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     power: goal.power,
     resize: { ...goal.resize, note: pruneDetachedNodes(context, goal.resize.note, retired) },
     retired,
+    override: planOverrideNote(context, view, { moved: move.moved, replacement, otherVolumesOn }),
     work,
     claims,
     firstStart: planFirstStartNote(context, view),
   });
   const sides = retained
     .filter(({ node }) => node !== move.retiredNode)
-    .map((side) => planSide(context, view, side, goal));
+    .map((side) => addReleaseHint(context, view, side, planSide(context, view, side, goal)));
   const error = sides.find((side) => side.problem !== undefined)?.problem;
   const missing = (): Findings["stalled"] =>
     isSwitchingOver(view)
@@ -214,6 +236,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       ...(isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired } as const]),
       ...sides.flatMap(({ actions }) => actions),
       ...retained.flatMap((side) => [...planMetadataRepair(context, side), ...planDrainCancelled(side)]),
+      ...planDisplacedVm(context, view),
       ...renewal.actions,
       ...planGarbageCollection(context, view, desired, { move, trial }),
       ...thaw.actions,
@@ -233,6 +256,18 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       ...thaw.events,
     ],
   };
+}
+
+/** A node may have no space for new volumes beside its retired ones. */
+function addReleaseHint({ observed }: GuestContext, view: PairView, side: PairSide, plan: SidePlan): SidePlan {
+  const isWaiting = plan.waitsFor !== undefined && side !== view.primary && side.vmi?.status?.phase !== "Running";
+  const command = isWaiting ? findReleaseCommand(observed, view, side.node) : undefined;
+  return command === undefined
+    ? plan
+    : {
+        ...plan,
+        waitsFor: `${plan.waitsFor ?? ""}; to reuse the space of the retired volumes on ${side.node}, run ${command}`,
+      };
 }
 
 function planSide(context: GuestContext, view: PairView, side: PairSide, { isStopping }: ReplicaGoal): SidePlan {

@@ -31,7 +31,7 @@ import {
   ID_ANNOTATION,
   readAnnotatedId,
 } from "../../cluster/core/objects/vm-identity.ts";
-import { retainRoles, planRoles, type RolePlan } from "../../cluster/core/pair/pair-roles.ts";
+import { retainRoles, type RolePlan } from "../../cluster/core/pair/pair-roles.ts";
 import { encodePair, isApplied, ownPort, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
 import { planHalt } from "../../cluster/core/sides/adoption.ts";
@@ -44,6 +44,8 @@ import {
 } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import { isReplicaVolume } from "../../cluster/core/sides/volumes.ts";
 import type { PartialPlan } from "./creation.ts";
+import { planOverrideNote } from "./loser-replacement.ts";
+import { planOverrideRequest } from "./override-request.ts";
 
 type RestoreStall = { readonly reason: StalledReason; readonly message: string };
 
@@ -159,7 +161,10 @@ function findMismatch({ source }: GuestContext, { pair, notes, sides }: PairView
   }
   const disks = [...listReplicatedDisks(source).map((disk) => disk.name), ...(notes.copied ?? [])];
   const vmName = source.virtualMachine?.metadata.name;
-  const isSameVm = vmName === undefined ? notes.virtualMachineUid === undefined : sides[0].vmiName.name === vmName;
+  const isSameVm =
+    vmName === undefined
+      ? notes.virtualMachineUid === undefined
+      : (notes.override?.displacedOrigin?.vmi ?? sides[0].vmiName.name) === vmName;
   return isSameVm && pair.spec.disks.every((disk) => disks.includes(disk))
     ? undefined
     : conflict(
@@ -194,9 +199,14 @@ function planConfirmation(context: GuestContext, view: PairView): PartialPlan {
     return { actions, findings: { waitsFor: "the restored VM to resume" }, events: [] };
   }
   const missing = findMissingClaims(context, view, override?.node ?? view.notes.owner?.node);
-  const rolePlan = override === undefined || missing !== undefined ? retainRoles(view) : planRoles(observed, view);
+  const selection = missing === undefined ? planOverrideRequest(context, view, { mayReinstate: false }) : undefined;
+  const rolePlan = selection?.rolePlan ?? retainRoles(view);
+  const notes = {
+    ...view.notes,
+    override: planOverrideNote(context, view, { otherVolumesOn: selection?.otherVolumesOn }),
+  };
   return {
-    actions: [...rolePlan.actions, ...planPairUpdate(context, view, rolePlan, undefined)],
+    actions: [...rolePlan.actions, ...planPairUpdate(context, { ...view, notes }, rolePlan, undefined)],
     findings: { stalled: missing ?? unconfirmedStall(context, view) },
     events: rolePlan.events,
   };
@@ -238,7 +248,7 @@ function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides 
       : `It last ran on ${owner.node}`;
   const message =
     `the VM was restored from a backup. ${where}. When its volumes have their data and the original VM is off, boot it ` +
-    `there, which overwrites the other replica: ${formatForceOwnerCommand(identity, owner?.node ?? "NODE")}`;
+    `there: ${formatForceOwnerCommand(identity, owner?.node ?? "NODE")}`;
   return { reason: "RestoreUnconfirmed", message };
 }
 

@@ -131,7 +131,7 @@ function formatOtherNodes(context: GuestContext, view: PairView, lost: PairSide)
  * Prefers the guest's own port if it is free. The peer is new to the guest's engines in any case, so another port costs
  * nothing.
  */
-function findPort({ settings, usedPorts }: Observed, own: number, nodes: readonly string[]): number | undefined {
+export function findPort({ settings, usedPorts }: Observed, own: number, nodes: readonly string[]): number | undefined {
   return isFree(own, usedPorts, nodes) ? own : findFreePort(settings.ports, usedPorts, nodes);
 }
 

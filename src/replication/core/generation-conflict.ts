@@ -65,9 +65,13 @@ function endConflict(draft: Draft, record: QuorumRecord | null): void {
   }
 }
 
-/** True for a standby whose volumes must not be overwritten until a person releases them. */
-export const isRetired = ({ state, generation, record, node }: Side): boolean =>
-  "role" in state && state.role === "standby" && record?.owner !== node && isRetiredBy(generation, record?.override);
+/** True for a standby whose volumes must not be overwritten until a person releases them. Only its QEMU shows which volumes it has. */
+export const isRetired = ({ state, generation, record, node, shape }: Side): boolean =>
+  shape !== null &&
+  "role" in state &&
+  state.role === "standby" &&
+  record?.owner !== node &&
+  isRetiredBy(generation, record?.override);
 
 /** A released replica becomes a standby of the current term that was never in sync. */
 export function releaseVolumes(draft: Draft): Draft {

@@ -218,6 +218,16 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
   };
 }
 
+/** Views a replica that is about to become a side. A report of its node still describes the present one. */
+export function viewFutureSide(
+  observed: Observed,
+  { pair, notes }: PairView,
+  { node, vmi, isOrigin }: { readonly node: string; readonly vmi: ObjectName; readonly isOrigin: boolean },
+): PairSide {
+  const side = { node, vmi, links: [] };
+  return viewSide(observed, { pair, notes: { ...notes, origin: isOrigin ? node : undefined }, side });
+}
+
 /** The instance's name has the suffix that the side was created with, also after a restore that has changed the uid. */
 function suffixOf({ metadata, spec }: Observed["protectedVm"], node: string, { name }: ObjectName): string {
   const named = name === spec.virtualMachineRef?.name ? undefined : parseSideSuffix(name);

@@ -18,7 +18,14 @@ import {
 } from "../../../api/requests.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
-import { findSwitchoverBlocker, isCold, isHandingOver, type PairView, peerOf } from "../guest/pair-view.ts";
+import {
+  findSwitchoverBlocker,
+  isCold,
+  isHandingOver,
+  type PairSide,
+  type PairView,
+  peerOf,
+} from "../guest/pair-view.ts";
 import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { SWITCHOVER_CAUSE } from "../faults/takeover-tracker.ts";
@@ -187,7 +194,7 @@ function planOverride(observed: Observed, view: PairView, override: OverrideRequ
   if (override === undefined) {
     const message =
       "the request must specify the user, node, reason and time; use kubectl twinrun failover --force-owner";
-    return closeRequest(view, "forceOwner", refused("OverrideRefused", message));
+    return refuseOverride(view, message);
   }
   const { node, who, why: cause } = override;
   if (view.sides.some(({ report }) => report?.override?.at === override.at)) {
@@ -202,8 +209,11 @@ function planOverride(observed: Observed, view: PairView, override: OverrideRequ
   const blocker = findOverrideBlocker(view, override, isRequested && isExpired(view, observed.nowMs));
   return blocker === undefined
     ? { ...retainRoles(view), rolesAt, override, message: `making ${node} the owner of the VM, as requested by ${who}` }
-    : closeRequest(view, "forceOwner", refused("OverrideRefused", blocker));
+    : refuseOverride(view, blocker);
 }
+
+export const refuseOverride = (view: PairView, message: string): RolePlan =>
+  closeRequest(view, "forceOwner", refused("OverrideRefused", message));
 
 function findOverrideBlocker({ sides }: PairView, override: OverrideRequest, isTimedOut: boolean): string | undefined {
   const side = sides.find(({ node }) => node === override.node);
@@ -214,6 +224,10 @@ function findOverrideBlocker({ sides }: PairView, override: OverrideRequest, isT
   if (isTimedOut) {
     return `${override.node} did not apply the override within ${REQUEST_TIMEOUT_MS / 1000} s; check its agent's log and retry`;
   }
+  return findLiveSideBlocker(other, override);
+}
+
+export function findLiveSideBlocker(other: PairSide, override: OverrideRequest): string | undefined {
   const isAlive = other.state.unavailableSinceMs === undefined || !other.isUnresponsive;
   return isAlive && !override.isCertain
     ? `${other.node} may still run the VM, because its node or agent is up: power it off first, or confirm that it is down`

@@ -6,7 +6,7 @@
 import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
-import { isCold, isCurrentStandbyInSync, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { isCold, isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listSideVolumes } from "./volumes.ts";
@@ -54,32 +54,43 @@ function readUids(context: GuestContext, side: PairSide): Readonly<Record<string
   return side.vmi?.status?.phase === "Running" && uids.length === claims.length ? Object.fromEntries(uids) : undefined;
 }
 
-/** Explains why the guest must not boot on this side, with remedies. Returns undefined if it may. */
-export function findLostVolume(context: GuestContext, view: PairView, side: PairSide): string | undefined {
+/** Empty for a VM that has had no data yet. */
+function listNeededClaims(context: GuestContext, view: PairView, side: PairSide): readonly WritableClaim[] {
   if (view.notes.inSyncTerm === undefined && view.term <= 1) {
-    return undefined;
+    return [];
   }
   const recorded = view.notes.claims?.[side.node];
   const all = listWritableClaims(context, side);
   const known = all.filter(({ volume }) => recorded?.[volume] !== undefined);
   // A disk that was added to the guest since has nothing to lose.
-  const claims = known.length === 0 && !hadNoClaim(recorded) ? all : known;
-  const force = (node: string): string => formatForceOwnerCommand(context.identity, node);
-  const { node: peer } = peerOf(view, side);
-  const elsewhere = `run it from the copy on ${peer}, which may be older (${force(peer)})`;
-  const missing = claims.find(({ uid }) => uid === undefined);
-  if (missing !== undefined) {
-    return `volume ${missing.name}, which the VM needs to boot on ${side.node}, is lost: ${elsewhere}, or restore the claim`;
-  }
-  const other = recorded && claims.find(({ volume, uid }) => uid !== recorded[volume]);
-  return other === undefined || isForced(view, side)
-    ? undefined
-    : `volume ${other.name} is not the one that the VM wrote to on ${side.node}: ${elsewhere}; or boot it from this ` +
-        `volume, which overwrites that copy (${force(side.node)})`;
+  return known.length === 0 && !hadNoClaim(recorded) ? all : known;
 }
 
-export const formatForceOwnerCommand = ({ name, namespace }: GuestContext["identity"], node: string): string =>
-  `kubectl twinrun failover ${name} -n ${namespace} --force-owner ${node} --reason TEXT --i-know-the-other-side-is-down`;
+export const findMissingClaim = (context: GuestContext, view: PairView, side: PairSide): string | undefined =>
+  listNeededClaims(context, view, side).find(({ uid }) => uid === undefined)?.name;
+
+/** Explains why the guest must not boot on this side, and how this side could be repaired. Returns undefined if it may. */
+export function findLostVolume(context: GuestContext, view: PairView, side: PairSide): string | undefined {
+  const missing = findMissingClaim(context, view, side);
+  if (missing !== undefined) {
+    return `volume ${missing}, which the VM needs to boot on ${side.node}, is lost: restore the claim`;
+  }
+  const recorded = view.notes.claims?.[side.node];
+  const other = recorded && listNeededClaims(context, view, side).find(({ volume, uid }) => uid !== recorded[volume]);
+  return other === undefined || isForced(view, side)
+    ? undefined
+    : `volume ${other.name} is not the one that the VM wrote to on ${side.node}: only if you have restored the VM's ` +
+        `data to it, select ${side.node} with --force-owner`;
+}
+
+/** With `retired`, the command selects the retired replica that had this claim. */
+export const formatForceOwnerCommand = (
+  { name, namespace }: GuestContext["identity"],
+  node: string,
+  retired?: string,
+): string =>
+  `kubectl twinrun failover ${name} -n ${namespace} --force-owner ${node}${retired === undefined ? "" : ` --retired ${retired}`} ` +
+  "--reason TEXT --i-know-the-other-side-is-down";
 
 const hadNoClaim = (recorded: object | undefined): boolean =>
   recorded !== undefined && Object.keys(recorded).length === 0;

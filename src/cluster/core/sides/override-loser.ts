@@ -1,0 +1,65 @@
+/**
+ * The loser of an override: the side that was not selected, and may have data that the selected one lacks. Its engine refuses
+ * the primary too, but an engine needs a running VMI to do so, and one of an earlier release does not.
+ */
+import { parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
+import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
+import { isRetiredBy } from "../../../replication/core/generation.ts";
+import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { findOwnerSide } from "../guest/power-view.ts";
+import type { PairReport } from "../objects/cluster-objects.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { listWritableClaims } from "./owner-volumes.ts";
+import { hasExaminedVolumes } from "./replica-choice.ts";
+
+export const findLastOverride = ({ sides }: PairView): PairReport["override"] =>
+  sides.flatMap(({ report }) => report?.override ?? []).toSorted((left, right) => right.term - left.term)[0];
+
+export function findOverrideLoser(context: GuestContext, view: PairView): PairSide | undefined {
+  const { notes, isInSync } = view;
+  const override = findLastOverride(view);
+  const side = peerOf(view, findOwnerSide(view));
+  const released = notes.override?.released;
+  if (override === undefined || isInSync || (released?.node === side.node && released.term === override.term)) {
+    return undefined;
+  }
+  const isRefusing = side.report?.isRetired === true && hasExaminedVolumes(side);
+  const isSuspect = (notes.inSyncTerm ?? 0) < override.term && hasRecordedClaim(context, view, side);
+  return isRefusing || (isSuspect && mayHaveOtherData(side, override)) ? side : undefined;
+}
+
+const hasRecordedClaim = (context: GuestContext, { notes }: PairView, side: PairSide): boolean =>
+  listWritableClaims(context, side).some(
+    ({ volume, uid }) => uid !== undefined && uid === notes.claims?.[side.node]?.[volume],
+  );
+
+/** If only one of its volumes was emptied, the others still have their data. */
+function mayHaveOtherData({ report }: PairSide, override: PairReport["override"]): boolean {
+  const { generation, volumes = [] } = report?.content ?? {};
+  const isEmpty = volumes.length > 0 && volumes.every(({ state }) => state === "Empty");
+  return !isEmpty && (generation === undefined || isRetiredBy(generation, override));
+}
+
+/** A QEMU on volumes that an override is about to select would let the present primary overwrite them. */
+export function awaitsSelection({ protectedVm }: Observed, { notes }: PairView, { node, report }: PairSide): boolean {
+  const request = parseOverrideRequest(protectedVm.metadata.annotations?.[requestAnnotations.forceOwner]);
+  return request?.node === node && notes.override?.otherVolumesOn === node && report?.override?.at !== request.at;
+}
+
+/** Undefined unless the node has volumes that stay until they are released. */
+export function findReleaseCommand({ protectedVm }: Observed, { notes }: PairView, node: string): string | undefined {
+  const claims = (notes.retired ?? []).filter((note) => note.node === node && note.reason === "Diverged");
+  return claims.length === 0
+    ? undefined
+    : formatReleaseCommand(
+        protectedVm.metadata,
+        claims.map(({ claim }) => claim),
+      );
+}
+
+/** True until the user has released all volumes of a displaced origin. */
+export const isOriginRetired = ({ notes }: PairView): boolean =>
+  (notes.retired ?? []).some(
+    ({ replica, reason }) => replica === notes.override?.displacedOrigin?.vmi && reason !== "Detached",
+  );

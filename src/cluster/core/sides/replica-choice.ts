@@ -1,0 +1,148 @@
+/** The replicas that an override can select: a side's present volumes, or the retired volumes of a former side. */
+import type { RetiredNote } from "../../../api/retired-volumes.ts";
+import { isSameJson } from "../../../lib/json-merge.ts";
+import { type PairSide, type PairView, viewFutureSide } from "../guest/pair-view.ts";
+import { isSideDown } from "../guest/power-view.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { findMissingClaim, formatForceOwnerCommand, listWritableClaims } from "./owner-volumes.ts";
+
+export type ReplicaChoice = {
+  readonly side: PairSide;
+  /** The claims of a former side; undefined for a present one. */
+  readonly retired?: readonly string[] | undefined;
+  /** Undefined if it is unknown. */
+  readonly content: RetiredNote["content"];
+  /** The reason why the VM cannot boot from it. */
+  readonly blocker: string | undefined;
+};
+
+export const listReplicaChoices = (context: GuestContext, view: PairView): readonly ReplicaChoice[] => [
+  ...view.sides.map((side) => viewPresentReplica(context, view, side)),
+  ...listFormerReplicas(context, view),
+];
+
+/** True if the side's claims are not the ones that it had when it last held the VM's data. */
+export function hasOtherClaims(context: GuestContext, { notes }: PairView, side: PairSide): boolean {
+  const recorded = notes.claims?.[side.node] ?? {};
+  return (
+    notes.override?.otherVolumesOn === side.node ||
+    listWritableClaims(context, side).some(({ volume, uid }) => !isSameJson(recorded[volume] ?? uid, uid))
+  );
+}
+
+/** An engine can examine a side's volumes only through its QEMU. Until then it reports those that its node had before. */
+export const hasExaminedVolumes = ({ vmi, report }: PairSide): boolean =>
+  vmi?.status?.phase === "Running" &&
+  report !== undefined &&
+  report.wantedShape === undefined &&
+  Date.parse(report.reportedAt) >= Date.parse(vmi.metadata.creationTimestamp ?? "");
+
+/** The operator has created the side's volumes empty, and has never seen them in sync. */
+const isUnfilled = ({ notes }: PairView, { node, isOrigin }: PairSide): boolean =>
+  !isOrigin &&
+  notes.override?.otherVolumesOn !== node &&
+  (notes.claims === undefined
+    ? notes.inSyncTerm === undefined && notes.running === undefined
+    : !(node in notes.claims));
+
+function viewPresentReplica(context: GuestContext, view: PairView, side: PairSide): ReplicaChoice {
+  const name = `the replica on ${side.node}`;
+  const isDoubtful = isUnfilled(view, side) || hasOtherClaims(context, view, side);
+  const reported = side.report?.content;
+  const isCredible =
+    !isDoubtful || hasExaminedVolumes(side) || (isUnfilled(view, side) && reported?.state !== "Consistent");
+  const content = isCredible ? reported : undefined;
+  const missing = findMissingClaim(context, view, side);
+  const unfilled =
+    content === undefined && isUnfilled(view, side) ? `${name} is Empty: it was never in sync` : undefined;
+  return {
+    side,
+    content,
+    blocker: describeUnbootable(name, content) ?? unfilled ?? (missing && `${name} lacks volume ${missing}`),
+  };
+}
+
+function describeUnbootable(name: string, content: ReplicaChoice["content"]): string | undefined {
+  return content === undefined || content.state === "Consistent"
+    ? undefined
+    : `${name} is ${content.state}${content.time === undefined ? "" : ` since ${content.time}`}`;
+}
+
+/** The most recently retired comes first. */
+function listFormerReplicas(context: GuestContext, view: PairView): readonly ReplicaChoice[] {
+  const notes = (view.notes.retired ?? []).filter(({ reason }) => reason !== "Detached").toReversed();
+  const groups = Map.groupBy(notes, ({ namespace, replica }) => `${namespace}/${replica}`);
+  return [...groups.values()].flatMap(([first, ...others]) =>
+    first === undefined ? [] : [viewFormerReplica(context, view, first, [first, ...others])],
+  );
+}
+
+function viewFormerReplica(
+  context: GuestContext,
+  view: PairView,
+  { node, namespace, replica, isOrigin = false }: RetiredNote,
+  notes: readonly RetiredNote[],
+): ReplicaChoice {
+  const side = viewFutureSide(context.observed, view, { node, vmi: { namespace, name: replica }, isOrigin });
+  const name = `the retired replica on ${node}`;
+  const claims = listWritableClaims(context, side);
+  const missing = claims.find(({ uid }) => !notes.some((note) => note.uid === uid));
+  const written = notes.filter((note) => claims.some(({ uid }) => uid === note.uid));
+  const { content } =
+    written.find((note) => (note.content?.state ?? "Consistent") !== "Consistent") ?? written[0] ?? {};
+  return {
+    side,
+    retired: [...new Set([...written, ...notes].map(({ claim }) => claim))],
+    content,
+    blocker: describeUnbootable(name, content) ?? (missing && `${name} lacks volume ${missing.name}`),
+  };
+}
+
+function formatChoice({ identity }: GuestContext, { side, retired, content }: ReplicaChoice): string {
+  const name = `the ${retired === undefined ? "" : "retired "}replica on ${side.node}`;
+  const age = content?.time === undefined ? "" : ` (data of ${content.time})`;
+  const condition = isSideDown(side) ? ", once that node is back" : "";
+  return `${name}${age}${condition}: ${formatForceOwnerCommand(identity, side.node, retired?.[0])}`;
+}
+
+const CHOICES_SHOWN_MAX = 2;
+
+/** Advises the overrides that would work, except one for `rejected`. */
+export function adviseOverride(context: GuestContext, view: PairView, rejected?: Pick<PairSide, "vmiName">): string {
+  const choices = listReplicaChoices(context, view).filter(
+    ({ side, blocker }) => blocker === undefined && !isSameJson(side.vmiName, rejected?.vmiName),
+  );
+  const shown = choices.toSorted((left, right) => Number(isSideDown(left.side)) - Number(isSideDown(right.side)));
+  return shown.length === 0
+    ? "no other replica has a complete copy, so restore the VM from a backup or a recovery point"
+    : `select ${shown
+        .slice(0, CHOICES_SHOWN_MAX)
+        .map((choice) => formatChoice(context, choice))
+        .join("; or ")}`;
+}
+
+/** Advises the override that ends a conflict of generations with the least loss. */
+export function adviseNewerReplica(context: GuestContext, view: PairView): string {
+  // The time of a replica that is current would change the message with every report.
+  const usable = view.sides
+    .map((side) => ({ ...viewPresentReplica(context, view, side), content: undefined }))
+    .filter(({ blocker }) => blocker === undefined);
+  const [newer, older] = usable.toSorted((left, right) => compareGenerations(right.side, left.side));
+  if (newer === undefined) {
+    return adviseOverride(context, view);
+  }
+  return older === undefined || compareGenerations(newer.side, older.side) > 0
+    ? `select ${formatChoice(context, newer)}`
+    : `it is unknown whether ${newer.side.node} or ${older.side.node} has the newer data, so select the one that ran the VM last: ` +
+        formatForceOwnerCommand(context.identity, "NODE");
+}
+
+/** Zero if they are equal, or one is unknown. In the same term a standby is newer only if it has seen a later sync. */
+function compareGenerations(one: PairSide, other: PairSide): number {
+  const [left, right] = [one.report?.content?.generation, other.report?.content?.generation];
+  if (left === undefined || right === undefined) {
+    return 0;
+  }
+  const fields = ["term", "syncedVersion", "isOwner", "recordVersion"] as const;
+  return fields.map((field) => Number(left[field]) - Number(right[field])).find((difference) => difference !== 0) ?? 0;
+}

@@ -1,0 +1,143 @@
+/**
+ * Gives the loser of an override new volumes on the same node, so that the VM is protected again while the old ones are retired.
+ *
+ * The VM's original volumes are the user's, and have to hold its data when the protection ends. A replica of the operator stands in
+ * for them, and gives way again when they are released:
+ *
+ *   released --> the stand-in becomes the standby --> its VMI ends --> the primary runs alone --> the origin is resynced
+ */
+import { sideName } from "../../api/guest-names.ts";
+import {
+  isCurrentStandbyInSync,
+  type PairSide,
+  type PairView,
+  peerOf,
+  viewFutureSide,
+} from "../../cluster/core/guest/pair-view.ts";
+import { type Action, deleteInstance } from "../../cluster/core/guest/plan-types.ts";
+import { findRunningSide, hasLiveInstance } from "../../cluster/core/guest/power-view.ts";
+import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
+import type { GuestNotes } from "../../cluster/core/objects/guest-notes.ts";
+import type { PlannedSwitchover } from "../../cluster/core/pair/pair-roles.ts";
+import type { GuestContext, PairChange } from "../../cluster/core/pair/pair-spec.ts";
+import { findAdoptedVm } from "../../cluster/core/power/kubevirt-requests.ts";
+import { planManualStrategy } from "../../cluster/core/sides/adoption.ts";
+import { findPodNetworkBlocker, type NamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
+import { findLastOverride, findOverrideLoser, isOriginRetired } from "../../cluster/core/sides/override-loser.ts";
+import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
+import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
+import { chooseSideSuffix } from "../../cluster/core/sides/side-suffix.ts";
+import { listSideVolumes, planVolumes } from "../../cluster/core/sides/volumes.ts";
+import { omitUndefined } from "../../lib/omit-undefined.ts";
+
+/** With `move` or `switchover`, no other move is planned in this pass. */
+export type LoserPlan = {
+  readonly move?: NamespaceMove;
+  readonly switchover?: PlannedSwitchover;
+  readonly deferred?: string;
+};
+
+/** Nothing changes before the selected replica runs the VM, so that an override that cannot boot it is easy to take back. */
+export function planLoserReplacement(context: GuestContext, view: PairView): LoserPlan | undefined {
+  if (findRunningSide(view) === undefined) {
+    return undefined;
+  }
+  const loser = findOverrideLoser(context, view);
+  if (loser === undefined) {
+    return planOriginReturn(context, view);
+  }
+  const { observed, identity } = context;
+  const { node } = loser;
+  const vmi = { namespace: identity.namespace, name: sideName(identity.name, chooseSideSuffix(context, view, node)) };
+  return { move: { retiredNode: node, moved: viewFutureSide(observed, view, { node, vmi, isOrigin: false }) } };
+}
+
+export const planInstanceEnd = ({ vmi }: Pick<PairSide, "vmi">, reason: string): readonly Action[] =>
+  vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
+
+function planOriginReturn(context: GuestContext, view: PairView): LoserPlan | undefined {
+  const { observed } = context;
+  const found = findReturningOrigin(context, view);
+  if (found === undefined) {
+    return undefined;
+  }
+  const { origin, standIn } = found;
+  const cause = `the replica on ${origin.node} returns to the VM's original volumes`;
+  if (view.primary === standIn) {
+    const blocker = isTerminating(observed.protectedVm) ? undefined : findPodNetworkBlocker(observed, view);
+    if (blocker !== undefined) {
+      return { deferred: `${cause}: ${blocker}` };
+    }
+    return view.isRedundant ? { switchover: { cause, reason: "Evacuating" } } : undefined;
+  }
+  const retiredNode = origin.node;
+  if (hasLiveInstance(standIn)) {
+    return mayLoseStandby(view) ? { move: { retiredNode, actions: planInstanceEnd(standIn, cause) } } : undefined;
+  }
+  // Before the quorum has dropped the stand-in, a failover could boot the outdated volumes.
+  return { move: view.primary?.report?.state === "alone" ? { retiredNode, moved: origin } : { retiredNode } };
+}
+
+/** A stand-in stays if the origin could not be started in its place. */
+function findReturningOrigin(
+  { observed, source, identity }: GuestContext,
+  view: PairView,
+): { readonly origin: PairSide; readonly standIn: PairSide } | undefined {
+  const note = view.notes.override?.displacedOrigin;
+  const standIn = view.sides.find(({ node }) => node === note?.node);
+  if (note === undefined || standIn === undefined || isOriginRetired(view) || standIn.state.blocker !== undefined) {
+    return undefined;
+  }
+  const vmi = { namespace: identity.namespace, name: note.vmi };
+  const origin = viewFutureSide(observed, view, { node: note.node, vmi, isOrigin: true });
+  const { protectedVm } = observed;
+  const isManual = protectedVm.spec.failover.reprotect === "Manual" && !isTerminating(protectedVm);
+  const { problem } = planVolumes(observed, { source, identity, side: origin, peer: peerOf(view, standIn) });
+  return problem !== undefined || (isManual && hasLiveInstance(standIn)) ? undefined : { origin, standIn };
+}
+
+/** A displaced VirtualMachine must not run: its VMI would open the retired volumes. */
+export function planDisplacedVm({ observed }: GuestContext, { notes }: PairView): readonly Action[] {
+  const vm = notes.override?.displacedOrigin && findAdoptedVm(observed);
+  if (vm === undefined) {
+    return [];
+  }
+  const { namespace = "", name } = vm.metadata;
+  return [
+    ...(["Manual", "Halted"].includes(readRunStrategy(vm.spec)) ? [] : planManualStrategy(vm)),
+    ...planInstanceEnd({ vmi: observed.findVmi({ namespace, name }) }, "another replica stands in for its volumes"),
+  ];
+}
+
+type Exchange = Partial<Pick<PairChange, "moved" | "replacement">> & { readonly otherVolumesOn?: string | undefined };
+
+export function planOverrideNote(context: GuestContext, view: PairView, exchange: Exchange): GuestNotes["override"] {
+  const { moved, replacement } = exchange;
+  const before = view.notes.override ?? {};
+  const stays = (node: string | undefined): boolean =>
+    !isCurrentStandbyInSync(view) && node !== (moved ?? replacement?.lost)?.node;
+  const hasRun = findRunningSide(view)?.node === before.otherVolumesOn;
+  const term = findLastOverride(view)?.term ?? 0;
+  const isReturn = moved?.isOrigin === true && exchange.otherVolumesOn === undefined;
+  const note = omitUndefined({
+    otherVolumesOn:
+      exchange.otherVolumesOn ?? (stays(before.otherVolumesOn) && !hasRun ? before.otherVolumesOn : undefined),
+    displacedOrigin: planDisplacedOrigin(context, view, exchange),
+    released: isReturn ? { node: moved.node, term } : stays(before.released?.node) ? before.released : undefined,
+  });
+  return Object.keys(note).length === 0 ? undefined : note;
+}
+
+function planDisplacedOrigin(
+  { source, identity }: GuestContext,
+  { notes, sides }: PairView,
+  { moved, replacement }: Exchange,
+): NonNullable<GuestNotes["override"]>["displacedOrigin"] {
+  const before = notes.override?.displacedOrigin;
+  const leaving = sides.find(({ node, isOrigin }) => isOrigin && node === moved?.node);
+  if (leaving === undefined) {
+    return moved?.isOrigin === true || replacement?.lost.node === before?.node ? undefined : before;
+  }
+  const hasUserVolumes = listSideVolumes(source, leaving, identity.namespace).some(({ isManaged }) => !isManaged);
+  return leaving.isVirtualMachine || hasUserVolumes ? { node: leaving.node, vmi: leaving.vmiName.name } : undefined;
+}
