@@ -89,17 +89,22 @@ function planWithPair(
   if (isMarkedForHalt(observed) && mayDiscard(observed)) {
     return planDiscard(observed, view);
   }
-  const isElsewhere = hasFailedBack(observed) || runsAtOtherSite(view) || isMarkedForHalt(observed);
-  const step = isElsewhere
-    ? (guardUncopiedWrites(observed, view) ?? planSuperseded(observed, view))
-    : (planLastCopy(observed, view, context) ??
-      guardDisplacedOrigin(observed, view) ??
-      planHandBack(observed, guest, view));
-  if (!endsProtection(view, step) || !hasOwnDisks(observed) || mayDiscard(observed)) {
-    return step;
+  if (hasFailedBack(observed) || runsAtOtherSite(view) || isMarkedForHalt(observed)) {
+    const step = guardUncopiedWrites(observed, view) ?? planSuperseded(observed, view);
+    return guardEnd(observed, view, step, findUnreleased(observed, view));
   }
-  const message = findUnreleased(observed, view) ?? (isElsewhere ? undefined : findUnprovenPeer(observed, view));
-  return message === undefined ? step : { tag: "handBack", node: findOwnerSide(view).node, message };
+  const step =
+    planLastCopy(observed, view, context) ??
+    guardDisplacedOrigin(observed, view) ??
+    planHandBack(observed, guest, view);
+  return guardEnd(observed, view, step, findUnreleased(observed, view) ?? findUnprovenPeer(observed, view));
+}
+
+/** Postpones a step that would end the protection while `doubt` names data that the user's own disks may lack. */
+function guardEnd(observed: Observed, view: PairView, step: DeletionStep, doubt: string | undefined): DeletionStep {
+  return doubt !== undefined && endsProtection(view, step) && hasOwnDisks(observed) && !mayDiscard(observed)
+    ? { tag: "handBack", node: findOwnerSide(view).node, message: doubt }
+    : step;
 }
 
 /** A release cannot be taken back once it was requested. */
