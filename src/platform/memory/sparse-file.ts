@@ -5,7 +5,7 @@
  * device returns EINVAL and also counts as all data.
  */
 import { constants } from "node:os";
-import { check, fallocate, lseek, readErrno } from "./libc.ts";
+import { check, fallocate, lseek, lseekAsync, readErrno } from "./libc.ts";
 
 const SEEK_DATA = 3;
 
@@ -20,6 +20,13 @@ export function findData(fd: number, from: number, to: number): number | undefin
     return readErrno() === constants.errno.ENXIO ? undefined : from;
   }
   return data < to ? Math.max(data, from) : undefined; // Some devices always return 0.
+}
+
+/** Like {@link findData} up to the end of the file, for a caller that must not block when the storage stalls. Errors count as no data. */
+export async function findDataAsync(fd: number, from: number): Promise<number | undefined> {
+  // SAFETY: integers only.
+  const data = await lseekAsync(fd, from, SEEK_DATA);
+  return data < 0 ? undefined : Math.max(data, from);
 }
 
 /** Deallocates [offset, offset + length), which then reads as zeros. Throws if unsupported. */

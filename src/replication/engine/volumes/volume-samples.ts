@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { allocateAligned, type OpenedDisk, openForReading } from "../../../platform/memory/block-device.ts";
 import { readFileAttribute, tryWriteFileAttribute } from "../../../platform/memory/file-attributes.ts";
-import { findData } from "../../../platform/memory/sparse-file.ts";
+import { findDataAsync } from "../../../platform/memory/sparse-file.ts";
 import { readFirmwareFile } from "../../../platform/qemu/firmware-files.ts";
 import type { VolumeEntry, VolumeSample } from "../../core/replica-record.ts";
 import type { VolumeEvidence } from "../../core/volume-loss.ts";
@@ -46,35 +46,37 @@ export async function tryTag(disk: OpenedDisk, tag: string): Promise<boolean> {
   return isTagged;
 }
 
-/** Samples the blocks at `offsets` that have data. */
+/** Samples the first blocks at `offsets` that have data. One read at a time, because a stalled disk blocks a thread for each. */
 export async function readSamples({ file, bytes }: OpenedDisk, offsets: Iterable<number>): Promise<VolumeSample[]> {
-  const samples = await Promise.all(
-    [...new Set(offsets)]
-      .filter((offset) => offset + SAMPLE_BYTES <= bytes)
-      .map(async (offset) => {
-        const block = allocateAligned(SAMPLE_BYTES);
-        await readFully(file, block, offset);
-        return isDistinctive(block) ? [{ offset, hash: hashOf(block) }] : [];
-      }),
-  );
-  return samples.flat();
+  const samples: VolumeSample[] = [];
+  const block = allocateAligned(SAMPLE_BYTES);
+  for (const offset of new Set(offsets)) {
+    if (samples.length < VOLUME_SAMPLES_MAX && offset + SAMPLE_BYTES <= bytes) {
+      await readFully(file, block, offset);
+      samples.push(...(isDistinctive(block) ? [{ offset, hash: hashOf(block) }] : []));
+    }
+  }
+  return samples;
 }
 
 export const alignToSample = (offset: number): number => offset - (offset % SAMPLE_BYTES);
 
 /** Offsets that are likely to have data: spread over the disk, and then densely at its start. */
-export function listProbes({ file, bytes, isDevice }: OpenedDisk): readonly number[] {
+export async function listProbes({ file, bytes, isDevice }: OpenedDisk): Promise<readonly number[]> {
   const spread = Array.from({ length: VOLUME_SAMPLES_MAX }, (_, index) =>
     Math.floor((index * bytes) / VOLUME_SAMPLES_MAX),
   );
   const dense = Array.from({ length: VOLUME_SAMPLES_MAX }, (_, index) => SAMPLE_BYTES * 2 ** index);
-  return [...spread, ...dense]
-    .flatMap((from) => (isDevice ? from : (findData(file.fd, from, bytes) ?? [])))
-    .map(alignToSample);
+  const probes: number[] = [];
+  for (const from of [...spread, ...dense]) {
+    const data = isDevice ? from : await findDataAsync(file.fd, from);
+    probes.push(...(data === undefined ? [] : [alignToSample(data)]));
+  }
+  return probes;
 }
 
 async function isBlank(disk: OpenedDisk): Promise<boolean> {
-  if ((await readSamples(disk, listProbes(disk))).length > 0) {
+  if ((await readSamples(disk, await listProbes(disk))).length > 0) {
     return false;
   }
   const head = allocateAligned(alignToSample(Math.min(HEAD_BYTES, disk.bytes)));

@@ -105,16 +105,15 @@ export class VolumeTracker {
     if (this.#entry.isTagged && (await readTag(disk)) !== this.#tag) {
       return; // The path leads to another file than the one that QEMU has open.
     }
+    const probes = this.entry.samples.length < VOLUME_SAMPLES_MAX ? await listProbes(disk) : [];
     const before = this.entry.samples;
-    const known = before.map(({ offset }) => offset);
     // A stored sample that was withdrawn must not become valid again at the same offset.
     const isFree = (offset: number): boolean => !this.#stored.samples.some((sample) => sample.offset === offset);
-    const candidates =
-      known.length < VOLUME_SAMPLES_MAX ? [...listProbes(disk), ...this.#written.map(alignToSample)] : [];
-    const offsets = [...known, ...candidates.filter(isFree)];
+    const candidates = [...probes, ...this.#written.map(alignToSample)].filter(isFree);
+    const offsets = [...before.map(({ offset }) => offset), ...candidates];
     this.#entry = { ...this.#entry, samples: before };
-    offsets.filter((offset) => !known.includes(offset)).forEach((offset) => this.#untouched.add(offset));
-    const samples = (await readSamples(disk, offsets)).slice(0, VOLUME_SAMPLES_MAX);
+    candidates.forEach((offset) => this.#untouched.add(offset));
+    const samples = await readSamples(disk, offsets);
     if (samples.some(({ hash }, index) => hash !== before[index]?.hash)) {
       await disk.file.datasync(); // A sample of data that a power loss takes back would not match.
     }
