@@ -80,6 +80,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     guest,
     ...omitUndefined({ quorum }),
     ...(view === undefined ? {} : { ...encodePairStatus(view, previous), originNode: findOriginNode(view) }),
+    ...(view && encodeReplicas(view, findings.unknownContentOn)),
     ...omitUndefined({ group: groupStatus, power: findings.power, switchoverFailure }),
     ...encodeVmAddresses(observed, findPrimaryVmi(view)),
     ...encodeRecordedState(findings),
@@ -204,7 +205,6 @@ function encodePairStatus(view: PairView, previous: ProtectedVmStatus | undefine
   const lastFailover = encodeLastFailover(view) ?? previous?.lastFailover;
   return {
     ...encodeRoles(view),
-    ...encodeReplicas(view),
     ...(report === undefined ? {} : encodeReport(report)),
     ...encodeVerification(report?.verification, previous?.verification, report?.reportedAt),
     ...omitUndefined({ lastFailover, cpu: summarizeCpu(view.notes.machine) }),

@@ -24,6 +24,7 @@ import {
 } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../../cluster/core/guest/lost-pair.ts";
 import { pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
+import { listUnknownContentNodes } from "./replica-status.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
@@ -123,7 +124,11 @@ function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const context = contextOf(choice.source);
   const plan = view === undefined ? planCreation(context) : planPaired(context, view);
   const warning = findNetworkProblem(observed, choice.source.spec) ?? findExpansionProblem(observed);
-  const [actions, findings] = [[...finalizer, ...plan.actions], { ...base, ...plan.findings, warning }];
+  const unknownContentOn = view && listUnknownContentNodes(context, view);
+  const [actions, findings] = [
+    [...finalizer, ...plan.actions],
+    { ...base, ...plan.findings, warning, unknownContentOn },
+  ];
   return buildPlanWithFailback(observed, { actions, findings, events: plan.events }, failback);
 }
 

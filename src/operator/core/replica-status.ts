@@ -2,15 +2,23 @@
 import type { ProtectedVmStatus } from "../../api/protected-vm.ts";
 import type { ReplicaContent } from "../../api/replica-content.ts";
 import { isCold, type PairSide, type PairView } from "../../cluster/core/guest/pair-view.ts";
+import type { GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import { listReplicaChoices } from "../../cluster/core/sides/replica-choice.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 
+/** Uses the operator's own check of an override, so that the plugin refuses only what the operator would refuse. */
+export const listUnknownContentNodes = (context: GuestContext, view: PairView): readonly string[] =>
+  listReplicaChoices(context, view)
+    .filter(({ retired, content }) => retired === undefined && content === undefined)
+    .map(({ side }) => side.node);
+
 /** Empty until an agent reports the content of its replica. */
-export function encodeReplicas(view: PairView): Pick<ProtectedVmStatus, "replicas"> {
+export function encodeReplicas(view: PairView, unknownOn: readonly string[] = []): Pick<ProtectedVmStatus, "replicas"> {
   const replicas = view.sides.map((side) => ({
     node: side.node,
-    ...omitUndefined({ content: contentOf(view, side) }),
+    ...omitUndefined({ content: unknownOn.includes(side.node) ? undefined : contentOf(view, side) }),
   }));
-  return replicas.some(({ content }) => content !== undefined) ? { replicas } : {};
+  return view.sides.some(({ report }) => report?.content !== undefined) ? { replicas } : {};
 }
 
 /** The time of a current replica advances with every report, and would cause a status write for each. */

@@ -1,0 +1,19 @@
+/** The content in a ProtectedVM's status, on which the prompts and refusals of the plugin rely. */
+import { expect, test } from "@jest/globals";
+import { present } from "../../src/lib/assert.ts";
+import { explainContents } from "../../src/ui/core/content-text.ts";
+import { PresetScenario } from "./preset-scenario.ts";
+
+test("a replica whose claim was recreated is Unknown, although its agent still reports the former claim", async () => {
+  const scenario = new PresetScenario(false);
+  await scenario.play(
+    "node node-a; node node-b; apply web nodes=node-a,node-b claim; wait 15; shutdown node-a; wait 5",
+  );
+  await scenario.play("delete-volume shop/web-disk; claim web; annotate web twinrun.dev/start true; wait 10");
+  expect(scenario.readCondition("Stalled")?.["reason"]).toBe("VolumeLost");
+  const vm = present(scenario.cluster.get("ProtectedVM", { namespace: "shop", name: "web" }), "the VM");
+  expect(explainContents(vm)).toEqual([
+    expect.stringContaining("node-a: Unknown"),
+    expect.stringContaining("node-b: Consistent as of"),
+  ]);
+});
