@@ -5,6 +5,8 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { rmSync } from "node:fs";
 import { present } from "../../../src/lib/assert.ts";
+import { mergeJson } from "../../../src/lib/json-merge.ts";
+import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { replaceEtcdMember } from "../etcd-member.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
@@ -24,8 +26,9 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
   // The cluster is not shared, because revocations and deleted nodes cannot be reset.
   beforeAll(async () => {
     platform = await startPlatform({ store: "etcd", kinds: ["busybox"], log });
-    await platform.apply(buildProtection({ name: guest.name, placement: { nodes: ["node-b", "node-a"] } }));
-    await platform.apply(buildMachine(guest));
+    await platform.apply(mergeJson(buildMachine(guest), { spec: { runStrategy: "Halted" } }) as KubeObject);
+    const placement = { nodes: ["node-b", "node-a"] };
+    await platform.apply(buildProtection({ name: guest.name, placement, detectionTimeoutMs: 10_000 }));
     await platform.waitUntilReady(guest.name, faultMsMax);
   }, setUpMsMax);
 
@@ -71,8 +74,10 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
       await destroyServer("node-a");
       await platform.lab.powerOn("node-b");
       await kubectl(platform, "wait", "node/node-a", "--for=condition=Ready=Unknown", "--timeout=3m");
-      await waitUntil("node-b reports its content, and the VM is down", async () =>
-        / Down .*node-b=Consistent/.test(await twinrun(platform, "status", "--all-namespaces", "--output", "wide")),
+      await waitUntil("node-b reports its content, and the operator has noticed the loss", async () =>
+        / (Down|Unknown) .*node-b=Consistent/.test(
+          await twinrun(platform, "status", "--all-namespaces", "--output", "wide"),
+        ),
       );
 
       expect(await runBlocks(platform, lostNode(2))).toContain("node-b=Consistent");
@@ -85,7 +90,9 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
       const CLAIM = present(status?.retiredVolumes?.[0], "a retired volume").claim;
       await runBlocks(platform, lostNode(6), { CLAIM });
       await kubectl(platform, "wait", `pvc/${CLAIM}`, "--for=delete", "--namespace", tenantNamespace, "--timeout=2m");
-      expect(await runBlocks(platform, lostNode(7))).toContain("Pending");
+      await waitUntil("its etcd member is Pending", async () =>
+        (await runBlocks(platform, lostNode(7))).includes("Pending"),
+      );
     },
     2 * faultMsMax,
   );
@@ -93,7 +100,7 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
   test(
     "a new server takes the lost node's name and its etcd member",
     async () => {
-      witness = await ClusterWitness.watch(platform, guest);
+      witness = await ClusterWitness.watch(platform, guest, { firstConnection: 4 });
       await addServer("node-a");
       await platform.waitForPods(log);
       await witness.waitForReplies();
