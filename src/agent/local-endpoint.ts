@@ -26,6 +26,7 @@ import { mayReadMetrics, type TlsCredentials } from "../platform/net/tls.ts";
 import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
 import { admitPeers } from "../platform/net/connection-limit.ts";
 import type { Log } from "../platform/telemetry/log.ts";
+import { findOverrideRefusal } from "../replication/core/override-refusal.ts";
 import type { GuestRunner } from "./guest-runner.ts";
 import type { Endpoint } from "../lib/endpoint.ts";
 
@@ -37,7 +38,7 @@ export interface NodeControl {
   /** Undefined when there is no such guest. */
   findGuest(
     guest: string,
-  ): Pick<GuestRunner, "requestSwitchover" | "startEnded" | "force" | "releaseVolumes"> | undefined;
+  ): Pick<GuestRunner, "requestSwitchover" | "startEnded" | "force" | "releaseVolumes" | "readStatus"> | undefined;
 }
 
 type HttpReply = { readonly code: number; readonly type: string; readonly body: string };
@@ -217,12 +218,17 @@ export class LocalEndpoint {
   }
 }
 
-function forceOwner(runner: Pick<GuestRunner, "force">, why: string): HttpReply {
+function forceOwner(runner: Pick<GuestRunner, "force" | "readStatus">, why: string): HttpReply {
   if (why === "" || why.length > REASON_LENGTH_MAX) {
     return messageReply(
       400,
       `reason: give 1 to ${REASON_LENGTH_MAX} characters for the quorum's record, as in ?reason=quorum+lost`,
     );
+  }
+  const { report, peerNode } = runner.readStatus();
+  const refusal = findOverrideRefusal(report?.content, peerNode);
+  if (refusal !== undefined) {
+    return messageReply(409, refusal);
   }
   return runner.force({ who: "the host's administrator", why, at: new Date().toISOString(), term: 0 })
     ? messageReply(

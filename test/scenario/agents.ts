@@ -113,6 +113,7 @@ export class SimulatedAgents {
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
     this.snapshots = new SimulatedSnapshots(cluster.volumes, (node) => this.#attached.get(node)?.volumes ?? []);
+    cluster.onRecordDeleted = (guest): void => void this.#records.delete(guest);
     this.migrators = new SimulatedMigrators(cluster);
     this.renewals = new SimulatedRenewals(cluster);
   }
@@ -325,15 +326,27 @@ export class SimulatedAgents {
     const seats = spec.quorum === undefined ? (["preferred"] as const) : (["preferred", "alternate"] as const);
     const isAssigned = spec.sides.some((side) => side.node === node) && !this.#stopped.has(node);
     const replica = this.replicaOf(spec.guest, node);
-    if (isAssigned && replica.mayBeForced && seats.some((seat) => this.#reaches(node, seat))) {
+    const hasOtherVolumes = isAssigned && assign(pair, node).request.hasOtherVolumes === true;
+    const isMember = known === undefined || [known.owner, known.peer].includes(node);
+    if (
+      isAssigned &&
+      isMember &&
+      (hasOtherVolumes || replica.mayBeForced) &&
+      seats.some((seat) => this.#reaches(node, seat))
+    ) {
       const peer = spec.sides.find((side) => side.node !== node)?.node ?? "";
       const record =
         known ?? encodeRecord(pair, { term: Math.max(1, assign(pair, node).request.latestTerm), owner: node, peer });
       this.#records.set(spec.guest, record);
       const term = Math.max(record.term, assign(pair, node).request.latestTerm) + 1;
       const version = Math.max(record.version + 1, VERSIONS_PER_TERM * term);
-      const applied = { ...override, term, basis: replica.generation };
+      const applied = {
+        ...override,
+        term,
+        basis: hasOtherVolumes || this.engines === "earlier" ? undefined : replica.generation,
+      };
       this.#change(record, { version, term, owner: node, peer, isInSync: false, override: applied });
+      replica.restart();
       this.#cluster.log(node, `owns the guest, because ${override.who} said so`);
       if (!this.#sideOf(pair, node).hasGuest) {
         this.#kill(pair, node);
@@ -797,6 +810,7 @@ export class SimulatedAgents {
     if (record.peer === node && isOwnerGone && this.#mayTakeOver(pair, record)) {
       this.#swapRoles(pair, { record, next: node, cause: `${record.owner} is silent` });
     } else if (side.role === "standby" && this.#findQemu(pair, node) !== undefined) {
+      this.replicaOf(pair.spec.guest, node).release(assign(pair, node).request.releasedTerm);
       side.wanted = undefined;
       this.#claimColdStart(pair, { node, side, record });
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {

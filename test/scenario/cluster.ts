@@ -85,6 +85,7 @@ export const readNotes = parseOnce(parseNotes);
 type Stored = { -readonly [Key in keyof ClusterObject]: ClusterObject[Key] } & { status?: Json };
 
 export class SimulatedCluster implements ProtectedVmCluster {
+  onRecordDeleted: (guest: string) => void = () => {};
   seconds = 0;
   readonly lines: string[] = [];
   readonly #objects = new Map<string, Stored>();
@@ -587,6 +588,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
         return;
       case "deleteCopies":
         this.#deleteCopies(action.guest);
+        return;
+      case "deleteRecord":
+        this.onRecordDeleted(action.guest);
         return;
       case "thawInstance":
         this.setStatus("VirtualMachineInstance", action.name, { fsFreezeStatus: null });

@@ -38,10 +38,6 @@ export type EngineEnvironment = {
   readonly isEarlier: () => boolean;
 };
 
-/** The operator does not replace the loser of an override yet. */
-const CHECKS_OVERRIDES = false as boolean;
-const FORCE_ADVICE = "select the newer replica with kubectl twinrun failover NAME --force-owner NODE";
-
 const createStored = (replica: string): Stored => ({
   replica,
   state: "Empty",
@@ -95,11 +91,11 @@ export class SimulatedReplica {
   }
 
   get mayBeForced(): boolean {
-    return !CHECKS_OVERRIDES || this.#environment.isEarlier() || !this.#isChecked || this.#state === "Consistent";
+    return this.#environment.isEarlier() || !this.#isChecked || this.#state === "Consistent";
   }
 
   get isRetired(): boolean {
-    const record = !CHECKS_OVERRIDES || this.#environment.isEarlier() ? null : this.#record;
+    const record = this.#environment.isEarlier() ? null : this.#record;
     return record !== null && record.owner !== this.#node && isRetiredBy(this.generation, record.override);
   }
 
@@ -130,7 +126,7 @@ export class SimulatedReplica {
     this.#recordProblem =
       conflict &&
       generation &&
-      `the quorum's record is behind the disks on ${this.#node} (${formatGeneration(generation)}); ${FORCE_ADVICE}`;
+      `the quorum's record is behind the disks on ${this.#node} (${formatGeneration(generation)})`;
     return conflict === undefined;
   }
 
@@ -159,14 +155,21 @@ export class SimulatedReplica {
       this.generation &&
       primary.generation &&
       findPeerConflict(this.generation, primary.generation, this.#record?.override);
-    const code = found === "Retired" && (!CHECKS_OVERRIDES || this.#environment.isEarlier()) ? undefined : found;
+    const code = found === "Retired" && this.#environment.isEarlier() ? undefined : found;
     const message =
       code === "Retired"
         ? `the volumes on ${this.#node} may have data that an override has discarded, so they are not overwritten`
-        : `${this.#node} has data that ${primary.#node} may lack; ${FORCE_ADVICE}`;
+        : `${this.#node} has data that ${primary.#node} may lack`;
     this.#peerConflict = code && { code, message };
     primary.#peerConflict = this.#peerConflict;
     return code;
+  }
+
+  /** A user lets the primary overwrite the volumes that the override of `term` has retired. */
+  release(term: number | undefined): void {
+    if (this.isRetired && this.#record !== null && this.#record.override?.term === term) {
+      this.#stored.generation = advanceAsStandby(undefined, advanceAsOwner(undefined, this.#record), false);
+    }
   }
 
   /** A second of a resync, as the standby. */

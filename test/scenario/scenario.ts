@@ -18,7 +18,7 @@
  *   vault on|off|full|superseded                 the vault of all DRPolicies; superseded: somebody started its guests there
  *   blind NODE SEAT, sees NODE SEAT              a node does not reach that quorum (preferred, alternate), or does again
  *   mute NODE, unmute NODE                       the reports of its agent are not written, or are again
- *   force NAME NODE [certain]                    a person overrides the quorum
+ *   force NAME NODE [certain [CLAIM]]            a person overrides the quorum, for the retired replica with that claim
  *   label NODE LABEL [VALUE]                     without a value the label goes
  *   start-late NAME [NODE]                       KubeVirt starts it by what it had read before it was adopted; it runs on NODE by now
  *   bind NAME NODE                               its volume is bound there now, whoever did it
@@ -346,9 +346,9 @@ export class OperatorScenario {
       sees: ([node = "", seat = ""]) => void this.#agents.unreachableQuorums.delete(`${node} ${seat}`),
       mute: ([node = ""]) => void this.#agents.mute.add(node),
       unmute: ([node = ""]) => void this.#agents.mute.delete(node),
-      force: ([name = "", node = "", certain]) => {
+      force: ([name = "", node = "", certain, retired]) => {
         const override = { who: "admin", node, why: "fire", at: this.#cluster.iso(), isCertain: certain === "certain" };
-        this.#annotate(name, requestAnnotations.forceOwner, encodeOverrideRequest(override));
+        this.#annotate(name, requestAnnotations.forceOwner, encodeOverrideRequest({ ...override, retired }));
       },
       delete: ([name = ""]) => {
         this.#delete(name);

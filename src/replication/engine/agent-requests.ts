@@ -1,5 +1,6 @@
 /** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
-import type { AgentMessage, FoundGuest, PowerRequest } from "../core/assignment.ts";
+import type { AgentMessage, ForceOwnerRequest, FoundGuest, PowerRequest } from "../core/assignment.ts";
+import { findOverrideRefusal } from "../core/override-refusal.ts";
 import type { ExitReason } from "../core/side-state.ts";
 import { limitsOf } from "./session/heartbeats.ts";
 import { roleOf, stateName } from "./guest/side-predicates.ts";
@@ -70,7 +71,7 @@ export class AgentRequests {
         this.#parts.recovery.source.applyGroupStep(message.step);
         return;
       case "force":
-        void this.#parts.takeover.force(message.override);
+        this.#force(message.override);
         return;
       case "releaseVolumes":
         this.#parts.log.warn({}, "a user has released this replica's retired volumes");
@@ -106,6 +107,17 @@ export class AgentRequests {
       case "stop":
         this.#onStopRequested(message.handOver);
         return;
+    }
+  }
+
+  #force(override: ForceOwnerRequest): void {
+    const { volumes, config, takeover, log } = this.#parts;
+    const refusal =
+      override.hasOtherVolumes === true ? undefined : findOverrideRefusal(volumes.content, config.peerNode);
+    if (refusal === undefined) {
+      void takeover.force(override);
+    } else {
+      log.error({ override }, `the override is refused: ${refusal}`);
     }
   }
 

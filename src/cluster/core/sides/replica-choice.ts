@@ -1,6 +1,7 @@
 /** The replicas that an override can select: a side's present volumes, or the retired volumes of a former side. */
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
+import { describeUnbootable } from "../../../replication/core/override-refusal.ts";
 import { type PairSide, type PairView, viewFutureSide } from "../guest/pair-view.ts";
 import { isSideDown } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
@@ -60,12 +61,6 @@ function viewPresentReplica(context: GuestContext, view: PairView, side: PairSid
     content,
     blocker: describeUnbootable(name, content) ?? unfilled ?? (missing && `${name} lacks volume ${missing}`),
   };
-}
-
-function describeUnbootable(name: string, content: ReplicaChoice["content"]): string | undefined {
-  return content === undefined || content.state === "Consistent"
-    ? undefined
-    : `${name} is ${content.state}${content.time === undefined ? "" : ` since ${content.time}`}`;
 }
 
 /** The most recently retired comes first. */
