@@ -284,3 +284,23 @@ describe("the last copy of a disk", () => {
     expect(listOwners()).toEqual([]);
   });
 });
+
+test.each([
+  ["node-b", []],
+  ["node-a", ["node-b"]],
+])("with the records of the volumes restored too, a confirmation on %s retires %j", async (node, expected) => {
+  const [original, scenario] = [await start(`${VMS.adopted}; ${RUN_ALONE_ON_B}`), await start()];
+  restore(scenario, backUp(original));
+  for (const volume of original.cluster
+    .listKind("VirtualMachineInstance")
+    .flatMap((vmi) => scenario.cluster.volumes.listOf(vmi))) {
+    const { record, content } = present(
+      original.cluster.volumes.list().find(({ claim }) => claim === volume.claim),
+      "its original",
+    );
+    Object.assign(volume, { record, content });
+  }
+  await run(scenario, `wait 1; force web ${node} certain; wait 24`);
+  expect(readCondition(scenario, "Ready")).toMatchObject({ reason: "Protected" });
+  expect(readObjects(find(scenario), "status", "retiredVolumes").map((volume) => volume["node"])).toEqual(expected);
+});

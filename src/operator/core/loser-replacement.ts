@@ -23,7 +23,13 @@ import type { GuestContext, PairChange } from "../../cluster/core/pair/pair-spec
 import { findAdoptedVm } from "../../cluster/core/power/kubevirt-requests.ts";
 import { planManualStrategy } from "../../cluster/core/sides/adoption.ts";
 import { findPodNetworkBlocker, type NamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
-import { findLastOverride, findOverrideLoser, isOriginRetired } from "../../cluster/core/sides/override-loser.ts";
+import {
+  findLastOverride,
+  findOverrideLoser,
+  findRestoredCopy,
+  isOriginRetired,
+} from "../../cluster/core/sides/override-loser.ts";
+import { listWritableClaims } from "../../cluster/core/sides/owner-volumes.ts";
 import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
 import { chooseSideSuffix } from "../../cluster/core/sides/side-suffix.ts";
@@ -109,6 +115,7 @@ export function planDisplacedVm({ observed }: GuestContext, { notes }: PairView)
   ];
 }
 
+type OverrideNote = NonNullable<GuestNotes["override"]>;
 type Exchange = Partial<Pick<PairChange, "moved" | "replacement">> & { readonly otherVolumesOn?: string | undefined };
 
 export function planOverrideNote(context: GuestContext, view: PairView, exchange: Exchange): GuestNotes["override"] {
@@ -117,27 +124,47 @@ export function planOverrideNote(context: GuestContext, view: PairView, exchange
   const stays = (node: string | undefined): boolean =>
     !isCurrentStandbyInSync(view) && node !== (moved ?? replacement?.lost)?.node;
   const hasRun = findRunningSide(view)?.node === before.otherVolumesOn;
-  const term = findLastOverride(view)?.term ?? 0;
-  const isReturn = moved?.isOrigin === true && exchange.otherVolumesOn === undefined;
   const note = omitUndefined({
     otherVolumesOn:
       exchange.otherVolumesOn ?? (stays(before.otherVolumesOn) && !hasRun ? before.otherVolumesOn : undefined),
     displacedOrigin: planDisplacedOrigin(context, view, exchange),
-    released: isReturn ? { node: moved.node, term } : stays(before.released?.node) ? before.released : undefined,
+    restored: isCurrentStandbyInSync(view) ? undefined : before.restored,
+    released: planRelease(context, view, exchange) ?? (stays(before.released?.node) ? before.released : undefined),
   });
   return Object.keys(note).length === 0 ? undefined : note;
 }
 
+/** Claims with other uids, as after a restore, have left the list of retired volumes without a release. */
+function planRelease(
+  context: GuestContext,
+  view: PairView,
+  { moved, otherVolumesOn }: Exchange,
+): OverrideNote["released"] {
+  const uids = view.notes.override?.displacedOrigin?.uids ?? [];
+  const isReturn =
+    moved?.isOrigin === true &&
+    otherVolumesOn === undefined &&
+    listClaimUids(context, moved).every((uid) => uids.includes(uid));
+  const side = isReturn ? moved : findRestoredCopy(context, view);
+  return side && { node: side.node, term: findLastOverride(view)?.term ?? 0 };
+}
+
+const listClaimUids = (context: GuestContext, side: PairSide): readonly string[] =>
+  listWritableClaims(context, side).flatMap(({ uid }) => uid ?? []);
+
 function planDisplacedOrigin(
-  { source, identity }: GuestContext,
+  context: GuestContext,
   { notes, sides }: PairView,
   { moved, replacement }: Exchange,
-): NonNullable<GuestNotes["override"]>["displacedOrigin"] {
+): OverrideNote["displacedOrigin"] {
+  const { source, identity } = context;
   const before = notes.override?.displacedOrigin;
   const leaving = sides.find(({ node, isOrigin }) => isOrigin && node === moved?.node);
   if (leaving === undefined) {
     return moved?.isOrigin === true || replacement?.lost.node === before?.node ? undefined : before;
   }
   const hasUserVolumes = listSideVolumes(source, leaving, identity.namespace).some(({ isManaged }) => !isManaged);
-  return leaving.isVirtualMachine || hasUserVolumes ? { node: leaving.node, vmi: leaving.vmiName.name } : undefined;
+  return leaving.isVirtualMachine || hasUserVolumes
+    ? { node: leaving.node, vmi: leaving.vmiName.name, uids: listClaimUids(context, leaving) }
+    : undefined;
 }

@@ -23,6 +23,7 @@ import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
+import type { GuestNotes } from "../../cluster/core/objects/guest-notes.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
 import {
   awaitsResume,
@@ -45,7 +46,7 @@ import {
 import { isReplicaVolume } from "../../cluster/core/sides/volumes.ts";
 import type { PartialPlan } from "./creation.ts";
 import { planOverrideNote } from "./loser-replacement.ts";
-import { planOverrideRequest } from "./override-request.ts";
+import { type OverridePlan, planOverrideRequest } from "./override-request.ts";
 
 type RestoreStall = { readonly reason: StalledReason; readonly message: string };
 
@@ -201,15 +202,23 @@ function planConfirmation(context: GuestContext, view: PairView): PartialPlan {
   const missing = findMissingClaims(context, view, override?.node ?? view.notes.owner?.node);
   const selection = missing === undefined ? planOverrideRequest(context, view, { mayReinstate: false }) : undefined;
   const rolePlan = selection?.rolePlan ?? retainRoles(view);
-  const notes = {
-    ...view.notes,
-    override: planOverrideNote(context, view, { otherVolumesOn: selection?.otherVolumesOn }),
-  };
+  const notes = { ...view.notes, override: planRestoredNote(context, view, selection) };
   return {
     actions: [...rolePlan.actions, ...planPairUpdate(context, { ...view, notes }, rolePlan, undefined)],
     findings: { stalled: missing ?? unconfirmedStall(context, view) },
     events: rolePlan.events,
   };
+}
+
+function planRestoredNote(
+  context: GuestContext,
+  view: PairView,
+  selection: OverridePlan | undefined,
+): GuestNotes["override"] {
+  const note = planOverrideNote(context, view, { otherVolumesOn: selection?.otherVolumesOn });
+  const { owner = { node: view.notes.first, term: 1 } } = view.notes;
+  const request = selection?.rolePlan.override;
+  return request?.node === owner.node ? { ...note, restored: { at: request.at, term: owner.term } } : note;
 }
 
 /** Only the ProtectedVM was recreated: the quorum has the VM's record, and the claims are the ones that the VM wrote to. */

@@ -143,8 +143,10 @@ test(
       }
       await cluster.powerOff("a");
       await waitForContent(scenario, "b", "Inconsistent");
-      await requestOverride(lab.runDirectory("b"), guest.name, "A is dead");
-      await sleep(10_000);
+      expect(await requestOverride(lab.runDirectory("b"), guest.name, "A is dead")).toEqual({
+        accepted: false,
+        message: expect.stringMatching(/Inconsistent since \d+.*select the replica on host-a/),
+      });
       expect(countBoots(guest)).toBe(1);
       cluster.powerOn("a");
       await waitUntilOn(scenario, "a");

@@ -17,6 +17,27 @@ export const findLastOverride = ({ sides }: PairView): PairReport["override"] =>
   sides.flatMap(({ report }) => report?.override ?? []).toSorted((left, right) => right.term - left.term)[0];
 
 export function findOverrideLoser(context: GuestContext, view: PairView): PairSide | undefined {
+  const side = findUnselectedSide(context, view);
+  return side === undefined || isRestoredCopy(context, view, side) ? undefined : side;
+}
+
+/** Finds a side that its engine retains only because no engine knew the restored volumes when the override was recorded. */
+export function findRestoredCopy(context: GuestContext, view: PairView): PairSide | undefined {
+  const side = findUnselectedSide(context, view);
+  return side !== undefined && isRestoredCopy(context, view, side) ? side : undefined;
+}
+
+/** True if both replicas came from a backup, and the selected one continued this one when that was taken. */
+function isRestoredCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
+  const [restored, generation] = [view.notes.override?.restored, side.report?.content?.generation];
+  if (restored === undefined || generation === undefined || restored.at !== findLastOverride(view)?.at) {
+    return false;
+  }
+  const isContinued = generation.term < restored.term || (generation.term === restored.term && !generation.isOwner);
+  return isContinued && !hasRecordedClaim(context, view, side);
+}
+
+function findUnselectedSide(context: GuestContext, view: PairView): PairSide | undefined {
   const { notes, isInSync } = view;
   const override = findLastOverride(view);
   const side = peerOf(view, findOwnerSide(view));
