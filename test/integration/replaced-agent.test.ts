@@ -43,7 +43,7 @@ async function findQemu({ cluster, guest }: Scenario, host: PairHost): Promise<P
 }
 
 test(
-  "a standby keeps its QEMU, resyncs incrementally after a graceful stop and fully after a crash, and takes over",
+  "a standby keeps its QEMU, resyncs incrementally after a graceful stop and all its memory after a crash, and takes over",
   async () => {
     await expectSurvival(async (scenario) => {
       const { lab, cluster, guest, primary, standby } = scenario;
@@ -60,7 +60,7 @@ test(
       await cluster.waitFor("the standby is missed", ([view]) => view?.isProtected === false, waitTimeoutMs);
       await cluster.waitUntilProtected(waitTimeoutMs);
       expect(await findQemu(scenario, standby)).toEqual(waiting);
-      expect(readResyncs(lab, primary).at(-1)).toMatchObject({ ram: "full", disks: "hashes" });
+      expect(readResyncs(lab, primary).at(-1)).toMatchObject({ ram: "full", disks: "changes" });
 
       // Now the primary: the guest resumes in the QEMU that has waited throughout.
       await cluster.agents[primary].stop();
@@ -137,7 +137,7 @@ test.each(["FaultTolerant", "HighAvailability"] as const)(
           readResyncs(lab, primary)
             .map(({ disks }) => disks)
             .slice(-2),
-        ).toEqual(["delta", "hashes"]);
+        ).toEqual(["delta", "changes"]);
 
         // Without a successor the guest is handed over, and continues with what these engines have copied.
         await cluster.agents[primary].stop();

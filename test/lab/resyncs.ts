@@ -7,8 +7,10 @@ import type { PairHost, PlacedGuest } from "./placement.ts";
 
 export type LoggedResync = {
   readonly ram: string;
-  /** delta, hashes or full. */
+  /** delta, changes, hashes or full. */
   readonly disks: string;
+  /** The IDs of the disks that were read as a whole. Earlier releases log none. */
+  readonly compared?: readonly string[];
   readonly seconds: number;
   readonly mib: number;
   readonly atMs: number;

@@ -2,7 +2,7 @@
  * Tracks unmirrored disk writes in QEMU dirty bitmaps, one per disk. They occur between a failover and the first
  * mirror, and between an engine's crash and the next engine's mirrors.
  *
- * The bitmaps are named `twinrun-unseen-N`. To read them, QEMU runs an NBD server for a few milliseconds, with one
+ * Each user has its own bitmaps, by default `twinrun-unseen-N`. To read them, QEMU runs an NBD server for a few milliseconds, with one
  * read-only export per disk. QEMU rejects the alternative, a backup job, while a mirror runs.
  *
  * Contract:
@@ -27,18 +27,33 @@ export type BitmapDisk = {
 export type UnmirroredWrite = { readonly disk: number; readonly offset: number; readonly bytes: number };
 
 const PREFIX = "twinrun-unseen-";
-const GRANULARITY_BYTES = 64 * 1024;
+const GRANULARITY_BYTES_MIN = 64 * 1024;
+/** Limits a bitmap to 8 MiB of QEMU's memory. */
+const BITS_MAX = 2 ** 26;
+
+const granularityOf = (bytes: number): number =>
+  Math.max(GRANULARITY_BYTES_MIN, 2 ** Math.ceil(Math.log2(bytes / BITS_MAX)));
+
+/** QEMU has only one NBD server, so its users take turns. */
+const serverQueues = new WeakMap<QmpClient, Promise<unknown>>();
 
 export class UnmirroredWrites {
   readonly #qmp: QmpClient;
   /** The path of the socket of QEMU's NBD server, as this process sees it and as QEMU sees it. */
   readonly #socket: { readonly own: string; readonly inQemu: string };
   readonly #disks: readonly BitmapDisk[];
+  readonly #prefix: string;
 
-  constructor(qmp: QmpClient, socket: { readonly own: string; readonly inQemu: string }, disks: readonly BitmapDisk[]) {
+  constructor(
+    qmp: QmpClient,
+    socket: { readonly own: string; readonly inQemu: string },
+    disks: readonly BitmapDisk[],
+    prefix = PREFIX,
+  ) {
     this.#qmp = qmp;
     this.#socket = socket;
     this.#disks = disks;
+    this.#prefix = prefix;
   }
 
   async startRecording(): Promise<void> {
@@ -48,7 +63,11 @@ export class UnmirroredWrites {
     }
   }
 
-  async collect(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
+  collect(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
+    return this.#withServer(() => this.#collect(onFound));
+  }
+
+  async #collect(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
     await this.#stopStaleServer();
     const found = await this.#list();
     const remaining = await this.#add(found);
@@ -73,8 +92,17 @@ export class UnmirroredWrites {
 
   /** Removes all bitmaps, which leaves QEMU as it was. */
   async stopRecording(): Promise<void> {
-    await this.#stopStaleServer();
+    await this.#withServer(() => this.#stopStaleServer());
     await this.#remove(await this.#list(), 0);
+  }
+
+  #withServer<Result>(work: () => Promise<Result>): Promise<Result> {
+    const done = (serverQueues.get(this.#qmp) ?? Promise.resolve()).then(work);
+    serverQueues.set(
+      this.#qmp,
+      done.catch(() => undefined),
+    );
+    return done;
   }
 
   /** An engine that died while reading has left the server running, and QEMU refuses to remove a bitmap that is exported. */
@@ -91,11 +119,11 @@ export class UnmirroredWrites {
     const nodes = await this.#qmp.execute("query-named-block-nodes", { flat: true });
     return this.#disks.map(({ node, bytes }) => {
       const blockNode = nodes.find((each) => each["node-name"] === node);
-      const bitmaps = (blockNode?.["dirty-bitmaps"] ?? []).filter(({ name = "" }) => name.startsWith(PREFIX));
+      const bitmaps = (blockNode?.["dirty-bitmaps"] ?? []).filter(({ name = "" }) => name.startsWith(this.#prefix));
       const names = bitmaps.map(({ name = "" }) => name).sort((a, b) => numberOf(a) - numberOf(b));
       // A bitmap that does not record was left by an engine that died while reading it.
       const isComplete = bitmaps.every(({ recording }) => recording);
-      return { node, names, sizeMatches: blockNode?.image["virtual-size"] === bytes, isComplete };
+      return { node, bytes, names, sizeMatches: blockNode?.image["virtual-size"] === bytes, isComplete };
     });
   }
 
@@ -105,12 +133,13 @@ export class UnmirroredWrites {
    */
   async #add(found: readonly DiskBitmaps[]): Promise<readonly DiskBitmaps[]> {
     const number = Math.max(0, ...found.flatMap(({ names }) => names.map(numberOf))) + 1;
-    for (const { node, names, sizeMatches, isComplete } of found) {
+    for (const disk of found) {
+      const { node, bytes, sizeMatches } = disk;
       if (sizeMatches) {
-        const name = `${PREFIX}${number}`;
-        await this.#qmp.execute("block-dirty-bitmap-add", { node, name, granularity: GRANULARITY_BYTES });
+        const name = `${this.#prefix}${number}`;
+        await this.#qmp.execute("block-dirty-bitmap-add", { node, name, granularity: granularityOf(bytes) });
       } else {
-        await this.#remove([{ node, names, sizeMatches, isComplete }], 0);
+        await this.#remove([disk], 0);
       }
     }
     return found.filter(({ sizeMatches }) => sizeMatches);
@@ -148,11 +177,10 @@ export class UnmirroredWrites {
   }
 }
 
-type DiskBitmaps = {
-  readonly node: string;
+type DiskBitmaps = BitmapDisk & {
   readonly names: readonly string[];
   readonly sizeMatches: boolean;
   readonly isComplete: boolean;
 };
 
-const numberOf = (name: string): number => Number(name.slice(PREFIX.length));
+const numberOf = (name: string): number => Number(name.slice(name.lastIndexOf("-") + 1));

@@ -8,6 +8,8 @@
  *     | hello {term, shape}              ------>  |   on every link
  *     | <------       welcome {holds} or refuse   |
  *     | syncBegin {session, basis}       ------>  |   on the data link; bulk pages and disk writes follow
+ *     | changesWanted {positions}        ------>  |   before the disks would be compared
+ *     | <------         changedRuns, changesEnd   |
  *     | epoch 1: pages, writes, device state, epochEnd ->|
  *     | <------                      ack {epoch}  |   the epoch is fully received
  *     | checkLoad {session}              ------>  |   loads the device state into a scratch QEMU
@@ -15,6 +17,7 @@
  *     |   (quorum grants declareInSync)           |
  *     | inSync {version}                 ------>  |   from here on the standby may request a takeover
  *     | epoch 2 ...                               |
+ *     | <------                  durable {epoch}  |   every few seconds: the epoch is on its storage
  *     | resume {session}                 ------>  |   the data link is lost: sent on another one
  *     | <------                  resumed {epoch}  |   its last complete epoch; later ones are sent again
  *     | probeStandby {session}           ------>  |   the primary's QEMU is blocked
@@ -25,6 +28,7 @@
  *     |   (quorum grants handOver)                |
  *     | handOver {epoch} / guestDied / guestShutDown -> |
  */
+import { aChangePosition, CHANGED_RUNS_MAX } from "./change-position.ts";
 import { aGeneration } from "./generation.ts";
 import {
   aBoolean,
@@ -164,6 +168,16 @@ export const aMessage = aVariant({
   standbyReady: { session: aName },
   /** The standby's copy of the disk can grow to `bytes`; see replication/engine/growth/disk-growth.ts. */
   diskCapacity: { session: aName, disk: aName, bytes: aNumber },
+  /** Requests the standby's own changes since a position that it has in common with these; see change-position.ts. */
+  changesWanted: { session: aName, positions: aList(aChangePosition) },
+  /** `runs` has pairs of a first granule and a count. */
+  changedRuns: { session: aName, disk: aNumber, runs: aList(aNumber, 2 * CHANGED_RUNS_MAX) },
+  /** All changes of `knownDisks` were sent. The other disks have to be compared. */
+  changesEnd: { session: aName, knownDisks: aList(aNumber) },
+  /** The standby has synced its disks up to the end of `epoch`, and has stored that position. */
+  durable: { session: aName, epoch: aNumber },
+  /** Follows the `frames` with the last writes of a VM that has stopped; see replication/engine/changes/final-writes.ts. */
+  finalWrites: { session: aName, epoch: aNumber, frames: aNumber },
   /** The quorum granted the hand-over: the standby owns the guest from `term` on, at `epoch`. */
   handOver: { session: aName, epoch: aNumber, term: aNumber },
   /**

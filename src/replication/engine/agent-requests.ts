@@ -17,6 +17,7 @@ export class AgentRequests {
   readonly #lifecycle: GuestLifecycle;
   readonly #engine: EngineControl;
   #isReleasing = false;
+  #isUnprotecting = false;
   #isDetaching = false;
   #isStopPending = false;
   #isNodeImpaired = false;
@@ -30,6 +31,11 @@ export class AgentRequests {
   /** True if the agent has stopped this engine without a switchover, so that no other engine follows. */
   get isDetaching(): boolean {
     return this.#isDetaching;
+  }
+
+  /** True if the protection is being removed. After any other release, a new engine continues it. */
+  get isUnprotecting(): boolean {
+    return this.#isUnprotecting;
   }
 
   get #canQuorumDecide(): boolean {
@@ -96,6 +102,7 @@ export class AgentRequests {
         return;
       case "release":
         this.#isReleasing = true;
+        this.#isUnprotecting = true;
         this.requestRelease();
         return;
       case "power":

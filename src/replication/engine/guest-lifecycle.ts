@@ -88,6 +88,9 @@ export class GuestLifecycle {
     try {
       await this.attach(found);
       if (!(await this.#parts.volumeGuard.check(as))) return;
+      if (as === "primary" && this.#parts.side.isUnbootable !== true) {
+        await this.#parts.changes.beforeBoot();
+      }
       this.#postGuestReady(null);
     } catch (error) {
       this.#parts.log.error({ error }, "the engine cannot attach to the QEMU that was started");
@@ -100,7 +103,9 @@ export class GuestLifecycle {
     this.#parts.guest?.gate?.setMode("held");
     const layout = this.#parts.attached.layout();
     if (layout !== null) {
-      this.#parts.post({ tag: "guestReady", shape: layout, holds });
+      const { volumes, changes } = this.#parts;
+      const stoppedTerm = volumes.content?.state === "Consistent" ? changes.cleanStop?.term : undefined;
+      this.#parts.post({ tag: "guestReady", shape: layout, holds, stoppedTerm });
     }
   }
 
@@ -108,6 +113,9 @@ export class GuestLifecycle {
     this.#parts.watch.reset();
     const state = await this.#parts.attached.attach(found);
     await this.#parts.volumeGuard.onAttached(state);
+    if (state === "incoming") {
+      this.#parts.changes.standby.open(this.#parts.attached.standbyDisks);
+    }
     return state;
   }
 

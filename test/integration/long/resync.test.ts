@@ -58,13 +58,13 @@ test(
 );
 
 test(
-  "one whose engine died is compared by hashes",
+  "one whose engine died gets the whole memory, and what changed on the disks",
   () =>
     withClients(async (pair) => {
       const { lab, cluster, guest, primary } = pair;
       const before = readResyncs(lab, primary).length;
       await cluster.killEngine(pair.standby, guest.name);
-      expect(await waitForResync(pair, before)).toMatchObject({ ram: "full", disks: "hashes" });
+      expect(await waitForResync(pair, before)).toMatchObject({ ram: "full", disks: "changes" });
     }),
   3 * waitTimeoutMs,
 );

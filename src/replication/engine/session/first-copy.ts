@@ -25,7 +25,7 @@ import type { SyncBasis } from "../../core/messages.ts";
 import { isBootBlock } from "../../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
-import { GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { type DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
 import type { DiskCopies, DiskStream, PrimaryDisks } from "../disks/primary-disks.ts";
 import type { Guest } from "../guest/guest.ts";
 import { slowdownMaxOf } from "./convergence.ts";
@@ -54,6 +54,8 @@ export type FirstCopyOptions = {
   readonly sender: FrameSender;
   /** Pages that the standby is missing. Those left at the end belong to the first epoch. */
   readonly missingPages: PageSet;
+  /** Resolves with the standby's own changes on the disks for which it knows them. Undefined if its release tracks none. */
+  readonly queryChanges?: (() => Promise<ReadonlyMap<number, DirtyMap>>) | undefined;
   readonly contract: () => CheckpointLimits;
   readonly throttle: CopiedGuest;
   readonly stats: CheckpointMeter;
@@ -74,6 +76,7 @@ export class FirstCopy implements PageStream, DiskCopies {
   /** By disk: called when all hashes of the standby's disk are here. */
   readonly #hashWaiters = new Map<number, () => void>();
   #comparing: Promise<void> = Promise.resolve();
+  readonly #end = Promise.withResolvers<undefined>();
   #pace = initialResyncPace;
   #hasGuestWritten = false;
   #copiedBytes = 0;
@@ -93,18 +96,20 @@ export class FirstCopy implements PageStream, DiskCopies {
       this.#options.guest.memory.stopTracking();
       this.#sendFirmware();
     }
-    const disksDone = this.#copyDisks(mustCompare).then(() => {
-      disksAreCopied = true;
-    });
     let disksAreCopied = false;
+    const disksDone = this.#copyDisks(basis, mustCompare).then((compared) => {
+      disksAreCopied = true;
+      return compared;
+    });
     if (ram.tag !== "firmware") {
       this.#memoryDone = this.#copyRam(ram.tag !== "delta", () => disksAreCopied || this.#ended);
     }
-    await Promise.all([this.#memoryDone, disksDone]);
+    const [, compared] = await Promise.all([this.#memoryDone, disksDone]);
     if (!this.#ended) {
       const seconds = Math.round(monotonicMs() - startedAtMs) / 1000;
+      const method = basis === "hashes" && compared.length < this.#options.disks.sizes.length ? "changes" : basis;
       log.info(
-        { session, seconds, ram: ram.tag, disks: basis, mib: Math.round(this.#copiedBytes / 2 ** 20) },
+        { session, seconds, ram: ram.tag, disks: method, compared, mib: Math.round(this.#copiedBytes / 2 ** 20) },
         "copied the missing data to the standby",
       );
       onCopied();
@@ -179,6 +184,7 @@ export class FirstCopy implements PageStream, DiskCopies {
 
   end(): void {
     this.#ended = true;
+    this.#end.resolve(undefined);
     this.#ramCopy?.stop();
     for (const resolve of this.#hashWaiters.values()) {
       resolve();
@@ -256,13 +262,29 @@ export class FirstCopy implements PageStream, DiskCopies {
 
   // Disks.
 
-  async #copyDisks(mustCompare: boolean): Promise<void> {
-    const { disks, stream } = this.#options;
-    if (mustCompare) {
-      await Promise.all(disks.sizes.map((_, disk) => this.#compareDisk(disk)));
-      await this.#comparing;
+  /** Resolves with the IDs of the disks that were compared. */
+  async #copyDisks(basis: SyncBasis["tag"], mustCompare: boolean): Promise<readonly string[]> {
+    const { session, disks, stream, queryChanges, onCounted } = this.#options;
+    const query = basis === "hashes" ? queryChanges?.() : undefined;
+    const peerChanges = query && (await Promise.race([query, this.#end.promise]));
+    if (this.#ended) {
+      return [];
     }
+    let known: ReadonlyMap<number, DirtyMap> = new Map();
+    if (basis === "delta") {
+      disks.changes.continueIn(session);
+    } else {
+      known = disks.changes.merge(session, peerChanges ?? known);
+    }
+    known.forEach((differences, disk) => disks.skipComparison(disk, differences));
+    if (known.size > 0) {
+      onCounted();
+    }
+    const compared = disks.sizes.flatMap(({ id }, disk) => (mustCompare && !known.has(disk) ? [{ id, disk }] : []));
+    await Promise.all(compared.map(({ disk }) => this.#compareDisk(disk)));
+    await this.#comparing;
     await disks.copyDirty(stream);
+    return compared.map(({ id }) => id);
   }
 
   #compareDisk(disk: number): Promise<void> {

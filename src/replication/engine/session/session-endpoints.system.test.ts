@@ -13,6 +13,7 @@ test.each([
     attached: { guest: { found: {}, orderMemory: () => undefined }, standbyDisks: [], listInPeersOrder: () => [disk] },
     links: { connection: () => ({}), setPaused: (...order: unknown[]) => paused.push(order.join(" ")) },
     recovery: { openDisks: () => undefined, watch: () => undefined, openMemory: () => undefined },
+    changes: { standby: { beginSession: () => undefined } },
     side: () => ({ state }),
   } as unknown as HostSessionEndpointsOptions);
   const events = { onEpochReceived: () => undefined, onFailed: () => undefined };

@@ -1,0 +1,275 @@
+/**
+ * The primary's part in change tracking: it continues the change record across a failover, a restart of the engine and a stop
+ * of the VM, and merges it with the standby's changes at the start of a session.
+ *
+ * Dirty bitmaps in QEMU cover the times without mirrors. The record is stored in the run directory for the next engine, which
+ * adds those bitmaps to it. That file is valid only for this QEMU, and is removed whenever a bitmap is.
+ */
+import { join } from "node:path";
+import { UnmirroredWrites } from "../../../platform/qemu/unmirrored-writes.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import { firstWithin } from "../../../platform/telemetry/sleep.ts";
+import type { ChangePosition } from "../../core/change-position.ts";
+import type { Generation } from "../../core/generation.ts";
+import type { Message } from "../../core/messages.ts";
+import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
+import type { PrimaryDisks } from "../disks/primary-disks.ts";
+import { QemuFiles } from "../disks/qemu-files.ts";
+import type { Guest } from "../guest/guest.ts";
+import { qemuIdOf } from "../journal/source-disks.ts";
+import { ChangeFile, type StoredChanges, type StoredDisk } from "./change-file.ts";
+import type { KnownChanges, RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
+import { syncAndStamp, type VolumeStamp } from "./volume-stamp.ts";
+
+export type PrimaryChangesOptions = {
+  readonly runDirectory: string;
+  readonly record: VolumeChangeRecord;
+  readonly generation: () => Generation | undefined;
+  readonly describe: (disks: PrimaryDisks) => readonly RecordedVolume[];
+  readonly log: Log;
+};
+
+type Tracked = { readonly guest: Guest; readonly disks: PrimaryDisks };
+type Query = {
+  readonly session: string;
+  readonly changed: Map<number, DirtyMap>;
+  readonly resolve: (knownDisks: readonly number[]) => void;
+};
+
+/** A failover does not wait longer for QEMU to add its bitmaps. */
+const BITMAPS_TIMEOUT_MS = 1_000;
+
+export class PrimaryChanges {
+  readonly #options: PrimaryChangesOptions;
+  readonly #runFile: ChangeFile;
+  #left: StoredChanges | undefined;
+  #takenOverAt: ChangePosition | undefined;
+  #tracked: Tracked | undefined;
+  /** False while QEMU's bitmaps may have writes that the record lacks. */
+  #isComplete = false;
+  #lossCount = 0;
+  #queue: Promise<void> = Promise.resolve();
+  #collected: Promise<void> = Promise.resolve();
+  #query: Query | undefined;
+
+  constructor(options: PrimaryChangesOptions) {
+    this.#options = options;
+    this.#runFile = new ChangeFile(join(options.runDirectory, "changes.json"), options.log);
+  }
+
+  /** Resolves when the writes from before the last start of the mirrors are in the record. Never rejects. */
+  get collected(): Promise<void> {
+    return this.#collected;
+  }
+
+  /** The disks, if every write to them is in their record. */
+  get completeDisks(): PrimaryDisks | undefined {
+    return this.#isComplete && this.#tracked?.disks.hasMirrors === true ? this.#tracked.disks : undefined;
+  }
+
+  async load(generation: Generation | undefined): Promise<void> {
+    this.#left = await this.#runFile.read(generation);
+  }
+
+  distrust(): void {
+    this.#left = undefined;
+    this.#takenOverAt = undefined;
+    this.#tracked?.disks.changes.distrust();
+    void this.#runFile.remove();
+  }
+
+  /** Call it before the guest runs on disks that are at `position`, because the mirrors start only afterwards. */
+  async beforeTakeover(guest: Guest, sizes: readonly number[], position: ChangePosition): Promise<void> {
+    const started = openBitmaps(guest, sizes)
+      .bitmaps.startRecording()
+      .then(
+        () => true,
+        () => false,
+      );
+    this.#takenOverAt = (await firstWithin(BITMAPS_TIMEOUT_MS, [started])) === true ? position : undefined;
+  }
+
+  onMirrorLost(): void {
+    this.#isComplete = false;
+    this.#lossCount += 1;
+  }
+
+  onMirrorsStarted(guest: Guest, disks: PrimaryDisks): void {
+    const isFirst = this.#tracked?.disks !== disks;
+    const tracked = { guest, disks };
+    const lossCount = this.#lossCount;
+    this.#tracked = tracked;
+    this.#isComplete = false;
+    this.#collected = this.#enqueue(async () => {
+      try {
+        await this.#collect(tracked, isFirst);
+      } catch (error) {
+        disks.changes.distrust();
+        this.#options.log.warn({ error }, "cannot read QEMU's record of the VM's writes: the disks will be compared");
+      }
+      this.#isComplete = lossCount === this.#lossCount && this.#tracked === tracked;
+      await this.#save();
+    });
+  }
+
+  async #collect(tracked: Tracked, isFirst: boolean): Promise<void> {
+    const { guest, disks } = tracked;
+    const hasRun = guest.hasRun || guest.isIncoming;
+    const known = isFirst ? this.#findEarlier(tracked, hasRun) : undefined;
+    if (known !== undefined) {
+      const changed = disks.sizes.flatMap(({ id, bytes }, index) => {
+        const map = known.changed.get(id);
+        return map?.diskBytes === bytes ? [[index, map] as const] : [];
+      });
+      disks.changes.restore(known.positions, new Map(changed));
+    }
+    if (isFirst && hasRun) {
+      void this.#options.record.discard();
+    }
+    await this.#removeRunFile();
+    const { bitmaps, indexes } = openTrackedBitmaps(tracked);
+    const isKnown = await bitmaps.collect(({ disk, offset, bytes }) => {
+      disks.changes.mark(indexes[disk] ?? -1, offset, bytes);
+    });
+    if (!isKnown && (hasRun || !isFirst)) {
+      disks.changes.distrust();
+    }
+  }
+
+  /** The record that the disks had when this engine found them. */
+  #findEarlier({ guest, disks }: Tracked, hasRun: boolean): KnownChanges | undefined {
+    if (!hasRun) {
+      return this.#options.record.verify(this.#options.describe(disks), "primary");
+    }
+    if (guest.isIncoming) {
+      const changed = new Map(disks.sizes.map(({ id, bytes }) => [id, new DirtyMap(bytes)]));
+      return this.#takenOverAt && { positions: [this.#takenOverAt], changed };
+    }
+    const changed = (this.#left?.disks ?? []).flatMap(({ id, stamp, changed: map }) =>
+      stamp.identity === qemuIdOf(guest.found) && map !== undefined ? [[id, map] as const] : [],
+    );
+    return this.#left && { positions: this.#left.positions, changed: new Map(changed) };
+  }
+
+  /**
+   * Drops QEMU's marks from before the previous call, which the record has by now. Call it at long intervals: a write is in
+   * the bitmap before it arrives here.
+   */
+  renewBitmaps(): void {
+    void this.#enqueue(async () => {
+      if (this.#tracked !== undefined && this.completeDisks?.isDelayingWrites === false) {
+        await this.#removeRunFile();
+        await openTrackedBitmaps(this.#tracked).bitmaps.rotate();
+        await this.#save();
+      }
+    });
+  }
+
+  async #removeRunFile(): Promise<void> {
+    if (!(await this.#runFile.remove())) {
+      throw new Error("the stored change record cannot be removed");
+    }
+  }
+
+  /** Stores the record for the next engine. An older one is still true, but may lack the standby's position. */
+  save(): void {
+    void this.#enqueue(() => this.#save());
+  }
+
+  async #save(): Promise<void> {
+    if (this.#tracked !== undefined && this.#isComplete) {
+      const { guest, disks } = this.#tracked;
+      const stamp = { identity: qemuIdOf(guest.found), earliestMs: 0, latestMs: 0 };
+      const stored = { positions: disks.changes.positions, disks: listStored(disks, () => stamp) };
+      await this.#runFile.write({ ...stored, isExact: true, isVmOff: false }, this.#options.generation());
+    }
+  }
+
+  /** Stores the record with the volumes. Their QEMU must never write again. */
+  async storeWithVolumes(disks: PrimaryDisks, marks: Pick<StoredChanges, "isVmOff" | "cleanStop">): Promise<void> {
+    const stamps = await Promise.all(this.#options.describe(disks).map(syncAndStamp));
+    const stored = { positions: disks.changes.positions, disks: listStored(disks, (index) => stamps[index]) };
+    await this.#options.record.store({ ...stored, ...marks, isExact: true });
+  }
+
+  /** Resolves when QEMU's monitor is no longer in use. `isLast`: no engine follows, so the bitmaps are removed. */
+  close(isLast: boolean): Promise<void> {
+    return this.#enqueue(async () => {
+      const tracked = this.#tracked;
+      this.#tracked = undefined;
+      if (isLast && tracked !== undefined) {
+        await this.#removeRunFile();
+        await openTrackedBitmaps(tracked).bitmaps.stopRecording();
+      }
+    });
+  }
+
+  #enqueue(work: () => Promise<void>): Promise<void> {
+    this.#queue = this.#queue.then(work).catch((error: unknown) => {
+      this.#options.log.debug({ error }, "cannot update the change record for the next engine");
+    });
+    return this.#queue;
+  }
+
+  // Sessions.
+
+  /** Resolves with the standby's changes on each disk for which it knows them. Never settles if the session ends first. */
+  async queryStandby(session: string, send: (message: Message) => void): Promise<ReadonlyMap<number, DirtyMap>> {
+    const disks = this.#tracked?.disks;
+    if (disks === undefined || disks.changes.positions.length === 0) {
+      return new Map();
+    }
+    const changed = new Map(disks.sizes.map(({ bytes }, index) => [index, new DirtyMap(bytes)]));
+    const { promise, resolve } = Promise.withResolvers<readonly number[]>();
+    this.#query = { session, changed, resolve };
+    send({ tag: "changesWanted", session, positions: disks.changes.positions });
+    const knownDisks = await promise;
+    return new Map([...changed].filter(([disk]) => knownDisks.includes(disk)));
+  }
+
+  receive(message: Extract<Message, { tag: "changedRuns" | "changesEnd" | "durable" }>): void {
+    const query = this.#query?.session === message.session ? this.#query : undefined;
+    if (message.tag === "changedRuns") {
+      for (let at = 0; at < message.runs.length; at += 2) {
+        const [start = 0, count = 0] = message.runs.slice(at, at + 2);
+        query?.changed.get(message.disk)?.mark(start * GRANULE_BYTES, count * GRANULE_BYTES);
+      }
+    } else if (message.tag === "changesEnd") {
+      query?.resolve(message.knownDisks);
+      this.#query = query === undefined ? this.#query : undefined;
+    } else {
+      const changes = this.#tracked?.disks.changes;
+      const isFirst = changes?.positions.at(-1)?.epoch === 0;
+      changes?.confirm(message.session, message.epoch);
+      if (isFirst) {
+        this.save();
+      }
+    }
+  }
+}
+
+/** A discarded granule has zeros on the standby, but may have anything here. Only this engine knows to expect that. */
+function listStored(disks: PrimaryDisks, stampOf: (disk: number) => VolumeStamp | undefined): StoredDisk[] {
+  return disks.sizes.flatMap(({ id, bytes }, index) => {
+    const [changed, discarded, stamp] = [disks.changes.read(index), disks.readDiscarded(index), stampOf(index)];
+    if (discarded !== undefined) {
+      changed?.union(discarded);
+    }
+    return stamp === undefined ? [] : [{ id, bytes, stamp, changed }];
+  });
+}
+
+type Bitmaps = { readonly bitmaps: UnmirroredWrites; readonly indexes: readonly number[] };
+
+/** `indexes` has the index among the guest's disks for each disk with a bitmap. */
+function openBitmaps({ qmp, found, disks }: Guest, sizes: readonly number[]): Bitmaps {
+  const indexes = disks.flatMap(({ isReadOnly }, index) => (isReadOnly ? [] : [index]));
+  const nodes = indexes.map((index) => ({ node: disks[index]?.device ?? "", bytes: sizes[index] ?? 0 }));
+  const socket = new QemuFiles(found).shared("unseen.sock");
+  return { bitmaps: new UnmirroredWrites(qmp, socket, nodes, "twinrun-changed-"), indexes };
+}
+
+function openTrackedBitmaps({ guest, disks }: Tracked): Bitmaps {
+  const sizes = disks.sizes.map(({ bytes }) => bytes);
+  return openBitmaps(guest, sizes);
+}

@@ -1,0 +1,190 @@
+/** A standby's stored position on real files: when the next engine trusts it, and what it reports to the primary. */
+import { chmodSync, copyFileSync, existsSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { utimesSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { punchHole } from "../../../platform/memory/sparse-file.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import type { Generation } from "../../core/generation.ts";
+import type { Message } from "../../core/messages.ts";
+import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { StandbyDisk } from "../disks/standby-disk.ts";
+import { StandbyChanges } from "./standby-changes.ts";
+import { type RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
+import { syncAndStamp } from "./volume-stamp.ts";
+
+const BYTES = 8 * GRANULE_BYTES;
+const GENERATION: Generation = {
+  term: 1,
+  isOwner: false,
+  recordVersion: 2,
+  termStartVersion: 1,
+  syncedVersion: 2,
+  overrideTerm: 0,
+};
+/** Longer than a tick of the kernel's clock for file times. */
+const TICK_MS = 20;
+
+let directory = "";
+const opened: StandbyDisk[] = [];
+const imagePath = (): string => join(directory, "disk.raw");
+const recordPath = (): string => join(directory, "db@b.changes");
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-changes-"));
+  writeFileSync(imagePath(), Buffer.alloc(BYTES));
+});
+
+afterEach(async () => {
+  jest.restoreAllMocks();
+  await Promise.all(opened.splice(0).map((disk) => disk.close()));
+  rmSync(directory, { recursive: true });
+});
+
+type EngineOptions = Partial<RecordedVolume> & { readonly generation?: Generation };
+
+async function startEngine({ generation = GENERATION, ...kind }: EngineOptions = {}) {
+  const replica = { guest: "db", node: "b", disks: [{ id: "disk", path: imagePath() }], stateDirectory: directory };
+  const record = new VolumeChangeRecord(replica, () => generation, silentLog);
+  await record.load(generation);
+  const disk = await StandbyDisk.open({ id: "disk", path: imagePath() }, punchHole);
+  opened.push(disk);
+  const plain = { isDevice: false, isInPod: false, isDisposable: false, deviceIdentity: undefined };
+  const volume = { id: "disk", file: disk.file, ...plain, ...kind };
+  const sent: Message[] = [];
+  const send = (message: Message): void => void sent.push(message);
+  const changes = new StandbyChanges({ record, describe: () => volume, send, log: silentLog });
+  changes.open([disk]);
+  return { record, disk, volume, changes, sent };
+}
+
+/** Receives epoch 5 of session `a`, and resolves when it was reported as durable. */
+async function receive(options?: EngineOptions) {
+  const engine = await startEngine(options);
+  const progress = engine.changes.beginSession("a", [engine.disk]);
+  const write = (): Promise<void> => {
+    progress.beforeWrite();
+    engine.disk.write(0, Buffer.alloc(512, 1));
+    return engine.disk.settle();
+  };
+  await write();
+  progress.onCommitted(5);
+  while (!engine.sent.some((message) => message.tag === "durable" && message.epoch === 5)) {
+    await sleep(5);
+  }
+  return { ...engine, write };
+}
+
+/** Starts another engine, and returns its response to a primary with this position. */
+async function query(options?: EngineOptions, position = { session: "a", epoch: 5, isWriter: true }) {
+  const { changes, disk, sent } = await startEngine(options);
+  changes.beginSession("b", [disk]);
+  changes.respond({ tag: "changesWanted", session: "b", positions: [position] });
+  return sent;
+}
+
+const KNOWN = [{ tag: "changesEnd", session: "b", knownDisks: [0] }];
+const UNKNOWN = [{ tag: "changesEnd", session: "b", knownDisks: [] }];
+
+test("the position survives a power loss during later writes", async () => {
+  const { write } = await receive();
+  await sleep(TICK_MS);
+  await write();
+  expect(await query()).toEqual(KNOWN);
+  expect(await query({}, { session: "a", epoch: 6, isWriter: true })).toEqual(UNKNOWN);
+});
+
+test("a write after a power loss is noticed", async () => {
+  jest.spyOn(Date, "now").mockReturnValue(Date.now() - 10_000);
+  await receive();
+  await sleep(TICK_MS);
+  writeFileSync(imagePath(), "x", { flag: "r+" });
+  expect(await query()).toEqual(UNKNOWN);
+});
+
+const edits: Readonly<Record<string, () => void>> = {
+  "written to": () => writeFileSync(imagePath(), "x", { flag: "r+" }),
+  "restored with an earlier time": () => utimesSync(imagePath(), 1_000, 1_000),
+  replaced: () => {
+    copyFileSync(imagePath(), `${imagePath()}.new`);
+    renameSync(`${imagePath()}.new`, imagePath());
+  },
+};
+
+test.each(Object.keys(edits).flatMap((edit) => [false, true].map((isInPod) => ({ edit, isInPod }))))(
+  "an image that was $edit while the VM was off is compared, and loses its clean stop (in a pod: $isInPod)",
+  async ({ edit, isInPod }) => {
+    const { changes } = await receive({ isInPod });
+    await changes.close(true, { epoch: 7, cleanStop: { term: 1 } });
+    expect(await query({ isInPod })).toEqual(KNOWN);
+    expect((await startEngine({ isInPod })).record.cleanStop).toEqual({ term: 1 });
+    await sleep(TICK_MS);
+    edits[edit]?.();
+    expect(await query({ isInPod })).toEqual(UNKNOWN);
+    expect((await startEngine({ isInPod })).record.cleanStop).toBeUndefined();
+  },
+);
+
+test("the kubelet may change the permissions of an image", async () => {
+  await (await receive({ isInPod: true })).changes.close(true);
+  await sleep(TICK_MS);
+  chmodSync(imagePath(), 0o660);
+  expect(await query({ isInPod: true })).toEqual(KNOWN);
+});
+
+test("a block device is trusted only while it has its identity, and the VM was not off", async () => {
+  const device = { isDevice: true, deviceIdentity: "one" };
+  const { changes } = await receive(device);
+  expect(await query(device)).toEqual(KNOWN);
+  expect(await query({ ...device, deviceIdentity: "other" })).toEqual(UNKNOWN);
+  expect(await query({ ...device, deviceIdentity: undefined })).toEqual(UNKNOWN);
+  await changes.close(true);
+  expect(await query(device)).toEqual(UNKNOWN);
+});
+
+test.each([{ term: 2 }, { syncedVersion: 4 }, { overrideTerm: 1 }])(
+  "a record is stale once an older release has advanced the generation to %j",
+  async (change) => {
+    await receive();
+    expect(await query({ generation: { ...GENERATION, ...change } })).toEqual(UNKNOWN);
+  },
+);
+
+test.each([
+  ["truncated", (text: string) => text.slice(0, -9)],
+  ["changed", (text: string) => text.replace('"epoch":5', '"epoch":6')],
+  ["empty", () => ""],
+])("a record that is %s is not trusted", async (_, damage) => {
+  await receive();
+  writeFileSync(recordPath(), damage(readFileSync(recordPath(), "utf8")));
+  expect(await query()).toEqual(UNKNOWN);
+});
+
+test("a standby that may have a part of later epochs is no starting point for a primary", async () => {
+  await receive();
+  const { record, volume } = await startEngine();
+  expect(record.verify([volume], "primary")).toBeUndefined();
+});
+
+test("the record of an earlier session is gone before a new one writes", async () => {
+  await (await receive()).changes.close(true, { epoch: 7, cleanStop: { term: 1 } });
+  const { changes, disk, record } = await startEngine();
+  changes.beginSession("b", [disk]).beforeWrite();
+  expect(await disk.runInOrder(() => Promise.resolve(existsSync(recordPath())))).toBe(false);
+  expect(record.cleanStop).toBeUndefined();
+  await changes.close(false);
+});
+
+test("a former primary reports its own changes, and the part by which the disk has grown", async () => {
+  const { record, volume } = await startEngine();
+  const changed = new DirtyMap(BYTES - 2 * GRANULE_BYTES);
+  changed.mark(GRANULE_BYTES, 1);
+  const disks = [{ id: "disk", bytes: changed.diskBytes, stamp: await syncAndStamp(volume), changed }];
+  await record.store({ positions: [{ session: "a", epoch: 5, isWriter: true }], disks, isExact: true, isVmOff: false });
+  expect(await query({}, { session: "a", epoch: 5, isWriter: false })).toEqual([
+    { tag: "changedRuns", session: "b", disk: 0, runs: [1, 1, 6, 2] },
+    ...KNOWN,
+  ]);
+});

@@ -1,0 +1,231 @@
+/**
+ * The standby's part in change tracking: it stores the last epoch that is durable on its disks, reports that to the primary,
+ * and responds to a new primary's query for its own changes.
+ *
+ * The disks are written to after a position is stored, so its stamps allow for writes in the next few seconds. That limit is
+ * extended while writes arrive. If it is extended too late, the disks are compared after a power loss.
+ */
+import type { Log } from "../../../platform/telemetry/log.ts";
+import { CHANGED_RUNS_MAX, haveCommonPosition } from "../../core/change-position.ts";
+import type { Message } from "../../core/messages.ts";
+import { DirtyMap } from "../disks/dirty-map.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
+import type { ReceptionProgress } from "../session/reception.ts";
+import type { CleanStop, StoredChanges } from "./change-file.ts";
+import type { KnownChanges, RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
+import { syncAndStamp } from "./volume-stamp.ts";
+
+export type StandbyChangesOptions = {
+  readonly record: VolumeChangeRecord;
+  readonly describe: (disk: StandbyDisk) => RecordedVolume;
+  /** Sends on the link of the current session, if its primary tracks changes. */
+  readonly send: (message: Message) => void;
+  readonly log: Log;
+};
+
+type Session = {
+  readonly id: string;
+  /** In the primary's order. */
+  readonly disks: readonly StandbyDisk[];
+  /** What was known of the disks when the session began. */
+  readonly before: KnownChanges | undefined;
+  hasBegun: boolean;
+  epoch: number;
+  /** The sizes of the guest's disks at that epoch. */
+  sizes: readonly number[];
+  hasUnstoredProgress: boolean;
+  stored: StoredChanges | undefined;
+};
+
+/** Shorter than any reboot, so that a write by someone else after a power loss is noticed. */
+const WRITE_WINDOW_MS = 3_000;
+const WINDOW_RENEW_MS = 1_000;
+/** The runs of a disk are sent in one turn of the event loop, which must not delay heartbeats. */
+const DISK_RUNS_MAX = 256 * 1024;
+/** As for the sync of a disk. */
+const DISCARD_TIMEOUT_MS = 30_000;
+
+const sizesOf = (disks: readonly StandbyDisk[]): number[] => disks.map(({ guestBytes, bytes }) => guestBytes ?? bytes);
+
+export class StandbyChanges {
+  readonly #options: StandbyChangesOptions;
+  #known: KnownChanges | undefined;
+  #session: Session | undefined;
+  #writesUntilMs = 0;
+  #storing: Promise<unknown> | undefined;
+
+  constructor(options: StandbyChangesOptions) {
+    this.#options = options;
+  }
+
+  /** Call it when a waiting QEMU's disks have been opened. */
+  open(disks: readonly StandbyDisk[]): void {
+    this.#session = undefined;
+    this.#known = this.#options.record.verify(disks.map(this.#options.describe), "standby");
+  }
+
+  /** Stops storing positions, and offers none. */
+  reset(): void {
+    this.#session = undefined;
+    this.#known = undefined;
+  }
+
+  beginSession(id: string, disks: readonly StandbyDisk[]): ReceptionProgress {
+    const last = this.#session;
+    if (last?.hasBegun === true) {
+      const changed = new Map(last.disks.map((disk, index) => [disk.id, new DirtyMap(last.sizes[index] ?? 0)]));
+      this.#known = { positions: [{ session: last.id, epoch: last.epoch, isWriter: false }], changed };
+    }
+    const session: Session = {
+      id,
+      disks,
+      before: this.#known,
+      hasBegun: false,
+      epoch: 0,
+      sizes: sizesOf(disks),
+      hasUnstoredProgress: true,
+      stored: undefined,
+    };
+    this.#session = session;
+    return {
+      beforeWrite: () => this.#beforeWrite(session),
+      onCommitted: (epoch) => this.#onCommitted(session, epoch),
+    };
+  }
+
+  /** Reports the changes of each disk for which they are known since a position that the primary has too. */
+  respond({ session: id, positions }: Extract<Message, { tag: "changesWanted" }>): void {
+    const session = this.#session;
+    const knownDisks: number[] = [];
+    if (session?.id === id && haveCommonPosition(session.before?.positions ?? [], positions)) {
+      for (const [disk, { id: diskId, failure }] of session.disks.entries()) {
+        const changed = failure === undefined ? session.before?.changed.get(diskId) : undefined;
+        const bytes = session.sizes[disk] ?? 0;
+        if (changed !== undefined && changed.diskBytes <= bytes) {
+          const grown = changed.grownTo(bytes);
+          grown.mark(changed.diskBytes, bytes - changed.diskBytes);
+          if (this.#sendRuns(id, disk, grown)) {
+            knownDisks.push(disk);
+          }
+        }
+      }
+    }
+    this.#options.send({ tag: "changesEnd", session: id, knownDisks });
+  }
+
+  /** Returns false, and sends nothing, if there are too many. */
+  #sendRuns(session: string, disk: number, changed: DirtyMap): boolean {
+    const runs: number[] = [];
+    for (const { start, count } of changed.listRuns()) {
+      if (runs.push(start, count) > 2 * DISK_RUNS_MAX) {
+        return false;
+      }
+    }
+    for (let at = 0; at < runs.length; at += 2 * CHANGED_RUNS_MAX) {
+      this.#options.send({ tag: "changedRuns", session, disk, runs: runs.slice(at, at + 2 * CHANGED_RUNS_MAX) });
+    }
+    return true;
+  }
+
+  #beforeWrite(session: Session): void {
+    session.hasUnstoredProgress = true;
+    const nowMs = Date.now();
+    if (Math.abs(nowMs + WRITE_WINDOW_MS - this.#writesUntilMs) > WINDOW_RENEW_MS) {
+      this.#writesUntilMs = nowMs + WRITE_WINDOW_MS;
+      if (session === this.#session && session.stored !== undefined) {
+        void this.#write(session.stored);
+      }
+    }
+    this.#begin(session);
+  }
+
+  /** The record of an earlier session has to be gone before this one changes a disk. */
+  #begin(session: Session): void {
+    if (session.hasBegun) {
+      return;
+    }
+    session.hasBegun = true;
+    const discarded = this.#options.record.discard();
+    for (const disk of session.disks) {
+      disk.runInOrder(() => discarded, DISCARD_TIMEOUT_MS).catch(() => undefined);
+    }
+    this.advance();
+  }
+
+  #onCommitted(session: Session, epoch: number): void {
+    const isFirst = session.epoch === 0;
+    session.epoch = epoch;
+    session.sizes = sizesOf(session.disks);
+    this.#begin(session);
+    if (isFirst) {
+      this.refresh();
+    }
+  }
+
+  /** Stores the position as soon as possible, even if nothing was written. */
+  refresh(): void {
+    if (this.#session !== undefined) {
+      this.#session.hasUnstoredProgress = true;
+      void (this.#storing ?? Promise.resolve()).then(() => this.advance());
+    }
+  }
+
+  /** Syncs the disks and stores their position, if they were written to. Call periodically. */
+  advance(): void {
+    const session = this.#session;
+    if (session?.hasBegun === true && session.hasUnstoredProgress && this.#storing === undefined) {
+      this.#storing = this.#store(session, { isVmOff: false }).finally(() => (this.#storing = undefined));
+    }
+  }
+
+  /**
+   * Stores the last position, after which nothing may be written. With `end`, the disks have all that the VM wrote, which
+   * counts as that epoch. Resolves with true if the position is durable.
+   */
+  async close(isVmOff: boolean, end?: { readonly epoch: number; readonly cleanStop: CleanStop }): Promise<boolean> {
+    await this.#storing;
+    const session = this.#session;
+    if (session?.hasBegun !== true) {
+      return false;
+    }
+    this.#writesUntilMs = 0;
+    session.epoch = end?.epoch ?? session.epoch;
+    return this.#store(session, { isVmOff, cleanStop: end?.cleanStop });
+  }
+
+  async #store(session: Session, marks: Pick<StoredChanges, "isVmOff" | "cleanStop">): Promise<boolean> {
+    const { describe, send, log } = this.#options;
+    const { id, epoch, sizes } = session;
+    session.hasUnstoredProgress = false;
+    try {
+      const disks = await Promise.all(
+        session.disks.map(async (disk, index) => {
+          const bytes = sizes[index] ?? 0;
+          await disk.sync();
+          return { id: disk.id, bytes, stamp: await syncAndStamp(describe(disk)), changed: new DirtyMap(bytes) };
+        }),
+      );
+      if (session !== this.#session) {
+        return false;
+      }
+      const positions = [{ session: id, epoch, isWriter: false }];
+      session.stored = { ...marks, positions, disks, isExact: marks.cleanStop !== undefined };
+      const isStored = await this.#write(session.stored);
+      if (isStored && session === this.#session) {
+        send({ tag: "durable", session: id, epoch });
+      }
+      return isStored;
+    } catch (error) {
+      log.debug({ error }, "the standby's position is not stored, because a disk cannot be synced");
+      return false;
+    }
+  }
+
+  #write(stored: StoredChanges): Promise<boolean> {
+    const disks = stored.disks.map(({ stamp, ...disk }) => ({
+      ...disk,
+      stamp: { ...stamp, latestMs: Math.max(stamp.latestMs, this.#writesUntilMs) },
+    }));
+    return this.#options.record.store({ ...stored, disks });
+  }
+}

@@ -1,0 +1,49 @@
+/**
+ * Volume stamps: the evidence that nothing else has written to an image since a change record was stored.
+ *
+ * On a host the time is the ctime, which cannot be set back. In a pod it is the mtime, because the kubelet changes the ctime
+ * whenever it mounts the volume. A block device records no writes, so its stamp has only an identity.
+ */
+import { fstatSync, type Stats } from "node:fs";
+import { open } from "node:fs/promises";
+import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
+
+/** The last write was made between these two times. */
+export type VolumeStamp = { readonly identity: string; readonly earliestMs: number; readonly latestMs: number };
+
+export type StampedVolume = Pick<OpenedDisk, "file" | "isDevice"> & {
+  readonly isInPod: boolean;
+  /** Changes if a block device is emptied or exchanged; undefined if that could not be noticed. */
+  readonly deviceIdentity: string | undefined;
+};
+
+/** The identity of an image has no device number, which may change with a reboot. */
+function stampOf({ isDevice, isInPod, deviceIdentity }: StampedVolume, stats: Stats): VolumeStamp {
+  if (isDevice) {
+    return { identity: deviceIdentity ?? "", earliestMs: 0, latestMs: 0 };
+  }
+  const writtenAtMs = isInPod ? stats.mtimeMs : stats.ctimeMs;
+  return { identity: `${stats.ino}:${stats.birthtimeMs}`, earliestMs: writtenAtMs, latestMs: writtenAtMs };
+}
+
+/**
+ * Returns the stamp once it and all earlier writes are durable. The volume is opened again, because a write error is reported
+ * once to each descriptor, and the writer must not miss it.
+ */
+export async function syncAndStamp(volume: StampedVolume): Promise<VolumeStamp> {
+  const file = await open(`/proc/self/fd/${volume.file.fd}`, "r");
+  try {
+    const stats = await file.stat();
+    await file.sync();
+    return stampOf(volume, stats);
+  } finally {
+    await file.close();
+  }
+}
+
+export function matchesStamp(volume: StampedVolume, stamp: VolumeStamp): boolean {
+  const { identity, latestMs: writtenAtMs } = stampOf(volume, fstatSync(volume.file.fd));
+  return (
+    identity !== "" && identity === stamp.identity && writtenAtMs >= stamp.earliestMs && writtenAtMs <= stamp.latestMs
+  );
+}
