@@ -177,6 +177,8 @@ const FOREIGN_FIELDS = [
   "cpu.max",
   "cpu.cfs_quota_us",
   "cpu.stat",
+  "IMAGE.replica",
+  "user.twinrun.volume",
   ...OTLP_NAMES,
 ];
 

@@ -47,6 +47,7 @@ import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts
 import { pruneDetachedNodes } from "../../cluster/core/sides/detached-volumes.ts";
 import { planVolumeGarbage } from "../../cluster/core/sides/retired-list.ts";
 import { planRetiredNote } from "../../cluster/core/sides/retired-notes.ts";
+import { findUnusableOwner } from "../../cluster/core/sides/unusable-owner.ts";
 import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
 import { findReleaseCommand } from "../../cluster/core/sides/override-loser.ts";
@@ -92,7 +93,8 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const conflict = findGenerationConflict(view);
   const stalled =
     findIdentityConflict(context.observed) ??
-    (conflict && { ...conflict, message: `${conflict.message}; ${adviseNewerReplica(context, view)}` });
+    (conflict && { ...conflict, message: `${conflict.message}; ${adviseNewerReplica(context, view)}` }) ??
+    findUnusableOwner(context, view);
   if (stalled === undefined) {
     return plan;
   }
@@ -340,7 +342,7 @@ const noMoves: Moves = {
 
 function planMoves(context: GuestContext, view: PairView): Moves {
   // A replica that is replaced loses its volumes, which may be the newer ones.
-  if (findGenerationConflict(view) !== undefined || findOutdatedRecord(view) !== undefined) {
+  if ((findGenerationConflict(view) ?? findOutdatedRecord(view) ?? findUnusableOwner(context, view)) !== undefined) {
     return noMoves;
   }
   const { observed } = context;

@@ -29,6 +29,7 @@ import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
+import { findUnusableOwner } from "../../cluster/core/sides/unusable-owner.ts";
 import { planRoles } from "../../cluster/core/pair/pair-roles.ts";
 import { encodePair, isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { listFaults, type PairView, viewPair } from "../../cluster/core/guest/pair-view.ts";
@@ -278,7 +279,13 @@ function planFinalization(observed: Observed, view: PairView | undefined, contex
   }
   if (step.tag === "handBack") {
     const { actions, events, findings: found } = planSteadyState(context, view, step.node);
-    return buildPlan(observed, actions, { ...findings, ...handBackFindings(step.message, view, found) }, events);
+    const stalled = found.stalled ?? findUnusableOwner(context, view);
+    return buildPlan(
+      observed,
+      actions,
+      { ...findings, ...handBackFindings(step.message, view, { ...found, stalled }) },
+      events,
+    );
   }
   const desired = encodePair(context, view, {
     rolePlan: planRoles(observed, view, { handBackTo: view.primary?.node ?? "" }),

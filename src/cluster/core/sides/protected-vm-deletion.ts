@@ -199,7 +199,9 @@ function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | un
   const message =
     `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
     `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
-  return findLostVolume(context, view, own) === undefined ? undefined : { tag: "handBack", node: own.node, message };
+  const { state = "Consistent" } = own.report?.content ?? {};
+  const isLost = findLostVolume(context, view, own) !== undefined || (state !== "Consistent" && !view.isNew);
+  return isLost ? { tag: "handBack", node: own.node, message } : undefined;
 }
 
 const bootsNext = (view: PairView, side: PairSide): boolean =>
