@@ -322,35 +322,40 @@ export class SimulatedAgents {
     ) {
       return;
     }
-    const { node } = override;
+    if (this.#mayForce(pair, override.node)) {
+      this.#force(pair, override);
+    }
+  }
+
+  /** Only the two nodes in the record may change it. */
+  #mayForce(pair: GuestPair, node: string): boolean {
+    const { spec } = pair;
+    const known = this.#records.get(spec.guest);
     const seats = spec.quorum === undefined ? (["preferred"] as const) : (["preferred", "alternate"] as const);
-    const isAssigned = spec.sides.some((side) => side.node === node) && !this.#stopped.has(node);
-    const replica = this.replicaOf(spec.guest, node);
-    const hasOtherVolumes = isAssigned && assign(pair, node).request.hasOtherVolumes === true;
-    const isMember = known === undefined || [known.owner, known.peer].includes(node);
-    if (
-      isAssigned &&
-      isMember &&
-      (hasOtherVolumes || replica.mayBeForced) &&
+    return (
+      spec.sides.some((side) => side.node === node) &&
+      !this.#stopped.has(node) &&
+      (known === undefined || [known.owner, known.peer].includes(node)) &&
+      (assign(pair, node).request.hasOtherVolumes === true || this.replicaOf(spec.guest, node).mayBeForced) &&
       seats.some((seat) => this.#reaches(node, seat))
-    ) {
-      const peer = spec.sides.find((side) => side.node !== node)?.node ?? "";
-      const record =
-        known ?? encodeRecord(pair, { term: Math.max(1, assign(pair, node).request.latestTerm), owner: node, peer });
-      this.#records.set(spec.guest, record);
-      const term = Math.max(record.term, assign(pair, node).request.latestTerm) + 1;
-      const version = Math.max(record.version + 1, VERSIONS_PER_TERM * term);
-      const applied = {
-        ...override,
-        term,
-        basis: hasOtherVolumes || this.engines === "earlier" ? undefined : replica.generation,
-      };
-      this.#change(record, { version, term, owner: node, peer, isInSync: false, override: applied });
-      replica.restart();
-      this.#cluster.log(node, `owns the guest, because ${override.who} said so`);
-      if (!this.#sideOf(pair, node).hasGuest) {
-        this.#kill(pair, node);
-      }
+    );
+  }
+
+  #force(pair: GuestPair, override: OverrideRequest): void {
+    const [{ guest, sides }, { node }] = [pair.spec, override];
+    const { latestTerm, hasOtherVolumes = false } = assign(pair, node).request;
+    const replica = this.replicaOf(guest, node);
+    const peer = sides.find((side) => side.node !== node)?.node ?? "";
+    const record = this.#records.get(guest) ?? encodeRecord(pair, { term: Math.max(1, latestTerm), owner: node, peer });
+    this.#records.set(guest, record);
+    const term = Math.max(record.term, latestTerm) + 1;
+    const version = Math.max(record.version + 1, VERSIONS_PER_TERM * term);
+    const basis = hasOtherVolumes || this.engines === "earlier" ? undefined : replica.generation;
+    this.#change(record, { version, term, owner: node, peer, isInSync: false, override: { ...override, term, basis } });
+    replica.restart();
+    this.#cluster.log(node, `owns the guest, because ${override.who} said so`);
+    if (!this.#sideOf(pair, node).hasGuest) {
+      this.#kill(pair, node);
     }
   }
 

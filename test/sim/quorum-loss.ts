@@ -64,12 +64,13 @@ async function runQuorumLoss(world: World, { store, moment }: QuorumLoss): Promi
 
   newer.engine?.force();
   await until("the override is recorded", () => quorum.record?.override !== undefined);
+  const isLoserRetired = (): boolean => stale.engine !== undefined && isRetired(stale.engine.side);
+  const runsAlone = (): boolean => newer.engine?.state === "alone";
   if (hasDiverged) {
-    const isLoserRetired = (): boolean => stale.engine !== undefined && isRetired(stale.engine.side);
     await until("the stale replica is retired", isLoserRetired);
-    await until("the VM runs", () => newer.engine?.state === "alone");
+    await until("the VM runs", runsAlone);
     await pass(5_000);
-    checks.expect(isLoserRetired() && newer.engine?.state === "alone", "a retired replica is overwritten");
+    checks.expect(isLoserRetired() && runsAlone(), "a retired replica is overwritten");
     stale.engine?.releaseVolumes();
   }
   await until("the standby is declared in sync", () => quorum.record?.peerState === "InSync");

@@ -62,7 +62,6 @@ export const planInstanceEnd = ({ vmi }: Pick<PairSide, "vmi">, reason: string):
   vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
 
 function planOriginReturn(context: GuestContext, view: PairView): LoserPlan | undefined {
-  const { observed } = context;
   const found = findReturningOrigin(context, view);
   if (found === undefined) {
     return undefined;
@@ -70,11 +69,7 @@ function planOriginReturn(context: GuestContext, view: PairView): LoserPlan | un
   const { origin, standIn } = found;
   const cause = `the replica on ${origin.node} returns to the VM's original volumes`;
   if (view.primary === standIn) {
-    const blocker = isTerminating(observed.protectedVm) ? undefined : findPodNetworkBlocker(observed, view);
-    if (blocker !== undefined) {
-      return { deferred: `${cause}: ${blocker}` };
-    }
-    return view.isRedundant ? { switchover: { cause, reason: "Evacuating" } } : undefined;
+    return planStandInSwitchover(context, view, cause);
   }
   const retiredNode = origin.node;
   if (hasLiveInstance(standIn)) {
@@ -82,6 +77,14 @@ function planOriginReturn(context: GuestContext, view: PairView): LoserPlan | un
   }
   // Before the quorum has dropped the stand-in, a failover could boot the outdated volumes.
   return { move: view.primary?.report?.state === "alone" ? { retiredNode, moved: origin } : { retiredNode } };
+}
+
+function planStandInSwitchover({ observed }: GuestContext, view: PairView, cause: string): LoserPlan | undefined {
+  const blocker = isTerminating(observed.protectedVm) ? undefined : findPodNetworkBlocker(observed, view);
+  if (blocker !== undefined) {
+    return { deferred: `${cause}: ${blocker}` };
+  }
+  return view.isRedundant ? { switchover: { cause, reason: "Evacuating" } } : undefined;
 }
 
 /** A stand-in stays if the origin could not be started in its place. */
@@ -119,19 +122,27 @@ type OverrideNote = NonNullable<GuestNotes["override"]>;
 type Exchange = Partial<Pick<PairChange, "moved" | "replacement">> & { readonly otherVolumesOn?: string | undefined };
 
 export function planOverrideNote(context: GuestContext, view: PairView, exchange: Exchange): GuestNotes["override"] {
-  const { moved, replacement } = exchange;
-  const before = view.notes.override ?? {};
-  const stays = (node: string | undefined): boolean =>
-    !isCurrentStandbyInSync(view) && node !== (moved ?? replacement?.lost)?.node;
-  const hasRun = findRunningSide(view)?.node === before.otherVolumesOn;
+  const retained = isCurrentStandbyInSync(view)
+    ? {}
+    : retainUntilSync(view, exchange.moved ?? exchange.replacement?.lost);
   const note = omitUndefined({
-    otherVolumesOn:
-      exchange.otherVolumesOn ?? (stays(before.otherVolumesOn) && !hasRun ? before.otherVolumesOn : undefined),
+    otherVolumesOn: exchange.otherVolumesOn ?? retained.otherVolumesOn,
     displacedOrigin: planDisplacedOrigin(context, view, exchange),
-    restored: isCurrentStandbyInSync(view) ? undefined : before.restored,
-    released: planRelease(context, view, exchange) ?? (stays(before.released?.node) ? before.released : undefined),
+    restored: retained.restored,
+    released: planRelease(context, view, exchange) ?? retained.released,
   });
   return Object.keys(note).length === 0 ? undefined : note;
+}
+
+/** What is noted about a node's volumes does not apply to those that replace them. */
+function retainUntilSync(view: PairView, leaving: PairSide | undefined): OverrideNote {
+  const { otherVolumesOn, restored, released } = view.notes.override ?? {};
+  const isOver = [leaving, findRunningSide(view)].some((side) => side?.node === otherVolumesOn);
+  return {
+    otherVolumesOn: isOver ? undefined : otherVolumesOn,
+    restored,
+    released: released?.node === leaving?.node ? undefined : released,
+  };
 }
 
 /** Claims with other uids, as after a restore, have left the list of retired volumes without a release. */
@@ -140,14 +151,19 @@ function planRelease(
   view: PairView,
   { moved, otherVolumesOn }: Exchange,
 ): OverrideNote["released"] {
-  const uids = view.notes.override?.displacedOrigin?.uids ?? [];
+  const { uids = [] } = view.notes.override?.displacedOrigin ?? {};
   const isReturn =
     moved?.isOrigin === true &&
     otherVolumesOn === undefined &&
     listClaimUids(context, moved).every((uid) => uids.includes(uid));
   const side = isReturn ? moved : findRestoredCopy(context, view);
-  return side && { node: side.node, term: findLastOverride(view)?.term ?? 0 };
+  return side && encodeRelease(view, side);
 }
+
+const encodeRelease = (view: PairView, { node }: PairSide): OverrideNote["released"] => ({
+  node,
+  term: findLastOverride(view)?.term ?? 0,
+});
 
 const listClaimUids = (context: GuestContext, side: PairSide): readonly string[] =>
   listWritableClaims(context, side).flatMap(({ uid }) => uid ?? []);

@@ -60,9 +60,13 @@ export function planOverrideRequest(
       ? planReinstatement(context, view, request, choice.side)
       : refuse(view, "confirm the restore with a present replica first");
   }
-  const rolePlan = planRoles(observed, view);
-  const isOther = rolePlan.override !== undefined && hasOtherClaims(context, view, choice.side);
-  return { rolePlan, otherVolumesOn: isOther ? request.node : undefined };
+  return planPresentReplica(context, view, choice.side);
+}
+
+function planPresentReplica(context: GuestContext, view: PairView, side: PairSide): OverridePlan {
+  const rolePlan = planRoles(context.observed, view);
+  const isOther = rolePlan.override !== undefined && hasOtherClaims(context, view, side);
+  return { rolePlan, otherVolumesOn: isOther ? side.node : undefined };
 }
 
 const refuse = (view: PairView, message: string): OverridePlan => ({ rolePlan: refuseOverride(view, message) });

@@ -170,27 +170,26 @@ type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping"> & {
   readonly resize: ResizePlan;
 };
 
-function planRoleChanges(
-  context: GuestContext,
-  view: PairView,
-  { handBackTo, isStopping }: ReplicaGoal,
-): Moves & { readonly rolePlan: RolePlan; readonly otherVolumesOn?: string | undefined } {
-  const override = isStopping ? undefined : planOverrideRequest(context, view);
-  if (override !== undefined) {
-    return { ...noMoves, ...override };
+type RoleChanges = Moves & { readonly rolePlan: RolePlan; readonly otherVolumesOn?: string | undefined };
+
+function planRoleChanges(context: GuestContext, view: PairView, { handBackTo, isStopping }: ReplicaGoal): RoleChanges {
+  if (isStopping) {
+    // Without a primary nothing moves, but a node's maintenance still needs to know that.
+    const moves = handBackTo === undefined && view.primary === undefined ? planMoves(context, view) : noMoves;
+    return { ...moves, rolePlan: refuseRoleRequests(context.observed, view) };
   }
-  const loser = isStopping ? undefined : planLoserReplacement(context, view);
-  if (loser?.move !== undefined || loser?.switchover !== undefined) {
-    const { move = {}, switchover } = loser;
-    return { ...noMoves, move, rolePlan: planRoles(context.observed, view, { switchover }) };
+  const override = planOverrideRequest(context, view);
+  return override === undefined ? planUnforcedChanges(context, view, handBackTo) : { ...noMoves, ...override };
+}
+
+function planUnforcedChanges(context: GuestContext, view: PairView, handBackTo: string | undefined): RoleChanges {
+  const { move, switchover, deferred } = planLoserReplacement(context, view) ?? {};
+  if (move !== undefined || switchover !== undefined) {
+    return { ...noMoves, move: move ?? {}, rolePlan: planRoles(context.observed, view, { switchover }) };
   }
-  // Without a primary nothing moves, but a node's maintenance still needs to know that.
-  const mayMove = handBackTo === undefined && (!isStopping || view.primary === undefined);
-  const moves = mayMove ? planMoves(context, view) : noMoves;
-  const rolePlan = isStopping
-    ? refuseRoleRequests(context.observed, view)
-    : planRoles(context.observed, view, { handBackTo, switchover: moves.switchover });
-  return { ...moves, waiting: { ...moves.waiting, deferred: moves.waiting.deferred ?? loser?.deferred }, rolePlan };
+  const moves = handBackTo === undefined ? planMoves(context, view) : noMoves;
+  const rolePlan = planRoles(context.observed, view, { handBackTo, switchover: moves.switchover });
+  return { ...moves, waiting: { ...moves.waiting, deferred: moves.waiting.deferred ?? deferred }, rolePlan };
 }
 
 function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal): PartialPlan {

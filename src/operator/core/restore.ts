@@ -199,7 +199,11 @@ function planConfirmation(context: GuestContext, view: PairView): PartialPlan {
     const actions = planPairUpdate(context, view, retainRoles(view), uid);
     return { actions, findings: { waitsFor: "the restored VM to resume" }, events: [] };
   }
-  const missing = findMissingClaims(context, view, override?.node ?? view.notes.owner?.node);
+  return planUnconfirmed(context, view, override?.node ?? view.notes.owner?.node);
+}
+
+function planUnconfirmed(context: GuestContext, view: PairView, node: string | undefined): PartialPlan {
+  const missing = findMissingClaims(context, view, node);
   const selection = missing === undefined ? planOverrideRequest(context, view, { mayReinstate: false }) : undefined;
   const rolePlan = selection?.rolePlan ?? retainRoles(view);
   const notes = { ...view.notes, override: planRestoredNote(context, view, selection) };

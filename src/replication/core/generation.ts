@@ -70,6 +70,10 @@ export function findPeerConflict(
   if (primary.overrideTerm > own.overrideTerm) {
     return override?.term === primary.overrideTerm && !isRetiredBy(own, override) ? undefined : "Retired";
   }
+  return compareHistories(own, primary);
+}
+
+function compareHistories(own: Generation, primary: Generation): PeerConflict | undefined {
   if (primary.term > own.term) {
     const isFork = primary.termStartVersion !== 0 && primary.termStartVersion <= own.recordVersion;
     return own.isOwner && isFork ? "Diverged" : undefined;

@@ -13,5 +13,7 @@ export function describeUnbootable(
 
 export function findOverrideRefusal(content: ReplicaContent | undefined, peer: string): string | undefined {
   const cause = describeUnbootable("this replica", content);
-  return cause && `${cause}, so the VM cannot boot from it: select the replica on ${peer}, if that is Consistent`;
+  return cause === undefined
+    ? undefined
+    : `${cause}, so the VM cannot boot from it: select the replica on ${peer}, if that is Consistent`;
 }

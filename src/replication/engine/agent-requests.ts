@@ -77,11 +77,8 @@ export class AgentRequests {
         this.#parts.recovery.source.applyGroupStep(message.step);
         return;
       case "force":
-        this.#force(message.override);
-        return;
       case "releaseVolumes":
-        this.#parts.log.warn({}, "a user has released this replica's retired volumes");
-        this.#parts.post({ tag: "volumesReleased" });
+        this.#applyManualDecision(message);
         return;
       case "health":
         this.#isNodeImpaired = message.isImpaired;
@@ -114,6 +111,15 @@ export class AgentRequests {
       case "stop":
         this.#onStopRequested(message.handOver);
         return;
+    }
+  }
+
+  #applyManualDecision(message: Extract<AgentMessage, { tag: "force" | "releaseVolumes" }>): void {
+    if (message.tag === "force") {
+      this.#force(message.override);
+    } else {
+      this.#parts.log.warn({}, "a user has released this replica's retired volumes");
+      this.#parts.post({ tag: "volumesReleased" });
     }
   }
 

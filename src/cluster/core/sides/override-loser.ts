@@ -29,26 +29,32 @@ export function findRestoredCopy(context: GuestContext, view: PairView): PairSid
 
 /** True if both replicas came from a backup, and the selected one continued this one when that was taken. */
 function isRestoredCopy(context: GuestContext, view: PairView, side: PairSide): boolean {
-  const [restored, generation] = [view.notes.override?.restored, side.report?.content?.generation];
-  if (restored === undefined || generation === undefined || restored.at !== findLastOverride(view)?.at) {
+  const restored = view.notes.override?.restored;
+  if (restored === undefined || restored.at !== findLastOverride(view)?.at) {
     return false;
   }
-  const isContinued = generation.term < restored.term || (generation.term === restored.term && !generation.isOwner);
-  return isContinued && !hasRecordedClaim(context, view, side);
+  return isOlderThanOwner(side, restored.term) && !hasRecordedClaim(context, view, side);
+}
+
+function isOlderThanOwner({ report }: PairSide, ownerTerm: number): boolean {
+  const generation = report?.content?.generation;
+  return generation !== undefined && (generation.isOwner ? generation.term < ownerTerm : generation.term <= ownerTerm);
 }
 
 function findUnselectedSide(context: GuestContext, view: PairView): PairSide | undefined {
-  const { notes, isInSync } = view;
   const override = findLastOverride(view);
   const side = peerOf(view, findOwnerSide(view));
-  const released = notes.override?.released;
-  if (override === undefined || isInSync || (released?.node === side.node && released.term === override.term)) {
+  if (override === undefined || view.isInSync || isReleased(view, side, override.term)) {
     return undefined;
   }
-  const isRefusing = side.report?.isRetired === true && hasExaminedVolumes(side);
-  const isSuspect = (notes.inSyncTerm ?? 0) < override.term && hasRecordedClaim(context, view, side);
-  return isRefusing || (isSuspect && mayHaveOtherData(side, override)) ? side : undefined;
+  const isSuspect = (view.notes.inSyncTerm ?? 0) < override.term && hasRecordedClaim(context, view, side);
+  return isRefusing(side) || (isSuspect && mayHaveOtherData(side, override)) ? side : undefined;
 }
+
+const isReleased = ({ notes }: PairView, { node }: PairSide, term: number): boolean =>
+  notes.override?.released?.node === node && notes.override.released.term === term;
+
+const isRefusing = (side: PairSide): boolean => side.report?.isRetired === true && hasExaminedVolumes(side);
 
 const hasRecordedClaim = (context: GuestContext, { notes }: PairView, side: PairSide): boolean =>
   listWritableClaims(context, side).some(

@@ -46,21 +46,23 @@ const isUnfilled = ({ notes }: PairView, { node, isOrigin }: PairSide): boolean 
     ? notes.inSyncTerm === undefined && notes.running === undefined
     : !(node in notes.claims));
 
+/** The side's reported content, unless the report may be about volumes that its node had before. */
+function readCredibleContent(context: GuestContext, view: PairView, side: PairSide): ReplicaChoice["content"] {
+  const reported = side.report?.content;
+  const isDoubtful = isUnfilled(view, side) ? reported?.state === "Consistent" : hasOtherClaims(context, view, side);
+  return isDoubtful && !hasExaminedVolumes(side) ? undefined : reported;
+}
+
 function viewPresentReplica(context: GuestContext, view: PairView, side: PairSide): ReplicaChoice {
   const name = `the replica on ${side.node}`;
-  const isDoubtful = isUnfilled(view, side) || hasOtherClaims(context, view, side);
-  const reported = side.report?.content;
-  const isCredible =
-    !isDoubtful || hasExaminedVolumes(side) || (isUnfilled(view, side) && reported?.state !== "Consistent");
-  const content = isCredible ? reported : undefined;
+  const content = readCredibleContent(context, view, side);
+  if (content === undefined && isUnfilled(view, side)) {
+    return { side, content, blocker: `${name} is Empty: it was never in sync` };
+  }
   const missing = findMissingClaim(context, view, side);
-  const unfilled =
-    content === undefined && isUnfilled(view, side) ? `${name} is Empty: it was never in sync` : undefined;
-  return {
-    side,
-    content,
-    blocker: describeUnbootable(name, content) ?? unfilled ?? (missing && `${name} lacks volume ${missing}`),
-  };
+  const blocker =
+    describeUnbootable(name, content) ?? (missing === undefined ? undefined : `${name} lacks volume ${missing}`);
+  return { side, content, blocker };
 }
 
 /** The most recently retired comes first. */

@@ -14,19 +14,12 @@ export const restartsAutomatically = (spec: Json | undefined): boolean =>
  * Decides the strategy while no VMI is to be created. The owner's own strategy has no effect while the VMI runs, so a
  * reapplied one stays until a replica ends. A VMI that KubeVirt creates in that moment has the hook, and waits for an engine.
  */
-export function decideIdleStrategy(
-  { spec, metadata }: VirtualMachine,
-  { sides, isInSync, pair, notes }: PairView,
-): string {
+export function decideIdleStrategy({ spec, metadata }: VirtualMachine, { sides, isInSync, pair }: PairView): string {
   const original = readText(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]), "runStrategy");
-  if (
-    notes.override?.displacedOrigin !== undefined ||
-    !restartsAutomatically(spec) ||
-    original !== readRunStrategy(spec)
-  ) {
+  if (!restartsAutomatically(spec) || original !== readRunStrategy(spec)) {
     return "Manual";
   }
   const areRunning = sides.every(({ vmi }) => vmi?.status?.phase === "Running" && !isTerminating(vmi));
   const isStable = isInSync && areRunning && (pair.spec.power?.state ?? "Running") === "Running";
-  return isStable ? original : "Manual";
+  return isStable && sides.some(({ isVirtualMachine }) => isVirtualMachine) ? original : "Manual";
 }
