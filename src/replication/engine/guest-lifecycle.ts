@@ -87,7 +87,9 @@ export class GuestLifecycle {
     this.#requestedRole = undefined;
     try {
       await this.attach(found);
-      if (!(await this.#parts.volumeGuard.check(as))) return;
+      if (!(await this.#parts.volumeGuard.check(as))) {
+        return;
+      }
       if (as === "primary" && this.#parts.side.isUnbootable !== true) {
         await this.#parts.changes.beforeBoot();
       }

@@ -14,6 +14,8 @@ import { findRemedy } from "../../lab/kubernetes/programs.ts";
 import { startWitnesses, waitForReplies } from "../../lab/load.ts";
 import { otherHost, type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
 import { createPodCluster, overlayPathOf, type PodCluster } from "../../lab/pod-cluster.ts";
+import { nodeName } from "../../lab/lab-certificates.ts";
+import { readResyncs } from "../../lab/resyncs.ts";
 import { expectNoClientErrors, runPodScenario } from "../pod-scenario.ts";
 
 const waitTimeoutMs = 900_000;
@@ -107,6 +109,15 @@ async function expectEqualDisks(cluster: PodCluster): Promise<void> {
             await expectReplies();
             await expectEqualDisks(cluster);
           }
+
+          // After a switchover, only the disks of the new pod are compared.
+          const term = ((await cluster.readPair())[primary]?.term ?? 0) + 1;
+          primary = otherHost(primary);
+          await cluster.patchPair({ spec: { roles: { term, primary: nodeName(primary) } } });
+          await cluster.waitUntilProtected(primary, waitTimeoutMs / 4);
+          expect(readResyncs(lab, primary).at(-1)?.disks).toBe("changes");
+          expect(readResyncs(lab, primary).at(-1)?.compared).not.toContain("disk1");
+          await expectEqualDisks(cluster);
 
           // The engine exits with the agent, and the other side takes over. Its disks are raw and stay so.
           cluster.agents[primary].kill();

@@ -227,23 +227,29 @@ export class PrimaryChanges {
     return new Map([...changed].filter(([disk]) => knownDisks.includes(disk)));
   }
 
-  receive(message: Extract<Message, { tag: "changedRuns" | "changesEnd" | "durable" }>): void {
-    const query = this.#query?.session === message.session ? this.#query : undefined;
-    if (message.tag === "changedRuns") {
-      for (let at = 0; at < message.runs.length; at += 2) {
-        const [start = 0, count = 0] = message.runs.slice(at, at + 2);
-        query?.changed.get(message.disk)?.mark(start * GRANULE_BYTES, count * GRANULE_BYTES);
-      }
-    } else if (message.tag === "changesEnd") {
-      query?.resolve(message.knownDisks);
-      this.#query = query === undefined ? this.#query : undefined;
-    } else {
-      const changes = this.#tracked?.disks.changes;
-      const isFirst = changes?.positions.at(-1)?.epoch === 0;
-      changes?.confirm(message.session, message.epoch);
-      if (isFirst) {
-        this.save();
-      }
+  receiveResponse(message: Extract<Message, { tag: "changedRuns" | "changesEnd" }>): void {
+    const query = this.#query;
+    if (query?.session !== message.session) {
+      return;
+    }
+    if (message.tag === "changesEnd") {
+      query.resolve(message.knownDisks);
+      this.#query = undefined;
+      return;
+    }
+    for (let at = 0; at < message.runs.length; at += 2) {
+      const [start = 0, count = 0] = message.runs.slice(at, at + 2);
+      query.changed.get(message.disk)?.mark(start * GRANULE_BYTES, count * GRANULE_BYTES);
+    }
+  }
+
+  /** Call it when the standby has `epoch` durably. */
+  confirm(session: string, epoch: number): void {
+    const changes = this.#tracked?.disks.changes;
+    const isFirst = changes?.positions.at(-1)?.epoch === 0;
+    changes?.confirm(session, epoch);
+    if (isFirst) {
+      this.save();
     }
   }
 }

@@ -47,6 +47,13 @@ const DISCARD_TIMEOUT_MS = 30_000;
 
 const sizesOf = (disks: readonly StandbyDisk[]): number[] => disks.map(({ guestBytes, bytes }) => guestBytes ?? bytes);
 
+/** The part by which the disk has grown counts as changed. */
+function withGrowth(changed: DirtyMap, bytes: number): DirtyMap {
+  const grown = changed.grownTo(bytes);
+  grown.mark(changed.diskBytes, bytes - changed.diskBytes);
+  return grown;
+}
+
 export class StandbyChanges {
   readonly #options: StandbyChangesOptions;
   #known: KnownChanges | undefined;
@@ -101,12 +108,8 @@ export class StandbyChanges {
       for (const [disk, { id: diskId, failure }] of session.disks.entries()) {
         const changed = failure === undefined ? session.before?.changed.get(diskId) : undefined;
         const bytes = session.sizes[disk] ?? 0;
-        if (changed !== undefined && changed.diskBytes <= bytes) {
-          const grown = changed.grownTo(bytes);
-          grown.mark(changed.diskBytes, bytes - changed.diskBytes);
-          if (this.#sendRuns(id, disk, grown)) {
-            knownDisks.push(disk);
-          }
+        if (changed !== undefined && changed.diskBytes <= bytes && this.#sendRuns(id, disk, withGrowth(changed, bytes))) {
+          knownDisks.push(disk);
         }
       }
     }
