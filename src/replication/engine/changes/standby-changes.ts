@@ -108,7 +108,11 @@ export class StandbyChanges {
       for (const [disk, { id: diskId, failure }] of session.disks.entries()) {
         const changed = failure === undefined ? session.before?.changed.get(diskId) : undefined;
         const bytes = session.sizes[disk] ?? 0;
-        if (changed !== undefined && changed.diskBytes <= bytes && this.#sendRuns(id, disk, withGrowth(changed, bytes))) {
+        if (
+          changed !== undefined &&
+          changed.diskBytes <= bytes &&
+          this.#sendRuns(id, disk, withGrowth(changed, bytes))
+        ) {
           knownDisks.push(disk);
         }
       }
