@@ -2,8 +2,8 @@
  * Tracks unmirrored disk writes in QEMU dirty bitmaps, one per disk. They occur between a failover and the first
  * mirror, and between an engine's crash and the next engine's mirrors.
  *
- * Each user has its own bitmaps, by default `twinrun-unseen-N`. To read them, QEMU runs an NBD server for a few milliseconds, with one
- * read-only export per disk. QEMU rejects the alternative, a backup job, while a mirror runs.
+ * The bitmaps are named `PREFIX-N`, with a prefix for each user. To read them, QEMU runs an NBD server for a few milliseconds,
+ * with one read-only export per disk. QEMU rejects the alternative, a backup job, while a mirror runs.
  *
  * Contract:
  * - `startRecording` starts recording, or continues it. It may be called before a state is loaded, because bitmaps survive the load.

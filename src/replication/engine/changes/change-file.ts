@@ -16,7 +16,7 @@ import type { Generation } from "../../core/generation.ts";
 import { DirtyMap } from "../disks/dirty-map.ts";
 import type { VolumeStamp } from "./volume-stamp.ts";
 
-export type StoredDisk = {
+export type StoredDiskChanges = {
   readonly id: string;
   readonly bytes: number;
   readonly stamp: VolumeStamp;
@@ -29,7 +29,7 @@ export type CleanStop = { readonly term: number };
 
 export type StoredChanges = {
   readonly positions: readonly ChangePosition[];
-  readonly disks: readonly StoredDisk[];
+  readonly disks: readonly StoredDiskChanges[];
   /** False for a standby that may have a part of later epochs. Only the writer's record covers those. */
   readonly isExact: boolean;
   /** True if the VM was off from then on. A user may then write to its volumes, which a block device does not reveal. */
@@ -40,7 +40,7 @@ export type StoredChanges = {
 type Encoded = Omit<StoredChanges, "disks"> & {
   readonly version: number;
   readonly history: string;
-  readonly disks: readonly (Omit<StoredDisk, "changed"> & { readonly changed?: string | undefined })[];
+  readonly disks: readonly (Omit<StoredDiskChanges, "changed"> & { readonly changed?: string | undefined })[];
 };
 
 const VERSION = 1;
@@ -76,7 +76,7 @@ export class ChangeFile {
     if (version !== VERSION || generation === undefined || history !== historyOf(generation)) {
       return undefined;
     }
-    const decode = ({ changed, ...disk }: Encoded["disks"][number]): StoredDisk => ({
+    const decode = ({ changed, ...disk }: Encoded["disks"][number]): StoredDiskChanges => ({
       ...disk,
       changed: changed === undefined ? undefined : DirtyMap.decode(Buffer.from(changed, "base64"), disk.bytes),
     });

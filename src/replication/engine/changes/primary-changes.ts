@@ -17,7 +17,7 @@ import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import { QemuFiles } from "../disks/qemu-files.ts";
 import type { Guest } from "../guest/guest.ts";
 import { qemuIdOf } from "../journal/source-disks.ts";
-import { ChangeFile, type StoredChanges, type StoredDisk } from "./change-file.ts";
+import { ChangeFile, type StoredChanges, type StoredDiskChanges } from "./change-file.ts";
 import type { KnownChanges, RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
 import { syncAndStamp, type VolumeStamp } from "./volume-stamp.ts";
 
@@ -255,7 +255,7 @@ export class PrimaryChanges {
 }
 
 /** A discarded granule has zeros on the standby, but may have anything here. Only this engine knows to expect that. */
-function listStored(disks: PrimaryDisks, stampOf: (disk: number) => VolumeStamp | undefined): StoredDisk[] {
+function listStored(disks: PrimaryDisks, stampOf: (disk: number) => VolumeStamp | undefined): StoredDiskChanges[] {
   return disks.sizes.flatMap(({ id, bytes }, index) => {
     const [changed, discarded, stamp] = [disks.changes.read(index), disks.readDiscarded(index), stampOf(index)];
     if (discarded !== undefined) {

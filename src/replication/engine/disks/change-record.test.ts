@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { haveCommonPosition } from "../../core/change-position.ts";
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
-import { ChangeRecord } from "./change-record.ts";
+import { DiskChangeRecord } from "./change-record.ts";
 
 const GRANULES = 12;
 const BYTES = GRANULES * GRANULE_BYTES;
@@ -16,21 +16,21 @@ function mapOf(...granules: readonly number[]): DirtyMap {
   return map;
 }
 
-function write(record: ChangeRecord, epoch: number, granule: number): void {
+function write(record: DiskChangeRecord, epoch: number, granule: number): void {
   record.setEpoch(epoch);
   record.mark(0, granule * GRANULE_BYTES, 1);
 }
 
 /** A record whose standby was compared in session `a`, and has confirmed epoch 1. */
-function createInSync(): ChangeRecord {
-  const record = new ChangeRecord([BYTES, BYTES]);
+function createInSync(): DiskChangeRecord {
+  const record = new DiskChangeRecord([BYTES, BYTES]);
   record.merge("a", new Map());
   record.confirm("a", 1);
   return record;
 }
 
 test("a compared disk is known only once the standby has confirmed an epoch of that session", () => {
-  const record = new ChangeRecord([BYTES]);
+  const record = new DiskChangeRecord([BYTES]);
   expect(record.merge("a", new Map([[0, mapOf()]])).size).toBe(0);
   record.confirm("a", 0);
   record.confirm("b", 5);

@@ -18,7 +18,7 @@ type RecordedDisk = {
 /** Each interrupted resync adds a position, and the standby has one of the last. */
 const POSITIONS_MAX = 8;
 
-export class ChangeRecord {
+export class DiskChangeRecord {
   readonly #disks: readonly RecordedDisk[];
   #positions: readonly ChangePosition[] = [];
   #session: string | undefined;
