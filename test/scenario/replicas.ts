@@ -104,11 +104,11 @@ export class SimulatedReplica {
     const { replica } = this.#stored;
     const belongsTo = ({ disk, record }: Volume, stored: Stored): boolean =>
       record?.stored.replica === replica && stored.ids.get(disk) === record.id;
-    if (!volumes.some((volume) => belongsTo(volume, this.#stored))) {
-      const carried = volumes.find((volume) => volume.record !== undefined && belongsTo(volume, volume.record.stored));
-      const lost = { ...this.#stored, state: "Empty", time: undefined, generation: undefined } as const;
-      this.#stored = carried?.record?.stored ?? (this.#stored.ids.size > 0 ? lost : this.#stored);
-    }
+    const carrier =
+      volumes.find((volume) => belongsTo(volume, this.#stored)) ??
+      volumes.find((volume) => volume.record !== undefined && belongsTo(volume, volume.record.stored));
+    const emptied = { ...this.#stored, state: "Empty", time: undefined, generation: undefined } as const;
+    this.#stored = carrier?.record?.stored ?? (this.#stored.ids.size > 0 ? emptied : this.#stored);
     const lost = volumes.filter((volume) => this.#stored.ids.has(volume.disk) && !belongsTo(volume, this.#stored));
     this.volumes = volumes;
     this.#lost = lost.map(({ disk }) => disk);

@@ -6,7 +6,7 @@ import type { Violation } from "./oracle.ts";
 import { World } from "./world.ts";
 
 const ROUND_SECONDS = 5;
-const ROUNDS_MAX = 60;
+const ROUNDS_MAX = 32;
 /** Stalled conditions that advise an override. */
 const NEEDS_OVERRIDE = ["VolumeLost", "GenerationConflict"];
 
