@@ -1,0 +1,41 @@
+/** The first seeds of the random operations, and the known cases. main.ts runs more seeds, and replays one. */
+import { expect, test } from "@jest/globals";
+import { generateCase, type TestCase } from "./cases.ts";
+import { KNOWN_CASES } from "./known-cases.ts";
+import { runCase } from "./run-case.ts";
+
+const SEEDS = [1, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16];
+
+const listViolations = async (testCase: TestCase): Promise<readonly string[]> =>
+  (await runCase(testCase)).oracle.violations.map(({ kind, message }) => `${kind}: ${message}`);
+
+test.each(SEEDS)("make operations SEED=%d", async (seed) => {
+  expect(await listViolations(generateCase(seed))).toEqual([]);
+});
+
+test.each(Object.entries(KNOWN_CASES))("no data is lost, and the VM runs: %s", async (_, testCase) => {
+  expect(await listViolations(testCase)).toEqual([]);
+});
+
+test.each([
+  ["empty boot", "the owner's disk comes back empty"],
+  ["inconsistent boot", "an override selects a half-copied standby"],
+] as const)("the oracle finds the %s of engines that know no contents", async (kind, name) => {
+  const { setup, steps } = KNOWN_CASES[name];
+  const { oracle } = await runCase({ setup, steps: ["engines earlier; wait 2", ...steps] });
+  expect(oracle.violations.map((violation) => violation.kind)).toContain(kind);
+});
+
+test("the oracle finds the deletion of a detached disk", async () => {
+  const detach = 'twinrun resize db {"removeDisks":["logs"],"restartAt":"NOW"}; wait 20';
+  const world = await runCase({ setup: { source: "template", hasAddedDisk: true }, steps: [detach] });
+  const { cluster } = world.scenario;
+  expect(world.oracle.violations).toEqual([]);
+  for (const { kind, metadata } of cluster.listKind("PersistentVolumeClaim")) {
+    if (metadata.name.startsWith("logs")) {
+      cluster.erase(kind, metadata);
+    }
+  }
+  await world.play("wait 1");
+  expect(world.oracle.violations).toMatchObject([{ kind: "data deleted" }]);
+});
