@@ -12,7 +12,7 @@ type Refusal = { readonly code: RefusalCode; readonly message: string };
 export const engineOf = (session: string): string | undefined => session.split(".")[1];
 
 export function decideHelloRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal | undefined {
-  const { guest, shape, record, loadProblem } = draft.side;
+  const { guest, record } = draft.side;
   if (hello.version !== PROTOCOL_VERSION) {
     const versions = `version ${hello.version.toString()}, this replica ${PROTOCOL_VERSION.toString()}`;
     return { code: "ProtocolVersion", message: `the primary speaks protocol ${versions}: upgrade the older one` };
@@ -24,15 +24,19 @@ export function decideHelloRefusal(draft: Draft, hello: Hello, state: StandbySta
     const terms = `term ${hello.term.toString()} ended, the record is at term ${record.term.toString()}`;
     return { code: "StaleTerm", message: `${terms}: read the record and rejoin as the standby` };
   }
+  // Persistent causes come first, or a transient one would replace them in the status each time the standby reads the record.
+  return decidePersistentRefusal(draft, hello, state) ?? decideTransientRefusal(draft, state);
+}
+
+function decidePersistentRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal | undefined {
+  const { shape, record, loadProblem } = draft.side;
   // A hello on another link can be older than what the session has delivered, and can arrive after the session's end.
   const isOfSession = "link" in state && (state.link !== null || engineOf(state.session) === hello.engine);
   const conflict = isOfSession ? undefined : decideGenerationRefusal(draft.side, hello);
-  // Persistent causes come first, or a transient one would replace them in the status each time the standby reads the record.
   return (
     conflict ??
     (shape === null ? undefined : compareLayouts(hello.shape, shape, { record, checksLoad: hello.checksLoad })) ??
-    (loadProblem === undefined ? undefined : { code: "MachineMismatch", message: loadProblem }) ??
-    decideTransientRefusal(draft, state)
+    (loadProblem === undefined ? undefined : { code: "MachineMismatch", message: loadProblem })
   );
 }
 

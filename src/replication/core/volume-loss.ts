@@ -32,21 +32,26 @@ export const encodeTag = ({ guest, node }: ReplicaName, id: string): string => `
 export function findVolumeLoss(
   replica: ReplicaName,
   entry: VolumeEntry,
-  { tag, copy, samples }: VolumeEvidence,
+  evidence: VolumeEvidence,
 ): VolumeLoss | undefined {
-  const identity =
-    (entry.isTagged ? tag : undefined) ?? (copy && encodeTag(copy, findEntry(copy, copy.image)?.id ?? ""));
+  const identity = readIdentity(entry, evidence);
   if (identity !== undefined && identity !== encodeTag(replica, entry.id)) {
     return identity.startsWith(encodeTag(replica, "")) ? "Replaced" : "Foreign";
   }
+  return evaluateSamples(entry, evidence);
+}
+
+/** A file that could not be given its tag may still have an earlier one. */
+const readIdentity = ({ isTagged }: VolumeEntry, { tag, copy }: VolumeEvidence): string | undefined =>
+  (isTagged ? tag : undefined) ?? (copy && encodeTag(copy, findEntry(copy, copy.image)?.id ?? ""));
+
+function evaluateSamples(entry: VolumeEntry, { tag, samples }: VolumeEvidence): VolumeLoss | undefined {
   const isOtherFile = entry.isTagged && tag === undefined;
-  if (entry.samples.length === 0) {
-    return isOtherFile && entry.isWritten && samples === "erased" ? "Erased" : undefined;
+  const count = entry.samples.length;
+  if (samples === "erased") {
+    return count > 0 || (isOtherFile && entry.isWritten) ? "Erased" : undefined;
   }
-  if (samples === "differ") {
-    return isOtherFile || entry.samples.length >= SAMPLES_MIN ? "Replaced" : undefined;
-  }
-  return samples === "erased" ? "Erased" : undefined;
+  return samples === "differ" && count >= (isOtherFile ? 1 : SAMPLES_MIN) ? "Replaced" : undefined;
 }
 
 /**

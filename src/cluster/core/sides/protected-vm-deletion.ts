@@ -199,9 +199,12 @@ function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | un
   const message =
     `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
     `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
-  const { state = "Consistent" } = own.report?.content ?? {};
-  const isLost = findLostVolume(context, view, own) !== undefined || (state !== "Consistent" && !view.isNew);
-  return isLost ? { tag: "handBack", node: own.node, message } : undefined;
+  return hasLostData(context, view, own) ? { tag: "handBack", node: own.node, message } : undefined;
+}
+
+function hasLostData(context: GuestContext, view: PairView, side: PairSide): boolean {
+  const { state = "Consistent" } = side.report?.content ?? {};
+  return findLostVolume(context, view, side) !== undefined || (state !== "Consistent" && !view.isNew);
 }
 
 const bootsNext = (view: PairView, side: PairSide): boolean =>

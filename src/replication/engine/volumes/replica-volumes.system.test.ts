@@ -61,7 +61,9 @@ async function startEngine({ guest = "web", instance = "web-a", state = booting,
   const volumes = new ReplicaVolumes({ replica, generations, side: () => side, log: silentLog });
   const loaded = await volumes.load();
   side.generation = generation ?? loaded;
-  await generations.store(side.generation);
+  do {
+    await generations.store(side.generation); // On a busy machine this can time out.
+  } while (!generations.isDurable);
   const firmware: readonly ReplicaVolume[] = [
     { name: "firmware.tpm", path: at("tpm"), kind: "tpm" },
     { name: "firmware.variables", path: at("variables"), kind: "variables" },
@@ -118,7 +120,11 @@ describe.each([
     ["swapped volumes", () => swap(at("system"), at("data")), ["system", "data"]],
     [
       "volumes that came back empty",
-      () => names.forEach((name) => [fs.rmSync(at(name), { recursive: true }), createImage(name)]),
+      () =>
+        names.forEach((name) => {
+          fs.rmSync(at(name), { recursive: true });
+          createImage(name);
+        }),
       ["system", "data"],
     ],
     ["a missing TPM state", () => fs.rmSync(at("tpm")), ["firmware.tpm"]],
@@ -135,7 +141,13 @@ describe.each([
       "writes that no engine has seen",
       () => fs.writeFileSync(image("data"), randomBytes(DISK_BYTES / 2), { flag: "r+" }),
     ],
-    ["an added disk", () => [createImage("logs"), (names = [...names, "logs"])]],
+    [
+      "an added disk",
+      () => {
+        createImage("logs");
+        names = [...names, "logs"];
+      },
+    ],
     ["a removed disk", () => (names = ["system"])],
     ["a restore from a backup", () => names.forEach((name) => backUp(name)())],
     ["a cleared TPM", () => fs.writeFileSync(at("tpm"), createTpmState().subarray(0, 132), { flag: "r+" })],
@@ -205,7 +217,7 @@ test("a resync leaves the replica Inconsistent until its end is durable, also on
 test("a resync does not begin while its state cannot be stored", async () => {
   const { volumes } = await startEngine({ state: waiting, generation: standby });
   fs.mkdirSync(`${image("data")}.replica`);
-  await expect(volumes.beginOverwrite()).rejects.toThrow("disk.img.replica");
+  await expect(volumes.beginOverwrite()).rejects.toMatchObject({ cause: { code: "ERR_FS_EISDIR" } });
 });
 
 test("a reinstalled node takes the generation from its volumes, and does not boot blank ones", async () => {
@@ -249,7 +261,7 @@ test.each([
   await (state === "Consistent" ? volumes.beginOverwrite() : volumes.markConsistent());
   fs.writeFileSync(image("data"), randomBytes(DISK_BYTES));
   fs.writeFileSync(at("state/generations/web@a.generation"), JSON.stringify({ version: 1, generation }));
-  for (const _start of ["first", "second"]) {
+  for (let startsCount = 0; startsCount < 2; startsCount += 1) {
     const upgraded = await startEngine();
     expect([upgraded.volumes.content?.state, upgraded.volumes.idOf("data")]).toEqual([state, undefined]);
   }
@@ -260,5 +272,7 @@ test("a damaged record is an error that names the file, and a link in its place 
   fs.symlinkSync(at("elsewhere"), `${image("data")}.replica`);
   await expect(startEngine()).rejects.toMatchObject({ detail: { code: "ReplicaRecordUnreadable" } });
   fs.renameSync(at("elsewhere"), `${image("data")}.replica`);
-  await expect(startEngine()).rejects.toThrow("disk.img.replica cannot be read");
+  await expect(startEngine()).rejects.toMatchObject({
+    detail: { code: "ReplicaRecordUnreadable", path: `${image("data")}.replica` },
+  });
 });

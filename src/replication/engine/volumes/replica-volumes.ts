@@ -42,6 +42,8 @@ export class ReplicaVolumes {
   #inspection: Inspection | undefined;
   /** Set while the volumes may be written. */
   #trackers: ReadonlyMap<string, VolumeTracker> | undefined;
+  /** Resolves when the tracked volumes have their identity. */
+  #identified: Promise<unknown> = Promise.resolve();
   #stored: ReplicaRecord | undefined;
   /** Writes of the record and refreshes of its samples each run one at a time. */
   #writes: Promise<unknown> = Promise.resolve();
@@ -185,7 +187,8 @@ export class ReplicaVolumes {
     this.#overwritesCount += 1;
     const isNew = this.#trackers === undefined;
     this.#track("Inconsistent");
-    await (isNew ? this.#tagVolumes() : undefined);
+    this.#identified = isNew ? this.#tagVolumes() : this.#identified;
+    await this.#identified;
     await this.#store();
     await this.#files.clearRestored();
   }
@@ -201,7 +204,8 @@ export class ReplicaVolumes {
       if (overwritesCount === this.#overwritesCount && this.#inspection !== undefined) {
         const isNew = this.#trackers === undefined;
         this.#track("Consistent");
-        await (isNew ? this.#tagVolumes().then(() => this.#refresh()) : undefined);
+        this.#identified = isNew ? this.#tagVolumes().then(() => this.#refresh()) : this.#identified;
+        await this.#identified;
         await this.#store();
         await this.#files.clearRestored();
       }

@@ -9,7 +9,8 @@ import type { Guest } from "../guest/guest.ts";
 export type ReplicaVolume = { readonly name: string; readonly path: string; readonly kind: "disk" | FirmwarePart };
 
 export function listVolumes(guest: Guest, assigned: readonly DiskAssignment[]): readonly ReplicaVolume[] {
-  const isOfPod = (id: string): boolean => assigned.some((disk) => disk.id === id && "isOfPod" in disk && disk.isOfPod);
+  const isOfPod = (id: string): boolean =>
+    assigned.some((disk) => disk.id === id && "isOfPod" in disk && disk.isOfPod === true);
   const disks = guest.disks
     .filter((disk) => !isOfPod(disk.id) && findMachineDisk(guest.machine, disk)?.isReadOnly !== true)
     .map(({ id, path }): ReplicaVolume => ({ name: id, path, kind: "disk" }));
