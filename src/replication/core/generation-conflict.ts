@@ -65,7 +65,7 @@ function endConflict(draft: Draft, record: QuorumRecord | null): void {
   }
 }
 
-/** True for a standby whose volumes must not be overwritten until a person releases them. Only its QEMU shows which volumes it has. */
+/** True for a standby that retains its volumes until a person releases them. Only its QEMU shows which volumes it has. */
 export const isRetired = ({ state, generation, record, node, shape }: Side): boolean =>
   shape !== null &&
   "role" in state &&

@@ -54,9 +54,7 @@ export class AgentRequests {
         this.#parts.post({ tag: "guestFailed" });
         return;
       case "guestDied":
-        if (this.#parts.guest?.found.pid === message.pid) {
-          this.#parts.watch.killQemu("the agent saw it exit");
-        }
+        this.#onQemuExited(message.pid);
         return;
       case "retuned":
         this.#reconfigure(message);
@@ -111,6 +109,12 @@ export class AgentRequests {
       case "stop":
         this.#onStopRequested(message.handOver);
         return;
+    }
+  }
+
+  #onQemuExited(pid: number): void {
+    if (this.#parts.guest?.found.pid === pid) {
+      this.#parts.watch.killQemu("the agent saw it exit");
     }
   }
 

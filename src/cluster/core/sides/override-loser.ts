@@ -2,7 +2,7 @@
  * The loser of an override: the side that was not selected, and may have data that the selected one lacks. Its engine refuses
  * the primary too, but an engine needs a running VMI to do so, and one of an earlier release does not.
  */
-import { parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
+import { DISCARD_DISKS_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
 import { isRetiredBy } from "../../../replication/core/generation.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
@@ -90,3 +90,25 @@ export const isOriginRetired = ({ notes }: PairView): boolean =>
   (notes.retired ?? []).some(
     ({ replica, reason }) => replica === notes.override?.displacedOrigin?.vmi && reason !== "Detached",
   );
+
+/**
+ * The protection cannot end while the user's own volumes are displaced, because they get the VM's data again only after their
+ * release. `node` is where the VM should run meanwhile.
+ */
+export function findDisplacedOriginWait(
+  observed: Observed,
+  view: PairView,
+): { readonly node: string; readonly message: string } | undefined {
+  const origin = view.notes.override?.displacedOrigin?.node;
+  const other = view.sides.find(({ node }) => node !== origin);
+  if (origin === undefined || other === undefined) {
+    return undefined;
+  }
+  const release = findReleaseCommand(observed, view, origin);
+  const next =
+    release === undefined ? "they are resynced while the VM runs" : `to let the VM overwrite them, run ${release}`;
+  const message =
+    `the VM's original volumes on ${origin} lost an override, and lack its newer data: ${next}; or annotate the ` +
+    `ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard that data`;
+  return { node: other.node, message };
+}

@@ -38,7 +38,7 @@ import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { findReleaseCommand } from "./override-loser.ts";
+import { findDisplacedOriginWait } from "./override-loser.ts";
 import { findLostVolume } from "./owner-volumes.ts";
 import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
@@ -161,23 +161,9 @@ function planLastCopy(observed: Observed, view: PairView, context: GuestContext 
     : { tag: "handBack", node: forced.node, message: reason };
 }
 
-/** The user's own volumes lost an override, and get the VM's data again only after their release. */
 function guardDisplacedOrigin(observed: Observed, view: PairView): DeletionStep | undefined {
-  const origin = view.notes.override?.displacedOrigin?.node;
-  const other = view.sides.find(({ node }) => node !== origin);
-  if (origin === undefined || other === undefined) {
-    return undefined;
-  }
-  if (mayDiscard(observed)) {
-    return planDiscard(observed, view);
-  }
-  const release = findReleaseCommand(observed, view, origin);
-  const next =
-    release === undefined ? "they are resynced while the VM runs" : `to let the VM overwrite them, run ${release}`;
-  const message =
-    `the VM's original volumes on ${origin} lost an override, and lack its newer data: ${next}; or annotate the ` +
-    `ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard that data`;
-  return { tag: "handBack", node: other.node, message };
+  const wait = findDisplacedOriginWait(observed, view);
+  return wait && (mayDiscard(observed) ? planDiscard(observed, view) : { tag: "handBack", ...wait });
 }
 
 /** The VirtualMachine must not boot from disks that are stale, or that KubeVirt recreates. */
