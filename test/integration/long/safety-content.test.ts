@@ -2,13 +2,12 @@
 import { expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readFileSync, rmSync, statSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
+import { readFileSync, renameSync, rmSync, statSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ReplicaContent } from "../../../src/api/replica-content.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { requestOverride } from "../../lab/agent-client.ts";
-import { detachLoops } from "../../lab/hosts.ts";
 import { pairHosts, type PairHost } from "../../lab/placement.ts";
 import { forceOwnerOnHost } from "../../lab/quorum-store.ts";
 import { countBoots, runGuestScenario, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
@@ -32,6 +31,7 @@ async function waitForContent({ cluster }: Scenario, host: PairHost, state: Repl
 /** Both hosts lose power, and `damage` happens to A. Resolves when A has refused to boot. */
 async function expectRefusal(scenario: Scenario, damage: () => void, names: readonly string[]): Promise<void> {
   const { cluster, guest } = scenario;
+  const bootsCount = countBoots(guest);
   await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
   damage();
   pairHosts.forEach((host) => cluster.powerOn(host));
@@ -39,7 +39,7 @@ async function expectRefusal(scenario: Scenario, damage: () => void, names: read
   await cluster.waitForProblem("a", guest.name, problem, waitTimeoutMs);
   await waitForContent(scenario, "a", "Empty");
   await waitForContent(scenario, "b", "Consistent");
-  expect(countBoots(guest)).toBe(1);
+  expect(countBoots(guest)).toBeLessThanOrEqual(bootsCount);
 }
 
 async function expectRecoveryFromB(scenario: Scenario): Promise<void> {
@@ -68,36 +68,30 @@ test(
   TIMEOUT_MS,
 );
 
+/** The lab detaches the loop device of each file that is named like this. */
+function useBlockDevice(scenario: Scenario): void {
+  const disk = diskOf(scenario, "a");
+  renameSync(disk, `${disk}.image`);
+  writeFileSync(`${disk}.image`, randomBytes(2 ** 20), { flag: "r+" });
+  symlinkSync(execFileSync("losetup", ["--find", "--show", `${disk}.image`], { encoding: "utf8" }).trim(), disk);
+  scenario.cluster.setMode("HighAvailability", scenario.guest.name); // This also gives QEMU the driver for a device.
+}
+
 test(
   "a block device boots after a power loss, but not after it was wiped",
-  async () => {
-    const files: string[] = [];
-    const prepare = (scenario: Scenario): void => {
-      const [disk, file] = [diskOf(scenario, "a"), join(scenario.lab.diskDirectory("a"), "device.raw")];
-      writeFileSync(file, randomBytes(2 ** 20));
-      truncateSync(file, statSync(disk).size);
-      files.push(file);
-      rmSync(disk);
-      symlinkSync(execFileSync("losetup", ["--find", "--show", file], { encoding: "utf8" }).trim(), disk);
-    };
-    await runGuestScenario({ mode: "HighAvailability", prepare }, async (scenario) => {
+  () =>
+    runGuestScenario({ prepare: useBlockDevice }, async (scenario) => {
       const { cluster } = scenario;
-      try {
-        await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
-        pairHosts.forEach((host) => cluster.powerOn(host));
-        await writeNumber(scenario, NUMBER);
-        await waitUntilOn(scenario, "a");
-        await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+      await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+      pairHosts.forEach((host) => cluster.powerOn(host));
+      await writeNumber(scenario, NUMBER);
+      await waitUntilOn(scenario, "a");
+      const wipe = (): void => {
         execFileSync("blkdiscard", ["--force", "--zeroout", diskOf(scenario, "a")], { stdio: "ignore" });
-        pairHosts.forEach((host) => cluster.powerOn(host));
-        await waitForContent(scenario, "a", "Empty");
-        await waitForContent(scenario, "b", "Consistent");
-        await expectRecoveryFromB(scenario);
-      } finally {
-        detachLoops(files);
-      }
-    });
-  },
+      };
+      await expectRefusal(scenario, wipe, ["disk0"]);
+      await expectRecoveryFromB(scenario);
+    }),
   TIMEOUT_MS,
 );
 
