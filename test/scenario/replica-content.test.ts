@@ -1,5 +1,6 @@
 /** The content in a ProtectedVM's status, on which the prompts and refusals of the plugin rely. */
 import { expect, test } from "@jest/globals";
+import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { explainContents } from "../../src/ui/core/content-text.ts";
 import { PresetScenario } from "./preset-scenario.ts";
@@ -12,7 +13,7 @@ test("a replica whose claim was recreated is Unknown, although its agent still r
   await scenario.play("delete-volume shop/web-disk; claim web; annotate web twinrun.dev/start true; wait 10");
   expect(scenario.readCondition("Stalled")?.["reason"]).toBe("VolumeLost");
   const vm = present(scenario.cluster.get("ProtectedVM", { namespace: "shop", name: "web" }), "the VM");
-  expect(explainContents(vm)).toEqual([
+  expect(explainContents(vm as ProtectedVmView)).toEqual([
     expect.stringContaining("node-a: Unknown"),
     expect.stringContaining("node-b: Consistent as of"),
   ]);
