@@ -22,7 +22,7 @@ export function findData(fd: number, from: number, to: number): number | undefin
   return data < to ? Math.max(data, from) : undefined; // Some devices always return 0.
 }
 
-/** Like {@link findData} up to the end of the file, for a caller that must not block when the storage stalls. Errors count as no data. */
+/** Like {@link findData} up to the end of the file, but does not block when the storage stalls. Errors count as no data. */
 export async function findDataAsync(fd: number, from: number): Promise<number | undefined> {
   // SAFETY: integers only.
   const data = await lseekAsync(fd, from, SEEK_DATA);
