@@ -41,6 +41,8 @@ export type PodDisks = Readonly<Record<string, PodDisk>>;
 
 export type PodClusterOptions = {
   readonly podDisks?: PodDisks;
+  /** Mounts the directories of the images, as KubeVirt does for a claim, instead of the images alone. */
+  readonly mountsVolumes?: boolean;
   /** As `system` of a launcher pod. */
   readonly system?: string | undefined;
   /** A directory that the processes see merged into /etc, in place of a mounted Secret. */
@@ -60,6 +62,7 @@ export class PodCluster {
   readonly guest: PlacedGuest;
   readonly #tls: LabCertificates;
   readonly #podDisks: PodDisks;
+  readonly #mountsVolumes: boolean;
   readonly #system: string | undefined;
   readonly #etcOverlay: string | undefined;
   readonly quorum: Supervised;
@@ -75,6 +78,7 @@ export class PodCluster {
   constructor(parts: Pick<PodCluster, "lab" | "plane" | "guest" | "tls"> & PodClusterOptions) {
     const { lab } = parts;
     this.#podDisks = parts.podDisks ?? {};
+    this.#mountsVolumes = parts.mountsVolumes === true;
     this.#system = parts.system;
     this.#etcOverlay = parts.etcOverlay;
     this.lab = lab;
@@ -290,7 +294,11 @@ export class PodCluster {
       system: this.#system,
       qemuArgs,
       prepare: spec.disks.flatMap(({ id, path }) => prepareDisk(id, path, this.#podDisks[id])).join("\n"),
-      mounts: [...owned, dirname(spec.image.kernel)],
+      mounts: [
+        spec.serialLog,
+        ...new Set(spec.disks.map(({ path }) => (this.#mountsVolumes ? dirname(path) : path))),
+        dirname(spec.image.kernel),
+      ],
       prefix: ["ip", "netns", "exec", this.lab.namespaceOf(host)],
     });
     pod.process.once("exit", () => {

@@ -35,6 +35,8 @@ export type StoredChanges = {
   /** True if the VM was off from then on. A user may then write to its volumes, which a block device does not reveal. */
   readonly isVmOff: boolean;
   readonly cleanStop?: CleanStop | undefined;
+  /** The IDs of the disks whose activity log (activity-log.ts) has further changes. */
+  readonly loggedDisks?: readonly string[];
 };
 
 type Encoded = Omit<StoredChanges, "disks"> & {

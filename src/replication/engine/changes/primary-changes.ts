@@ -17,6 +17,7 @@ import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import { QemuFiles } from "../disks/qemu-files.ts";
 import type { Guest } from "../guest/guest.ts";
 import { qemuIdOf } from "../journal/source-disks.ts";
+import { ActivityLog } from "./activity-log.ts";
 import { ChangeFile, type StoredChanges, type StoredDiskChanges } from "./change-file.ts";
 import type { KnownChanges, RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
 import { syncAndStamp, type VolumeStamp } from "./volume-stamp.ts";
@@ -51,6 +52,7 @@ export class PrimaryChanges {
   #queue: Promise<void> = Promise.resolve();
   #collected: Promise<void> = Promise.resolve();
   #query: Query | undefined;
+  #activityLog: ActivityLog | undefined;
 
   constructor(options: PrimaryChangesOptions) {
     this.#options = options;
@@ -92,6 +94,7 @@ export class PrimaryChanges {
   onMirrorLost(): void {
     this.#isComplete = false;
     this.#lossCount += 1;
+    this.#activityLog?.onMirrorLost();
   }
 
   onMirrorsStarted(guest: Guest, disks: PrimaryDisks): void {
@@ -99,6 +102,18 @@ export class PrimaryChanges {
     const tracked = { guest, disks };
     const lossCount = this.#lossCount;
     this.#tracked = tracked;
+    if (isFirst) {
+      const { record, describe, log } = this.#options;
+      void this.#activityLog?.close(false);
+      this.#activityLog = new ActivityLog({
+        qemu: guest.found,
+        qmp: guest.qmp,
+        disks,
+        volumes: describe(disks),
+        record,
+        log,
+      });
+    }
     this.#isComplete = false;
     this.#collected = this.#enqueue(async () => {
       try {
@@ -165,6 +180,13 @@ export class PrimaryChanges {
     });
   }
 
+  /** Call it every second. */
+  advanceActivityLog(): void {
+    if (this.completeDisks !== undefined) {
+      void this.#activityLog?.advance();
+    }
+  }
+
   async #removeRunFile(): Promise<void> {
     if (!(await this.#runFile.remove())) {
       throw new Error("the stored change record cannot be removed");
@@ -187,6 +209,7 @@ export class PrimaryChanges {
 
   /** Stores the record with the volumes. Their QEMU must never write again. */
   async storeWithVolumes(disks: PrimaryDisks, marks: Pick<StoredChanges, "isVmOff" | "cleanStop">): Promise<void> {
+    void this.#activityLog?.close(false);
     const stamps = await Promise.all(this.#options.describe(disks).map(syncAndStamp));
     const stored = { positions: disks.changes.positions, disks: listStored(disks, (index) => stamps[index]) };
     await this.#options.record.store({ ...stored, ...marks, isExact: true });
@@ -197,9 +220,11 @@ export class PrimaryChanges {
     return this.#enqueue(async () => {
       const tracked = this.#tracked;
       this.#tracked = undefined;
+      const closed = this.#activityLog?.close(isLast);
       if (isLast && tracked !== undefined) {
         await this.#removeRunFile();
         await openTrackedBitmaps(tracked).bitmaps.stopRecording();
+        await closed;
       }
     });
   }

@@ -52,7 +52,7 @@ async function startEngine({ generation = GENERATION, ...kind }: EngineOptions =
   const disk = await StandbyDisk.open({ id: "disk", path: imagePath() }, punchHole);
   opened.push(disk);
   const plain = { isDevice: false, isInPod: false, isDisposable: false, deviceIdentity: undefined };
-  const volume = { id: "disk", file: disk.file, ...plain, ...kind };
+  const volume = { id: "disk", path: imagePath(), isReadOnly: false, file: disk.file, ...plain, ...kind };
   const sent: Message[] = [];
   const send = (message: Message): void => void sent.push(message);
   const changes = new StandbyChanges({ record, describe: () => volume, send, log: silentLog });

@@ -1,6 +1,9 @@
 /**
  * The change record of a replica's volumes, for the time in which no QEMU runs on them. It survives a reboot: like the
  * generation, it is stored beside an image, or in the node's state directory.
+ *
+ * A running primary stores the position of its activity log (activity-log.ts) in a second file, always in the state directory.
+ * That takes the record's place if the primary ends without storing one.
  */
 import { dirname, join } from "node:path";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -8,11 +11,14 @@ import type { EngineConfig } from "../../core/assignment.ts";
 import type { ChangePosition } from "../../core/change-position.ts";
 import type { Generation } from "../../core/generation.ts";
 import type { DirtyMap } from "../disks/dirty-map.ts";
-import { ChangeFile, type CleanStop, type StoredChanges } from "./change-file.ts";
+import { readActivityFile } from "./activity-file.ts";
+import { ChangeFile, type CleanStop, type StoredChanges, type StoredDiskChanges } from "./change-file.ts";
 import { matchesStamp, type StampedVolume } from "./volume-stamp.ts";
 
 export type RecordedVolume = StampedVolume & {
   readonly id: string;
+  readonly path: string;
+  readonly isReadOnly: boolean;
   /** True if the disk does not outlive its pod, or the guest cannot write to it. */
   readonly isDisposable: boolean;
 };
@@ -30,15 +36,44 @@ function pathOf({ guest, node, disks, stateDirectory }: Replica): string {
   return join(image === undefined ? join(stateDirectory, "changes") : dirname(image), `${guest}@${node}.changes`);
 }
 
+/** Copying sends everything over the link, so beyond this share of a disk a comparison is the cheaper way. */
+const LOGGED_SHARE_MAX = 0.25;
+
+/** Returns the volume's part of a record, with what its activity log adds. */
+function findStored(
+  { disks, loggedDisks = [] }: StoredChanges,
+  { id, path }: RecordedVolume,
+): StoredDiskChanges | undefined {
+  const stored = disks.find((disk) => disk.id === id);
+  if (stored === undefined || !loggedDisks.includes(id)) {
+    return stored;
+  }
+  const logged = readActivityFile(path, stored.bytes);
+  if (
+    logged === undefined ||
+    stored.changed === undefined ||
+    logged.marked.dirtyCount > logged.marked.granuleCount * LOGGED_SHARE_MAX
+  ) {
+    return { ...stored, changed: undefined };
+  }
+  logged.marked.union(stored.changed);
+  const stamp = { ...stored.stamp, latestMs: Math.max(stored.stamp.latestMs, logged.deadlineMs) };
+  return { ...stored, stamp, changed: logged.marked };
+}
+
 export class VolumeChangeRecord {
   readonly #file: ChangeFile;
+  readonly #activityFile: ChangeFile;
   readonly #generation: () => Generation | undefined;
   /** What the previous engine has left, until this one changes the volumes. */
   #found: StoredChanges | undefined;
+  #activity: StoredChanges | undefined;
   #cleanStop: CleanStop | undefined;
 
   constructor(replica: Replica, generation: () => Generation | undefined, log: Log) {
     this.#file = new ChangeFile(pathOf(replica), log);
+    const { stateDirectory, guest, node } = replica;
+    this.#activityFile = new ChangeFile(join(stateDirectory, "changes", `${guest}@${node}.activity`), log);
     this.#generation = generation;
   }
 
@@ -49,18 +84,19 @@ export class VolumeChangeRecord {
 
   async load(generation: Generation | undefined): Promise<void> {
     this.#found = await this.#file.read(generation);
+    this.#activity = await this.#activityFile.read(generation);
     this.#cleanStop = this.#found?.cleanStop;
   }
 
   /** Returns the part of the previous engine's record that is still true of these volumes. */
   verify(volumes: readonly RecordedVolume[], as: "primary" | "standby"): KnownChanges | undefined {
-    const found = this.#found;
+    const found = this.#found ?? this.#activity;
     if (found === undefined || (as === "primary" && !found.isExact)) {
       return undefined;
     }
     const changed = new Map<string, DirtyMap>();
     for (const volume of volumes) {
-      const stored = found.disks.find(({ id }) => id === volume.id);
+      const stored = findStored(found, volume);
       if (stored === undefined || (volume.isDevice && as === "primary")) {
         continue;
       }
@@ -73,16 +109,21 @@ export class VolumeChangeRecord {
     return { positions: found.positions, changed };
   }
 
-  /** Stores the previous engine's record for the present generation, because the volumes are still as it describes them. */
+  /** Stores the previous engine's record and the log's position for the present generation, because they are still true. */
   async carryOver(): Promise<void> {
-    if (this.#found !== undefined) {
-      await this.#file.write(this.#found, this.#generation());
-    }
+    const generation = this.#generation();
+    await Promise.all([
+      this.#found && this.#file.write(this.#found, generation),
+      this.#activity && this.#activityFile.write(this.#activity, generation),
+    ]);
   }
 
   /** Resolves with true when the record is durable. */
   async store(record: StoredChanges): Promise<boolean> {
     this.#found = undefined;
+    if (this.#activity !== undefined) {
+      void this.discardActivity();
+    }
     const isStored = await this.#file.write(record, this.#generation());
     this.#cleanStop = isStored ? record.cleanStop : undefined;
     return isStored;
@@ -92,6 +133,18 @@ export class VolumeChangeRecord {
   async discard(): Promise<void> {
     this.#found = undefined;
     this.#cleanStop = undefined;
-    await this.#file.remove();
+    await Promise.all([this.#file.remove(), this.discardActivity()]);
+  }
+
+  /** Resolves with true when the position of the activity log is durable. */
+  storeActivity(activity: Pick<StoredChanges, "positions" | "disks" | "loggedDisks">): Promise<boolean> {
+    this.#activity = { ...activity, isExact: true, isVmOff: false };
+    return this.#activityFile.write(this.#activity, this.#generation());
+  }
+
+  /** Resolves with true when the position of the activity log is durably gone. */
+  discardActivity(): Promise<boolean> {
+    this.#activity = undefined;
+    return this.#activityFile.remove();
   }
 }
