@@ -42,7 +42,22 @@ const targets = [
   { key: "tps", name: "pgbench, 2 clients", unit: "tps", bound: "≥", ratio: 1.6 },
 ] as const;
 
-export async function compareWithBaseline(bench: Bench, commit: string): Promise<BenchResult[]> {
+export function compareWithBaseline(bench: Bench, commit: string): Promise<BenchResult[]> {
+  const protect = (lab: Lab, options: ProtectOptions): Promise<Cluster> =>
+    bench.protect(lab, [bench.place(lab, "debian", guestName)], options);
+  return withBaseline(bench, commit, protect, async (clusters) => {
+    const turns = await takeTurns(bench, clusters);
+    return targets.map((target) => summarize(target, commit, turns));
+  });
+}
+
+/** Runs `measure` with two labs, of which one has the agents, engines and shim of `commit`. */
+export async function withBaseline(
+  bench: Bench,
+  commit: string,
+  protect: (lab: Lab, options: ProtectOptions) => Promise<Cluster>,
+  measure: (clusters: Readonly<Record<keyof Turns, Cluster>>) => Promise<BenchResult[]>,
+): Promise<BenchResult[]> {
   // `withLab` would exit on a signal as soon as the first of the two labs is removed.
   const restoreSignals = removeLabsOnSignal();
   const labs: Lab[] = [];
@@ -55,14 +70,11 @@ export async function compareWithBaseline(bench: Bench, commit: string): Promise
     const [baselineLab, currentLab] = [await addLab(), await addLab()];
     const sourceTree = join(baselineLab.diskDirectory("q"), "baseline");
     buildSourceTree(commit, sourceTree);
-    const protect = (lab: Lab, options: ProtectOptions): Promise<Cluster> =>
-      bench.protect(lab, [bench.place(lab, "debian", guestName)], options);
     const [baseline, current] = await Promise.all([
       protect(baselineLab, { failover, sourceTree }),
       protect(currentLab, { failover }),
     ]);
-    const turns = await takeTurns(bench, { baseline, current });
-    return targets.map((target) => summarize(target, commit, turns));
+    return await measure({ baseline, current });
   } finally {
     await Promise.all(labs.map((lab) => lab.destroy()));
     restoreSignals();

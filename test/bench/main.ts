@@ -16,6 +16,7 @@ import { measureAgentChanges } from "./agent-change.ts";
 import { compareWithBaseline } from "./baseline.ts";
 import { Bench } from "./bench.ts";
 import { measureBooting } from "./booting.ts";
+import { measureChanges } from "./changes.ts";
 import { measureClock } from "./clock.ts";
 import { measureCluster } from "./cluster.ts";
 import { measureConsole } from "./console.ts";
@@ -47,6 +48,7 @@ import { measureTpm } from "./tpm.ts";
 import { measureVaultCost } from "./vault-cost.ts";
 import { measureVaultStore } from "./vault-store.ts";
 import { measureWatchdog } from "./watchdog.ts";
+import { measureWriteIops } from "./write-iops.ts";
 
 const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> = {
   "request-reply": measureRequestReply,
@@ -58,6 +60,8 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   switchover: measureSwitchovers,
   "agent-change": measureAgentChanges,
   resync: measureResync,
+  changes: measureChanges,
+  "write-iops": measureWriteIops,
   "first-copy": measureFirstCopy,
   booting: measureBooting,
   size: measureSizes,

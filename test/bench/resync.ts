@@ -26,7 +26,7 @@ const target = 20;
 export function measureResync(bench: Bench): Promise<BenchResult[]> {
   return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", guestName);
-    fillDisks(guest);
+    fillDisks(guest, diskBytes);
     const cluster = await bench.protect(lab, [guest]);
     const deltas: LoggedResync[] = [];
     const fulls: LoggedResync[] = [];
@@ -42,14 +42,14 @@ export function measureResync(bench: Bench): Promise<BenchResult[]> {
   });
 }
 
-function fillDisks(guest: PlacedGuest): void {
+export function fillDisks(guest: PlacedGuest, bytes: number): void {
   const block = Buffer.alloc(MIB);
   for (const host of pairHosts) {
-    truncateSync(present(guest.specs[host].disks[0], "a disk").path, diskBytes);
+    truncateSync(present(guest.specs[host].disks[0], "a disk").path, bytes);
   }
   const file = openSync(present(guest.specs.a.disks[0], "a disk").path, "r+");
   randomFillSync(block);
-  for (let offset = 0; offset < diskBytes; offset += MIB) {
+  for (let offset = 0; offset < bytes; offset += MIB) {
     block.writeBigUInt64LE(BigInt(offset), 0); // No two are equal.
     writeSync(file, block, 0, MIB, offset);
   }
