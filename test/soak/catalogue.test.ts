@@ -1,7 +1,8 @@
 /** Round selection: every kind occurs, in an order determined by the seed. */
 import { describe, expect, test } from "@jest/globals";
 import { Random } from "../../src/lib/random.ts";
-import { Deck, findRound, roundNames, RoundPicker } from "./catalogue.ts";
+import { Deck, findRound, plainDiskNames, roundNames, RoundPicker } from "./catalogue.ts";
+import { resyncFaults, resyncRestarts } from "./resyncs.ts";
 
 const drawMany = (seed: number, count: number): string[] => {
   const choice = new RoundPicker(new Random(seed), undefined);
@@ -27,6 +28,11 @@ describe("rounds", () => {
 
   test("include every loss of the quorum's store in a soak of a hundred faults", () => {
     expect(new Set(drawMany(1, 50).filter((name) => name.includes("QuorumStore"))).size).toBe(4);
+  });
+
+  test("include every reboot, stop and emptied volume in a soak of a hundred faults", () => {
+    expect(drawMany(1, 50)).toEqual(expect.arrayContaining(Object.keys({ ...resyncFaults, ...resyncRestarts })));
+    expect(roundNames).toEqual(expect.arrayContaining([...plainDiskNames]));
   });
 
   test("are only the chosen ones when some are chosen", () => {

@@ -6,6 +6,7 @@ import { failPointFaults } from "./fail-points.ts";
 import { plainFaults } from "./faults.ts";
 import { type FaultPair, pausingPairs, type PausingPair, nameOfPair, survivedPairs } from "./pairs.ts";
 import { quorumLossFaults, quorumLossRestarts } from "./quorum-loss.ts";
+import { resyncFaults, resyncRestarts } from "./resyncs.ts";
 import { restarts, type Restart } from "./restarts.ts";
 
 export type Round =
@@ -41,17 +42,27 @@ const quorumLosses = [
 ];
 /** These rounds are slow, so short soaks have none. They have fixed places, so that a soak of 100 faults has all of them. */
 const QUORUM_LOSS_ROUNDS: readonly number[] = [22, 30, 38, 46];
+const resyncs = [...Object.entries(resyncFaults).map(single), ...Object.entries(resyncRestarts).map(restarting)];
+/** Fixed places for the same reason. */
+const RESYNC_ROUNDS: readonly number[] = [23, 26, 34, 42, 44, 48, 50];
 
 const all = new Map(
-  [...plain, ...failPoints, ...survived, ...standstill, ...restartEntries, ...quorumLosses].map(({ round }) => [
-    round.name,
-    round,
-  ]),
+  [...plain, ...failPoints, ...survived, ...standstill, ...restartEntries, ...quorumLosses, ...resyncs].map(
+    ({ round }) => [round.name, round],
+  ),
 );
 
 export const roundNames: readonly FaultName[] = [...all.keys()];
 /** Crashes at a protocol step. They are numerous and similar. */
 export const failPointNames: ReadonlySet<FaultName> = new Set(failPoints.map(({ round }) => round.name));
+
+/** The rounds of a soak on plain disks: those above, and others that end in a resync without a disk fault. */
+export const plainDiskNames: readonly FaultName[] = [
+  ...resyncs.map(({ round }) => round.name),
+  ...["switchOver", "powerOffPrimary", "powerOffStandby", "powerOffBoth", "cutBothLinks", "isolatePrimary"],
+  ...["killPrimaryQemu", "killStandbyQemu", "killPrimaryEngine", "killStandbyEngine", "powerOffPrimaryAlone"],
+  ...["leasedPowerOffPrimary", "leasedKillPrimaryEngine", "switchOver+killStandbyEngine", "powerOffPrimaryDuringCopy"],
+];
 
 export function findRound(name: FaultName): Round {
   return present(all.get(name), `a fault named ${name}`);
@@ -87,6 +98,7 @@ export class RoundPicker {
   readonly #tables: Deck<Deck<Round>>;
   readonly #failPoints: Deck<Round>;
   readonly #quorumLosses: Deck<Round>;
+  readonly #resyncs: Deck<Round>;
   readonly #chosen: Deck<Round> | undefined;
   #roundsCount = 0;
 
@@ -101,6 +113,7 @@ export class RoundPicker {
           );
     this.#failPoints = deckOf(random, failPoints);
     this.#quorumLosses = deckOf(random, quorumLosses);
+    this.#resyncs = deckOf(random, resyncs);
     this.#tables = new Deck(random, [
       [deckOf(random, plain), 36],
       [deckOf(random, survived), 16],
@@ -116,6 +129,9 @@ export class RoundPicker {
     }
     if (QUORUM_LOSS_ROUNDS.includes(this.#roundsCount % 100)) {
       return this.#quorumLosses.draw();
+    }
+    if (RESYNC_ROUNDS.includes(this.#roundsCount % 100)) {
+      return this.#resyncs.draw();
     }
     return (this.#roundsCount % 2 === 0 ? this.#failPoints : this.#tables.draw()).draw();
   }

@@ -13,7 +13,7 @@ import type { DiskErrno } from "../lab/faulty-disk.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
 import { type SoakFault, label, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
-import type { PlacedDisk } from "./faulty-disks.ts";
+import { faultyOn, type PlacedDisk } from "./faulty-disks.ts";
 
 export type PlainFaultName =
   | "killPrimaryQemu"
@@ -115,10 +115,11 @@ async function failWrites(context: FaultContext, on: PairHost, errno: DiskErrno)
   return injected;
 }
 
-async function failDisk({ faulty }: PlacedDisk, { operation, errno, on }: DiskFault): Promise<InjectedFault> {
+async function failDisk(disk: PlacedDisk, { operation, errno, on }: DiskFault): Promise<InjectedFault> {
+  const faulty = faultyOn(disk, on);
   const atMs = Date.now();
-  await faulty[on].fail(operation, errno);
-  return { atMs, heal: () => faulty[on].repair() };
+  await faulty.fail(operation, errno);
+  return { atMs, heal: () => faulty.repair() };
 }
 
 /** A direct read in the guest during the fault must eventually succeed: the guest never sees the error. */
@@ -151,18 +152,18 @@ async function readSectors({ cluster, guest }: FaultContext, device: string): Pr
 const SLOW_IOPS = 5;
 
 async function slowDown({ disks, guest, random }: FaultContext, on: PairHost): Promise<InjectedFault> {
-  const { faulty } = disks.choose(guest, random);
+  const faulty = faultyOn(disks.choose(guest, random), on);
   const atMs = Date.now();
-  await faulty[on].limitIops(SLOW_IOPS);
-  return { atMs, heal: () => faulty[on].limitIops(0) };
+  await faulty.limitIops(SLOW_IOPS);
+  return { atMs, heal: () => faulty.limitIops(0) };
 }
 
 function hang({ disks, guest, random }: FaultContext, on: PairHost): Promise<InjectedFault> {
-  const { faulty } = disks.choose(guest, random);
+  const faulty = faultyOn(disks.choose(guest, random), on);
   const atMs = Date.now();
-  faulty[on].freeze();
+  faulty.freeze();
   const heal = (): void => {
-    faulty[on].resume();
+    faulty.resume();
   };
   return Promise.resolve({ atMs, heal });
 }

@@ -1,4 +1,9 @@
-/** Disks of the soak's VMs, with fault injection on either host. They stop and restart with their host. */
+/**
+ * Disks of the soak's VMs, with fault injection on either host. They stop and restart with their host.
+ *
+ * A disk with fault injection always reports the current time as that of its last write, so no stored change record matches it.
+ * Resyncs from such records need plain disks.
+ */
 import { present } from "../../src/lib/assert.ts";
 import type { Random } from "../../src/lib/random.ts";
 import type { Cluster } from "../lab/cluster.ts";
@@ -11,8 +16,14 @@ export type PlacedDisk = {
   readonly id: string;
   /** Device name inside the guest. */
   readonly device: string;
-  readonly faulty: Readonly<Record<PairHost, FaultyDisk>>;
+  /** The files with the data. */
+  readonly images: Readonly<Record<PairHost, string>>;
+  /** Undefined for a plain disk. */
+  readonly faulty: Readonly<Record<PairHost, FaultyDisk>> | undefined;
 };
+
+export const faultyOn = ({ faulty }: PlacedDisk, host: PairHost): FaultyDisk =>
+  present(faulty, "a disk with fault injection: run this fault without --plain-disks")[host];
 
 export class FaultyDisks {
   readonly all: readonly PlacedDisk[];
@@ -22,14 +33,15 @@ export class FaultyDisks {
   }
 
   /** Must be called before the disks of `guests` are opened. */
-  static async insert(lab: Lab, guests: readonly PlacedGuest[]): Promise<FaultyDisks> {
+  static async insert(lab: Lab, guests: readonly PlacedGuest[], arePlain = false): Promise<FaultyDisks> {
     const all: PlacedDisk[] = [];
     for (const { name, specs } of guests) {
       for (const [index, { id }] of specs.a.disks.entries()) {
-        const insert = (host: PairHost): Promise<FaultyDisk> =>
-          FaultyDisk.insert(lab, host, present(specs[host].disks[index], `${id} on ${host}`).path);
-        const faulty = { a: await insert("a"), b: await insert("b") };
-        all.push({ guest: name, id, device: `vd${"abcdefgh".charAt(index)}`, faulty });
+        const pathOn = (host: PairHost): string => present(specs[host].disks[index], `${id} on ${host}`).path;
+        const insert = (host: PairHost): Promise<FaultyDisk> => FaultyDisk.insert(lab, host, pathOn(host));
+        const faulty = arePlain ? undefined : { a: await insert("a"), b: await insert("b") };
+        const images = { a: faulty?.a.storePath ?? pathOn("a"), b: faulty?.b.storePath ?? pathOn("b") };
+        all.push({ guest: name, id, device: `vd${"abcdefgh".charAt(index)}`, images, faulty });
       }
     }
     return new FaultyDisks(all);
@@ -43,12 +55,12 @@ export class FaultyDisks {
   /** Boots the host, starting its disks before its agent. */
   async powerOn(cluster: Cluster, host: PairHost): Promise<void> {
     cluster.lab.powerOn(host);
-    await Promise.all(this.all.map(({ faulty }) => faulty[host].serve()));
+    await Promise.all(this.all.flatMap(({ faulty }) => faulty?.[host].serve() ?? []));
     cluster.startAgent(host);
   }
 
   /** PIDs of the disk servers, which are not orphans. */
   get pids(): ReadonlySet<number> {
-    return new Set(this.all.flatMap(({ faulty }) => pairHosts.map((host) => faulty[host].pid)));
+    return new Set(this.all.flatMap(({ faulty }) => pairHosts.flatMap((host) => faulty?.[host].pid ?? [])));
   }
 }

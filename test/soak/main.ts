@@ -6,6 +6,7 @@
  *
  * --faults draws from the named faults at random. --each runs each of them once, in order, and no other; the seed still chooses the
  * guest and how long a fault lasts.
+ * --plain-disks leaves out the disks' fault injection, so that stored change records are used, and draws faults that end in a resync.
  * With --vault the guests also send recovery points, see points/soak-vault.ts.
  * DIRECTORY (build/soak) gets the traces of the engines, and the logs of everything. Exit status 1 after a violation.
  */
@@ -17,8 +18,9 @@ import { checkTraces, createCluster, quickFailover, type Cluster } from "../lab/
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
-import { placeGuest, type PlacedGuest } from "../lab/placement.ts";
-import { roundNames } from "./catalogue.ts";
+import { pairHosts, placeGuest, type PlacedGuest } from "../lab/placement.ts";
+import { readResyncs } from "../lab/resyncs.ts";
+import { plainDiskNames, roundNames } from "./catalogue.ts";
 import { SoakClients } from "./clients.ts";
 import { FaultyDisks } from "./faulty-disks.ts";
 import { quorumVolumeBytes, quorumVolumeOf } from "./faults.ts";
@@ -33,14 +35,16 @@ const { values: flags } = parseArgs({
     faults: { type: "string" },
     each: { type: "string" },
     vault: { type: "boolean", default: false },
+    "plain-disks": { type: "boolean", default: false },
     json: { type: "string" },
     directory: { type: "string", default: "build/soak" },
   },
 });
 const seed = Number(flags.seed ?? Math.floor(Math.random() * 1_000_000));
 const killsMax = Number(flags.kills ?? 30);
-const faults = flags.faults?.split(",");
 const each = flags.each?.split(",");
+const arePlain = flags["plain-disks"];
+const faults = flags.faults?.split(",") ?? (arePlain && each === undefined ? plainDiskNames : undefined);
 assert(each === undefined || (flags.kills ?? faults) === undefined, "use --each without --kills and --faults");
 const unknown = (each ?? faults)?.find((name) => !roundNames.includes(name));
 assert(unknown === undefined, `there is no fault ${unknown ?? ""}: ${roundNames.join(", ")}`);
@@ -72,7 +76,7 @@ async function runSoak(lab: Lab, signal: AbortSignal): Promise<boolean> {
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(traceDirectory, { recursive: true });
   const guests = await placeGuests(lab);
-  const disks = await FaultyDisks.insert(lab, guests);
+  const disks = await FaultyDisks.insert(lab, guests, arePlain);
   lab.mountVolume(quorumVolumeOf({ lab }), quorumVolumeBytes);
   const options = { guests, firstPrimary: "a", uplinks: ["guest"], traceDirectory, environment } as const;
   const cluster = await createCluster(lab, { ...options, failover: quickFailover });
@@ -93,6 +97,9 @@ async function soakCluster(cluster: Cluster, disks: FaultyDisks, signal: AbortSi
   const clients = new SoakClients(cluster);
   clients.start();
   const outcome = await new Soak({ cluster, disks, clients, killsMax, seed, log, signal, faults, each }).run();
+  const resyncs = pairHosts.flatMap((host) => readResyncs(cluster.lab, host));
+  const kinds = Object.entries(Object.groupBy(resyncs, ({ disks: kind }) => kind));
+  log(`resyncs: ${kinds.map(([kind, all = []]) => `${all.length} ${kind}`).join(", ")}`);
   log("stopping the clients and verifying all acknowledged writes");
   const missingOnDisk = await clients.stop();
   const isComplete = outcome.violation === undefined && !signal.aborted;
@@ -124,9 +131,9 @@ async function report(outcome: SoakOutcome, clients: SoakClients, missingOnDisk:
   );
   if (!passed) {
     log(
-      each === undefined
+      each === undefined && !arePlain
         ? `again: make soak KILLS=${killsMax} SEED=${seed}`
-        : `again: node test/soak/main.ts --each ${each.join(",")} --seed ${seed}`,
+        : `again: node test/soak/main.ts ${process.argv.slice(2).join(" ")} --seed ${seed}`,
     );
   }
   return passed;

@@ -411,8 +411,8 @@ export class Soak {
   }
 
   async #compareDisks(): Promise<string | undefined> {
-    for (const { guest, id, faulty } of this.#options.disks.all) {
-      const differingOffsets = await this.#compareDisk(guest, faulty.a.storePath, faulty.b.storePath);
+    for (const { guest, id, images } of this.#options.disks.all) {
+      const differingOffsets = await this.#compareDisk(guest, images.a, images.b);
       this.#disksComparedCount += 1;
       if (differingOffsets.length > 0) {
         return `${guest} ${id}: ${differingOffsets.length} blocks differ, the first at byte ${differingOffsets[0] ?? 0}`;
