@@ -204,6 +204,9 @@ Managed annotations:
     added-for:
       - TEXT
       - On a claim. The GuestPair of the VM to which a resize added this disk.
+    requested-storage:
+      - TEXT
+      - On a claim. The request that the operator has set to grow a disk, and may lower again.
     held-at:
       - TIMESTAMP
       - On a VirtualMachine before its adoption. From this time, only the operator starts it.

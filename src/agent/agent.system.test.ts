@@ -154,6 +154,7 @@ describe("a guest that is assigned", () => {
     await host.start();
     const before = await untilRunning(host);
     expect((await host.request("POST", "/guests/web/start"))?.code).toBe(409);
+    expect((await host.request("POST", "/guests/web/start-here"))?.code).toBe(409);
     expect((await host.request("POST", "/guests/web/release-volumes"))?.code).toBe(409);
     expect((await host.request("POST", "/guests/web/force-owner"))?.code).toBe(400);
     expect((await host.request("POST", "/guests/web/force-owner?reason=quorum+lost"))?.code).toBe(202);

@@ -73,6 +73,7 @@ export class EngineSupervisor {
   #skipBackoff = false;
   #ended: EndedFile = {};
   #appliedPower: GuestAssignment["power"];
+  #appliedColdStart: GuestAssignment["coldStart"];
   #assignedAtMs = monotonicMs();
   readonly #exitWaiters = new Set<() => void>();
 
@@ -124,6 +125,7 @@ export class EngineSupervisor {
   reconcilePower(): void {
     const { power } = this.#options.assignment();
     this.#assignedAtMs = monotonicMs();
+    this.#reconcileColdStart();
     if (!isSameJson(power, this.#appliedPower)) {
       this.#appliedPower = power;
       this.#engine?.send({ tag: "power", power });
@@ -135,6 +137,14 @@ export class EngineSupervisor {
       this.startEnded();
     } else if (power !== undefined) {
       this.#options.onChanged();
+    }
+  }
+
+  #reconcileColdStart(): void {
+    const { coldStart: request } = this.#options.assignment();
+    if (request !== this.#appliedColdStart) {
+      this.#appliedColdStart = request;
+      this.#engine?.send({ tag: "coldStart", request });
     }
   }
 
@@ -176,6 +186,25 @@ export class EngineSupervisor {
       removeStateFile(this.#endedPath);
       this.startEngine();
     }
+  }
+
+  /** Starts a guest that has shut itself down. With `isHere`, also on a standby, whose engine may be waiting already. */
+  requestStart(isHere: boolean): { readonly accepted: boolean; readonly message: string } {
+    const { guest } = this.#options.assignment();
+    const isWaiting = ["starting", "waiting"].includes(this.report?.state ?? "");
+    if (this.#state === "ended") {
+      this.startEnded();
+    } else if (!isHere || !isWaiting) {
+      return { accepted: false, message: `${guest} has not shut itself down; there is nothing to start` };
+    }
+    if (!isHere) {
+      return { accepted: true, message: `starting ${guest}` };
+    }
+    this.#engine?.send({ tag: "coldStart", request: "Claim" });
+    return {
+      accepted: true,
+      message: `starting ${guest} here; if that is refused, its condition InSync has the reason`,
+    };
   }
 
   /** Restarts a shut-down side as a standby if its peer runs the guest again. Otherwise does nothing. */
@@ -278,6 +307,8 @@ export class EngineSupervisor {
     engine.onEnded = (ended) => this.#onEngineExit(ended);
     this.#log.info({ pid: engine.pid }, "started an engine");
     this.#options.onStarted(engine);
+    this.#appliedColdStart = undefined;
+    this.#reconcileColdStart();
   }
 
   #onEngineExit(exit: EngineEnded): void {

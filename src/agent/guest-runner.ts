@@ -186,7 +186,6 @@ export class GuestRunner {
     }
   }
 
-  /** Notifies the engine whether this node is impaired. */
   setHealth(isImpaired: boolean): void {
     this.#isImpaired = isImpaired;
     this.#send({ tag: "health", isImpaired });
@@ -222,7 +221,6 @@ export class GuestRunner {
     return isRetired;
   }
 
-  /** Switches the guest's active quorum. */
   moveQuorum(to: QuorumName): void {
     this.#send({ tag: "moveQuorum", to });
   }
@@ -232,13 +230,8 @@ export class GuestRunner {
     return this.#supply.fail();
   }
 
-  /** Starts a guest that had shut itself down. Refused in any other state. */
-  startEnded(): SwitchoverResponse {
-    if (this.#supervisor.state !== "ended") {
-      return { accepted: false, message: `${this.#guest} has not shut itself down; there is nothing to start` };
-    }
-    this.#supervisor.startEnded();
-    return { accepted: true, message: `starting ${this.#guest}` };
+  startEnded(isHere = false): SwitchoverResponse {
+    return this.#supervisor.requestStart(isHere);
   }
 
   rejoin(peer: PeerRoleReport): void {

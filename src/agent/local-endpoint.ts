@@ -7,6 +7,7 @@
  *   GET  /figures?guests=A,B         JSON: the stats of every layer below these guests (node-stats.ts); 400 for a bad list
  *   POST /guests/NAME/switchover     planned switchover; 202 accepted, 409 refused with the reason, 404 no such guest
  *   POST /guests/NAME/start          starts a guest that shut itself down; 202, 409 when it has not
+ *   POST /guests/NAME/start-here     the same, but after a clean stop also on the standby; 202, 409
  *   POST /guests/NAME/force-owner?reason=TEXT    makes this replica the owner; 202, 400, 409
  *   POST /guests/NAME/release-volumes            lets the primary overwrite a replica that an override has retired; 202, 409
  *
@@ -142,7 +143,9 @@ export class LocalEndpoint {
     if (access === "stats" && path !== "/figures") {
       return Promise.resolve(messageReply(403, "the operator may read /figures only; use a monitor's certificate"));
     }
-    const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start|force-owner|release-volumes)$/.exec(path);
+    const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start|start-here|force-owner|release-volumes)$/.exec(
+      path,
+    );
     if (action !== null) {
       const refusal = refuseAction(method, access === "change");
       return refusal === undefined
@@ -193,7 +196,8 @@ export class LocalEndpoint {
         ? messageReply(202, "the volumes are released; the primary overwrites them")
         : messageReply(409, "this replica is not retired: /status shows report.isRetired on the host that has one");
     }
-    const { accepted, message } = action === "start" ? runner.startEnded() : await runner.requestSwitchover();
+    const { accepted, message } =
+      action === "switchover" ? await runner.requestSwitchover() : runner.startEnded(action === "start-here");
     return messageReply(accepted ? 202 : 409, message);
   }
 
@@ -212,7 +216,7 @@ export class LocalEndpoint {
       default:
         return messageReply(
           404,
-          "the routes are /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start, /force-owner or /release-volumes",
+          "the routes are /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start, /start-here, /force-owner or /release-volumes",
         );
     }
   }

@@ -173,6 +173,8 @@ export const PROTECTED_VM_REASONS = {
     "NodesMissing",
     /** The scheduler refuses a replica's pod, and no other node can take the replica. */
     "Unschedulable",
+    /** The VM has to boot, but neither replica has a usable node, the quorum, and the current data. */
+    "StartBlocked",
     /** The first start of an adopted VirtualMachine failed, and it was restored. */
     "StartFailed",
     /** There is no SplitSitePair of the name in placement.splitSitePairRef. */

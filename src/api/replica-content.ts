@@ -17,6 +17,12 @@ export const replicaContent = struct({
         "when the state began. Absent if unknown, and in a ProtectedVM while the replica is current.",
     ),
   message: text(1_024).optional().describe("Why the replica is not Consistent."),
+  isCleanStop: z
+    .boolean("true or false")
+    .optional()
+    .describe(
+      "True if the volumes hold the end of a shutdown with both replicas in sync. Either can then start the VM.",
+    ),
   generation: struct({
     term: counter().describe("The term of the quorum's record that the volumes belong to."),
     isOwner: z.boolean("true or false").describe("Whether this replica was the primary in that term."),

@@ -38,8 +38,12 @@ export async function requestSwitchover(runDirectory: string, guest: string): Pr
 }
 
 /** Starts a guest that has shut itself down. */
-export async function requestStart(runDirectory: string, guest: string): Promise<SwitchoverResponse> {
-  const response = await sendRequest(runDirectory, "POST", `/guests/${guest}/start`);
+export async function requestStart(
+  runDirectory: string,
+  guest: string,
+  route: "start" | "start-here" = "start",
+): Promise<SwitchoverResponse> {
+  const response = await sendRequest(runDirectory, "POST", `/guests/${guest}/${route}`);
   return { accepted: response?.status === 202, message: response?.body ?? "no agent" };
 }
 

@@ -100,6 +100,7 @@ export class SimulatedAgents {
   /** Quorums that a node cannot reach, as `NODE preferred|alternate`. */
   readonly unreachableQuorums = new Set<string>();
   hasQuorum = true;
+  stopsCleanly = true;
   /** See EngineEnvironment. */
   engines: "earlier" | "current" = "current";
   /** Nodes whose reports do not reach the API server. */
@@ -495,7 +496,7 @@ export class SimulatedAgents {
   #markCleanStop(pair: GuestPair, node: string): void {
     const [side, record] = [this.#sideOf(pair, node), this.#records.get(pair.spec.guest)];
     const isClean = side.ended && side.state === "protected" && side.role === "primary" && this.engines === "current";
-    if (isClean && record?.isInSync === true && this.#holdsState(pair, record.peer)) {
+    if (isClean && this.stopsCleanly && record?.isInSync === true && this.#holdsState(pair, record.peer)) {
       record.stoppedTerm = record.term;
       side.isCleanStop = true;
       this.#sideOf(pair, record.peer).isCleanStop = true;

@@ -6,6 +6,7 @@
  *   foreign-volume NODE [DISK]         they come back with the disks of another VM
  *   swap-volumes NODE NODE             the disks of two servers are exchanged
  *   engines earlier|current            those of release 0.2.0 know nothing of contents
+ *   unclean-stops                      the standby never gets the last writes of a shutdown
  *   quorum off|on                      no node reaches any quorum, or all do again
  *   backup-etcd, restore-etcd          the ProtectedVMs and GuestPairs, with the quorum's records that are stored beside them
  *   lag KIND SECONDS                   the operator's cache of this kind is so far behind; 0 ends that
@@ -91,6 +92,9 @@ export function listDataCommands(cluster: SimulatedCluster, agents: SimulatedAge
     ...listVolumeCommands(cluster, agents),
     engines: ([release]) => {
       agents.engines = release === "earlier" ? release : "current";
+    },
+    "unclean-stops": () => {
+      agents.stopsCleanly = false;
     },
     quorum: ([state]) => {
       agents.hasQuorum = state === "on";

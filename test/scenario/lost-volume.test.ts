@@ -5,7 +5,7 @@ import { PresetScenario } from "./preset-scenario.ts";
 async function emptyOwner(): Promise<PresetScenario> {
   const scenario = new PresetScenario(false);
   await scenario.play(
-    "node node-a; node node-b; apply web nodes=node-a,node-b claim; wait 15; shutdown node-a; wait 5",
+    "node node-a; node node-b; apply web nodes=node-a,node-b claim; wait 15; unclean-stops; shutdown node-a; wait 5",
   );
   await scenario.play("empty-volume node-a; annotate web twinrun.dev/start true; wait 20");
   return scenario;

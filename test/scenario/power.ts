@@ -13,11 +13,20 @@ const read = (cluster: SimulatedCluster, name: ClusterObject["metadata"]): reado
   cluster.get("VirtualMachineInstance", name) as unknown as Vmi | undefined,
 ];
 
+/**
+ * VirtualMachines with a request from this second. A VMI and its pod take longer to disappear than a watch event takes to arrive, so
+ * an operator that is running sees every request once.
+ */
+const newRequests = new WeakSet<object>();
+
 /** Carries out requests, and the strategy of a VirtualMachine whose VMI is a replica. Returns true if a VMI is to be created. */
 export function runStateChanges(cluster: SimulatedCluster, { metadata }: ClusterObject): boolean {
   const [vm, vmi] = read(cluster, metadata);
   const isReplica = vmi?.metadata.labels?.[GUEST_LABEL] !== undefined;
   if (vm.status?.stateChangeRequests === undefined && !isReplica) {
+    return false;
+  }
+  if (newRequests.delete(vm) && vmi === undefined) {
     return false;
   }
   const { action, requests } = planVm(vm, vmi);
@@ -63,6 +72,9 @@ function runVirtctl(cluster: SimulatedCluster, verb: string, name: ObjectName, i
     });
   }
   cluster.patch("VirtualMachine", name, patch ?? {});
+  if (verb === "stop") {
+    newRequests.add(read(cluster, name)[0]);
+  }
 }
 
 export const listPowerCommands = (

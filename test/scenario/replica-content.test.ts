@@ -8,7 +8,7 @@ import { PresetScenario } from "./preset-scenario.ts";
 test("a replica whose claim was recreated is Unknown, although its agent still reports the former claim", async () => {
   const scenario = new PresetScenario(false);
   await scenario.play(
-    "node node-a; node node-b; apply web nodes=node-a,node-b claim; wait 15; shutdown node-a; wait 5",
+    "node node-a; node node-b; apply web nodes=node-a,node-b claim; wait 15; unclean-stops; shutdown node-a; wait 5",
   );
   await scenario.play("delete-volume shop/web-disk; claim web; annotate web twinrun.dev/start true; wait 10");
   expect(scenario.readCondition("Stalled")?.["reason"]).toBe("VolumeLost");

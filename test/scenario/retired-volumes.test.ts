@@ -221,7 +221,7 @@ describe("a detached disk", () => {
     expect([scenario.status.hardware?.phase, scenario.status.hardware?.disks?.length]).toEqual(["Applied", 2]);
   });
 
-  test("that an edit puts back into a VirtualMachine blocks a restart on the node without its data", async () => {
+  test("that an edit puts back into a VirtualMachine moves a restart to the node that has its data", async () => {
     const scenario = await Scenario.start(ADOPTED);
     const restart = (id: string): string => `annotate web twinrun.dev/restart ${id}; wait 20`;
     const editDisks = (names: readonly string[]): void => {
@@ -238,8 +238,10 @@ describe("a detached disk", () => {
     await scenario.play("annotate web twinrun.dev/switchover-to node-b; wait 12");
     editDisks(["system", "logs"]);
     await scenario.play(restart("3"));
-    await scenario.protectedOn("node-b", "node-a");
-    expect(scenario.lines.join()).toMatch(/PowerRefused.*the data of detached disk logs is on node-a/);
+    await scenario.protectedOn("node-a", "node-b");
+    expect(scenario.lines.join()).toMatch(
+      /could not start again on node-b: .*the data of detached disk logs is on node-a/,
+    );
   });
 
   test("is refused without a record of the newest copy", async () => {

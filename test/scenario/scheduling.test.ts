@@ -265,6 +265,7 @@ describe("a protected VM", () => {
     const scenario = await startProtected();
     const instances = scenario.listInstances();
     scenario.taint("node-a");
+    scenario.taint("node-b");
     await scenario.play(`${request}; wait 20`);
     expect(scenario.listInstances()).toEqual(instances);
     expect(scenario.lines.join("\n")).toMatch(/could not start again: node-a: .*taint team=db/);
@@ -272,9 +273,9 @@ describe("a protected VM", () => {
 
   test("completes a virtctl restart once it can start again, because KubeVirt keeps the request", async () => {
     const scenario = await startProtected();
-    await scenario.play("cordon node-a; virtctl restart web; wait 10");
+    await scenario.play("cordon node-a; cordon node-b; virtctl restart web; wait 10");
     expect(scenario.cluster.listPairs()[0]?.spec.power).toBeUndefined();
-    await scenario.play("uncordon node-a; wait 40");
+    await scenario.play("uncordon node-a; uncordon node-b; wait 40");
     expect([scenario.cluster.listPairs()[0]?.spec.power?.cycle, scenario.readNodes()]).toEqual([
       1,
       ["node-a", "node-b"],

@@ -291,10 +291,23 @@ test("VMs that are recovered together boot in their start order", async () => {
   await site.until(() => listRunning().length === 2);
 });
 
-test("a restore does not stop a VM that could not start again", async () => {
+test("a restore uses the other node if the primary's is cordoned", async () => {
   const site = await Site.start();
   await site.run("cordon node-a");
-  expect(await site.finish(site.request(offerRestore, "good"))).toBe("refused");
-  expect(site.vm.status?.snapshots?.request?.message).toBe("the VM could not start again: node-a: it is cordoned");
-  expect([site.isReady, site.contents]).toEqual([true, ["bad", "bad"]]);
+  expect(await site.finish(site.request(offerRestore, "good"))).toBe("done");
+  expect([site.vm.status?.primary?.node, site.agents.snapshots.boots]).toEqual(["node-b", ["good"]]);
+});
+
+test.each(["before", "after"])("a restore does not stop the VM if the quorum fails %s its request", async (when) => {
+  const site = await Site.start();
+  site.agents.hasQuorum = when === "after";
+  await site.run("wait 1");
+  const change = site.request(offerRestore, "good");
+  await site.run("wait 1");
+  site.agents.hasQuorum = false;
+  expect(await site.finish(change)).toBe("refused");
+  expect(site.vm.status?.snapshots?.request?.message).toContain(
+    "could not start again: node-a: it cannot use the quorum",
+  );
+  expect([site.cluster.listPairs()[0]?.spec.power, site.contents]).toEqual([undefined, ["bad", "bad"]]);
 });

@@ -49,7 +49,7 @@ test("an adopted VM starts where its claim is, and has only that one afterwards"
 
 test("a VM does not boot with an empty TPM when its owner's claim is lost", async () => {
   const scenario = await PresetScenario.withTemplate("u1.medium", "windows.2k22");
-  await scenario.play("wait 15; shutdown node-a; wait 5");
+  await scenario.play("wait 15; unclean-stops; shutdown node-a; wait 5");
   const { kind, metadata } = present(listClaims(scenario)[0], "the claim on node-a");
   scenario.cluster.erase(kind, metadata);
   await scenario.play("annotate web twinrun.dev/start true; wait 10");

@@ -60,6 +60,7 @@ function liveSettingsOf(assignment: TrialAssignment): unknown {
   const { linkCapacity, recovery, migration, launcherPods } = assignment;
   const requests = [
     assignment.power,
+    assignment.coldStart,
     assignment.diskSizes,
     isReleasing,
     fullResync,
@@ -84,6 +85,7 @@ const NO_RESTART_FIELDS = new Set([
   "failover",
   "isReleasing",
   "power",
+  "coldStart",
   "fullResync",
   "verify",
   "uplinks",

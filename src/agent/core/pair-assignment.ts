@@ -119,6 +119,7 @@ export function planPair(
       tracker: "auto",
       isReleasing: spec.intent === "Release",
       ...encodePower(spec),
+      ...encodeColdStart(notes, node),
       ...encodeQuorums(spec),
       uplinks: own.uplinks,
       ...encodeCapacity(own, peer),
@@ -148,6 +149,11 @@ export function planPair(
 
 const encodePower = ({ power }: GuestPair["spec"]): Pick<GuestAssignment, "power"> =>
   power === undefined ? {} : { power: { state: power.state, cycle: power.cycle } };
+
+function encodeColdStart(notes: GuestNotes | undefined, node: string): Pick<GuestAssignment, "coldStart"> {
+  const note = notes?.coldStart;
+  return note === undefined ? {} : { coldStart: note.node === node && note.mayClaim ? "Claim" : "Wait" };
+}
 
 const readLauncherPods = (notes: GuestNotes | undefined, node: string): GuestAssignment["launcherPods"] =>
   notes?.launcherPods && (notes.launcherPods[node] ?? []);

@@ -66,7 +66,9 @@ import {
 import { planVmUpkeep } from "../../cluster/core/power/adopted-vm.ts";
 import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.ts";
 import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
-import { findBootBlockerOn, findRestartBlocker, findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
+import { findBlockedStart, planColdStart } from "../../cluster/core/pair/cold-start-plan.ts";
+import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
+import { findStartProblem } from "../../cluster/core/pair/start-check.ts";
 import { planFirstStartNote } from "./first-start.ts";
 import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
@@ -105,12 +107,17 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
 /** With `handBackTo` the pair is kept only until the guest runs on that node. */
 export function planSteadyState(context: GuestContext, view: PairView, handBackTo?: string): PartialPlan {
   const { observed } = context;
-  const { power, isStopping, status, ...own } = planPower(observed, view, {
+  const { power, isStopping, switchoverCause, status, ...own } = planPower(observed, view, {
     hold: findStopHold(context, view),
-    findRestartBlocker: () => findRestartBlocker(context, view),
   });
   const resize = planResize(context, view);
-  const { actions, findings, events } = planReplicas(context, view, { resize, handBackTo, power, isStopping });
+  const { actions, findings, events } = planReplicas(context, view, {
+    resize,
+    handBackTo,
+    power,
+    isStopping,
+    switchoverCause,
+  });
   // The requests come right after the pair, because a quota may refuse a later action.
   const afterPair = actions.findIndex(({ tag }) => tag === "applyPair") + 1;
   return {
@@ -165,32 +172,38 @@ export function planPowerOnly(
 const TRIAL_OVER = "the trial is over";
 const isTrial = ({ metadata }: Vmi): boolean => metadata.labels?.[TRIAL_LABEL] !== undefined;
 
-type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping"> & {
+type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping" | "switchoverCause"> & {
   readonly handBackTo: string | undefined;
   readonly resize: ResizePlan;
 };
 
 type RoleChanges = Moves & { readonly rolePlan: RolePlan; readonly otherVolumesOn?: string | undefined };
 
-function planRoleChanges(context: GuestContext, view: PairView, { handBackTo, isStopping }: ReplicaGoal): RoleChanges {
+function planRoleChanges(context: GuestContext, view: PairView, goal: ReplicaGoal): RoleChanges {
+  const { handBackTo, isStopping } = goal;
   if (isStopping) {
     // Without a primary nothing moves, but a node's maintenance still needs to know that.
     const moves = handBackTo === undefined && view.primary === undefined ? planMoves(context, view) : noMoves;
     return { ...moves, rolePlan: refuseRoleRequests(context.observed, view) };
   }
   const override = planOverrideRequest(context, view);
-  return override === undefined ? planUnforcedChanges(context, view, handBackTo) : { ...noMoves, ...override };
+  return override === undefined ? planUnforcedChanges(context, view, goal) : { ...noMoves, ...override };
 }
 
-function planUnforcedChanges(context: GuestContext, view: PairView, handBackTo: string | undefined): RoleChanges {
+function planUnforcedChanges(context: GuestContext, view: PairView, goal: ReplicaGoal): RoleChanges {
+  const { handBackTo } = goal;
   const { move, switchover, deferred } = planLoserReplacement(context, view) ?? {};
   if (move !== undefined || switchover !== undefined) {
     return { ...noMoves, move: move ?? {}, rolePlan: planRoles(context.observed, view, { switchover }) };
   }
   const moves = handBackTo === undefined ? planMoves(context, view) : noMoves;
-  const rolePlan = planRoles(context.observed, view, { handBackTo, switchover: moves.switchover });
+  const rolePlan = planRoles(context.observed, view, { handBackTo, switchover: chooseSwitchover(goal, moves) });
   return { ...moves, waiting: { ...moves.waiting, deferred: moves.waiting.deferred ?? deferred }, rolePlan };
 }
+
+/** A restart that needs the other node does not wait for a turn. */
+const chooseSwitchover = ({ switchoverCause: cause }: ReplicaGoal, { switchover }: Moves): Moves["switchover"] =>
+  cause === undefined ? switchover : { cause, reason: "Evacuating" };
 
 function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal): PartialPlan {
   const { observed } = context;
@@ -218,6 +231,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     work,
     claims,
     firstStart: planFirstStartNote(context, view),
+    coldStart: planColdStart(context, view, goal.power),
   });
   const sides = retained
     .filter(({ node }) => node !== move.retiredNode)
@@ -228,7 +242,8 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       ? undefined
       : (findIsolatedSide(context, view, replacement) ??
         findMissingNode(context, view, replacement) ??
-        findUnschedulableSide(context, view, replacement));
+        findUnschedulableSide(context, view, replacement) ??
+        findBlockedStart(context, view));
   const stalled = error ?? missing();
   return {
     actions: [
@@ -309,7 +324,7 @@ function planRestart(context: GuestContext, view: PairView, unmanagedVmi: Vmi): 
   if (hasGuest && !mayRestart(context.observed)) {
     return { actions: [], waitsFor, problem: describeRestartNeeded(unmanagedVmi) };
   }
-  const blocker = hasGuest ? findBootBlockerOn(context, view, view.sides[0]) : undefined;
+  const blocker = hasGuest ? findStartProblem(context, view, view.sides[0]) : undefined;
   if (blocker !== undefined) {
     return {
       actions: [],

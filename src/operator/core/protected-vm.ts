@@ -50,7 +50,8 @@ import { reportRecovery } from "../../recovery/core/plan/recovery-report.ts";
 import type { Findings } from "./plan-findings.ts";
 import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
-import { encodeId, findRestoredSeries, findVmId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
+import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
+import { encodeId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem } from "../../cluster/core/guest/guest-networks.ts";
 import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
@@ -66,7 +67,7 @@ const STALLED_RECHECK_MS = 30_000;
 
 export function planProtectedVm(observed: Observed): Plan {
   const view = observed.pair === undefined ? undefined : viewPair(observed, observed.pair);
-  const restore = planRestore(observed, identify(observed), view);
+  const restore = planRestore(observed, identifyGuest(observed), view);
   if (restore !== undefined) {
     // The pair's reports are left out, because they may be those of the backup.
     const findings = { guest: observed.guest, view: undefined, faults: [], ...restore.findings };
@@ -80,7 +81,7 @@ export function planProtectedVm(observed: Observed): Plan {
 
 /** During a migration the pair has no roles, terms or faults, so the status is that of a guest being created. */
 function planMigrating(observed: Observed, migration: Migration): Plan {
-  const identity = identify(observed);
+  const identity = identifyGuest(observed);
   const choice = findSource(observed);
   const source = choice.tag === "found" ? pinRunningMachine(choice.source, migration.view.notes.running) : undefined;
   const { actions, findings, events } = planMigration({ observed, identity, migration }, source);
@@ -98,7 +99,7 @@ function planMigrating(observed: Observed, migration: Migration): Plan {
 
 function planGuest(observed: Observed, view: PairView | undefined): Plan {
   const { metadata } = observed.protectedVm;
-  const identity = identify(observed);
+  const identity = identifyGuest(observed);
   const contextOf = (source: GuestSource): GuestContext => pinContext({ observed, source, identity }, view);
   const faults = listVmFaults(observed, view);
   const finalizer = planFinalizer(metadata, identity);
@@ -191,13 +192,6 @@ function planFinalizer(metadata: ObjectMeta, { uid }: GuestIdentity): readonly A
     : [{ tag: "applyFinalizer", annotations: { [ID_ANNOTATION]: id } }];
 }
 
-/** A stored ProtectedVM always has a name, a namespace and a uid. */
-function identify({ protectedVm: { metadata }, pair, guest }: Observed): GuestIdentity {
-  const { name, namespace = "", uid: objectUid = "" } = metadata;
-  const uid = findVmId(pair, metadata) ?? objectUid;
-  return { name, namespace, uid, objectUid, guest, series: findRestoredSeries(pair, metadata) };
-}
-
 function buildPlan(
   observed: Observed,
   actions: readonly Action[],
@@ -268,7 +262,7 @@ function handBackFindings(
 
 /** `context` is undefined if the guest's source no longer exists. */
 function planFinalization(observed: Observed, view: PairView | undefined, context: GuestContext | undefined): Plan {
-  const { guest } = identify(observed);
+  const { guest } = identifyGuest(observed);
   const step = planDeletion(observed, guest, view, context);
   const findings = { guest, view, faults: listVmFaults(observed, view), deleting: step.message };
   if (step.tag === "remove") {

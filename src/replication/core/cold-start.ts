@@ -12,7 +12,7 @@ import type { Side } from "./side-state.ts";
 import type { Draft } from "./step.ts";
 
 /** Explains why a standby must not start the VM. `stoppedTerm`: its volumes hold the end of a clean stop in that term. */
-export function findColdStartRefusal(
+function findColdStartRefusal(
   { node, generation }: Side,
   record: QuorumRecord,
   stoppedTerm: number | undefined,
@@ -37,10 +37,15 @@ export function claimColdStart(draft: Draft, stoppedTerm: number | undefined): D
       : draft.set({ ask: { ...ask, inFlight: true } }).add({ tag: "askQuorum", request: ask.request });
   }
   draft.set({ ask: null }); // A request on an older version can only be refused.
-  const isWanted = coldStart === "Claim" && links.length === 0 && record !== null;
-  return isWanted && findColdStartRefusal(side, record, stoppedTerm) === undefined
-    ? draft.requestChange({ tag: "takeOver" })
-    : draft;
+  if (coldStart !== "Claim" || links.length > 0 || record === null) {
+    return draft;
+  }
+  const refusal = findColdStartRefusal(side, record, stoppedTerm);
+  if (refusal === undefined) {
+    return draft.requestChange({ tag: "takeOver" });
+  }
+  const message = `${side.node} cannot start the VM, because ${refusal}: start it on ${record.owner}`;
+  return draft.add({ tag: "reportRefusal", code: "NotStandby", message });
 }
 
 /** An owner that waits leaves the choice open. Once the record is Stale there is none. */

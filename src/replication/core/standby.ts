@@ -140,7 +140,10 @@ function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState):
     becomeHolding(draft, state);
   }
   draft.disarm("grace", "retry", "look");
-  const { node, record, generation } = draft.side;
+  const { node, record, generation, coldStart } = draft.side;
+  if (coldStart === "Claim") {
+    draft.set({ coldStart: undefined }); // The VM runs.
+  }
   // For a primary of an older release, which sends no generation, the record is all that is known.
   const primary = hello.generation ?? (record?.owner === hello.node ? advanceAsOwner(undefined, record) : undefined);
   if (primary !== undefined) {

@@ -78,6 +78,9 @@ export class AgentRequests {
       case "releaseVolumes":
         this.#applyManualDecision(message);
         return;
+      case "coldStart":
+        this.#parts.post({ tag: "coldStartAsked", request: message.request });
+        return;
       case "health":
         this.#isNodeImpaired = message.isImpaired;
         this.updateHealth();

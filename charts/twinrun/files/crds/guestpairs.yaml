@@ -1193,6 +1193,10 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 1024
+                          isCleanStop:
+                            description: True if the volumes hold the end of a shutdown with both replicas in sync. Either can
+                              then start the VM.
+                            type: boolean
                           generation:
                             description: How far the VM's history had come when the volumes were last written; absent if they
                               never were.

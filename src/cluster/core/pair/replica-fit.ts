@@ -2,10 +2,8 @@
  * Whether a new VMI of a placed VM could be scheduled on its node. Kubernetes applies scheduling rules only to new pods, so
  * a replica can run where it could not start again. It stays there, but nothing may stop it in order to start it again.
  */
-import { findAnySource } from "../guest/guest-source.ts";
 import { chooseNextMachine } from "../guest/next-machine.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
-import { findRunningSide } from "../guest/power-view.ts";
 import type { ClusterNode } from "../objects/cluster-objects.ts";
 import { canHostStandby } from "../objects/common-machine.ts";
 import { prepareRuleCheck } from "./placement.ts";
@@ -18,8 +16,8 @@ export function findSideMismatch(context: SourceContext, side: PairSide, peer?: 
   return mismatch === undefined ? undefined : `${side.node}: ${mismatch}`;
 }
 
-/** Finds why the VM would not boot on this side. An agent that is being replaced only delays the boot. */
-export function findBootBlockerOn(context: SourceContext, view: PairView, side: PairSide): string | undefined {
+/** Finds why this side's node would not run a pod that boots the VM. An agent that is being replaced only delays the boot. */
+export function findPodBlocker(context: SourceContext, view: PairView, side: PairSide): string | undefined {
   const { blocker, isAgentUnavailable, node } = side.state;
   if (node === undefined || (blocker !== undefined && !isAgentUnavailable)) {
     return `${side.node}: ${blocker ?? ""}`;
@@ -39,12 +37,4 @@ function findMachineProblem(
   const [first = node, second = node] = view.sides.map(({ state }) => state.node);
   const choice = chooseNextMachine({ spec, virtualMachine }, view.notes.machine, [first, second]);
   return choice.tag === "none" ? choice.message : undefined;
-}
-
-/** Undefined if the VM does not run, or could boot again where it runs. Edits that wait for a restart count. */
-export function findRestartBlocker({ observed }: Pick<SourceContext, "observed">, view: PairView): string | undefined {
-  const [side, choice] = [findRunningSide(view), findAnySource(observed)];
-  return side && choice.tag === "found"
-    ? findBootBlockerOn({ observed, source: choice.source }, view, side)
-    : undefined;
 }

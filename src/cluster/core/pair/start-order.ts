@@ -33,8 +33,8 @@ const awaitsRecovery = ({ neighbours, protectedVm: { spec } }: Observed): boolea
   );
 
 /** True if a side is about to boot the guest from disk. */
-const isStarting = ({ isNew, sides }: PairView): boolean =>
-  isNew || sides.some(({ report }) => report?.wantedShape === "primary");
+const isStarting = ({ isNew, sides, notes }: PairView): boolean =>
+  isNew || notes.coldStart?.mayClaim === false || sides.some(({ report }) => report?.wantedShape === "primary");
 
 /** Describes the guests that must start first. Returns undefined if this one may start. */
 export function findStartBlocker(observed: Observed, view: PairView): string | undefined {

@@ -36,7 +36,7 @@ export function readKubevirtRequest(observed: Observed, view: PairView): Kubevir
     return { seen: {} };
   }
   const before = readPower(view);
-  const stoppedInstance = findStopTarget(vm, own, observed.guest) ?? before.stoppedInstance;
+  const stoppedInstance = findStopRequest(vm, own, observed.guest) ?? before.stoppedInstance;
   const seen = { stoppedInstance, virtualMachine: classify(vm, own, view) };
   if (stoppedInstance !== before.stoppedInstance) {
     return { action: hasStartRequest(vm) ? "restart" : "stop", seen };
@@ -51,21 +51,32 @@ const listRequests = ({ status }: VirtualMachine) => status?.stateChangeRequests
 
 const hasStartRequest = (vm: VirtualMachine): boolean => listRequests(vm).some(({ action }) => action === "Start");
 
-function findStopTarget(vm: VirtualMachine, own: PairSide, guest: string): string | undefined {
+/**
+ * Identifies the pending request by its VMI. A stop replaces a pending restart of the same VMI, so the two must differ. The VMI
+ * may be gone already if a restart has deleted it.
+ */
+function findStopRequest(vm: VirtualMachine, own: PairSide, guest: string): string | undefined {
   const [first] = listRequests(vm);
-  if (first?.action !== "Stop" || own.vmi === undefined || isUnmanagedVmi(own.vmi, guest)) {
+  const isOther = own.vmi !== undefined && (isUnmanagedVmi(own.vmi, guest) || first?.uid !== own.vmi.metadata.uid);
+  if (first?.action !== "Stop" || first.uid === undefined || isOther) {
     return undefined;
   }
+  if (!hasStartRequest(vm)) {
+    return first.uid;
+  }
   // `virtctl start` for a failed replica must not restart a VM that runs on the other one.
-  const isStart = hasStartRequest(vm) && !hasLiveInstance(own);
-  return first.uid === own.vmi.metadata.uid && !isStart ? first.uid : undefined;
+  return hasLiveInstance(own) ? `${first.uid}/restart` : undefined;
 }
 
-/** A VirtualMachine that was adopted as Halted becomes Halted again whenever its unchanged manifest is applied. */
+/**
+ * A VirtualMachine that was adopted as Halted becomes Halted again whenever its unchanged manifest is applied. During a start its
+ * strategy is Once, which `virtctl stop` also turns into Halted.
+ */
 const isNewlyHalted = ({ spec, metadata }: VirtualMachine, before: PairPower): boolean =>
   readRunStrategy(spec) === "Halted" &&
   before.virtualMachine !== "Halted" &&
-  restartsAutomatically(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]));
+  ((before.state === "Running" && before.since !== undefined) ||
+    restartsAutomatically(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION])));
 
 /** A change from Manual to Always is a reapplied manifest, and starts nothing. */
 function isStarted(vm: VirtualMachine, own: PairSide, { virtualMachine: before }: PairPower): boolean {

@@ -5,7 +5,6 @@
  * operator deletes the primary's VMI for that, once the engine knows that this is not the loss of a pod.
  */
 import type { PairPower, PowerStatus } from "../../../api/power.ts";
-import { findEditedDisk } from "../sides/detached-volumes.ts";
 import {
   encodeLastRequest,
   isRepeatedRequest,
@@ -16,6 +15,7 @@ import {
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
+import { checkRestart, type RestartCheck } from "../pair/start-check.ts";
 import { isUnmanagedVmi } from "../sides/adoption.ts";
 import { isStartPending, readKubevirtRequest } from "./kubevirt-requests.ts";
 import { listPowerEvents, reportPower } from "./power-report.ts";
@@ -35,6 +35,8 @@ export type PowerPlan = {
   readonly power: PairPower | undefined;
   /** No VMI may be created and no role changed. */
   readonly isStopping: boolean;
+  /** Set while a restart waits for the VM to move to its other node. */
+  readonly switchoverCause: string | undefined;
   readonly status: PowerStatus | undefined;
   readonly waitsFor: string | undefined;
   /** To be performed after the GuestPair is applied. */
@@ -47,24 +49,36 @@ type Outcome = { readonly action: Action; readonly event?: PlannedEvent };
 /** After this time a VMI is deleted even though its agent has not ended it. */
 const POWER_OFF_SECONDS = 30;
 
-type PowerLimits = Pick<PowerInput, "hold" | "startBlocker"> & {
-  /** Why the running VM could not boot again. Called only if a restart is requested. */
-  readonly findRestartBlocker?: () => string | undefined;
-};
+type PowerLimits = Pick<PowerInput, "hold" | "startBlocker">;
 
-function readPowerInput(
-  observed: Observed,
-  view: PairView,
-  { hold, findRestartBlocker, ...limits }: PowerLimits,
-): PowerInput {
+type CheckedInput = PowerInput & { readonly check: RestartCheck };
+
+/** A restart or a hold stops the VM only once it is known to start again. */
+function readPowerInput(observed: Observed, view: PairView, { hold, startBlocker }: PowerLimits): CheckedInput {
   const given = readKubevirtRequest(observed, view);
-  const wantsRestart = given.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart);
-  const restartBlocker =
-    wantsRestart && !isStopRequested(view) ? (findRestartBlocker?.() ?? findEditedDisk(observed, view)) : undefined;
-  // KubeVirt keeps virtctl's request and accepts no other, so it stays open until the VM can start.
-  const { stoppedInstance } = restartBlocker === undefined ? given.seen : readPower(view);
+  const isAnnotated = hasPowerRequest(observed, powerAnnotations.restart);
+  const impliesStart = hold !== undefined || given.action === "restart" || isAnnotated;
+  const check: RestartCheck = impliesStart ? checkRestart(observed, view) : { tag: "possible" };
+  const isDeferred = check.tag !== "possible";
+  // KubeVirt keeps virtctl's request, so it stays open for as long as it cannot be carried out.
+  const staysOpen =
+    given.action === "restart" ? isDeferred && !isAnnotated : given.action === "stop" && hasStartRequest(observed);
+  const { stoppedInstance } = staysOpen ? readPower(view) : given.seen;
   const request = { ...given, seen: { ...given.seen, stoppedInstance } };
-  return { observed, view, request, hold, startBlocker: limits.startBlocker ?? restartBlocker };
+  return { observed, view, request, hold: isDeferred ? undefined : hold, startBlocker, isDeferred, check };
+}
+
+const awaitsMove = ({ tag }: RestartCheck): boolean => tag === "needsSwitchover" || tag === "moving";
+
+const START_REQUESTS = [requestAnnotations.start, powerAnnotations.restart];
+
+const hasStartRequest = (observed: Observed): boolean => START_REQUESTS.some((each) => hasPowerRequest(observed, each));
+
+function explainRefusedRestart({ startBlocker, check }: CheckedInput): string | undefined {
+  if (startBlocker !== undefined) {
+    return `the VM could not start again: ${startBlocker}`;
+  }
+  return check.tag === "blocked" ? check.message : undefined;
 }
 
 export function planPower(observed: Observed, view: PairView, limits: PowerLimits): PowerPlan {
@@ -84,10 +98,12 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
   return {
     power: isUnused ? undefined : defined,
     isStopping,
+    switchoverCause: input.check.tag === "needsSwitchover" ? input.check.cause : undefined,
     status: reportPower(input, power),
     waitsFor: pause.waitsFor,
     actions: [
       ...pause.actions,
+      ...planRetainedRestart(input),
       ...outcomes.map(({ action }) => recordRequest(observed, action)),
       ...planInstances(input, power),
     ],
@@ -100,10 +116,19 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
 }
 
 /** `virtctl restart` has returned by now, so only an event can report why nothing happens. */
-const listBlockedRestart = ({ request, startBlocker }: PowerInput): readonly PlannedEvent[] =>
-  request.action === "restart" && startBlocker !== undefined
-    ? [{ type: "Warning", reason: "PowerRefused", message: `the VM could not start again: ${startBlocker}` }]
+function listBlockedRestart(input: CheckedInput): readonly PlannedEvent[] {
+  const message = input.request.action === "restart" ? explainRefusedRestart(input) : undefined;
+  return message === undefined ? [] : [{ type: "Warning", reason: "PowerRefused", message }];
+}
+
+/** KubeVirt drops virtctl's request together with the VMI, which a switchover ends. So it becomes an annotation first. */
+function planRetainedRestart({ observed, request, check }: CheckedInput): readonly Action[] {
+  const isAtRisk = request.action === "restart" && awaitsMove(check);
+  const resultAnnotations = { [powerAnnotations.restart]: new Date(observed.nowMs).toISOString() };
+  return isAtRisk && !hasPowerRequest(observed, powerAnnotations.restart)
+    ? [{ tag: "clearRequest", annotation: POWER_ERROR_ANNOTATION, resultAnnotations }]
     : [];
+}
 
 const isPaused = ({ report }: PairSide): boolean => report?.guestState === "Paused";
 
@@ -163,18 +188,21 @@ function planRepeated({ protectedVm: { metadata } }: Observed): readonly Outcome
 }
 
 /** A start that is not refused here is completed by pair-roles.ts. */
-function planStartRequests({ observed, view, startBlocker }: PowerInput): readonly Outcome[] {
-  const requests = [requestAnnotations.start, powerAnnotations.restart].filter((each) =>
-    hasPowerRequest(observed, each),
-  );
+function planStartRequests(input: CheckedInput): readonly Outcome[] {
+  const { observed, view, request } = input;
+  const requests = START_REQUESTS.filter((each) => hasPowerRequest(observed, each));
+  if (request.action === "stop") {
+    return requests.map(clear); // They would undo the stop in the next pass.
+  }
   if (isStoppedBySpec(observed)) {
     return requests.map((each) => refuse(each, "spec.runState is Stopped: set it to Running to start the VM"));
   }
   if (!requests.includes(powerAnnotations.restart)) {
     return [];
   }
-  if (startBlocker !== undefined) {
-    return [refuse(powerAnnotations.restart, `the VM could not start again: ${startBlocker}`)];
+  const refusal = explainRefusedRestart(input);
+  if (refusal !== undefined) {
+    return [refuse(powerAnnotations.restart, refusal)];
   }
   return isStopRequested(view) ? [clear(powerAnnotations.restart)] : [];
 }
@@ -194,8 +222,9 @@ function planReset({ observed, view }: PowerInput, isStopping: boolean): readonl
 }
 
 /** Removes requests whose effect is in the GuestPair. A leftover force-stop would cut the next shutdown short. */
-function planCompleted({ observed }: PowerInput, { state }: PairPower): readonly Outcome[] {
-  const completed = [powerAnnotations.resume, ...(state === "ShuttingDown" ? [] : [powerAnnotations.forceStop])];
+function planCompleted({ observed, check }: CheckedInput, { state }: PairPower): readonly Outcome[] {
+  const isStopAhead = state === "ShuttingDown" || awaitsMove(check);
+  const completed = [powerAnnotations.resume, ...(isStopAhead ? [] : [powerAnnotations.forceStop])];
   return completed.filter((each) => hasPowerRequest(observed, each)).map(clear);
 }
 

@@ -34,6 +34,8 @@ export type PowerInput = {
   readonly hold?: string | undefined;
   /** Why the operator could not create the VM's replicas. */
   readonly startBlocker?: string | undefined;
+  /** A requested restart has to wait, because the VM could not start again where it runs. */
+  readonly isDeferred: boolean;
 };
 
 /** KubeVirt's default. */
@@ -64,8 +66,10 @@ export function stepPower(input: PowerInput): PairPower {
     : { state, cycle: cycle + 1, since: sinceNow, stoppedBy, ...request.seen };
 }
 
-const isRestartRequested = ({ observed, request, startBlocker }: PowerInput): boolean =>
-  startBlocker === undefined && (request.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart));
+const isRestartRequested = ({ observed, request, startBlocker, isDeferred }: PowerInput): boolean =>
+  startBlocker === undefined &&
+  !isDeferred &&
+  (request.action === "restart" || hasPowerRequest(observed, powerAnnotations.restart));
 
 /** A user's stop gives way to a restore, which needs a pod but does not run the VM. */
 const needsStop = (input: PowerInput, stoppedBy: PairPower["stoppedBy"]): boolean =>

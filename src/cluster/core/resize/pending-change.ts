@@ -14,9 +14,8 @@ import { expandSpec, hasPresets, pinPresets } from "../objects/spec-expansion.ts
 import { formatBlockers, listTemplateBlockers } from "../objects/template-blockers.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import type { SourceContext } from "../pair/placement-input.ts";
-import { findBootBlockerOn, findSideMismatch } from "../pair/replica-fit.ts";
-import { findRunningSide } from "../guest/power-view.ts";
+import { findSideMismatch } from "../pair/replica-fit.ts";
+import { findRestartBlocker } from "../pair/start-check.ts";
 import { findAttachProblem } from "../sides/detached-volumes.ts";
 import { planAddedClaims } from "./added-claims.ts";
 
@@ -66,7 +65,7 @@ function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<Pe
   const problem =
     findBlocker(context, next) ??
     findSmallNode(view, next) ??
-    findUnfitNode({ observed, source: next }, view) ??
+    findUnfitNode(observed, view, next) ??
     findAttachProblem(context, view, next);
   return problem === undefined ? planAddedClaims(context, view, next) : { problem, actions: [] };
 }
@@ -120,13 +119,12 @@ function findBlocker({ observed, source }: GuestContext, { spec, annotations }: 
 }
 
 /** The VM boots with the new hardware only if both replicas can be scheduled. */
-function findUnfitNode(context: SourceContext, view: PairView): string | undefined {
-  const [[first, second], running] = [view.sides, findRunningSide(view)];
-  const blocker =
-    (running && findBootBlockerOn(context, view, running)) ??
-    findSideMismatch(context, first) ??
-    findSideMismatch(context, second, first);
-  return blocker === undefined ? undefined : `spec.hardware: the VM could not start again: ${blocker}`;
+function findUnfitNode(observed: Observed, view: PairView, next: GuestSource): string | undefined {
+  const [[first, second], context] = [view.sides, { observed, source: next }];
+  const mismatch = findSideMismatch(context, first) ?? findSideMismatch(context, second, first);
+  const problem =
+    mismatch === undefined ? findRestartBlocker(observed, view, next) : `the VM could not start again: ${mismatch}`;
+  return problem === undefined ? undefined : `spec.hardware: ${problem}`;
 }
 
 function findSmallNode({ sides }: PairView, { spec }: GuestSource): string | undefined {

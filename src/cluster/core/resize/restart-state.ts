@@ -16,8 +16,16 @@ import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { planVmRewrite } from "../guest/resized-spec.ts";
 import { findCondition } from "../objects/cluster-objects.ts";
+import { findQuorumFailure } from "../objects/switchover-preconditions.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
-import { findRunningSide, hasStopped, isPoweredOff, isSideDown, isStopRequested } from "../guest/power-view.ts";
+import {
+  findOwnerSide,
+  findRunningSide,
+  hasStopped,
+  isPoweredOff,
+  isSideDown,
+  isStopRequested,
+} from "../guest/power-view.ts";
 import { findStartTimeoutSeconds } from "../power/power-state.ts";
 import { findStartFailure } from "../sides/start-failure.ts";
 import type { PendingChange } from "./pending-change.ts";
@@ -98,6 +106,11 @@ const mayStop = (view: PairView, isDue: boolean): boolean =>
 
 function stepStopping(input: RestartInput): ResizeNote {
   const { observed, view, note, pending } = input;
+  if (!isStopRequested(view)) {
+    // The stop waits for a switchover. If it has to be given up, `restartAt` is still unused.
+    const unused = { ...finish(note), restartedAt: undefined };
+    return canApply(input) && findRestartDelayMs(observed, unused) !== undefined ? note : unused;
+  }
   if (!isPoweredOff(view)) {
     // An override of a lost owner needs the other side's engine.
     return view.sides.some(({ isUnresponsive }) => isUnresponsive) ? finish(note) : note;
@@ -114,6 +127,12 @@ function stepStopping(input: RestartInput): ResizeNote {
 /** Until then a restore waits for a pod, which it may get only after a rollback. */
 const isCopyingDisks = ({ report }: PairSide): boolean => report?.snapshots?.task?.step === "Disks";
 
+/** The previous hardware would not start either. */
+function isOwnerBlocked(view: PairView): boolean {
+  const { state, report } = findOwnerSide(view);
+  return state.blocker !== undefined || findQuorumFailure(report) !== undefined;
+}
+
 function stepStarting(input: RestartInput): ResizeNote {
   const { observed, view, note } = input;
   if (findRunningSide(view) !== undefined) {
@@ -122,7 +141,7 @@ function stepStarting(input: RestartInput): ResizeNote {
   if (isPoweredOff(view) && canApply(input)) {
     return stepStopping(input);
   }
-  if (isStopRequested(view) || view.sides.some(isSideDown) || view.sides.some(isCopyingDisks)) {
+  if (isStopRequested(view) || view.sides.some(isSideDown) || view.sides.some(isCopyingDisks) || isOwnerBlocked(view)) {
     return { ...note, since: undefined };
   }
   const errors = view.sides.flatMap((side) => findInstanceError(observed, side) ?? []);

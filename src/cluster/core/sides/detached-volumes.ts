@@ -7,13 +7,7 @@ import { formatReleaseCommand, type RetiredNote } from "../../../api/retired-vol
 import { sideName } from "../../../api/guest-names.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readObjects } from "../../../lib/json-merge.ts";
-import {
-  claimNameOf,
-  findAnySource,
-  type GuestSource,
-  listClaimVolumes,
-  listWritableVolumes,
-} from "../guest/guest-source.ts";
+import { claimNameOf, type GuestSource, listClaimVolumes, listWritableVolumes } from "../guest/guest-source.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide } from "../guest/power-view.ts";
@@ -139,12 +133,6 @@ export function findAttachProblem(context: GuestContext, view: PairView, next: G
 export function findDetachedCopy(context: GuestContext, view: PairView, side: PairSide): string | undefined {
   const problem = isForced(view, side) ? undefined : findStaleDisk(context, view, side);
   return problem === undefined ? undefined : `${problem}. To start the VM now, detach the disk again`;
-}
-
-/** The same check before a restart, which applies the edits of a VirtualMachine. */
-export function findEditedDisk(observed: Observed, view: PairView): string | undefined {
-  const [side, choice] = [findRunningSide(view), findAnySource(observed)];
-  return side && choice.tag === "found" ? findStaleDisk({ observed, source: choice.source }, view, side) : undefined;
 }
 
 function findStaleDisk(

@@ -24,9 +24,10 @@ import {
   type SnapshotsStatus,
 } from "../../../api/snapshot-schemas.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
+import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { findRestartBlocker } from "../../../cluster/core/pair/replica-fit.ts";
+import { findRestartBlocker } from "../../../cluster/core/pair/start-check.ts";
 import { hasLasted } from "../../../cluster/core/power/power-state.ts";
 import {
   findOwnerSide,
@@ -113,7 +114,7 @@ function begin(observed: Observed, view: PairView | undefined, request: Snapshot
   const error =
     findVaultBlocker(view) ??
     findTargetError(request, point) ??
-    findResizeBlocker(observed, request) ??
+    findOtherOperation(observed, view, request) ??
     findRestoreBlocker(observed, view, request);
   return {
     id,
@@ -141,18 +142,21 @@ const findVaultBlocker = (view: PairView | undefined): string | undefined =>
     ? "the VM sends no recovery points: set spec.disasterRecovery, and wait for the condition RecoveryPointFresh"
     : undefined;
 
-const findResizeBlocker = ({ previous }: Observed, { action }: SnapshotRequest): string | undefined =>
-  action !== "Delete" && ["Restarting", "RollingBack"].includes(previous?.hardware?.phase ?? "")
-    ? "the VM is restarting for a change of its hardware: try again afterwards"
-    : undefined;
+function findOtherOperation(
+  observed: Observed,
+  view: PairView | undefined,
+  { action }: SnapshotRequest,
+): string | undefined {
+  const other = action === "Delete" ? undefined : findExclusiveOperation(observed, view);
+  return other === undefined || other.kind === "Snapshot" ? undefined : `${other.message}: try again afterwards`;
+}
 
 function findRestoreBlocker(
   observed: Observed,
   view: PairView | undefined,
   { action }: SnapshotRequest,
 ): string | undefined {
-  const blocker = view && action === "Restore" ? findRestartBlocker({ observed }, view) : undefined;
-  return blocker === undefined ? undefined : `the VM could not start again: ${blocker}`;
+  return view && action === "Restore" ? findRestartBlocker(observed, view) : undefined;
 }
 
 function findTargetError({ action, target }: SnapshotRequest, point: number | undefined): string | undefined {
@@ -183,7 +187,7 @@ const STOP: Change = { phase: "Stopping", message: "stopping the VM", result: un
 
 const STEPS: Readonly<Record<SnapshotOperation["phase"], (context: Context) => Change>> = {
   Pending: stepPending,
-  Stopping: ({ view }) => (hasStopped(view) ? { phase: "Copying", message: "opening the VM's volumes" } : {}),
+  Stopping: stepStopping,
   Copying: stepCopying,
   Finishing: ({ view }) => (hasStopped(view) ? { phase: "Starting", message: "starting the VM" } : {}),
   Starting: stepStarting,
@@ -242,6 +246,15 @@ function awaitVault(context: Context, report: TaskReport | undefined): Change {
   }
   // The vault's newest point may lack the last writes of a VM that was powered off.
   return action === "Take" && report !== undefined && isPoweredOff(view) ? STOP : { message };
+}
+
+/** The vault may have taken minutes since the request was checked. */
+function stepStopping({ observed, view }: Context): Change {
+  const blocker = findRestartBlocker(observed, view);
+  if (blocker !== undefined) {
+    return fail(blocker);
+  }
+  return hasStopped(view) ? { phase: "Copying", message: "opening the VM's volumes" } : {};
 }
 
 const finish = (hasFailed: boolean, message: string): Change => ({

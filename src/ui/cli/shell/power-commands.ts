@@ -13,7 +13,7 @@ export const POWER_COMMANDS = {
     summary: "boot a stopped VM",
     flags: ["wait", "timeout"],
     waits: waitUntil("the VM runs"),
-    details: ["The VM boots on the node that ran it last, and is protected once its standby is in sync."],
+    details: ["The VM boots on the node that ran it last or, after a clean stop, on the other one if necessary."],
     examples: [{ line: "start web", summary: "boot the VM, however it was stopped" }],
   },
   stop: {

@@ -1,0 +1,99 @@
+/**
+ * Node selection for the start of a stopped VM. The owner is preferred. After a clean stop the other replica starts it if the
+ * owner cannot (replication/core/cold-start.ts).
+ *
+ * That choice ends when the owner asks the quorum for permission to boot, so the owner waits until its pod is scheduled. The
+ * choice is only a request: if both replicas act on it, the quorum selects one.
+ */
+import type { StalledReason } from "../../../api/conditions.ts";
+import type { PairPower } from "../../../api/power.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import { isCold, isLost, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { findOwnerSide, findRunningSide, hasLiveInstance, isSideDown, isStopRequested } from "../guest/power-view.ts";
+import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
+import type { GuestNotes } from "../objects/guest-notes.ts";
+import { LOSS_GRACE_MS } from "../objects/node-eligibility.ts";
+import type { GuestContext } from "./pair-spec.ts";
+import { findStartProblem } from "./start-check.ts";
+import { findSchedulerRefusal } from "./unschedulable.ts";
+
+type ColdStartNote = GuestNotes["coldStart"];
+
+/** The other replica needs a pod to check its volumes before it can take the VM. */
+const CLAIM_TIMEOUT_MS = 180_000;
+
+/** Set from the end of a stop until the VM runs. `power` is the state that is about to be applied. */
+export function planColdStart(context: GuestContext, view: PairView, power: PairPower | undefined): ColdStartNote {
+  const before = view.notes.coldStart;
+  const isStarting = power?.state === "Running" && (before !== undefined || isStopRequested(view));
+  if (!isStarting || view.isNew || findRunningSide(view) !== undefined) {
+    return undefined;
+  }
+  const { node, mayClaim } = chooseNode(context, view);
+  const since = before?.node === node ? before.since : new Date(context.observed.nowMs).toISOString();
+  return { node, mayClaim, since };
+}
+
+function chooseNode(context: GuestContext, view: PairView): Pick<NonNullable<ColdStartNote>, "node" | "mayClaim"> {
+  const owner = findOwnerSide(view);
+  const peer = peerOf(view, owner);
+  if (!hasCleanStop(view, peer) || isBooting(view, owner)) {
+    return { node: owner.node, mayClaim: true };
+  }
+  const isPeerBetter =
+    findProblem(context, view, owner) !== undefined && findProblem(context, view, peer) === undefined;
+  return isPeerBetter ? { node: peer.node, mayClaim: true } : { node: owner.node, mayClaim: isScheduled(owner) };
+}
+
+const hasCleanStop = ({ term }: PairView, { report }: PairSide): boolean =>
+  report?.content?.isCleanStop === true && report.term === term;
+
+/** The quorum has given it permission, so the other replica would be refused. */
+const isBooting = ({ pair }: PairView, { report }: PairSide): boolean =>
+  report?.state === "booting" && report.power?.cycle === pair.spec.power?.cycle;
+
+const isScheduled = (side: PairSide): boolean =>
+  side.vmi?.status?.nodeName !== undefined && hasLiveInstance(side) && !isTerminating(side.vmi);
+
+/** A cordon does not affect a pod that has its node already. */
+function findProblem(context: GuestContext, view: PairView, side: PairSide): string | undefined {
+  const { observed } = context;
+  const refusal = findSchedulerRefusal(observed, view, side);
+  if (refusal?.isLasting === true) {
+    return `${side.node}: ${refusal.message}`;
+  }
+  if (isLost(side, observed.nowMs)) {
+    return `${side.node}: ${side.state.blocker ?? "it is unavailable"}`;
+  }
+  return findStartProblem(context, view, side, { hasPod: isScheduled(side) && !isSideDown(side) });
+}
+
+/** Explains why a VM that has to boot stays down. */
+export function findBlockedStart(
+  context: GuestContext,
+  view: PairView,
+): { readonly reason: StalledReason; readonly message: string } | undefined {
+  const owner = findOwnerSide(view);
+  const problem = isOverdue(context, view, owner) ? findProblem(context, view, owner) : undefined;
+  if (problem === undefined) {
+    return undefined;
+  }
+  const peer = peerOf(view, owner);
+  const other = findProblem(context, view, peer) ?? `${peer.node}: its replica may lack the VM's last writes`;
+  return { reason: "StartBlocked", message: `the VM cannot start: ${problem}; ${other}` };
+}
+
+/** Most causes are brief, especially after a node has booted. A VM that is not being started may still fail over. */
+function isOverdue({ observed: { nowMs } }: GuestContext, view: PairView, owner: PairSide): boolean {
+  const { coldStart } = view.notes;
+  const hasLasted = (since: string | null | undefined, ms: number): boolean =>
+    elapsedSince(Date.parse(since ?? ""), nowMs) >= ms;
+  if (isStopRequested(view) || findRunningSide(view) !== undefined) {
+    return false;
+  }
+  if (coldStart !== undefined) {
+    return hasLasted(coldStart.since, coldStart.node === owner.node ? LOSS_GRACE_MS : CLAIM_TIMEOUT_MS);
+  }
+  const ready = owner.state.node && findCondition(owner.state.node, "Ready");
+  return view.primary === owner && isCold(owner) && hasLasted(ready?.lastTransitionTime, LOSS_GRACE_MS);
+}

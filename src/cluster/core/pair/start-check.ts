@@ -1,0 +1,90 @@
+/**
+ * Pre-flight check of a start: the node accepts the pod, the quorum responds, and the volumes are usable. Every stop that implies a
+ * start has to pass it while the VM still runs.
+ *
+ * If only the other node passes, the VM switches over before it is stopped. Relying on a start there would not do, because that
+ * needs a clean stop, and a guest OS may fail to shut down.
+ */
+import { identifyGuest } from "../guest/guest-identity.ts";
+import { findAnySource, type GuestSource } from "../guest/guest-source.ts";
+import { findSwitchoverBlocker, isSwitchingOver, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { findRunningSide, isStopRequested } from "../guest/power-view.ts";
+import { findQuorumFailure } from "../objects/switchover-preconditions.ts";
+import { findDetachedCopy } from "../sides/detached-volumes.ts";
+import { findLostVolume } from "../sides/owner-volumes.ts";
+import { findPause } from "./failed-switchovers.ts";
+import type { GuestContext } from "./pair-spec.ts";
+import { findPodBlocker } from "./replica-fit.ts";
+
+export type RestartCheck =
+  | { readonly tag: "possible" }
+  /** The node that has to start the VM is not known yet. */
+  | { readonly tag: "moving" }
+  | { readonly tag: "needsSwitchover"; readonly cause: string }
+  | { readonly tag: "blocked"; readonly message: string };
+
+type StartOptions = {
+  /** The VM after a change of its hardware. */
+  readonly next?: GuestSource | undefined;
+  /** The pod for this start is on the node already. */
+  readonly hasPod?: boolean;
+};
+
+/** Finds why the VM would not boot on this side. */
+export function findStartProblem(
+  context: GuestContext,
+  view: PairView,
+  side: PairSide,
+  { next = context.source, hasPod = false }: StartOptions = {},
+): string | undefined {
+  const blocker = hasPod ? undefined : findPodBlocker({ observed: context.observed, source: next }, view, side);
+  const problem = findQuorumProblem(side) ?? findVolumeProblem(context, view, side);
+  return blocker ?? (problem === undefined ? undefined : `${side.node}: ${problem}`);
+}
+
+const findQuorumProblem = ({ report }: PairSide): string | undefined =>
+  findQuorumFailure(report) && "it cannot use the quorum";
+
+function findVolumeProblem(context: GuestContext, view: PairView, side: PairSide): string | undefined {
+  if (findLostVolume(context, view, side) !== undefined) {
+    return "one of its volumes is lost or being deleted";
+  }
+  const { state = "Consistent" } = side.report?.content ?? {};
+  return state === "Consistent" || view.isNew ? findDetachedCopy(context, view, side) : `its replica is ${state}`;
+}
+
+/** A VM that does not run, or is being stopped already, has nothing to lose. Edits that wait for a restart count. */
+export function checkRestart(observed: Observed, view: PairView, next?: GuestSource): RestartCheck {
+  const [side, choice] = [findRunningSide(view), findAnySource(observed)];
+  if (isStopRequested(view) || choice.tag !== "found") {
+    return { tag: "possible" };
+  }
+  if (view.isInTransition || isSwitchingOver(view)) {
+    return { tag: "moving" };
+  }
+  const context = { observed, source: choice.source, identity: identifyGuest(observed) };
+  const problem = side && findStartProblem(context, view, side, { next });
+  if (side === undefined || problem === undefined) {
+    return { tag: "possible" };
+  }
+  const peer = peerOf(view, side);
+  const other = findStartProblem(context, view, peer, { next }) ?? findMoveProblem(observed, view, peer);
+  return other === undefined
+    ? { tag: "needsSwitchover", cause: `the VM could not start again on ${problem}` }
+    : { tag: "blocked", message: `the VM could not start again: ${problem}; ${other}` };
+}
+
+function findMoveProblem(observed: Observed, view: PairView, { node, isEvacuated }: PairSide): string | undefined {
+  if (!view.isRedundant || isEvacuated) {
+    return `${node}: it has no standby in sync`;
+  }
+  const unmet = findPause(observed, view) ?? findSwitchoverBlocker(view);
+  return unmet === undefined ? undefined : `a switchover to ${node} has to wait for ${unmet}`;
+}
+
+/** Undefined unless neither node could start the VM again. */
+export function findRestartBlocker(observed: Observed, view: PairView, next?: GuestSource): string | undefined {
+  const check = checkRestart(observed, view, next);
+  return check.tag === "blocked" ? check.message : undefined;
+}

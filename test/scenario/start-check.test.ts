@@ -1,0 +1,145 @@
+/** A stop that implies a start never leaves a VM down that could run, and a stopped VM starts on either node. */
+import { describe, expect, test } from "@jest/globals";
+import { readObject, readText } from "../../src/lib/json-merge.ts";
+import { PresetScenario, protectVm } from "./preset-scenario.ts";
+import { continues } from "./volumes.ts";
+
+const SOURCES = { template: "apply web nodes=node-a,node-b", adopted: `vm web stopped lan; ${protectVm}` };
+const RESTART = "annotate web twinrun.dev/restart true";
+const STOP = 'spec web {"runState":"Stopped"}; wait 6';
+const START = 'spec web {"runState":"Running"}';
+const resizeAt = (time: string): string => `spec web {"hardware":{"cpus":4,"restartAt":"${time}"}}`;
+const RESIZE = resizeAt("2026-11-27T12:00:00Z");
+
+class StartScenario extends PresetScenario {
+  readonly #staleBoots: string[] = [];
+
+  /** The VM is protected, and runs on node-a. */
+  static async start(source: keyof typeof SOURCES, commands = ""): Promise<StartScenario> {
+    const scenario = new StartScenario();
+    await scenario.play(`node node-a zone=red; node node-b zone=red; ${SOURCES[source]}; ${commands}; wait 14`);
+    expect(scenario.read()).toMatchObject({ node: "node-a", starts: 0 });
+    const { volumes } = scenario.cluster;
+    volumes.onStart = (vmi): void => {
+      const booted = volumes.listOf(vmi)[0]?.content.write;
+      const newer = volumes.list().filter(({ content: { write } }) => write !== undefined && !continues(booted, write));
+      scenario.#staleBoots.push(...newer.map(({ claim }) => claim));
+    };
+    return scenario;
+  }
+
+  read(): { node: unknown; starts: unknown; cpus: unknown; power: unknown } {
+    const { status } = this.cluster.listKind("ProtectedVM")[0] ?? {};
+    return {
+      node: this.readCondition("Running")?.["status"] === "True" ? readText(status, "primary", "node") : undefined,
+      starts: this.cluster.listPairs()[0]?.spec.power?.cycle ?? 0,
+      cpus: readObject(status, "hardware")["cpus"],
+      power: readText(status, "power", "phase"),
+    };
+  }
+
+  expectNoLoss(): void {
+    expect(this.#staleBoots).toEqual([]);
+    expect(this.lines.join("\n")).not.toMatch(/OwnerForced|RollingBack|ResizeFailed/);
+  }
+}
+
+test("a resize that is planned for the night uses the other node if the primary's is cordoned meanwhile", async () => {
+  const scenario = await StartScenario.start("template");
+  await scenario.play(`${resizeAt("2026-11-27T13:00:00Z")}; wait 3; cordon node-a; wait 3; skip 3600; wait 15`);
+  expect(scenario.read()).toMatchObject({ node: "node-b", starts: 1, cpus: 4 });
+  scenario.expectNoLoss();
+});
+
+test.each([RESTART, "virtctl restart web"])("the VM leaves a cordoned node before it stops: %s", async (request) => {
+  const scenario = await StartScenario.start("adopted");
+  await scenario.play(`cordon node-a; grace 9999; ${request}; wait 50`);
+  expect(scenario.read()).toMatchObject({ node: "node-b", starts: 1 });
+});
+
+test.each([RESTART, RESIZE])("without the quorum the VM is not stopped: %s", async (request) => {
+  const scenario = await StartScenario.start("template");
+  scenario.agents.hasQuorum = false;
+  await scenario.play(`wait 2; ${request}; wait 10`);
+  expect(scenario.read()).toMatchObject({ node: "node-a", starts: 0 });
+  expect(scenario.lines.join("\n")).toContain("could not start again: node-a: it cannot use the quorum");
+  scenario.agents.hasQuorum = true;
+  await scenario.play("wait 15");
+  expect(scenario.read()).toMatchObject({ node: "node-a", starts: request === RESIZE ? 1 : 0 });
+});
+
+describe.each(["template", "adopted"] as const)("%s", (source) => {
+  test.each([3, 4, 5])("a node that is cordoned %i s into a restart is not waited for", async (seconds) => {
+    const scenario = await StartScenario.start(source);
+    await scenario.play(`${RESTART}; wait ${seconds}; cordon node-a; wait 15`);
+    expect(scenario.read()).toMatchObject({ node: expect.any(String), starts: 1 });
+    scenario.expectNoLoss();
+  });
+
+  test.each([
+    ["is lost", "power node-a off; wait 60", "power node-a on", "FaultTolerant"],
+    ["is cordoned", "cordon node-a", "uncordon node-a", "HighAvailability"],
+  ])("after a clean stop the VM starts on the other node if its own %s", async (_, fault, repair, mode) => {
+    const scenario = await StartScenario.start(source, `spec web {"mode":"${mode}","failover":{"reprotect":"Manual"}}`);
+    await scenario.play(`${STOP}; ${fault}; crash-always; ${START}; wait 15`);
+    expect(scenario.read().node).toBe("node-b");
+    await scenario.play(`${repair}; spec web {"failover":{"reprotect":"Automatic"}}; wait 15`);
+    expect(scenario.readCondition("Ready")).toMatchObject({ status: "True" });
+    scenario.expectNoLoss();
+  });
+});
+
+test("the other node starts the VM if the owner's claim was deleted while it was off", async () => {
+  const scenario = await StartScenario.start("template");
+  await scenario.play(`${STOP}; delete-volume shop/system; ${START}; wait 15`);
+  expect(scenario.read().node).toBe("node-b");
+});
+
+test("the other node starts the VM if the scheduler refuses the owner's pod", async () => {
+  const scenario = await StartScenario.start("template");
+  await scenario.play(STOP);
+  scenario.cluster.scheduler.fullNodes.add("node-a");
+  await scenario.play(`${START}; wait 5; skip 60; wait 15`);
+  expect(scenario.read().node).toBe("node-b");
+});
+
+test.each([
+  ["its standby has missed the stop", `power node-b off; wait 6; ${STOP}; power node-b on; wait 3`, /may lack/],
+  ["both nodes are cordoned", `${STOP}; cordon node-b`, /node-b: it is cordoned/],
+])("a VM that cannot start is Stalled with the cause: %s", async (_, commands, other) => {
+  const scenario = await StartScenario.start("template");
+  await scenario.play(`${commands}; cordon node-a; ${START}; wait 5; skip 60; wait 5`);
+  const stalled = scenario.readCondition("Stalled");
+  expect(stalled).toMatchObject({ reason: "StartBlocked", message: expect.stringMatching(/node-a: it is cordoned/) });
+  expect([stalled?.["message"], scenario.readCondition("Running")?.["reason"]]).toEqual([
+    expect.stringMatching(other),
+    "Down",
+  ]);
+  await scenario.play("uncordon node-a; wait 8");
+  expect(scenario.read().node).toBe("node-a");
+});
+
+test("a resize is not rolled back because the quorum fails after the stop", async () => {
+  const scenario = await StartScenario.start("template");
+  await scenario.play(`${RESIZE}; wait 2`);
+  scenario.agents.hasQuorum = false;
+  await scenario.play("wait 10; skip 600; wait 5");
+  expect(scenario.readCondition("Stalled")?.["message"]).toContain("node-a: it cannot use the quorum");
+  scenario.agents.hasQuorum = true;
+  await scenario.play("wait 10");
+  expect(scenario.read()).toMatchObject({ node: "node-a", starts: 1, cpus: 4 });
+});
+
+test.each([
+  ["a restart", RESTART],
+  ["a forced restart", `annotate web twinrun.dev/force-stop true; ${RESTART}`],
+  ["virtctl restart", "grace 2; virtctl restart web"],
+])("virtctl stop in any second of %s either fails or stops the VM", async (_, request) => {
+  for (let seconds = 0; seconds < 7; seconds += 1) {
+    const scenario = await StartScenario.start("adopted");
+    await scenario.play(`${request}; wait ${seconds}; virtctl stop web`);
+    const hasFailed = scenario.lines.at(-1)?.includes("which fails") === true;
+    await scenario.play("wait 12");
+    expect([seconds, scenario.read().power]).toEqual([seconds, hasFailed ? undefined : "Stopped"]);
+  }
+});
