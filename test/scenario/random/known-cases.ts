@@ -40,6 +40,13 @@ export const KNOWN_CASES = {
     setup: { source: "claim" },
     steps: ["mute S; power P off; wait 60; delete db; wait 30"],
   },
+  "the protection ends after an override, before the VM has booted": {
+    setup: { source: "adopted" },
+    steps: [
+      "power node-a off; wait 20; cordon node-a; power node-b off; power node-a on; wait 8",
+      "override node-a; wait 5; power node-b on; wait 10; delete db; wait 10",
+    ],
+  },
   "each node has a maintenance while a disk is detached": {
     setup: { source: "template", nodesCount: 3, hasAddedDisk: true },
     steps: [DETACH, "maintain node-a; wait 30; resume node-a; maintain node-b; wait 30; resume node-b", ATTACH],

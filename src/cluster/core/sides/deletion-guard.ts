@@ -9,7 +9,9 @@ import { type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, isSideDown } from "../guest/power-view.ts";
 import { explainStaleReport } from "../guest/stale-report.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { hasSecondCopy } from "./last-copy.ts";
+import { findOverrideLoser } from "./override-loser.ts";
 import { formatClaims, listRetiredVolumes } from "./retired-list.ts";
 import { continuesPeer } from "./volume-disposal.ts";
 
@@ -28,6 +30,19 @@ export function findUnreleased(observed: Observed, view: PairView): string | und
     : `retired volumes ${claims} have data that the VM's remaining disks may lack: release them ` +
         `(${formatReleaseCommand(observed.protectedVm.metadata, ["CLAIM..."])}), or keep them by removing the label ` +
         `${GUEST_LABEL} from their claims and DataVolumes`;
+}
+
+/** The loser of an override gets its record as a retired replica only when the VM runs. */
+export function findUnretiredLoser(context: GuestContext | undefined, view: PairView): string | undefined {
+  const loser = context && findOverrideLoser(context, view);
+  if (loser === undefined) {
+    return undefined;
+  }
+  const next = view.hasShutDown ? "run kubectl twinrun start, which retires it" : "it is retired when the VM runs";
+  return (
+    `the replica on ${loser.node} lost an override, and may have data that the VM's remaining disks lack: ${next}; or annotate ` +
+    `the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard it`
+  );
 }
 
 /** Explains why the replica that is not the owner may have newer data. */

@@ -49,7 +49,7 @@ import {
   describeLastCopy,
   hasSecondCopy,
 } from "./last-copy.ts";
-import { findUnprovenPeer, findUnreleased, formatUnreleased } from "./deletion-guard.ts";
+import { findUnprovenPeer, findUnreleased, findUnretiredLoser, formatUnreleased } from "./deletion-guard.ts";
 import { findOwnerSide, findRunningSide, isStopRequested, readPower, isStoppedBySpec } from "../guest/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 
@@ -97,7 +97,8 @@ function planWithPair(
     planLastCopy(observed, view, context) ??
     guardDisplacedOrigin(observed, view) ??
     planHandBack(observed, guest, view);
-  return guardEnd(observed, view, step, findUnreleased(observed, view) ?? findUnprovenPeer(observed, view));
+  const unrecorded = findUnretiredLoser(context, view) ?? findUnprovenPeer(observed, view);
+  return guardEnd(observed, view, step, findUnreleased(observed, view) ?? unrecorded);
 }
 
 /** Postpones a step that would end the protection while `doubt` names data that the user's own disks may lack. */
