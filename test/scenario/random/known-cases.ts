@@ -55,4 +55,8 @@ export const KNOWN_CASES = {
     setup: { source: "template" },
     steps: ['twinrun resize db {"cpus":4,"restartAt":"SOON"}; wait 3; cordon P; wait 40'],
   },
+  "a restart is requested while the quorum is down": {
+    setup: { source: "template" },
+    steps: ["quorum off; wait 20; twinrun restart db; wait 10"],
+  },
 } satisfies Readonly<Record<string, TestCase>>;

@@ -4,12 +4,12 @@ import { generateCase, type TestCase } from "./cases.ts";
 import { KNOWN_CASES } from "./known-cases.ts";
 import { runCase } from "./run-case.ts";
 
-const SEEDS = [1, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 15, 16];
+const SEEDS_COUNT = 16;
 
 const listViolations = async (testCase: TestCase): Promise<readonly string[]> =>
   (await runCase(testCase)).oracle.violations.map(({ kind, message }) => `${kind}: ${message}`);
 
-test.each(SEEDS)("make operations SEED=%d", async (seed) => {
+test.each(Array.from({ length: SEEDS_COUNT }, (_, index) => index + 1))("make operations SEED=%d", async (seed) => {
   expect(await listViolations(generateCase(seed))).toEqual([]);
 });
 
