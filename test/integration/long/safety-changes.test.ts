@@ -185,6 +185,26 @@ test(
 );
 
 test(
+  "an upgrade of both agents copies only changes",
+  () =>
+    withPair(async (pair) => {
+      const upgrade = (host: PairHost): Promise<void> => {
+        const countWaits = (): number =>
+          readFileSync(join(pair.lab.logDirectory, `agent-${host}.log`), "utf8").split("waiting for it to exit").length;
+        const before = countWaits();
+        return pair.cluster.replaceAgent(host, () =>
+          pair.cluster.waitFor("the successor waits", () => countWaits() > before, waitTimeoutMs),
+        );
+      };
+      await expectUnnoticed(pair, async () => {
+        expect((await resyncAfter(pair, pair.primary, () => upgrade(pair.standby))).compared).toEqual([]);
+        await expectOnlyChanges(pair, pair.primary, () => upgrade(pair.primary));
+      });
+    }),
+  TEST_TIMEOUT_MS,
+);
+
+test(
   "the record survives the death of both engines, and includes what the VM wrote without one",
   () =>
     withPair((pair) =>

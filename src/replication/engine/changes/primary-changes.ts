@@ -218,6 +218,7 @@ export class PrimaryChanges {
   /** Resolves when QEMU's monitor is no longer in use. `isLast`: no engine follows, so the bitmaps are removed. */
   close(isLast: boolean): Promise<void> {
     return this.#enqueue(async () => {
+      await this.#save(); // A session may have begun, and moved the standby's position, just before the exit.
       const tracked = this.#tracked;
       this.#tracked = undefined;
       const closed = this.#activityLog?.close(isLast);
