@@ -99,9 +99,7 @@ export class AgentRequests {
         void this.#sendTotals();
         return;
       case "release":
-        this.#isReleasing = true;
-        this.#isUnprotecting = true;
-        this.requestRelease();
+        this.#onReleaseRequested();
         return;
       case "power":
         this.#setPower(message.power);
@@ -113,6 +111,12 @@ export class AgentRequests {
         this.#onStopRequested(message.handOver);
         return;
     }
+  }
+
+  #onReleaseRequested(): void {
+    this.#isReleasing = true;
+    this.#isUnprotecting = true;
+    this.requestRelease();
   }
 
   #onQemuExited(pid: number): void {

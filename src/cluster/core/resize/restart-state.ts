@@ -49,7 +49,7 @@ export function stepRestart(input: RestartInput): ResizeNote {
     case undefined:
       return stepIdle(input);
     case "Stopping":
-      return stepStopping(input);
+      return isStopRequested(view) ? stepStopping(input) : awaitStop(input);
     case "Applying": {
       const error = findExpansionProblem(observed);
       return isRewritten() && error === undefined ? enter(input, "Starting") : checkTimeout(input, error);
@@ -104,13 +104,14 @@ function stepIdle(input: RestartInput): ResizeNote {
 const mayStop = (view: PairView, isDue: boolean): boolean =>
   isStopRequested(view) || (isDue && (view.isRedundant || view.isNew));
 
+/** The stop waits for a switchover. If it has to be given up, `restartAt` is still unused. */
+function awaitStop(input: RestartInput): ResizeNote {
+  const unused = { ...finish(input.note), restartedAt: undefined };
+  return canApply(input) && findRestartDelayMs(input.observed, unused) !== undefined ? input.note : unused;
+}
+
 function stepStopping(input: RestartInput): ResizeNote {
   const { observed, view, note, pending } = input;
-  if (!isStopRequested(view)) {
-    // The stop waits for a switchover. If it has to be given up, `restartAt` is still unused.
-    const unused = { ...finish(note), restartedAt: undefined };
-    return canApply(input) && findRestartDelayMs(observed, unused) !== undefined ? note : unused;
-  }
   if (!isPoweredOff(view)) {
     // An override of a lost owner needs the other side's engine.
     return view.sides.some(({ isUnresponsive }) => isUnresponsive) ? finish(note) : note;
