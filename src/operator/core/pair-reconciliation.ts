@@ -243,6 +243,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       : (findIsolatedSide(context, view, replacement) ??
         findMissingNode(context, view, replacement) ??
         findUnschedulableSide(context, view, replacement) ??
+        findUnusableOwner(context, view) ??
         findBlockedStart(context, view));
   const stalled = error ?? missing();
   return {

@@ -10,6 +10,10 @@ export const KNOWN_CASES = {
     setup: { source: "template" },
     steps: ["power P off; power S off; empty-volume P; wait 8; power P on; power S on; wait 20"],
   },
+  "the protection ends while the owner's disk is empty": {
+    setup: { source: "adopted" },
+    steps: ["power P off; power S off; empty-volume P; wait 8; power P on; power S on; wait 10; delete db; wait 5"],
+  },
   "an override selects a half-copied standby": {
     setup: { source: "template" },
     steps: ["kill S; wait 7; power P off; wait 70; override S; wait 20"],
