@@ -14,6 +14,10 @@ export const KNOWN_CASES = {
     setup: { source: "adopted" },
     steps: ["power P off; power S off; empty-volume P; wait 8; power P on; power S on; wait 10; delete db; wait 5"],
   },
+  "the protection ends before an engine has seen that the owner's disk is empty": {
+    setup: { source: "adopted" },
+    steps: ["power P off; power S off; empty-volume P; wait 8; power P on; power S on; wait 1; delete db; wait 10"],
+  },
   "an override selects a half-copied standby": {
     setup: { source: "template" },
     steps: ["kill S; wait 7; power P off; wait 70; override S; wait 20"],

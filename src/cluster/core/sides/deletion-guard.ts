@@ -45,6 +45,15 @@ export function findUnretiredLoser(context: GuestContext | undefined, view: Pair
   );
 }
 
+/** An owner that is about to boot may have lost its disks with its QEMU, which only the boot can show. */
+export function findUncheckedOwner(view: PairView): string | undefined {
+  const { primary, hasShutDown } = view;
+  return primary === undefined || hasShutDown || findRunningSide(view) !== undefined || !hasSecondCopy(view)
+    ? undefined
+    : `waiting for the VM to boot on ${primary.node}, which shows that the retained disks have its data; or annotate the ` +
+        `ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard the other replica anyway`;
+}
+
 /** Explains why the replica that is not the owner may have newer data. */
 export function findUnprovenPeer(observed: Observed, view: PairView): string | undefined {
   if (!hasSecondCopy(view) || isPeerBehind(observed, view)) {

@@ -49,7 +49,13 @@ import {
   describeLastCopy,
   hasSecondCopy,
 } from "./last-copy.ts";
-import { findUnprovenPeer, findUnreleased, findUnretiredLoser, formatUnreleased } from "./deletion-guard.ts";
+import {
+  findUncheckedOwner,
+  findUnprovenPeer,
+  findUnreleased,
+  findUnretiredLoser,
+  formatUnreleased,
+} from "./deletion-guard.ts";
 import { findOwnerSide, findRunningSide, isStopRequested, readPower, isStoppedBySpec } from "../guest/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 
@@ -97,7 +103,7 @@ function planWithPair(
     planLastCopy(observed, view, context) ??
     guardDisplacedOrigin(observed, view) ??
     planHandBack(observed, guest, view);
-  const unrecorded = findUnretiredLoser(context, view) ?? findUnprovenPeer(observed, view);
+  const unrecorded = findUnretiredLoser(context, view) ?? findUnprovenPeer(observed, view) ?? findUncheckedOwner(view);
   return guardEnd(observed, view, step, findUnreleased(observed, view) ?? unrecorded);
 }
 
