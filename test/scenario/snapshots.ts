@@ -1,4 +1,4 @@
-/** Simulated snapshot tasks of agents, under the real boot rules. A snapshot is the label of a write, and each step takes a second. */
+/** Simulated snapshot tasks of agents, under the real boot rules. A snapshot is a label, and each step takes a second. */
 import type { GuestPair } from "../../src/api/guest-pair.ts";
 import type { SideSnapshots } from "../../src/api/snapshot-schemas.ts";
 import {

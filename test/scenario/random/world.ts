@@ -27,7 +27,7 @@ const SOURCES = {
 
 /** Commands after which the VM may be down through no fault of the operator. */
 const DISRUPTIONS =
-  /^(power \S+ off|kill|delete|crash-agent|agent \S+ off|shutdown|drain|maintain|cordon|quorum off|operator off|override|\w+ stop|\S+-volumes? |.*failover-from)/;
+  /^(kill|delete|crash-agent|shutdown|drain|maintain|cordon|override|\w+ stop|(?!vault).* off$|\S+-volumes? |.*failover-from)/;
 /** After so long the operator knows of an obstacle, and has finished a stop that it began before. */
 const NOTICE_SECONDS = 15;
 /** A restore, a rollback and a start on the other node together take less. */

@@ -1,4 +1,4 @@
-/** Operations that stop a VM or take over its disks, of which only one may run at a time. Each planner checks before it starts one. */
+/** Operations that stop a VM or take over its disks, of which only one may run at a time. Each planner checks first. */
 import { isRestoring } from "../../../api/snapshot-request.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { findFailbackSpec } from "./courier-view.ts";
