@@ -661,7 +661,7 @@ export class SimulatedAgents {
     } else if (!record.isInSync) {
       this.#resync(pair, { node, side, record });
     }
-    if (pair.spec.intent === "Release" && !HELD_STATES.includes(side.state) && (hasQuorum || !record.isInSync)) {
+    if (pair.spec.intent === "Release" && mayRelease(side, record, hasQuorum)) {
       side.role = "released";
       this.#cluster.log(node, "lets the guest go on without protection");
     } else if (record.isInSync && side.state !== "arbitrating") {
@@ -849,13 +849,13 @@ export class SimulatedAgents {
       ...(side.wanted === undefined ? {} : { wantedShape: side.wanted }),
       ...(this.refusals.has(node) ? { trouble: this.refusals.get(node) } : {}),
       ...this.#reportQuorums(pair, node, record),
-      syncPercent: record?.isInSync === true ? 100 : 50,
+      syncPercent: syncPercentOf(record),
       outputMode: outputModeOf(record),
       tracker: "userfaultfd",
       disks: pair.spec.disks.map((disk) => ({
         id: disk,
         ...(["primary", "standby"].includes(side.role) ? this.#cluster.storage.report(pair, disk, record) : {}),
-        syncPercent: record?.isInSync === true ? 100 : 50,
+        syncPercent: syncPercentOf(record),
         dirtyBytes: 0,
       })),
       links: [],
@@ -978,6 +978,12 @@ function planAssignment(pair: GuestPair, node: string): PlannedGuest {
 
 const encodeReplicaKey = (guest: string, node: string, vmi: ObjectName | undefined): string =>
   `${guest} ${node} ${vmi?.namespace ?? ""}/${vmi?.name ?? ""}`;
+
+/** A standby that is in sync has to be dropped first. */
+const mayRelease = ({ state }: Side, { isInSync }: Record, hasQuorum: boolean): boolean =>
+  !HELD_STATES.includes(state) && (hasQuorum || !isInSync);
+
+const syncPercentOf = (record: Record | undefined): number => (record?.isInSync === true ? 100 : 50);
 
 const outputModeOf = (record: Record | undefined): string => (record?.mode === "HighAvailability" ? "leased" : "held");
 

@@ -94,23 +94,30 @@ export class Oracle {
     this.bootsCount += Number(how === "boot");
     const volumes = cluster.volumes.listOf(vmi);
     const newest = Math.max(...volumes.map(({ content }) => content.write?.number ?? 0));
-    for (const { disk, claim, content } of volumes) {
-      const [head, { write, mixedBy }] = [this.#heads.get(disk), content];
-      const found = `${claim} has ${formatContent(content)}, and the VM's last write was ${head?.number ?? "none"}`;
+    for (const volume of volumes) {
       // An outdated replica may date from before the disk was attached.
-      const isOlderThanDisk = mayBeOutdated && newest > 0 && newest < (this.#attachedAt.get(disk) ?? Infinity);
-      if (mixedBy !== undefined) {
-        this.report("inconsistent boot", found);
-      } else if (write?.label === "foreign" || (write === undefined && head !== undefined && !isOlderThanDisk)) {
-        this.report("empty boot", found);
-      } else if (head !== undefined && write !== head && !mayBeOutdated) {
-        this.report("outdated boot", found);
-      }
+      const isOlderThanDisk = mayBeOutdated && newest > 0 && newest < (this.#attachedAt.get(volume.disk) ?? Infinity);
+      this.#checkBootVolume(volume, { mayBeOutdated, isOlderThanDisk });
     }
     for (const disk of this.#attachedAt.keys()) {
       if (!volumes.some((volume) => volume.disk === disk)) {
         this.#attachedAt.delete(disk);
       }
+    }
+  }
+
+  #checkBootVolume(
+    { disk, claim, content }: Volume,
+    { mayBeOutdated, isOlderThanDisk }: Readonly<Record<"mayBeOutdated" | "isOlderThanDisk", boolean>>,
+  ): void {
+    const [head, { write, mixedBy }] = [this.#heads.get(disk), content];
+    const found = `${claim} has ${formatContent(content)}, and the VM's last write was ${head?.number ?? "none"}`;
+    if (mixedBy !== undefined) {
+      this.report("inconsistent boot", found);
+    } else if (write?.label === "foreign" || (write === undefined && head !== undefined && !isOlderThanDisk)) {
+      this.report("empty boot", found);
+    } else if (head !== undefined && write !== head && !mayBeOutdated) {
+      this.report("outdated boot", found);
     }
   }
 

@@ -105,26 +105,34 @@ function findUnsettled(world: World): Violation | undefined {
 }
 
 function findUnsettledKind(world: World): string | undefined {
-  const { power, hardware, snapshots, volumeRelease } = world.vm?.status ?? {};
-  const isRunning = world.oracle.running !== undefined;
   if (world.isDeleted) {
     // These deletions wait for a person, and say so.
     return /run kubectl twinrun start|copy the disks yourself/.test(describeStatus(world))
       ? undefined
       : "deletion hangs";
   }
-  const isStopped = power?.phase === "Stopped";
-  const problems = {
+  return Object.entries({ ...checkRequests(world), ...checkRunState(world) }).find(([, holds]) => holds)?.[0];
+}
+
+function checkRequests({ vm }: World): Readonly<Record<string, boolean>> {
+  const { hardware, snapshots, volumeRelease } = vm?.status ?? {};
+  return {
     "snapshot request hangs": !["Succeeded", "Failed"].includes(snapshots?.request?.phase ?? "Succeeded"),
     "resize hangs": ["Restarting", "RollingBack"].includes(hardware?.phase ?? ""),
     "release hangs": volumeRelease?.phase === "Deleting",
+  };
+}
+
+function checkRunState(world: World): Readonly<Record<string, boolean>> {
+  const { power, hardware } = world.vm?.status ?? {};
+  const [isRunning, isStopped] = [world.oracle.running !== undefined, power?.phase === "Stopped"];
+  return {
     "runs while Stopped": isStopped && isRunning,
     "stop hangs": !isStopped && world.vm?.spec.runState === "Stopped",
     "stays down": !isStopped && !isRunning,
     "stays unprotected": !isStopped && !world.isReady,
     "growth hangs": !isStopped && hardware?.phase === "Growing",
   };
-  return Object.entries(problems).find(([, holds]) => holds)?.[0];
 }
 
 function findWrongPower(world: World): Violation | undefined {

@@ -150,9 +150,11 @@ export class World {
         return this.#runAll(this.#hasOperator ? "operator on" : "");
       case "quota":
         cluster.overQuota = "shop/";
-        return cluster.log("cluster", "the quota is exhausted");
+        cluster.log("cluster", "the quota is exhausted");
+        return;
       case "delete-instance":
-        return this.#deleteInstance(argument);
+        this.#deleteInstance(argument);
+        return;
       default:
         await this.scenario.run(words.join(" "));
         return this.#follow(words);

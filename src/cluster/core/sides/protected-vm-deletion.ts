@@ -103,9 +103,14 @@ function planWithPair(
     planLastCopy(observed, view, context) ??
     guardDisplacedOrigin(observed, view) ??
     planHandBack(observed, guest, view);
-  const unrecorded = findUnretiredLoser(context, view) ?? findUnprovenPeer(observed, view) ?? findUncheckedOwner(view);
-  return guardEnd(observed, view, step, findUnreleased(observed, view) ?? unrecorded);
+  return guardEnd(observed, view, step, findDoubt(observed, view, context));
 }
+
+const findDoubt = (observed: Observed, view: PairView, context: GuestContext | undefined): string | undefined =>
+  findUnreleased(observed, view) ??
+  findUnretiredLoser(context, view) ??
+  findUnprovenPeer(observed, view) ??
+  findUncheckedOwner(view);
 
 /** Postpones a step that would end the protection while `doubt` names data that the user's own disks may lack. */
 function guardEnd(observed: Observed, view: PairView, step: DeletionStep, doubt: string | undefined): DeletionStep {
