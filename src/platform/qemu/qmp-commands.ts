@@ -59,6 +59,8 @@ export type BlockDevice = {
 export type BlockStatistics = {
   readonly device?: string;
   readonly "node-name"?: string;
+  /** The node of the file below a format. */
+  readonly parent?: { readonly "node-name"?: string };
   readonly stats: {
     readonly rd_operations: number;
     readonly wr_operations: number;
@@ -155,7 +157,7 @@ export type QmpCommands = {
   }>;
   readonly "query-block": Command<None, readonly BlockDevice[]>;
   readonly "query-named-block-nodes": Command<{ readonly flat?: boolean }, readonly BlockNode[]>;
-  readonly "query-blockstats": Command<None, readonly BlockStatistics[]>;
+  readonly "query-blockstats": Command<{ readonly "query-nodes"?: boolean }, readonly BlockStatistics[]>;
   readonly "query-block-jobs": Command<None, readonly BlockJob[]>;
   readonly "blockdev-add": Command<{
     readonly "node-name": string;

@@ -19,6 +19,7 @@ import {
   type Scenario,
   waitForBoots,
   waitUntilOn,
+  withMonitor,
 } from "../guest-scenario.ts";
 import { type Pair, sharePair } from "../shared-pair.ts";
 import { provideWindowsImage } from "../../lab/windows-guest.ts";
@@ -198,14 +199,12 @@ describe("virtio disks", () => {
 
           const owner = present((await cluster.readGuest(guest.name)).primary, "a primary");
           const larger = expandDevice(pair, otherHost(owner));
-          await cluster.killQemu(owner, guest.name);
-          await cluster.waitForProblem(
-            otherHost(owner),
-            guest.name,
-            { type: "InSync", names: [String(larger)] },
-            WAIT_MS,
-          );
+          await failOver(pair, owner);
+          await waitForSize(pair, 1, bytes);
+          const devices = await withMonitor(pair, otherHost(owner), (monitor) => monitor.execute("query-block", {}));
+          expect(devices[1]?.inserted?.image["virtual-size"]).toBe(bytes);
           expandDevice(pair, owner);
+          requestSize(pair, 1, larger);
           await waitForSize(pair, 1, larger);
           await expectMark(pair, "vdb", bytes);
           await markEnd(pair, "vdb", larger);

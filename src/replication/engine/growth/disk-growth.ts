@@ -6,13 +6,15 @@
  *   3. The guest is paused, QEMU resizes the disk, the frame diskGrow goes into the present epoch, and the guest resumes.
  *
  * The standby's disk thus grows with the first epoch in which the guest can know the new size. After an earlier failover the
- * guest has not used the new part, and the next primary starts over. No progress is stored.
+ * VM keeps its old size, also on a block device that is larger already, and the next primary starts over.
+ * No progress is stored.
  */
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../lib/assert.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { allocateAligned, measureDisk, type OpenedDisk } from "../../../platform/memory/block-device.ts";
 import { findData } from "../../../platform/memory/sparse-file.ts";
+import { resizeDisk } from "../../../platform/qemu/size-limit.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { DiskSizeReport } from "../../core/assignment.ts";
 import type { DiskRange } from "../../core/frames.ts";
@@ -190,10 +192,10 @@ export class DiskGrowth {
 
   async #resize(growth: Growth): Promise<void> {
     const { guest, disks, replication, added } = growth;
-    const { node } = present(findMachineDisk(guest.machine, present(guest.disks[added.disk], "a disk")), "its node");
+    const disk = present(findMachineDisk(guest.machine, present(guest.disks[added.disk], "a disk")), "its node");
     const size = added.offset + added.bytes;
     this.#hit("growthPaused", growth);
-    await guest.qmp.execute("block_resize", { "node-name": node, size }, { timeoutMs: 0 });
+    await resizeDisk(guest.qmp, disk, size);
     this.#hit("growthResized", growth);
     disks.grow(added.disk, size);
     if (this.#parts.sessions.replication === replication) {
