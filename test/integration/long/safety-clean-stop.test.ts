@@ -4,12 +4,12 @@ import { readFileSync } from "node:fs";
 import { present } from "../../../src/lib/assert.ts";
 import { requestStart } from "../../lab/agent-client.ts";
 import { sendGuestCommand } from "../../lab/guest-commands.ts";
-import { waitForGuest } from "../../lab/guest-health.ts";
 import { type PairHost, pairHosts } from "../../lab/placement.ts";
 import {
   expectUnnoticed,
   runGuestScenario,
   type Scenario,
+  waitForBoots,
   waitForPrimary,
   waitTimeoutMs,
   waitUntilOn,
@@ -43,7 +43,7 @@ test.each(["FaultTolerant", "HighAvailability"] as const)(
       expect(readDisk(scenario, "b").equals(readDisk(scenario, "a"))).toBe(true);
       await start(scenario, "b", "start-here");
       await waitForPrimary(scenario, "b");
-      await waitForGuest(guest, waitTimeoutMs);
+      await waitForBoots(guest, 2);
       cluster.powerOn("a");
       await waitUntilOn(scenario, "b");
       await expectUnnoticed(scenario, () => Promise.resolve());
@@ -59,7 +59,7 @@ test(
       const { cluster, guest } = scenario;
       await stopCleanly(scenario);
       await start(scenario, "a", "start");
-      await waitForGuest(guest, waitTimeoutMs);
+      await waitForBoots(guest, 2);
       await cluster.powerOff("a");
       await start(scenario, "b", "start-here");
       const refusal = { type: "InSync", names: ["a may have run the VM since it stopped"] } as const;
