@@ -33,7 +33,7 @@ import {
   patchAnyVersion,
   planVmRestore,
 } from "../../cluster/core/sides/adoption.ts";
-import { planObjectCleanup } from "../../cluster/core/sides/protected-vm-deletion.ts";
+import { planObjectCleanup } from "../../cluster/core/sides/object-cleanup.ts";
 import { planUnstartedTeardown } from "../../cluster/core/sides/rebound-volume.ts";
 import { readRunStrategy, restartsAutomatically } from "../../cluster/core/sides/run-strategy.ts";
 import { readObject } from "../../lib/json-merge.ts";

@@ -37,12 +37,8 @@ import { encodePair, isApplied, ownPort, type GuestContext } from "../../cluster
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
 import { planHalt } from "../../cluster/core/sides/adoption.ts";
 import { listWritableClaims, formatForceOwnerCommand } from "../../cluster/core/sides/owner-volumes.ts";
-import {
-  deletePair,
-  FINALIZER,
-  isDiscarded,
-  planRemovalAndRestore,
-} from "../../cluster/core/sides/protected-vm-deletion.ts";
+import { deletePair } from "../../cluster/core/sides/object-cleanup.ts";
+import { FINALIZER, isDiscarded, planRemovalAndRestore } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import { isReplicaVolume } from "../../cluster/core/sides/volumes.ts";
 import type { PartialPlan } from "./creation.ts";
 import { planOverrideNote } from "./loser-replacement.ts";

@@ -26,21 +26,21 @@ import {
   planVmRestore,
   isReserved,
 } from "./adoption.ts";
-import { isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
+import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
 import { findAnySource, listWritableVolumes } from "../guest/guest-source.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../guest/courier-view.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../guest/lost-pair.ts";
 import { wasDeleting, wasStalled } from "../guest/recorded-state.ts";
 import { isVmReplaced, readAdoptingGuest } from "../guest/replaced-vm.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
-import { LOSS_GRACE_MS, readNodeState } from "../objects/node-eligibility.ts";
 import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findDisplacedOriginWait } from "./override-loser.ts";
 import { findLostVolume } from "./owner-volumes.ts";
-import { deleteVolume, listOwnedVolumes } from "./volumes.ts";
+import { deletePair, planObjectCleanup, type Removal } from "./object-cleanup.ts";
+import { listOwnedVolumes } from "./volumes.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
 import {
   findMissingOriginal,
@@ -436,21 +436,8 @@ function planUnstarted(
     return { tag: "remove", actions: [noRestart], message };
   }
   const isOurs = vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest);
-  return remove(isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view), message);
-}
-
-const DELETED = "the ProtectedVM is being deleted";
-
-/** Deletes only the observed resourceVersion, because the roles may have changed since. */
-export function deletePair({ pair: { metadata } }: PairView, reason = DELETED): Action {
-  return {
-    tag: "deleteObject",
-    kind: "GuestPair",
-    name: { namespace: metadata.namespace ?? "", name: metadata.name },
-    uid: metadata.uid,
-    resourceVersion: metadata.resourceVersion,
-    reason,
-  };
+  const action = isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view);
+  return { tag: "remove", actions: [action], message };
 }
 
 /** Restores the VirtualMachine immediately, because a standby's QEMU that never ran may take half a minute to exit. */
@@ -465,8 +452,6 @@ export function planRemovalAndRestore(observed: Observed, guest: string): Remova
   return { tag: "remove", actions: [...restoring, ...actions], message };
 }
 
-type Removal = Extract<DeletionStep, { readonly tag: "remove" }>;
-
 function planRemoval(observed: Observed, guest: string): Removal {
   const rest: readonly Action[] = [
     { tag: "deleteCopies", guest },
@@ -474,32 +459,4 @@ function planRemoval(observed: Observed, guest: string): Removal {
     { tag: "removeFinalizer" },
   ];
   return planObjectCleanup(observed) ?? { tag: "remove", actions: rest, message: "removing the remaining objects" };
-}
-
-/** Deletes the guest's VMIs and volumes one at a time. Returns undefined when none are left. */
-export function planObjectCleanup(observed: Observed, reason = DELETED): Removal | undefined {
-  const own = observed.protectedVm.spec.virtualMachineRef?.name;
-  const instances = observed.vmis.filter((vmi) => !isOwn(vmi, observed, own));
-  const [instance] = instances.filter((vmi) => !isTerminating(vmi));
-  if (instance !== undefined) {
-    return remove(deleteInstance(instance, reason), `deleting VMI ${instance.metadata.name}`);
-  }
-  // Objects on a node that is down are deleted when the node comes back or is removed.
-  const awaited = instances.find((vmi) => !isOnLostNode(vmi, observed));
-  if (awaited !== undefined) {
-    return { tag: "remove", actions: [], message: `waiting for VMI ${awaited.metadata.name} to terminate` };
-  }
-  const [volume] = listOwnedVolumes(observed).filter((object) => !isTerminating(object));
-  return volume === undefined ? undefined : remove(deleteVolume(volume), `deleting volume ${volume.metadata.name}`);
-}
-
-const remove = (action: Action, message: string): Removal => ({ tag: "remove", actions: [action], message });
-
-const isOwn = ({ metadata }: Vmi, { protectedVm }: Observed, name: string | undefined): boolean =>
-  name !== undefined && metadata.name === name && metadata.namespace === protectedVm.metadata.namespace;
-
-function isOnLostNode({ status }: Vmi, { nodes, agents, nowMs }: Observed): boolean {
-  const node = status?.nodeName;
-  const sinceMs = node === undefined ? undefined : readNodeState(node, nodes, agents).unavailableSinceMs;
-  return sinceMs !== undefined && nowMs - sinceMs >= LOSS_GRACE_MS;
 }

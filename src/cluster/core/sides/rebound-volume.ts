@@ -10,7 +10,8 @@ import { isReserved, isUnmanagedVmi, mayHaveGuest, planReservationRenewal } from
 import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
-import { deletePair, isUnstarted, planObjectCleanup } from "./protected-vm-deletion.ts";
+import { deletePair, planObjectCleanup } from "./object-cleanup.ts";
+import { isUnstarted } from "./protected-vm-deletion.ts";
 import { type Action, deleteInstance } from "../guest/plan-types.ts";
 import { findUnreachable, listOriginalClaims } from "../pair/volume-affinity.ts";
 import { readRecordedTerm } from "../objects/guest-notes.ts";
