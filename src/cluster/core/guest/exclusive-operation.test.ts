@@ -17,6 +17,7 @@ const resizing = { notes: { resize: { step: "Stopping" } } };
 
 test.each<[string, State, string | undefined]>([
   ["an idle VM", { notes: { resize: { applied: {} } } }, undefined],
+  ["a VM that was resized while it is stopped", { notes: { resize: { step: "Starting" } } }, undefined],
   ["a snapshot of a running VM", requesting("Take", "Pending"), undefined],
   ["a finished restore", requesting("Restore", "Succeeded"), undefined],
   ["a cancelled failback", { previous: { recovery: { return: { phase: "CalledOff" } } } }, undefined],

@@ -1,4 +1,5 @@
 /** Operations that stop a VM or take over its disks, of which only one may run at a time. Each planner checks first. */
+import type { ResizeNote } from "../../../api/resize-notes.ts";
 import { isRestoring } from "../../../api/snapshot-request.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { findFailbackSpec } from "./courier-view.ts";
@@ -31,7 +32,11 @@ export function findExclusiveOperation(
   if (isRestoring(previous)) {
     return { kind: "Snapshot", message: "a snapshot or a restore is using the VM's disks" };
   }
-  return view?.notes.resize?.step === undefined
-    ? undefined
-    : { kind: "Resize", message: "the VM is restarting for a change of its hardware" };
+  return isResizing(view?.notes.resize)
+    ? { kind: "Resize", message: "the VM is restarting for a change of its hardware" }
+    : undefined;
 }
+
+/** A stopped VM stays in the step Starting, without a time, until it first boots with its new hardware. */
+const isResizing = ({ step, since }: ResizeNote = {}): boolean =>
+  step !== undefined && (step !== "Starting" || since !== undefined);

@@ -168,7 +168,7 @@ test("local blockers are reported, and a guest that runs at a third site does no
 });
 
 test("a failback waits for the restart of a resize", () => {
-  const view = { pair: { spec: {} }, notes: { resize: { step: "Starting" } } };
+  const view = { pair: { spec: {} }, notes: { resize: { step: "Starting", since } } };
   expect(plan({ request: "true", phase: "Asked", view })).toMatchObject({
     status: { phase: "Asked", obstacle: textWith("hardware") },
     steps: [],
