@@ -661,7 +661,15 @@ export class SimulatedAgents {
     } else if (!record.isInSync) {
       this.#resync(pair, { node, side, record });
     }
-    if (pair.spec.intent === "Release" && mayRelease(side, record, hasQuorum)) {
+    this.#releaseOrApplyRequests(pair, { node, peer, record }, side);
+  }
+
+  #releaseOrApplyRequests(
+    pair: GuestPair,
+    { node, peer, record }: { node: string; peer: string; record: Record },
+    side: Side,
+  ): void {
+    if (pair.spec.intent === "Release" && mayRelease(side, record, this.#readsRecord(pair, node))) {
       side.role = "released";
       this.#cluster.log(node, "lets the guest go on without protection");
     } else if (record.isInSync && side.state !== "arbitrating") {
@@ -873,6 +881,10 @@ export class SimulatedAgents {
       ...this.#sendPoints(pair, node, { side, record }),
       conditions: this.#listConditions(pair, node, record),
     };
+    this.#writeReport(pair, { node, side }, item);
+  }
+
+  #writeReport(pair: GuestPair, { node, side }: { node: string; side: Side }, item: Json): void {
     // The time of a current replica changes each second, and is written with the next heartbeat.
     const text = JSON.stringify({ ...item, content: { ...readObject(item, "content"), time: undefined } });
     if (!this.#isDue(node, text !== side.report)) {

@@ -71,7 +71,9 @@ describe.each([
     await begin([...history, ...STOP]);
     const template = { metadata: { annotations: { [vmiAnnotations.startedAs]: wrong } } };
     await run(`edit vm shop/db ${JSON.stringify({ spec: { template } })}`);
-    expect(await runVirtctl("start")).toContain(`it was started as ${wrong}`);
+    const lines = await runVirtctl("start");
+    // An operator that needs more passes corrects the owner's template before KubeVirt reads it, so no such VMI exists.
+    expect(lines.includes(`it was started as ${wrong}`)).toBe(!(crashes && wrong === "standby"));
     expect(readState()).toEqual(["Protected"]);
   });
 
