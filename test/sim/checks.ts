@@ -113,8 +113,9 @@ export class Checks {
 
   #checkGeneration({ node, state, recordConflict }: Side, event: SideEvent): void {
     const refusal = event.tag === "received" && event.message.tag === "refuse" ? event.message.code : undefined;
-    const conflict =
-      refusal === "Diverged" || refusal === "PrimaryOutdated" || refusal === "Retired" ? refusal : recordConflict;
+    // An override retires a replica also while the quorum has its record.
+    const conflicts = ["Diverged", "PrimaryOutdated", ...(this.#record?.override === undefined ? ["Retired"] : [])];
+    const conflict = conflicts.find((each) => each === refusal) ?? recordConflict;
     if (conflict !== undefined && !this.#wasStoreLost) {
       this.fail(`${node} finds the conflict ${conflict}, although the quorum has lost nothing`);
     }

@@ -50,7 +50,9 @@ async function runLostContent(world: World, content: LostContent): Promise<void>
   await until("the other one is its standby", () =>
     ["waiting", "receiving", "holding"].includes(bad.engine?.state ?? ""),
   );
-  if (content === "Inconsistent" && bad.engine !== undefined && isRetired(bad.engine.side)) {
-    bad.engine.releaseVolumes();
+  if (content === "Inconsistent") {
+    // It was the owner for a term, so it has lost an override.
+    await until("it is retired", () => bad.engine !== undefined && isRetired(bad.engine.side));
+    bad.engine?.releaseVolumes();
   }
 }
