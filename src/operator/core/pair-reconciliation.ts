@@ -66,9 +66,9 @@ import {
 import { planVmUpkeep } from "../../cluster/core/power/adopted-vm.ts";
 import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.ts";
 import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
-import { findBlockedStart, planColdStart } from "../../cluster/core/pair/cold-start-plan.ts";
+import { findBlockedStart, planColdStart } from "../../cluster/core/sides/cold-start-plan.ts";
 import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
-import { findStartProblem } from "../../cluster/core/pair/start-check.ts";
+import { findStartProblem } from "../../cluster/core/sides/start-check.ts";
 import { planFirstStartNote } from "./first-start.ts";
 import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";

@@ -1,17 +1,17 @@
 /** An override for a replica that cannot boot is refused before it changes the quorum's record. */
-import type { ReplicaContent } from "../../api/replica-content.ts";
+import type { EngineContent } from "./engine-content.ts";
 
 /** Undefined if the content is Consistent or unknown. `name` is how the message refers to the replica. */
 export function describeUnbootable(
   name: string,
-  content: Pick<ReplicaContent, "state" | "time"> | undefined,
+  content: Pick<EngineContent, "state" | "time"> | undefined,
 ): string | undefined {
   return content === undefined || content.state === "Consistent"
     ? undefined
     : `${name} is ${content.state}${content.time === undefined ? "" : ` since ${content.time}`}`;
 }
 
-export function findOverrideRefusal(content: ReplicaContent | undefined, peer: string): string | undefined {
+export function findOverrideRefusal(content: EngineContent | undefined, peer: string): string | undefined {
   const cause = describeUnbootable("this replica", content);
   return cause === undefined
     ? undefined

@@ -5,7 +5,7 @@
  * decide, and one match is enough: a restored volume shares only some blocks with its successor. A sample is withdrawn before the
  * write that changes the last one completes, so only writes in flight at a power loss can leave a good volume without a match.
  */
-import type { ReplicaContent } from "../../api/replica-content.ts";
+import type { EngineContent } from "./engine-content.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import type { Generation } from "./generation.ts";
 import { findEntry, type ReplicaName, type ReplicaRecord, type VolumeEntry } from "./replica-record.ts";
@@ -97,13 +97,13 @@ type ContentInput = {
 };
 
 /** Undefined while the content is unknown. */
-export function describeContent({ record, losses, generation }: ContentInput): ReplicaContent | undefined {
+export function describeContent({ record, losses, generation }: ContentInput): EngineContent | undefined {
   const state = losses.size > 0 ? "Empty" : record?.state;
   if (state === undefined) {
     return undefined;
   }
   const names = new Set([...(record?.volumes ?? []).map(({ name }) => name), ...losses.keys()]);
-  const volumes = [...names].map((name): ReplicaContent["volumes"][number] =>
+  const volumes = [...names].map((name): EngineContent["volumes"][number] =>
     losses.has(name)
       ? { name, state: "Empty" }
       : { name, ...omitUndefined({ id: findEntry(record, name)?.id }), state: record?.state ?? state },

@@ -15,7 +15,7 @@ import {
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
-import { checkRestart, type RestartCheck } from "../pair/start-check.ts";
+import { checkRestart, type RestartCheck } from "../sides/start-check.ts";
 import { isUnmanagedVmi } from "../sides/adoption.ts";
 import { isStartPending, readKubevirtRequest } from "./kubevirt-requests.ts";
 import { listPowerEvents, reportPower } from "./power-report.ts";

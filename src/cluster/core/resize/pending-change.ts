@@ -15,7 +15,7 @@ import { formatBlockers, listTemplateBlockers } from "../objects/template-blocke
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findSideMismatch } from "../pair/replica-fit.ts";
-import { findRestartBlocker } from "../pair/start-check.ts";
+import { findRestartBlocker } from "../sides/start-check.ts";
 import { findAttachProblem } from "../sides/detached-volumes.ts";
 import { planAddedClaims } from "./added-claims.ts";
 

@@ -27,7 +27,7 @@ import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/co
 import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import { findRestartBlocker } from "../../../cluster/core/pair/start-check.ts";
+import { findRestartBlocker } from "../../../cluster/core/sides/start-check.ts";
 import { hasLasted } from "../../../cluster/core/power/power-state.ts";
 import {
   findOwnerSide,

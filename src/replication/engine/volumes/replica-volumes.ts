@@ -3,7 +3,7 @@
  * and maintains the record from the moment that this engine lets anything write to them.
  */
 import { randomUUID } from "node:crypto";
-import type { ReplicaContent } from "../../../api/replica-content.ts";
+import type { EngineContent } from "../../core/engine-content.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -62,7 +62,7 @@ export class ReplicaVolumes {
   }
 
   /** Undefined while it is unknown. */
-  get content(): ReplicaContent | undefined {
+  get content(): EngineContent | undefined {
     const { generation } = this.#options.side();
     // The record does not say why an earlier engine refused to boot.
     const isInDoubt = this.#inspection === undefined && this.#record?.isRefused === true;

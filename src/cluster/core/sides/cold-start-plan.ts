@@ -13,9 +13,9 @@ import { findOwnerSide, findRunningSide, hasLiveInstance, isSideDown, isStopRequ
 import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { LOSS_GRACE_MS } from "../objects/node-eligibility.ts";
-import type { GuestContext } from "./pair-spec.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { findStartProblem } from "./start-check.ts";
-import { findSchedulerRefusal } from "./unschedulable.ts";
+import { findSchedulerRefusal } from "../pair/unschedulable.ts";
 
 type ColdStartNote = GuestNotes["coldStart"];
 

@@ -11,11 +11,11 @@ import { findSwitchoverBlocker, isSwitchingOver, type PairSide, type PairView, p
 import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide, isStopRequested } from "../guest/power-view.ts";
 import { findQuorumFailure } from "../objects/switchover-preconditions.ts";
-import { findDetachedCopy } from "../sides/detached-volumes.ts";
-import { findLostVolume } from "../sides/owner-volumes.ts";
-import { findPause } from "./failed-switchovers.ts";
-import type { GuestContext } from "./pair-spec.ts";
-import { findPodBlocker } from "./replica-fit.ts";
+import { findDetachedCopy } from "./detached-volumes.ts";
+import { findLostVolume } from "./owner-volumes.ts";
+import { findPause } from "../pair/failed-switchovers.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { findPodBlocker } from "../pair/replica-fit.ts";
 
 export type RestartCheck =
   | { readonly tag: "possible" }

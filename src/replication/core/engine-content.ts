@@ -1,0 +1,13 @@
+/** What a replica's volumes contain, as its engine reports it. api/replica-content.ts has the schema, which engines do not load. */
+import type { Generation } from "./generation.ts";
+
+type ContentState = "Empty" | "Inconsistent" | "Consistent";
+
+export type EngineContent = {
+  readonly state: ContentState;
+  readonly time?: string | undefined;
+  readonly message?: string | undefined;
+  readonly isCleanStop?: boolean | undefined;
+  readonly generation?: Generation | undefined;
+  readonly volumes: { readonly name: string; readonly id?: string | undefined; readonly state: ContentState }[];
+};
