@@ -9,7 +9,7 @@ import { notifyResizedDisks } from "../../../platform/qemu/standby.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { findMachineDisk } from "../disks/resolved-disks.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
-import type { Guest } from "../guest/guest.ts";
+import type { Guest } from "./guest.ts";
 
 /** Call it once the VM runs: only then has QEMU measured its disks again. Resolves with the ids of the limited ones. */
 export async function applyDiskSizes(guest: Guest, disks: readonly StandbyDisk[], log: Log): Promise<string[]> {
