@@ -23,19 +23,22 @@ export function findExclusiveOperation(
   if (isTerminating(protectedVm)) {
     return { kind: "Deletion", message: "the VM's protection is being removed" };
   }
-  if (findFailbackSpec(view?.pair) !== undefined || previous?.recovery?.return?.phase === "Returned") {
+  const { pair, notes }: { pair?: PairView["pair"]; notes: Partial<PairView["notes"]> } = view ?? { notes: {} };
+  if (findFailbackSpec(pair) !== undefined || hasReturned(previous)) {
     return { kind: "Failback", message: "the VM is failing back to its former site" };
   }
-  if (view?.notes.migration !== undefined) {
+  if (notes.migration !== undefined) {
     return { kind: "LiveProtection", message: "the VM is migrating into its protection" };
   }
   if (isRestoring(previous)) {
     return { kind: "Snapshot", message: "a snapshot or a restore is using the VM's disks" };
   }
-  return isResizing(view?.notes.resize)
+  return isResizing(notes.resize)
     ? { kind: "Resize", message: "the VM is restarting for a change of its hardware" }
     : undefined;
 }
+
+const hasReturned = (status: Observed["previous"]): boolean => status?.recovery?.return?.phase === "Returned";
 
 /** A stopped VM stays in the step Starting, without a time, until it first boots with its new hardware. */
 const isResizing = ({ step, since }: ResizeNote = {}): boolean =>
