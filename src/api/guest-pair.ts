@@ -45,7 +45,7 @@ import { hardwareFaultsOf } from "./hardware-fault.ts";
 import { pairLiveProtection, sideLiveProtection } from "./live-protection.ts";
 import { machineReport } from "./pinned-machine.ts";
 import { courierStatus, pairRecovery } from "./recovery-schemas.ts";
-import { replicaContent } from "./replica-content.ts";
+import { generationFields, replicaContent } from "./replica-content.ts";
 import { withRule, withTransitionRule } from "./structural.ts";
 import { verification } from "./verification.ts";
 import { VMI_SHAPES } from "./vmi-contract.ts";
@@ -333,14 +333,7 @@ const statusSide = struct({
     why: text(1_024).describe("The reason that the user gave."),
     at: text(64).describe("The time of the request."),
     term: counter().describe("The quorum term of the override."),
-    basis: struct({
-      term: counter().describe("The quorum term."),
-      isOwner: z.boolean("true or false").describe("Whether the replica owned the VM in that term."),
-      recordVersion: counter().describe("The latest version of the quorum's record that the owner had seen."),
-      termStartVersion: counter().describe("The first version of that term; 0 if unknown."),
-      syncedVersion: counter().describe("The version that last declared both replicas in sync; 0 if none did."),
-      overrideTerm: counter().describe("The term of the previous override; 0 if there was none."),
-    })
+    basis: generationFields
       .optional()
       .describe("The generation of the selected replica before the override; absent if it is unknown."),
   })

@@ -4,6 +4,16 @@ import { atomicList, counter, oneOf, struct, text, time } from "./fields.ts";
 
 const state = oneOf(["Empty", "Inconsistent", "Consistent"]);
 
+/** See replication/core/generation.ts. */
+export const generationFields = struct({
+  term: counter().describe("The term of the quorum's record that the volumes belong to."),
+  isOwner: z.boolean("true or false").describe("Whether this replica was the primary in that term."),
+  recordVersion: counter().describe("The latest version of the record that the primary was known to have seen."),
+  termStartVersion: counter().describe("The first version that the primary saw in that term; 0 if unknown."),
+  syncedVersion: counter().describe("The version that last declared the replicas in sync in that term; 0 if none."),
+  overrideTerm: counter().describe("The term of the latest override; 0 if there was none."),
+});
+
 export const replicaContent = struct({
   state: state.describe(
     "Empty: a volume does not have the VM's data, because it is new, was lost, or belongs to something else. " +
@@ -23,14 +33,7 @@ export const replicaContent = struct({
     .describe(
       "True if the volumes hold the end of a shutdown with both replicas in sync. Either can then start the VM.",
     ),
-  generation: struct({
-    term: counter().describe("The term of the quorum's record that the volumes belong to."),
-    isOwner: z.boolean("true or false").describe("Whether this replica was the primary in that term."),
-    recordVersion: counter().describe("The latest version of the record that the primary was known to have seen."),
-    termStartVersion: counter().describe("The first version that the primary saw in that term; 0 if unknown."),
-    syncedVersion: counter().describe("The version that last declared the replicas in sync in that term; 0 if none."),
-    overrideTerm: counter().describe("The term of the latest override; 0 if there was none."),
-  })
+  generation: generationFields
     .optional()
     .describe("How far the VM's history had come when the volumes were last written; absent if they never were."),
   volumes: atomicList(

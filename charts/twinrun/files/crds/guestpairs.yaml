@@ -1133,26 +1133,26 @@ spec:
                               term:
                                 type: integer
                                 minimum: 0
-                                description: The quorum term.
+                                description: The term of the quorum's record that the volumes belong to.
                               isOwner:
                                 type: boolean
-                                description: Whether the replica owned the VM in that term.
+                                description: Whether this replica was the primary in that term.
                               recordVersion:
                                 type: integer
                                 minimum: 0
-                                description: The latest version of the quorum's record that the owner had seen.
+                                description: The latest version of the record that the primary was known to have seen.
                               termStartVersion:
                                 type: integer
                                 minimum: 0
-                                description: The first version of that term; 0 if unknown.
+                                description: The first version that the primary saw in that term; 0 if unknown.
                               syncedVersion:
                                 type: integer
                                 minimum: 0
-                                description: The version that last declared both replicas in sync; 0 if none did.
+                                description: The version that last declared the replicas in sync in that term; 0 if none.
                               overrideTerm:
                                 type: integer
                                 minimum: 0
-                                description: The term of the previous override; 0 if there was none.
+                                description: The term of the latest override; 0 if there was none.
                             required:
                               - term
                               - isOwner

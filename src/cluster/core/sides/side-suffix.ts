@@ -10,7 +10,7 @@ import { mayDestroy } from "./volume-disposal.ts";
 
 /**
  * Returns a suffix that no volume has that must stay. A previous standby that the primary continues is used again, because
- * its node may have no room for a second one. A detached disk does not count: no side writes to it before it is attached again.
+ * its node may have no space for a second one. A detached disk does not count: no side writes to it before it is attached again.
  */
 export function chooseSideSuffix({ observed, source, identity }: GuestContext, view: PairView, node: string): string {
   const disks = [...listClaimVolumes(source).map(readItemName), STATE_VOLUME];
