@@ -295,6 +295,9 @@ function findStandbyBlocker(view: PairView, standby: string): string | undefined
   if (!view.isRedundant) {
     return `the VMI on ${standby} is terminating; wait until its replacement is in sync`;
   }
+  if (view.standby?.isEvacuated === true) {
+    return `${standby} is being drained; uncordon it, and wait until condition InSync is True`;
+  }
   return unmet === undefined ? undefined : `the VM has to wait for ${unmet}`;
 }
 
