@@ -127,6 +127,7 @@ export class Agent implements NodeControl {
     this.#couriers = new CourierSupervisor({
       node: settings.node,
       runDirectory: settings.runDirectory,
+      stateDirectory: settings.stateDirectory,
       markerDirectory: options.source.recoveryDirectory,
       program: () => ({ ...options.lock.program, path: options.courierPath }),
       log,

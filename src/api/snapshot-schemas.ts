@@ -23,6 +23,12 @@ const requestFields = {
 };
 const point = counter().optional().describe("The number of the target's recovery point, once it is known.");
 const savedAs = text(63).optional().describe("The snapshot that stores the disks as they were before the restore.");
+const isLastResort = z
+  .boolean("true or false")
+  .optional()
+  .describe(
+    "True if no replica had a complete copy when the restore was requested. It may then overwrite lost volumes.",
+  );
 const message = text(SNAPSHOT_MESSAGE_LENGTH_MAX).describe("The progress, result or error.");
 const taskId = text(128).describe("The ID of the task.");
 const step = oneOf(["Vault", "Disks"]).describe(
@@ -46,6 +52,7 @@ const operation = struct({
   message,
   point,
   savedAs,
+  isLastResort,
 }).describe("The latest request.");
 
 export const snapshotsStatus = struct({
@@ -54,7 +61,7 @@ export const snapshotsStatus = struct({
   restoredTask,
 }).describe("Named recovery points, and the latest request to take, delete or restore one.");
 
-export const snapshotTask = struct({ ...requestFields, id: taskId, step, point, savedAs }).describe(
+export const snapshotTask = struct({ ...requestFields, id: taskId, step, point, savedAs, isLastResort }).describe(
   "The snapshot operation in progress.",
 );
 

@@ -635,7 +635,10 @@ export class SimulatedAgents {
     if (this.#sideOf(pair, node).isChecked === true) {
       return;
     }
-    if ((replica.mayBoot || this.snapshots.hasDiskTask(pair, node)) && !this.snapshots.withholds(pair, node)) {
+    if (
+      (replica.mayBoot || this.snapshots.hasDiskTask(pair, node)) &&
+      !this.snapshots.withholds(pair, node, replica.mayBoot)
+    ) {
       this.#start(pair, node, "boot");
     } else if (restoring.record.restored !== restored && restoring.record.restored !== undefined) {
       replica.markConsistent();

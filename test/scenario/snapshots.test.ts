@@ -255,6 +255,24 @@ test("a restore after which the VM stays down is no success", async () => {
   expect(await site.finish(change)).toBe("refused");
 });
 
+test("a restore leaves the good replica alone if the owner's disk was emptied", async () => {
+  const site = await Site.start();
+  site.agents.stopsCleanly = false;
+  await site.run('spec db {"runState":"Stopped"}; wait 20; empty-volume node-a');
+  expect(await site.finish(site.request(offerRestore, "good"))).toBe("refused");
+  expect(site.vm.status?.snapshots?.request?.message).toContain("the replica on node-a is Empty");
+  expect([site.contents, [...site.agents.snapshots.stored.keys()]]).toEqual([["new", "bad"], ["good"]]);
+});
+
+test("a restore replaces lost volumes if no replica has a copy", async () => {
+  const site = await Site.start();
+  await site.run('spec db {"runState":"Stopped"}; wait 20; empty-volume node-a; empty-volume node-b');
+  await site.run('spec db {"runState":"Running"}; wait 40');
+  expect(await site.finish(site.request(offerRestore, "good"))).toBe("done");
+  await site.until(() => site.isReady);
+  expect(site.contents).toEqual(["good", "good"]);
+});
+
 test("a restore does not wait forever for pods whose new hardware does not fit", async () => {
   const site = await Site.start();
   await site.run('spec db {"runState":"Stopped","hardware":{"cpus":4}}; wait 20');

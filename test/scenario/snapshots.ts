@@ -10,13 +10,15 @@ import {
   type RestoreRecord,
 } from "../../src/recovery/core/node/restore-state.ts";
 import type { SnapshotProgress, SnapshotTask } from "../../src/replication/core/journal/snapshot-task.ts";
-import type { SimulatedVolumes, Volume } from "./volumes.ts";
+import type { Content, SimulatedVolumes, Volume } from "./volumes.ts";
 
 type Replica = {
   /** The label of its first disk, or "mixed". To set it writes to all disks. */
   content: string;
   record: RestoreRecord;
   stepsCount: number;
+  /** What the current task has saved of each volume. */
+  saved?: ReadonlyMap<Volume, Content> | undefined;
 };
 type Snapshot = { readonly content: string; readonly task: string; readonly point: number };
 
@@ -67,7 +69,7 @@ export class SimulatedSnapshots {
   }
 
   /** Called while the owner has a fresh QEMU. Returns false if that QEMU boots. */
-  withholds(pair: GuestPair, node: string): boolean {
+  withholds(pair: GuestPair, node: string, isConsistent: boolean): boolean {
     const { recovery } = pair.spec;
     const replica = this.replicaOf(node);
     const task = recovery?.snapshotTask;
@@ -75,10 +77,18 @@ export class SimulatedSnapshots {
       this.boots.push(replica.content);
       return false;
     }
-    const result =
-      findTaskResult(replica.record, task) ?? this.#copy(node, task, isRestoreIncomplete(replica.record, recovery));
+    const isIncomplete = isRestoreIncomplete(replica.record, recovery);
+    const result: SnapshotProgress | undefined =
+      findTaskResult(replica.record, task) ??
+      (isConsistent || isIncomplete || task.isLastResort === true
+        ? this.#copy(node, task, isIncomplete)
+        : { state: "Failed", message: `the disks are unchanged: the replica on ${node} is Empty` });
     if (result !== undefined) {
-      Object.assign(replica, { record: recordTaskResult(replica.record, task, result), stepsCount: 0 });
+      Object.assign(replica, {
+        record: recordTaskResult(replica.record, task, result),
+        stepsCount: 0,
+        saved: undefined,
+      });
     }
     return true;
   }
@@ -91,12 +101,15 @@ export class SimulatedSnapshots {
     }
     if (replica.stepsCount === 1 && !isIncomplete) {
       this.#add(task.savedAs ?? task.target, task, replica.content);
+      replica.saved = new Map(this.#listVolumes(node).map((volume) => [volume, volume.content]));
     } else if (task.action === "Take") {
       return { state: "Done", message: "taken" };
     } else if (replica.stepsCount < 4) {
       replica.record = { isPartial: true };
       this.#volumes.beginRestore(this.#listVolumes(node));
     } else {
+      // The result continues what was saved, even if a volume was emptied since.
+      replica.saved?.forEach((content, volume) => (volume.content = content));
       replica.content = [...this.stored.values()].find(({ point }) => point === task.point)?.content ?? "missing";
       return { state: "Done", message: "restored", point: task.point, savedAs: task.savedAs };
     }

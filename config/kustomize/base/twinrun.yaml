@@ -1918,6 +1918,10 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 63
+                        isLastResort:
+                          description: True if no replica had a complete copy when the restore was requested. It may then
+                            overwrite lost volumes.
+                          type: boolean
                       required:
                         - id
                         - action
@@ -6017,6 +6021,10 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 63
+                        isLastResort:
+                          description: True if no replica had a complete copy when the restore was requested. It may then
+                            overwrite lost volumes.
+                          type: boolean
                       required:
                         - id
                         - action

@@ -135,6 +135,7 @@ test("a guest whose failback is cancelled resumes although the vault of its DRPo
   const couriers = new CourierSupervisor({
     node: "node-a",
     runDirectory: host.runDirectory,
+    stateDirectory: host.runDirectory,
     program: () => {
       throw new Error("no side is the DR sender");
     },

@@ -23,6 +23,7 @@ import { listAssignedFirmwareFiles } from "../../platform/qemu/firmware-files.ts
 export type CourierEnvironment = {
   readonly node: string;
   readonly runDirectory: string;
+  readonly stateDirectory: string;
   /** Persistent directory on the node for failback markers; see failback-markers.ts. */
   readonly markerDirectory?: string | undefined;
   /** A courier is started like an engine, with main/courier.ts as its module. */
@@ -143,7 +144,7 @@ export class FailbackSupervisor {
     { qemu, signal }: { readonly qemu: FoundGuest; readonly signal: AbortSignal },
   ): Promise<boolean> {
     forbidRunning(qemu);
-    const { close, ...volumes } = await openPodVolumes(qemu, entry.disks);
+    const { close, disks, afresh } = await openPodVolumes(qemu, entry.disks);
     const done = new AbortController();
     try {
       await this.#refuseIfRun(guest, await hasLeftPrelaunch(qemu));
@@ -152,7 +153,7 @@ export class FailbackSupervisor {
       let isRestored = !signal.aborted && entry.location === null;
       if (!signal.aborted && point !== undefined) {
         const hasRun = watchForRun(qemu, AbortSignal.any([signal, done.signal]));
-        const spec = { point, ...volumes, qmpPath: qemu.qmpPath, firmware: { qemu } };
+        const spec = { point, disks, afresh, qmpPath: qemu.qmpPath, firmware: { qemu } };
         isRestored = await this.restoreDisks(guest, entry, { ...spec, aborted: hasRun });
         done.abort();
         await this.#refuseIfRun(guest, await hasRun);

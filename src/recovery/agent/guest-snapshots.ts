@@ -12,6 +12,7 @@ import type { EngineReport, FoundGuest, GuestAssignment } from "../../replicatio
 import type { CourierReport, RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import type { RestoreJob, SnapshotProgress, SnapshotTask } from "../../replication/core/journal/snapshot-task.ts";
 import { SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
+import { volumeSetOf } from "../../replication/engine/volumes/record-files.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
 import { encodeSnapshotList } from "../core/node/courier-status.ts";
 import {
@@ -197,15 +198,16 @@ export class GuestSnapshots {
 
   /** Performs the step `Disks`. Rejects when the step is over or `signal` is aborted, so that this QEMU is killed. */
   async useVolumes(qemu: FoundGuest, signal: AbortSignal): Promise<never> {
-    const { recovery: spec, disks } = this.#assignment;
+    const { recovery: spec, disks, guest } = this.#assignment;
     const task = this.#task;
     const ended = AbortSignal.any([signal, this.#step.signal]);
     forbidRunning(qemu);
     if (spec !== undefined && task?.step === "Disks") {
-      const { close, ...volumes } = await openPodVolumes(qemu, disks);
-      const { recordPath } = this.#options;
+      const { close, inPod, ...volumes } = await openPodVolumes(qemu, disks);
+      const { recordPath, stateDirectory } = this.#options;
+      const replica = { guest, stateDirectory, volumeSet: volumeSetOf(this.#assignment), disks: inPod };
       const wasRunning = this.#ranDuring === task.id;
-      const job = { ...volumes, task, term: this.#term, qemu, qmpPath: qemu.qmpPath, recordPath, wasRunning };
+      const job = { ...volumes, task, term: this.#term, qemu, qmpPath: qemu.qmpPath, recordPath, replica, wasRunning };
       const courier = ended.aborted ? undefined : this.#startCourier(spec, job, ended);
       // Nothing tracks the writes of a guest that somebody resumes by force.
       this.#ranDuring = undefined;

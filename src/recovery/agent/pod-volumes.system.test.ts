@@ -118,6 +118,7 @@ async function startAgent(): Promise<void> {
   couriers = new CourierSupervisor({
     node,
     runDirectory,
+    stateDirectory: directory,
     markerDirectory: join(directory, "recovery"),
     program: () => programOf("../../main/courier.ts"),
     log: silentLog,

@@ -9,13 +9,17 @@
 import { closeSync, fstatSync } from "node:fs";
 import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
 import { queryMonitor } from "../../platform/qemu/qmp-query.ts";
-import { walkInRoot } from "../../platform/linux/pinned-path.ts";
+import { resolveInRoot, walkInRoot } from "../../platform/linux/pinned-path.ts";
 import type { DiskAssignment, FoundGuest } from "../../replication/core/assignment.ts";
 import type { PodFailbackSpec } from "../core/wire/pod-failback.ts";
 import { isAlive } from "../../platform/linux/linux-process.ts";
 import { isOpenIn } from "../../platform/linux/pod-descriptors.ts";
 
-export type PodVolumes = Omit<PodFailbackSpec, "point"> & { readonly close: () => void };
+export type PodVolumes = Omit<PodFailbackSpec, "point"> & {
+  /** The same disks under the pod's own paths, which have to be pinned for each use. */
+  readonly inPod: PodFailbackSpec["disks"];
+  readonly close: () => void;
+};
 
 /** An entry of QEMU's `query-block`. */
 type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string; readonly ro?: boolean } };
@@ -41,17 +45,19 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
     }
   };
   try {
-    const disks = podDisks
+    const files = podDisks
       .filter((disk) => !isSkipped(disk))
-      .map(({ id, device }) => {
-        const { fd } = walkInRoot(qemu.qemuRoot, findFile(entries, id, device));
-        fds.push(fd);
-        if (!isDiskOf(qemu, fd)) {
-          throw new Error(`disk ${id} is not a file or block device that the VM's QEMU has open: delete its pod`);
-        }
-        return { id, path: `/proc/${process.pid}/fd/${fd}` };
-      });
-    return { disks, afresh: podDisks.filter(isSkipped).map(({ id }) => id), close };
+      .map(({ id, device }) => ({ id, path: findFile(entries, id, device) }));
+    const disks = files.map(({ id, path }) => {
+      const { fd } = walkInRoot(qemu.qemuRoot, path);
+      fds.push(fd);
+      if (!isDiskOf(qemu, fd)) {
+        throw new Error(`disk ${id} is not a file or block device that the VM's QEMU has open: delete its pod`);
+      }
+      return { id, path: `/proc/${process.pid}/fd/${fd}` };
+    });
+    const inPod = files.map(({ id, path }) => ({ id, path: resolveInRoot(qemu.qemuRoot, path) }));
+    return { disks, inPod, afresh: podDisks.filter(isSkipped).map(({ id }) => id), close };
   } catch (error) {
     close();
     throw error;

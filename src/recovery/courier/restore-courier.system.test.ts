@@ -76,7 +76,7 @@ const sendEmptyPoints = (site: string, name: string, ids: readonly string[]): Pr
   });
 
 async function perform(
-  task: Pick<SnapshotTask, "action" | "target" | "savedAs">,
+  task: Pick<SnapshotTask, "action" | "target" | "savedAs" | "isLastResort">,
   disks: readonly string[],
   pid: number,
 ): Promise<SnapshotProgress> {
@@ -92,6 +92,12 @@ async function perform(
       disks: disks.map((each) => ({ id: each, path: pathOf(each) })),
       qemu: { pid, qemuRoot: "/" },
       recordPath,
+      replica: {
+        guest: "web",
+        stateDirectory: directory,
+        volumeSet: "first",
+        disks: disks.map((each) => ({ id: each, path: pathOf(each) })),
+      },
       wasRunning: false,
     },
   });
@@ -148,6 +154,27 @@ test(
     } finally {
       qemu.kill();
     }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "neither saves nor overwrites an emptied disk, unless no other copy exists",
+  async () => {
+    const good = randomBytes(MIB);
+    writeFileSync(pathOf("lost"), good);
+    expect(await perform({ action: "Take", target: "whole" }, ["lost"], process.pid)).toMatchObject({ state: "Done" });
+    writeFileSync(pathOf("lost"), Buffer.alloc(MIB));
+    const restore = { action: "Restore", target: "whole", savedAs: "emptied" } as const;
+    const failure = {
+      state: "Failed",
+      message: expect.stringContaining("the replica on a is Empty (disk lost is empty)"),
+    };
+    expect(await perform({ action: "Take", target: "empty" }, ["lost"], process.pid)).toMatchObject(failure);
+    expect(await perform(restore, ["lost"], process.pid)).toMatchObject(failure);
+    expect(readFileSync(pathOf("lost")).equals(Buffer.alloc(MIB))).toBe(true);
+    expect(await perform({ ...restore, isLastResort: true }, ["lost"], process.pid)).toMatchObject({ state: "Done" });
+    expect(readFileSync(pathOf("lost")).equals(good)).toBe(true);
   },
   TIMEOUT_MS,
 );

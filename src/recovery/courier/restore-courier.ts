@@ -31,6 +31,7 @@ import { DiskFailback } from "./disk-failback.ts";
 import { roundUpToSectors } from "./disk-shipping.ts";
 import { sendOfflinePoint } from "./offline-point.ts";
 import { readRestoreRecord, writeRestoreRecord } from "./restore-record.ts";
+import { checkVolumes } from "./volume-check.ts";
 import { VaultLink } from "./vault-link.ts";
 import { readFirmwareFlags } from "../../platform/qemu/firmware-flags.ts";
 
@@ -124,6 +125,9 @@ export class RestoreCourier {
 
   async #attempt(): Promise<SnapshotProgress> {
     const { config, job } = this.#options;
+    if (!this.#isIncomplete && job.task.isLastResort !== true) {
+      await checkVolumes(config.node, job);
+    }
     const disks = await Promise.all(job.disks.map(measureDisk));
     const credentials = (this.#credentials ??= await TlsCredentials.open(config.order.tls));
     const vault = await VaultReader.open({ target: config.order.vault, credentials });

@@ -1,5 +1,6 @@
 /** Snapshots, a restore in place and the recovery of a whole site, through the CLI. One cluster acts as both sites. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { statSync, truncateSync } from "node:fs";
 import { isTrue } from "../../../src/api/conditions.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
@@ -84,6 +85,26 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
       const { status } = await platform.waitForProtectedVm("app", (vm) => vm.status?.power?.phase === "Stopped");
       expect(await run("snapshot", "app", "--list", "--no-headers")).toMatch(/^(before-restore-.*\n?){2}$/);
       expect(status?.faults ?? []).toEqual([]);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "neither saves nor overwrites a disk that was emptied while the VM was stopped",
+    async () => {
+      await run("start", "app");
+      const disks = listDisks(await platform.waitUntilReady("app", waitTimeoutMs));
+      await run("stop", "app", "--yes", "--force");
+      for (const disk of disks) {
+        const { size } = statSync(disk);
+        truncateSync(disk, 0);
+        truncateSync(disk, size);
+      }
+      const listSnapshots = (): Promise<string> => run("snapshot", "app", "--list", "--no-headers");
+      const [target = ""] = (await listSnapshots()).split(" ");
+      await expect(run("restore", "app", target, "--yes")).rejects.toThrow(/the disks are unchanged: .* is Empty/);
+      expect(await listSnapshots()).toMatch(/^(before-restore-.*\n?){2}$/);
+      expect(disks.map((disk) => statSync(disk).blocks < 64)).toEqual([true, true]);
     },
     faultMsMax,
   );

@@ -75,6 +75,20 @@ export const KNOWN_CASES = {
     setup: { source: "template" },
     steps: ['twinrun resize db {"cpus":4,"restartAt":"SOON"}; wait 3; cordon P; wait 40'],
   },
+  "the owner's disk is emptied before a restore": {
+    setup: { source: "template", hasVault: true },
+    steps: [
+      "twinrun stop db; wait 30; empty-volume node-a; twinrun restore db good; wait 40; twinrun start db; wait 30",
+    ],
+  },
+  "a switchover is requested to a node that is being drained": {
+    setup: { source: "template", nodesCount: 3, graceSeconds: 6, isOnline: true },
+    steps: ["operator off; annotate db twinrun.dev/switchover-to S; drain S; wait 1; operator on; wait 20"],
+  },
+  "a drain begins while the engine has yet to see a switchover": {
+    setup: { source: "template", nodesCount: 3, graceSeconds: 6, isOnline: true },
+    steps: ["mute P; annotate db twinrun.dev/switchover-to S; wait 1; drain S; wait 20"],
+  },
   "a restart is requested while the quorum is down": {
     setup: { source: "template" },
     steps: ["quorum off; wait 20; twinrun restart db; wait 10"],

@@ -78,7 +78,9 @@ function listCopies({ scenario: { agents, cluster }, pair, vm }: World): readonl
     existing.includes(volume) &&
     volume.content.mixedBy === undefined &&
     (volume.content.write?.number ?? 0) > 0 &&
-    volume.record?.stored.replica.endsWith(`@${node}`) === true;
+    // A resync marks its target before the first write.
+    volume.record?.stored.state === "Consistent" &&
+    volume.record.stored.replica.endsWith(`@${node}`);
   const ageOf = ([first]: readonly Volume[]): number => -(first?.content.write?.number ?? 0);
   return copies
     .filter(({ volumes, node }) => volumes.length > 0 && volumes.every((volume) => isUsable(volume, node)))

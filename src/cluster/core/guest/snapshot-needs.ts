@@ -43,7 +43,8 @@ function encodeTask({
   phase,
   point,
   savedAs,
+  isLastResort,
 }: SnapshotOperation): TaskFields["snapshotTask"] {
   const step = phase === "Pending" || phase === "Stopping" ? "Vault" : "Disks";
-  return { id, action, target, step, ...omitUndefined({ point, savedAs }) };
+  return { id, action, target, step, ...omitUndefined({ point, savedAs, isLastResort }) };
 }

@@ -125,8 +125,14 @@ function begin(observed: Observed, view: PairView | undefined, request: Snapshot
     message: error ?? "waiting for the VM's agents",
     ...createTask(request, observed.nowMs),
     ...omitUndefined({ point }),
+    ...(action === "Restore" && view?.sides.every(hasNoCopy) === true ? { isLastResort: true } : {}),
   };
 }
+
+const isUnbootable = ({ report }: PairSide): boolean => (report?.content?.state ?? "Consistent") !== "Consistent";
+
+/** A Node is deleted when it is lost for good. */
+const hasNoCopy = (side: PairSide): boolean => isUnbootable(side) || side.state.node === undefined;
 
 /** The task's ID has the operator's time in it, because a requester may reuse an ID. */
 const createTask = (
@@ -313,8 +319,9 @@ function describeSettledState({ observed, view }: Context): string | undefined {
   return isStoppedBySpec(observed) || readPower(view).stoppedBy !== undefined ? "the VM stays stopped" : undefined;
 }
 
-const awaitStart = ({ observed, operation }: Context, message: string): Change =>
-  hasLasted(operation.since, START_TIMEOUT_SECONDS, observed)
+const awaitStart = ({ observed, view, operation }: Context, message: string): Change =>
+  hasLasted(operation.since, START_TIMEOUT_SECONDS, observed) ||
+  (operation.result?.hasFailed === true && isUnbootable(findOwnerSide(view)))
     ? { phase: "Failed", message: `${message}; the VM has not started: check its conditions`, result: undefined }
     : {};
 

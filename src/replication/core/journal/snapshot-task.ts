@@ -6,6 +6,7 @@ export type SnapshotTask = {
   readonly step: "Vault" | "Disks";
   readonly point?: number | undefined;
   readonly savedAs?: string | undefined;
+  readonly isLastResort?: boolean | undefined;
 };
 
 export type SnapshotProgress = {
@@ -25,6 +26,13 @@ export type RestoreJob = {
   readonly qemu: { readonly pid: number; readonly qemuRoot: string };
   readonly qmpPath?: string | undefined;
   readonly recordPath: string;
+  /** Finds the record of the volumes: the node's copy, and the ones beside the images, which the pod's own paths lead to. */
+  readonly replica: {
+    readonly guest: string;
+    readonly stateDirectory: string;
+    readonly volumeSet: string;
+    readonly disks: readonly { readonly id: string; readonly path: string }[];
+  };
   /** The VM ran here until this task stopped it, so nobody has modified its disks offline. */
   readonly wasRunning: boolean;
 };

@@ -47,12 +47,9 @@ export class RecordFiles {
   readonly #nodePath: string;
   readonly #restoredPath: string;
 
-  constructor(replica: Replica) {
+  constructor(replica: Omit<Replica, "disks" | "qemu">, volumeSet: string) {
     this.#restoredPath = restoredPathOf(replica);
-    this.#nodePath = join(
-      dirname(this.#restoredPath),
-      `${replica.guest}@${replica.node}.${volumeSetOf(replica)}${SUFFIX}`,
-    );
+    this.#nodePath = join(dirname(this.#restoredPath), `${replica.guest}@${replica.node}.${volumeSet}${SUFFIX}`);
   }
 
   readOnNode(): Promise<ReplicaRecord | undefined> {

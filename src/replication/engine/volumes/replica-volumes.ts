@@ -58,7 +58,7 @@ export class ReplicaVolumes {
 
   constructor(options: ReplicaVolumesOptions) {
     this.#options = options;
-    this.#files = new RecordFiles(options.replica);
+    this.#files = new RecordFiles(options.replica, volumeSetOf(options.replica));
   }
 
   /** Undefined while it is unknown. */
