@@ -62,3 +62,14 @@ test("[sidecar-gate-status] a refusal for the feature gate Sidecar comes with th
   );
   expect(await explain(() => Promise.reject(new Error("unreachable")))).toContain("kubectl twinrun doctor");
 });
+
+test.each([
+  [422, "denied request: failed to configure binding: paramKind kind `GuestPair` not yet synced to use for admission"],
+  [403, 'virtualmachineinstances.kubevirt.io "db" is forbidden: not yet ready to handle request'],
+])("status %i of an API server that is starting is no refusal", (status, message) => {
+  const explain = (text: string) =>
+    new KubeProtectedVmCluster({} as KubeClusterOptions).explainRefusal(
+      parseRefusal({ request: "POST", status, body: JSON.stringify({ kind: "Status", message: text }) }),
+    );
+  expect([explain(message), explain("exceeded quota")]).toEqual([undefined, expect.stringContaining("quota")]);
+});
