@@ -85,24 +85,35 @@ test(
       for (let index = 0; !stop.signal.aborted; index += 1) {
         await create(client, node, `${node}${index}`);
         granted.push(`${node}${index}`);
-        await sleep(250);
+        await sleep(50);
       }
     });
     for (const [node, signal] of [
       ["a", "SIGKILL"],
       ["b", "SIGKILL"],
+      ["b", "SIGTERM"],
       ["a", "SIGTERM"],
+      ["b", "SIGKILL"],
     ] as const) {
-      await pair[node].process.stop(signal);
-      // The other server need not continue meanwhile: on a busy host, this one may have won the view just before.
-      await pair[node].process.start();
-      await pair.waitUntilPaired();
+      const { process } = pair[node];
+      const { view } = await pair.waitUntilPaired();
+      await process.stop(signal);
+      // On a busy host this server may have taken the other for dead just before, and then that one has to wait for it.
+      const hasClaimed = [...process.output.matchAll(/"view":(\d+).*claiming the view/g)].some(
+        ([, claimed]) => Number(claimed) >= view,
+      );
+      if (!hasClaimed) {
+        await create(await pair.connect(otherOf(node)), otherOf(node), `alone${view}`);
+        granted.push(`alone${view}`);
+      }
+      await process.start();
     }
+    await pair.waitUntilPaired();
     await Promise.all(PAIR_NODES.map((node) => pair[node].process.stop()));
     await Promise.all(PAIR_NODES.map((node) => pair[node].process.start()));
     stop.abort();
     await Promise.all(writers);
-    expect(granted.length).toBeGreaterThan(4);
+    expect(granted.length).toBeGreaterThan(10);
     expect([await listMissing("a", granted), await listMissing("b", granted)]).toEqual([[], []]);
   },
   TIMEOUT_MS,
