@@ -138,6 +138,21 @@ export const configurations: readonly Configuration[] = [
     budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
     faults: ["linkLost", "engineCrash"],
   },
+  {
+    name: "HighAvailability, two links",
+    from: "protected",
+    mode: "HighAvailability",
+    links: 2,
+    budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
+    faults: ["linkLost"],
+  },
+  {
+    name: "two links that both fail",
+    from: "protected",
+    links: 2,
+    budget: { faults: 2, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
+    faults: ["linkLost"],
+  },
   ...(["FaultTolerant", "HighAvailability"] as const).map((mode): Configuration => ({
     name: `${mode}, a preferred link`,
     from: "protected",

@@ -21,6 +21,7 @@ const LONG_NAMES = [
   "links and engines",
   "a standby's engine is replaced",
   "crashes",
+  "two links that both fail",
   "HighAvailability, crashes",
   "HighAvailability, switchover",
 ];

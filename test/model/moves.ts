@@ -10,6 +10,7 @@ import type { StandbyPosition } from "../../src/replication/core/messages.ts";
 import { startSide } from "../../src/replication/core/side.ts";
 import type { QuorumRecord, QuorumRequest, QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
 import type { TimerName } from "../../src/replication/core/side-state.ts";
+import { isTakingOver } from "../../src/replication/core/standby.ts";
 import { Violation } from "./search.ts";
 import { newIncarnation, Shell, type Rules } from "./shell.ts";
 import {
@@ -276,6 +277,7 @@ function freshNonce(world: World, node: string): string {
   for (const { engine, guest } of world.hosts) {
     markUsed(engine === null ? "" : `${engine.side.nonce}:${engine.side.ask?.request.requestId ?? ""}`);
     markUsed(engine !== null && "session" in engine.side.state ? engine.side.state.session : "");
+    markUsed(engine?.side.state.tag === "waiting" ? (engine.side.state.interrupted?.session ?? "") : "");
     markUsed(lastSession(engine));
     markUsed(
       `${engine?.replication?.session ?? ""}:${engine?.base?.session ?? ""}:${engine?.reception?.session ?? ""}`,
@@ -502,9 +504,11 @@ function addGuestMoves(moves: Move[], world: World, host: HostIndex): void {
 /** Every heartbeat that comes back renews a lease. */
 function addLeaseMoves(moves: Move[], world: World, host: HostIndex): void {
   const { engine, guest } = world.hosts[host];
+  const peer = world.hosts[other(host)].engine;
   const hasContact =
     engine !== null &&
-    world.hosts[other(host)].engine !== null &&
+    peer !== null &&
+    !isTakingOver(peer.side.state.tag) &&
     world.links.some(({ up, closing }) => up[0] && up[1] && !closing[0] && !closing[1]);
   if (guest?.gate === "leased" && !hasContact) {
     fair(moves, `${NODES[host]}: the lease expires`, (shell) => {

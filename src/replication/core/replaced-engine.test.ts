@@ -118,6 +118,16 @@ describe("the beginning of a session", () => {
   ])("%s on links that came up in the order %j", (_, links, received, becomes) => {
     expect(receive(links, received)).toBe(becomes);
   });
+
+  test("that the engine has given up is ignored, also after the later session was interrupted", () => {
+    const begin = (link: string, session: string) =>
+      ({ tag: "received", link, message: { tag: "syncBegin", session, ram: full, disks: full } }) as const;
+    const later = applyEvents(buildSide("b", holding, ["one", "two"], 8), [begin("two", "2.n.10")]);
+    expect(applyEvents(later, [begin("one", "2.n.9")]).state).toMatchObject({ session: "2.n.10", link: "two" });
+    const interrupted = applyEvents(later, [{ tag: "linkDown", link: "two", by: "closed" }]);
+    expect(applyEvents(interrupted, [begin("one", "2.n.9")]).state.tag).toBe("waiting");
+    expect(applyEvents(interrupted, [begin("one", "2.n.11")]).state.tag).toBe("receiving");
+  });
 });
 
 describe("the guestDied message", () => {

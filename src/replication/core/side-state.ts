@@ -116,6 +116,8 @@ export type StandbyState =
       readonly holds: StandbyPosition | null;
       /** Its volumes hold the end of a clean stop in this term. */
       readonly stoppedTerm?: number;
+      /** The copy that was interrupted last. */
+      readonly interrupted?: { readonly session: SessionId };
     }
   | { readonly tag: "receiving"; readonly session: SessionId; readonly link: string; readonly term: number }
   /**

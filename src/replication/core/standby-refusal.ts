@@ -10,6 +10,7 @@ type Refusal = { readonly code: RefusalCode; readonly message: string };
 
 /** A session id consists of term, engine nonce and count. */
 export const engineOf = (session: string): string | undefined => session.split(".")[1];
+export const countOf = (session: string): number => Number(session.split(".")[2]);
 
 export function decideHelloRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal | undefined {
   const { guest, record } = draft.side;

@@ -32,7 +32,7 @@ import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
 import { type StandbyPosition, type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { enterAlone, pollOwnRecord } from "./primary.ts";
 import type { SideEvent, StandbySide, StandbyState } from "./side-state.ts";
-import { decideHelloRefusal, engineOf } from "./standby-refusal.ts";
+import { countOf, decideHelloRefusal, engineOf } from "./standby-refusal.ts";
 import { Draft } from "./step.ts";
 
 type StateOf<Tag extends StandbyState["tag"]> = Extract<StandbyState, { readonly tag: Tag }>;
@@ -46,6 +46,9 @@ export function enterStandby(draft: Draft): Draft {
     .becomeStandby({ tag: "waiting", ready: false, holds: null })
     .add({ tag: "discardOutput" }, { tag: "startGuest", as: "standby" });
 }
+
+/** A standby in such a state must not echo heartbeats: on a link that has just returned, that would renew the primary's lease. */
+export const isTakingOver = (state: string): boolean => state === "asking" || state === "activating";
 
 export function stepStandby(side: StandbySide, event: SideEvent): Draft {
   const draft = new Draft(side);
@@ -224,10 +227,13 @@ function schedulePoll(draft: Draft): Draft {
 }
 
 function onSyncBegin(draft: Draft, link: string, message: Message): Draft {
-  if (message.tag !== "syncBegin" || isFromPreviousEngine(draft.side, link, message.session)) {
+  if (message.tag !== "syncBegin") {
     return draft;
   }
   const { session, ram, disks } = message;
+  if (isFromPreviousEngine(draft.side, link, session) || isSuperseded(draft.side, session)) {
+    return draft;
+  }
   if (draft.side.hasLoaded === true) {
     return draft
       .add({ tag: "killGuest" })
@@ -254,12 +260,19 @@ function isFromPreviousEngine({ state, links }: Draft["side"], link: string, ses
   );
 }
 
+/** A link that was cut may also deliver the beginning of a session that the same engine has given up for a later one. */
+function isSuperseded({ state }: Draft["side"], session: string): boolean {
+  const earlier = state.tag === "waiting" ? (state.interrupted ?? state.holds) : undefined;
+  const latest = "session" in state ? state.session : earlier?.session;
+  return latest !== undefined && engineOf(session) === engineOf(latest) && countOf(session) < countOf(latest);
+}
+
 function whileReceiving(draft: Draft, event: SideEvent, state: StateOf<"receiving">): Draft {
   switch (event.tag) {
     case "epochHeld":
       return event.session === state.session ? acceptEpoch(draft, event.epoch, state) : draft;
     case "linkDown":
-      return event.link === state.link ? discardSession(draft) : draft;
+      return event.link === state.link ? discardSession(draft, state) : draft;
     case "applyFailed":
       return event.session === state.session ? declareStale(draft, state.link, event) : draft;
     case "received":
@@ -283,8 +296,12 @@ function acceptEpoch(
     .add({ tag: "commitEpoch", epoch });
 }
 
-function discardSession(draft: Draft): Draft {
-  return schedulePoll(draft.becomeStandby({ tag: "waiting", ready: true, holds: null }).add({ tag: "discardStaged" }));
+function discardSession(draft: Draft, { session }: StateOf<"receiving">): Draft {
+  return schedulePoll(
+    draft
+      .becomeStandby({ tag: "waiting", ready: true, holds: null, interrupted: { session } })
+      .add({ tag: "discardStaged" }),
+  );
 }
 
 /** A partly applied epoch is unusable: notify the primary and restart, without requesting a takeover. */

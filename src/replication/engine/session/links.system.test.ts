@@ -2,7 +2,7 @@ import { afterEach, expect, jest, test } from "@jest/globals";
 import { issueShared, until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { findFreePort } from "../../../../test/fixtures/free-port.ts";
 import { TlsCredentials } from "../../../platform/net/tls.ts";
-import { Links } from "./links.ts";
+import { Links, type LinksOptions } from "./links.ts";
 
 const closing: (() => void)[] = [];
 
@@ -13,7 +13,12 @@ afterEach(() => {
   });
 });
 
-async function openLinks(node: string, peerNode: string, port: number): Promise<Links> {
+async function openLinks(
+  node: string,
+  peerNode: string,
+  port: number,
+  more: Partial<LinksOptions> = {},
+): Promise<Links> {
   const credentials = await TlsCredentials.open(await issueShared(node));
   const nothing = (): void => undefined;
   const links = new Links({
@@ -29,6 +34,7 @@ async function openLinks(node: string, peerNode: string, port: number): Promise<
     onData: nothing,
     onProblem: nothing,
     onPeerAlive: nothing,
+    ...more,
   });
   closing.push(() => {
     links.close();
@@ -53,4 +59,21 @@ test("two engines measure the link between them, not how long their heartbeats w
     nowMs += 150;
     expect(await until("there is a round trip", () => links.stats()[0]?.rttMs ?? undefined)).toBeCloseTo(0);
   }
+});
+
+test("a standby that is taking over does not renew the primary's lease", async () => {
+  const port = await findFreePort();
+  const seen = { state: "asking", echoesCount: 0, aliveCount: 0 };
+  const a = await openLinks("host-a", "host-b", port, {
+    onEchoed: () => void (seen.echoesCount += 1),
+    onPeerAlive: () => void (seen.aliveCount += 1),
+  });
+  const b = await openLinks("host-b", "host-a", port, { state: () => seen.state });
+  b.open("listen");
+  a.open("dial");
+  [a, b].forEach((links) => links.setLimits({ heartbeatMs: 20, silenceMs: 10_000 }));
+  await until("heartbeats have arrived", () => seen.aliveCount > 10 || undefined);
+  expect(seen.echoesCount).toBe(0);
+  seen.state = "holding";
+  await until("one is echoed", () => seen.echoesCount > 0 || undefined);
 });

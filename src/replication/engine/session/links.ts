@@ -10,6 +10,7 @@ import { FrameDecoder } from "../../core/frame-decoder.ts";
 import type { Message } from "../../core/messages.ts";
 import { downgradeMessage } from "../../core/revision.ts";
 import type { LinkLossCause } from "../../core/side-state.ts";
+import { isTakingOver } from "../../core/standby.ts";
 import type { ClosedReason, FrameConnection } from "../../../platform/net/frame-connection.ts";
 import type { NetFailure } from "../../../platform/net/net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
@@ -55,7 +56,8 @@ export class Links {
     this.chooser = new LinkChooser({ ...options, links: options.links.map(({ name }) => name), time: processTime });
     this.#heartbeats = new Heartbeats({
       time: processTime,
-      send: (link, heartbeat) => this.send(link, heartbeat),
+      // No heartbeat has the number 0.
+      send: (link, heartbeat) => this.send(link, isTakingOver(options.state()) ? { ...heartbeat, echo: 0 } : heartbeat),
       onSilent: (link) => {
         const connection = this.#connections.get(link);
         if (connection !== undefined) {
