@@ -1,6 +1,6 @@
 /** Snapshots, a restore in place and the recovery of a whole site, through the CLI. One cluster acts as both sites. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { statSync, truncateSync } from "node:fs";
+import { globSync, statSync, truncateSync } from "node:fs";
 import { isTrue } from "../../../src/api/conditions.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
@@ -93,7 +93,12 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
     "neither saves nor overwrites a disk that was emptied while the VM was stopped",
     async () => {
       await run("start", "app");
-      const disks = listDisks(await platform.waitUntilReady("app", waitTimeoutMs));
+      const paths = listDisks(await platform.waitUntilReady("app", waitTimeoutMs));
+      const inodes = paths.map((path) => statSync(path).ino);
+      // Those paths end with the pods.
+      const disks = ["node-a", "node-b", "node-c"]
+        .flatMap((node) => globSync(platform.lab.node(node).diskPath("/var/lib/lab-volumes/*/disk.img")))
+        .filter((path) => inodes.includes(statSync(path).ino));
       await run("stop", "app", "--yes", "--force");
       for (const disk of disks) {
         const { size } = statSync(disk);
