@@ -161,6 +161,10 @@ function onResume(draft: Draft, link: string, session: string, state: StandbySta
   if (state.tag !== "holding" || state.session !== session) {
     return draft.send(link, { tag: "stale", session, reason: "the standby does not have this session" });
   }
+  // A link that was cut may deliver an old request. The primary then sends on the link that is left here, and has to notice.
+  if (state.link !== null && state.link !== link) {
+    draft.add({ tag: "closeLink", link: state.link });
+  }
   return draft
     .becomeStandby({ ...state, link })
     .add({ tag: "discardStaged" })
