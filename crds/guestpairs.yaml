@@ -365,9 +365,8 @@ spec:
                       minimum: 1
                       maximum: 60000
                     minIntervalMs:
-                      default: 5
-                      description: "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least
-                        this long to run."
+                      description: "The shortest time between two checkpoints, in milliseconds. Default: 5 while the VM is
+                        busy, and none while it is idle and a reply waits."
                       type: integer
                       minimum: 1
                       maximum: 60000
@@ -405,7 +404,7 @@ spec:
                         true."
                       type: boolean
                   x-kubernetes-validations:
-                    - rule: self.minIntervalMs <= self.maxIntervalMs
+                    - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
                       message: must not be greater than maxIntervalMs
                       fieldPath: .minIntervalMs
                   description: The frequency and limits of checkpoints, which send the VM's state to the standby.

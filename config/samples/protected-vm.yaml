@@ -41,5 +41,5 @@ spec:
   storage:
     first: { storageClassName: fast-a }
     second: { storageClassName: fast-b }
-  checkpoint: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1000, verifyEvery: 7d }
+  checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1000, verifyEvery: 7d }
   failover: { detectionTimeoutMs: 500, reprotect: Automatic }

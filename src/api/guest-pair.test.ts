@@ -53,7 +53,7 @@ test("both agents can make their assignment from one pair", () => {
     mode: "FaultTolerant",
     firstPrimary: "node-a",
     port: 7_500,
-    checkpoint: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1_000 },
+    checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1_000 },
     failover: { detectionTimeoutMs: 500 },
     tracker: "auto",
   };

@@ -49,7 +49,7 @@ test("defaults are filled in, those of the contract as in the agent's assignment
       first: { accessModes: ["ReadWriteOnce"], sizePolicy: "Capacity" },
       second: { accessModes: ["ReadWriteOnce"], sizePolicy: "Capacity" },
     },
-    checkpoint: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1_000 },
+    checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1_000 },
     failover: { reprotect: "Automatic" },
   });
   expect(spec.checkpoint).toEqual(assignment?.checkpoint);

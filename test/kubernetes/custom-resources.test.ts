@@ -119,7 +119,7 @@ const kinds = [
       virtualMachineRef: { name: "web" },
       placement: { nodes: ["node-a", "node-b"] },
       storage: { first: side, second: side },
-      checkpoint: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1_000 },
+      checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1_000 },
       failover: { reprotect: "Automatic", isolateAfterFaults: 3 },
       start: { order: 0, waitSeconds: 300 },
     });

@@ -1588,9 +1588,8 @@ spec:
                       minimum: 1
                       maximum: 60000
                     minIntervalMs:
-                      default: 5
-                      description: "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least
-                        this long to run."
+                      description: "The shortest time between two checkpoints, in milliseconds. Default: 5 while the VM is
+                        busy, and none while it is idle and a reply waits."
                       type: integer
                       minimum: 1
                       maximum: 60000
@@ -1628,7 +1627,7 @@ spec:
                         true."
                       type: boolean
                   x-kubernetes-validations:
-                    - rule: self.minIntervalMs <= self.maxIntervalMs
+                    - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
                       message: must not be greater than maxIntervalMs
                       fieldPath: .minIntervalMs
                   description: The frequency and limits of checkpoints, which send the VM's state to the standby.
@@ -3866,7 +3865,6 @@ spec:
                 checkpoint:
                   default:
                     maxAddedLatencyMs: 50
-                    minIntervalMs: 5
                     maxIntervalMs: 1000
                   type: object
                   properties:
@@ -3879,9 +3877,8 @@ spec:
                       minimum: 1
                       maximum: 60000
                     minIntervalMs:
-                      default: 5
-                      description: "The shortest time between two checkpoints, in milliseconds: a busy VM gets at least
-                        this long to run."
+                      description: "The shortest time between two checkpoints, in milliseconds. Default: 5 while the VM is
+                        busy, and none while it is idle and a reply waits."
                       type: integer
                       minimum: 1
                       maximum: 60000
@@ -3919,7 +3916,7 @@ spec:
                         true."
                       type: boolean
                   x-kubernetes-validations:
-                    - rule: self.minIntervalMs <= self.maxIntervalMs
+                    - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
                       message: must not be greater than maxIntervalMs
                       fieldPath: .minIntervalMs
                   description: The frequency and limits of checkpoints, which send the VM's state to the standby.

@@ -20,7 +20,7 @@ test("defaults are filled in, and the result is what the agent hands to engines"
   expect(guest).toEqual({
     ...baseline,
     mode: "FaultTolerant",
-    checkpoint: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1_000 },
+    checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1_000 },
     failover: { detectionTimeoutMs: 500 },
     tracker: "auto",
   });

@@ -28,7 +28,6 @@ test("each side gets its half: its own addresses, the peer's, and devices to loo
     qemu: { tag: "pod", namespace: "shop", instance: "web-node-a" },
     checkpoint: {
       maxAddedLatencyMs: 50,
-      minIntervalMs: 5,
       maxIntervalMs: 1_000,
     },
     failover: { detectionTimeoutMs: 500 },

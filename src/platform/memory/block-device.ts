@@ -66,8 +66,11 @@ function readDeviceBytes(fd: number): number {
 }
 
 /** Returns a buffer that is aligned for direct reads from a device. It is not zeroed. */
-export function allocateAligned(bytes: number): Buffer {
-  const allocation = Buffer.allocUnsafeSlow(bytes + ALIGNMENT);
+export function allocateAligned(
+  bytes: number,
+  allocate = (size: number): Buffer => Buffer.allocUnsafeSlow(size),
+): Buffer {
+  const allocation = allocate(bytes + ALIGNMENT);
   const start = (ALIGNMENT - Number(addressOf(allocation) % BigInt(ALIGNMENT))) % ALIGNMENT;
   return allocation.subarray(start, start + bytes);
 }

@@ -61,6 +61,7 @@ export class FrameConnection<Frame> {
   #backlogBytes = 0;
   #inFlight = 0;
   #isClosing = false;
+  #isCorked = false;
   #receivedBytes = 0;
   #sentBytes = 0;
   #progressedAtMs = monotonicMs();
@@ -117,6 +118,17 @@ export class FrameConnection<Frame> {
   /** Queues a group of bytes (whole frames); without effect once closed. False: wait for {@link drained} before more bulk. */
   send(parts: readonly Uint8Array[], onSent?: () => void): boolean {
     return this.#enqueue({ parts, onSent }, false);
+  }
+
+  /** Holds back `send` until the microtasks that are queued now have run, so that many frames take one TLS write. */
+  cork(): void {
+    if (!this.#isCorked) {
+      this.#isCorked = true;
+      queueMicrotask(() => {
+        this.#isCorked = false;
+        this.#pump();
+      });
+    }
   }
 
   /** Sends small frames that must not wait behind bulk data. Urgent frames keep their order among themselves. */
@@ -208,7 +220,9 @@ export class FrameConnection<Frame> {
     } else {
       this.#queue.push(group);
     }
-    this.#pump();
+    if (isUrgent || !this.#isCorked) {
+      this.#pump();
+    }
     return this.#backlogBytes <= LOW_WATER_BYTES;
   }
 

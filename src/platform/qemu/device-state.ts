@@ -28,7 +28,7 @@
  * saving. docs/reference/performance.md has the other costs.
  */
 import { performance } from "node:perf_hooks";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../lib/assert.ts";
 import { Failure } from "../../lib/failure.ts";
 import { firstWithin } from "../telemetry/sleep.ts";
@@ -66,13 +66,22 @@ export type Capture = {
 /** Allocates a buffer for any device state. A state has 0.1 to 0.5 MiB, and the untouched rest costs nothing. */
 export const allocateState = (): Buffer => Buffer.allocUnsafeSlow(16 * 1024 * 1024);
 
-type CaptureRequest = {
+type CaptureOptions = {
+  readonly timeoutMs?: number;
+  /** Extends the pause. */
+  readonly holdMs?: number;
+  /**
+   * Called before QEMU's response if the state is known to be complete and final: it has the length and the last section of the
+   * previous one. The capture may still fail afterwards.
+   */
+  readonly onSaved?: (stateBytes: number) => void;
+};
+
+type CaptureRequest = CaptureOptions & {
   readonly whileStopped: () => void;
   readonly state: Buffer;
   readonly capacityBytes: number;
   readonly sentAtMs: number;
-  readonly timeoutMs?: number;
-  readonly holdMs?: number;
 };
 
 const CAPTURE_TIMEOUT_MS = 10_000;
@@ -126,6 +135,7 @@ export class Checkpointer {
   #primed: PrimedCommand<unknown>;
   readonly #discarded = Buffer.alloc(0);
   #stateBytesMin = 0;
+  #lastState: { readonly bytes: number; readonly section: number } | undefined;
   /** A capture in progress, or an abandoned one that QEMU has not finished. */
   #attempt: Attempt | undefined;
   #releasing: Promise<void> | undefined;
@@ -172,12 +182,8 @@ export class Checkpointer {
     return this.#attempt !== undefined;
   }
 
-  /** See the contract above. Writes the device state to the start of `state`. `holdMs` extends the pause. */
-  async capture(
-    whileStopped: () => void,
-    state: Buffer,
-    options: { readonly timeoutMs?: number; readonly holdMs?: number } = {},
-  ): Promise<Capture> {
+  /** See the contract above. Writes the device state to the start of `state`. */
+  async capture(whileStopped: () => void, state: Buffer, options: CaptureOptions = {}): Promise<Capture> {
     assert(!this.#closed, "capture on a closed checkpointer");
     const needsResuspend = this.#sleep.maySaveBreakSuspend && (await this.#sleep.needsResuspend());
     if (this.#attempt !== undefined) {
@@ -246,11 +252,18 @@ export class Checkpointer {
     const stateBytes = await this.#readState(request.state, timeoutMs);
     attempt.isDrained = true;
     const savedAtMs = performance.now();
+    if (copyFailure === undefined && request.onSaved !== undefined && this.#isLikeLastState(request, stateBytes)) {
+      await setImmediate(); // Lets the events arrive that QEMU has sent before the stop.
+      if (!this.#sleep.patchesState) {
+        request.onSaved(stateBytes);
+      }
+    }
     await attempt.response;
     if (copyFailure !== undefined) {
       throw copyFailure.error;
     }
     this.#validateState(request.state, stateBytes, request.capacityBytes);
+    this.#lastState = { bytes: stateBytes, section: readLastSection(request.state, stateBytes) };
     const phases = {
       stopMs: stoppedAtMs - request.sentAtMs,
       copyMs: copiedAtMs - stoppedAtMs,
@@ -259,6 +272,12 @@ export class Checkpointer {
       pauseMs: savedAtMs - request.sentAtMs,
     };
     return { stateBytes, phases };
+  }
+
+  #isLikeLastState({ state, capacityBytes }: CaptureRequest, stateBytes: number): boolean {
+    const { bytes, section = 0 } = this.#lastState ?? {};
+    const isSame = stateBytes === bytes && section !== 0 && readLastSection(state, stateBytes) === section;
+    return isSame && stateBytes > capacityBytes && isStream(state, stateBytes);
   }
 
   /** Waits without a timeout until QEMU and the pool thread have finished an abandoned capture. Never rejects. */
@@ -298,7 +317,7 @@ export class Checkpointer {
         `the device state has ${stateBytes} bytes, the buffer ${state.length}; capture again with a larger one`,
       );
     }
-    if (stateBytes < 8 || state.readUInt32BE(0) !== STREAM_MAGIC || state[stateBytes - 1] !== STREAM_END) {
+    if (!isStream(state, stateBytes)) {
       throw new CheckpointFailure(
         { code: "StateMalformed", stateBytes },
         `QEMU saved an incomplete device state (${stateBytes} bytes); does something else write into the FIFO?`,
@@ -307,6 +326,9 @@ export class Checkpointer {
     this.#stateBytesMin = this.#stateBytesMin === 0 ? stateBytes : Math.min(this.#stateBytesMin, stateBytes);
   }
 }
+
+const isStream = (state: Buffer, stateBytes: number): boolean =>
+  stateBytes >= 8 && state.readUInt32BE(0) === STREAM_MAGIC && state[stateBytes - 1] === STREAM_END;
 
 async function waitForStop(attempt: Attempt, timeoutMs: number): Promise<void> {
   await firstWithin<unknown>(timeoutMs, [attempt.opened, attempt.settled]);

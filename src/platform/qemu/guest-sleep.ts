@@ -81,6 +81,11 @@ export class GuestSleep {
     }
   }
 
+  /** True if {@link afterSave} would change the state. */
+  get patchesState(): boolean {
+    return !this.#savesSuspend && this.#isSuspended;
+  }
+
   close(): void {
     this.#unwatch();
   }

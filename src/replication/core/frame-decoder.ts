@@ -6,7 +6,7 @@
  * which a sender must expect for anything unacknowledged.
  *
  * Returned payloads stay valid indefinitely, because the standby retains them until their epoch is applied. The decoder
- * therefore owns the chunks: a payload that lies within one chunk and fills most of it is a view, and any other is
+ * therefore owns the chunks: a payload that lies within one chunk and fills a quarter of it is a view, and any other is
  * copied once. A smaller view would pin the chunk: a 512-byte disk write would retain a 64 KiB read. A fully copied
  * chunk is freed immediately: a GiB arrives in 65,536 of them, and garbage-collecting them takes a quarter of the CPU
  * time of receiving.
@@ -212,7 +212,7 @@ function slicePayload(header: Header, chunk: Uint8Array, at: number): Payload {
   // Not subarray: a Buffer's would be a Buffer again, with other semantics of slice.
   const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset + at, length);
   const view = new DataView(chunk.buffer, bytes.byteOffset, length);
-  return { header, bytes, view, owned: 2 * length >= chunk.buffer.byteLength };
+  return { header, bytes, view, owned: 4 * length >= chunk.buffer.byteLength };
 }
 
 const DECODERS: Readonly<Record<FrameTag, (payload: Payload) => Frame>> = {

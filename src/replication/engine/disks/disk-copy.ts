@@ -10,7 +10,9 @@
  */
 import type { FileHandle } from "node:fs/promises";
 import { allocateAligned } from "../../../platform/memory/block-device.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 import { type DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
+import { readFully } from "./granule-hashes.ts";
 
 /** Destination of the copied data: the replication stream. */
 export interface CopyStream {
@@ -111,18 +113,17 @@ export class DiskCopy {
       await new Promise((resolve) => setImmediate(resolve)); // A thin disk may be nothing but holes.
       return run.end;
     }
-    const data = allocateAligned(bytes);
-    let filled = 0;
-    while (filled < bytes) {
-      const { bytesRead } = await this.#file.read(data, filled, bytes - filled, offset + filled);
-      if (bytesRead === 0) {
-        data.fill(0, filled); // The image is shorter than its rounded size.
-        break;
-      }
-      filled += bytesRead;
-    }
+    const data = allocateAligned(bytes, payloadMemory.allocate);
+    await readFully(this.#file, data, offset);
     // Block devices report no holes, so zeros are found by comparing.
-    this.#submit(run, data.equals(ZEROS.subarray(0, bytes)) ? undefined : data);
+    const isZero = data.equals(ZEROS.subarray(0, bytes));
+    if (!isZero && run.touched.size === 0) {
+      this.#submit(run, data);
+      return run.end;
+    }
+    // The stream releases the buffer of each part that it has sent, so several parts cannot share a pooled one.
+    this.#submit(run, isZero ? undefined : Buffer.from(data));
+    payloadMemory.release(data);
     return run.end;
   }
 

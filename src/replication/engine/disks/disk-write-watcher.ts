@@ -3,7 +3,7 @@
  * on a standby before the write is applied.
  */
 export interface DiskWriteWatcher {
-  /** The watcher must not change `data`. `disk` is an index into the guest's disks. */
+  /** The watcher must neither change nor retain `data`. `disk` is an index into the guest's disks. */
   writeDisk(disk: number, offset: number, data: Uint8Array): void;
   zeroDisk(disk: number, offset: number, bytes: number): void;
   /** The disk has `bytes` from now on, and its new part counts as written. */

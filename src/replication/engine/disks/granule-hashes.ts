@@ -1,96 +1,102 @@
-/** Hashes of disk granules, by which the replicas find their differences. */
-import { createHash } from "node:crypto";
+/** Hashes of disk granules, by which the replicas find their differences. Reads and hashes run on worker threads. */
 import type { FileHandle } from "node:fs/promises";
-import { allocateAligned } from "../../../platform/memory/block-device.ts";
+import { availableParallelism } from "node:os";
+import { allocateAligned, type OpenedDisk } from "../../../platform/memory/block-device.ts";
+import { hashUnits } from "../../../platform/memory/engine-routines.ts";
 import { findData } from "../../../platform/memory/sparse-file.ts";
+import { DISK_HASH_BYTES } from "../../core/frames.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 import { GRANULE_BYTES } from "./dirty-map.ts";
 
-const HASH_CHUNK_GRANULES = 16;
-/** A zero granule hashes to zeros, so that holes need not be read on either side. */
-const ZERO_HASH = Buffer.alloc(16);
-const ZERO_GRANULE = Buffer.alloc(GRANULE_BYTES);
-
-/** A granule's 16-byte hash: half of a SHA-256, or zeros for zeros. */
-export function hashGranule(data: Buffer): Buffer {
-  if (data.length === GRANULE_BYTES ? data.equals(ZERO_GRANULE) : data.every((byte) => byte === 0)) {
-    return ZERO_HASH;
-  }
-  return createHash("sha256").update(data).digest().subarray(0, 16);
-}
-
-type GranuleComparison = { readonly granule: number; readonly hash: Buffer; readonly differs: boolean };
+const CHUNK_GRANULES = 16;
+const ZEROS = Buffer.alloc(GRANULE_BYTES);
+/** Half of the engine's CPUs, because VMs need the rest. The upper limit leaves threads for checkpoints and writes. */
+const CHUNKS_IN_FLIGHT = Math.min(6, Math.max(2, Math.floor(availableParallelism() / 2)));
+/** Stands for data whose hash is not needed, because the peer has zeros there. */
+const NOT_ZERO = 0xff;
 
 type GranuleRun = {
   readonly first: number;
   readonly count: number;
   /** Resolves when `bytes` may be read. */
   readonly throttleRead: (bytes: number) => Promise<void>;
+  /** Once this is true, the result is incomplete. */
+  readonly hasEnded?: () => boolean;
 };
 
+/** The chunks in flight, of all disks. */
+let chunksCount = 0;
+const waiting: (() => void)[] = [];
+
+async function whenThreadIsFree<Result>(work: () => Promise<Result>): Promise<Result> {
+  while (chunksCount >= CHUNKS_IN_FLIGHT) {
+    await new Promise<void>((resolve) => waiting.push(resolve));
+  }
+  chunksCount += 1;
+  try {
+    return await work();
+  } finally {
+    chunksCount -= 1;
+    waiting.shift()?.();
+  }
+}
+
 /**
- * Hashes granules of a disk, skipping holes. Given `theirs`, the other side's hashes, a granule that is zeros there and
- * data here is reported as different without being hashed.
+ * Hashes granules of a disk, skipping holes. Given the other side's hashes, data that is all zeros there gets a placeholder instead
+ * of its hash.
  */
-export async function* hashGranules(
-  disk: { readonly file: FileHandle; readonly bytes: number; readonly isDevice: boolean },
-  { first, count, throttleRead }: GranuleRun,
-  peerHashes?: Uint8Array,
-): AsyncGenerator<GranuleComparison> {
-  const { file, bytes: diskSize, isDevice } = disk;
-  const chunk = allocateAligned(HASH_CHUNK_GRANULES * GRANULE_BYTES);
-  for (let at = first; at < first + count; at += HASH_CHUNK_GRANULES) {
-    const granules = Math.min(HASH_CHUNK_GRANULES, first + count - at);
-    const offset = at * GRANULE_BYTES;
-    const bytes = Math.min(granules * GRANULE_BYTES, diskSize - offset);
-    const isHole = bytes <= 0 || findData(file.fd, offset, offset + bytes) === undefined;
-    const isPeerZero =
-      peerHashes !== undefined && isAllZero(peerHashes.subarray((at - first) * 16, (at - first + granules) * 16));
-    if (!isHole && isPeerZero && !isDevice) {
-      // Initial copy to an empty volume: all data differs, so it is read only once, for the copy. Block devices report
-      // no holes.
-      yield* listDiffering(at, granules);
-      continue;
-    }
-    if (!isHole) {
+export async function hashGranules(disk: OpenedDisk, run: GranuleRun, peerHashes?: Uint8Array): Promise<Buffer> {
+  const { first, count, throttleRead, hasEnded } = run;
+  const hashes = Buffer.alloc(count * DISK_HASH_BYTES);
+  let next = 0;
+  const hashChunks = async (): Promise<void> => {
+    while (next < count && hasEnded?.() !== true) {
+      const [from, to] = [next * DISK_HASH_BYTES, Math.min(count, next + CHUNK_GRANULES) * DISK_HASH_BYTES];
+      const offset = (first + next) * GRANULE_BYTES;
+      const bytes = Math.min(((to - from) / DISK_HASH_BYTES) * GRANULE_BYTES, disk.bytes - offset);
+      next += CHUNK_GRANULES;
+      if (bytes <= 0 || findData(disk.file.fd, offset, offset + bytes) === undefined) {
+        continue;
+      }
+      const isPeerZero = peerHashes !== undefined && isZero(peerHashes.subarray(from, to));
+      if (isPeerZero && !disk.isDevice) {
+        // Initial copy to an empty volume: all data differs, so it is read only once, for the copy. Block devices report no holes.
+        hashes.fill(NOT_ZERO, from, to);
+        continue;
+      }
       await throttleRead(bytes);
-      await readFully(file, chunk.subarray(0, bytes), offset);
+      hashes.set(await whenThreadIsFree(() => hashChunk(disk.file, { offset, bytes }, isPeerZero)), from);
     }
-    for (let index = 0; index < granules; index += 1) {
-      const peerHash = peerHashes?.subarray((at - first + index) * 16, (at - first + index + 1) * 16);
-      const data = chunk.subarray(index * GRANULE_BYTES, Math.min((index + 1) * GRANULE_BYTES, Math.max(0, bytes)));
-      yield compareGranule(at + index, isHole || data.length === 0 ? undefined : data, peerHash);
-    }
-    if (!isHole) {
-      await new Promise((resolve) => setImmediate(resolve));
-    }
+  };
+  try {
+    await Promise.all(Array.from({ length: CHUNKS_IN_FLIGHT }, hashChunks));
+  } finally {
+    next = count; // After an error the other readers stop too.
   }
+  return hashes;
 }
 
-function* listDiffering(first: number, count: number): Generator<GranuleComparison> {
-  for (let granule = first; granule < first + count; granule += 1) {
-    yield { granule, hash: ZERO_HASH, differs: true };
+async function hashChunk(
+  file: FileHandle,
+  { offset, bytes }: { readonly offset: number; readonly bytes: number },
+  isPeerZero: boolean,
+): Promise<Buffer> {
+  const data = allocateAligned(bytes, payloadMemory.allocate);
+  await readFully(file, data, offset);
+  const hashes = isPeerZero ? markData(data) : await hashUnits(data, bytes, GRANULE_BYTES);
+  payloadMemory.release(data);
+  return hashes;
+}
+
+function markData(data: Buffer): Buffer {
+  const marks = Buffer.alloc(Math.ceil(data.length / GRANULE_BYTES) * DISK_HASH_BYTES);
+  for (let at = 0, to = 0; at < data.length; at += GRANULE_BYTES, to += DISK_HASH_BYTES) {
+    marks.fill(isZero(data.subarray(at, at + GRANULE_BYTES)) ? 0 : NOT_ZERO, to, to + DISK_HASH_BYTES);
   }
+  return marks;
 }
 
-function isAllZero(hashes: Uint8Array): boolean {
-  return hashes.every((byte) => byte === 0);
-}
-
-function compareGranule(
-  granule: number,
-  data: Buffer | undefined,
-  peerHash: Uint8Array | undefined,
-): GranuleComparison {
-  if (data !== undefined && peerHash !== undefined && ZERO_HASH.equals(peerHash)) {
-    return { granule, hash: ZERO_HASH, differs: !isZero(data) };
-  }
-  const hash = data === undefined ? ZERO_HASH : hashGranule(data);
-  return { granule, hash, differs: peerHash !== undefined && !hash.equals(peerHash) };
-}
-
-function isZero(data: Buffer): boolean {
-  return data.length === GRANULE_BYTES ? data.equals(ZERO_GRANULE) : data.every((byte) => byte === 0);
-}
+const isZero = (data: Uint8Array): boolean => ZEROS.subarray(0, data.length).equals(data);
 
 export async function readFully(file: FileHandle, target: Buffer, offset: number): Promise<void> {
   let filled = 0;

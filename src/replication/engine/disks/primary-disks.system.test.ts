@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { GRANULE_BYTES } from "./dirty-map.ts";
-import { hashGranule } from "./granule-hashes.ts";
+import { hashGranule } from "../../../../test/fixtures/replication/granule-hash.ts";
 import { type DiskCopies, type DiskStream, PrimaryDisks } from "./primary-disks.ts";
 
 /** A fake stream that applies what is sent, in order, to the standby's copy. */

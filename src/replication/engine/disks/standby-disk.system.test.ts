@@ -16,6 +16,7 @@ import { failureWith, textWith, varying } from "../../../../test/fixtures/messag
 import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
 import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { StandbyDisk } from "./standby-disk.ts";
 
 const BYTES = 8 << 20;
@@ -89,11 +90,31 @@ test("a disk that fails says so once, by its name, and nothing is written after 
   expect(readFileSync(file).every((byte) => byte === 7)).toBe(true);
 });
 
+test("scattered writes that overlap are applied in order, without anybody waiting for them", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const expected = readFileSync(file);
+  for (let index = 1; index < 600; index += 1) {
+    const [offset, data] = [((index * 7) % 23) * 512, Buffer.alloc(1024, index)];
+    data.copy(expected, offset);
+    disk.write(offset, data);
+  }
+  await until("the writes are in the file", () => readFileSync(file).equals(expected) || undefined);
+  await disk.close();
+});
+
+test("a list of scattered writes fails with the error of the write that has failed", async () => {
+  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  [0, 8192, 2 ** 52, 4096, 1024].forEach((offset) => disk.write(offset, Buffer.alloc(512, 9)));
+  await expect(disk.settle()).rejects.toMatchObject({ detail: { errno: "EFBIG" } });
+  expect([0, 8192, 4096].map((offset) => readFileSync(file)[offset])).toEqual([9, 9, 7]);
+  await disk.close();
+});
+
 test("a request that does not complete is a failure as well", async () => {
   const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);
-  disk.write(0, Buffer.alloc(4096, 9));
+  disk.write(0, Buffer.alloc(64 * 1024, 9));
   disk.checkStall(monotonicMs() + 4_000);
   expect(failures).toEqual([]);
   disk.checkStall(monotonicMs() + 6_000);

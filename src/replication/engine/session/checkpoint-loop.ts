@@ -227,6 +227,14 @@ export class CheckpointLoop {
     this.#startedAtMs = startedAtMs;
     const slot = this.#slots.acquire();
     const copied: Epoch[] = [];
+    const shipped: Epoch[] = [];
+    // The standby receives the epoch while QEMU restarts the guest. A final epoch starts the switchover, which needs the monitor.
+    const onSaved = (stateBytes: number): void => {
+      if (!final && this.#hasSameDevices(slot.state, stateBytes)) {
+        shipped.push(...copied);
+        shipped.forEach((epoch) => this.#ship(epoch, stateBytes, false));
+      }
+    };
     try {
       if (final) {
         this.#options.throttle.setSlowdown(0);
@@ -239,7 +247,7 @@ export class CheckpointLoop {
           copied.push(...this.#copyOut(slot, final));
         },
         slot.state,
-        { timeoutMs: STOP_TIMEOUT_MS },
+        { timeoutMs: STOP_TIMEOUT_MS, onSaved },
       );
       this.#guest.shim.setQuiet(false);
       const [captured] = copied;
@@ -252,27 +260,39 @@ export class CheckpointLoop {
         return;
       }
       this.#recordPhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
-      if (this.#mayDevicesHaveChanged(slot.state, stateBytes) && !(await this.#options.events.verifyDevices())) {
-        throw new Error("the VM's devices have changed");
+      if (shipped.length === 0 && !this.#hasSameDevices(slot.state, stateBytes)) {
+        await this.#verifyDevices(slot.state, stateBytes);
       }
       this.#isCapturing = false;
-      this.#ship(captured, stateBytes, final);
+      if (shipped.length === 0) {
+        this.#ship(captured, stateBytes, final);
+      }
       this.schedule();
     } catch (error) {
       this.#guest.shim.setQuiet(false);
       this.#isCapturing = false;
-      this.#onCaptureFailed(error, slot, copied[0]);
+      if (shipped.length === 0) {
+        this.#onCaptureFailed(error, slot, copied[0]);
+      } else {
+        this.#options.log.warn({ error, session: this.#options.session }, "a checkpoint failed after it was sent");
+        this.#options.events.onBroken();
+      }
     }
   }
 
-  /** Checks whether a checkpoint suggests that the devices have changed; always true for the first of a session. */
-  #mayDevicesHaveChanged(state: Buffer, stateBytes: number): boolean {
-    const lastSection = readLastSection(state, stateBytes);
-    const { mappingsCount } = this.#guest.shim;
-    const isSame = lastSection === this.#lastSection && mappingsCount === this.#mappingsCount;
-    this.#lastSection = lastSection;
-    this.#mappingsCount = mappingsCount;
-    return !isSame;
+  /** False if a checkpoint suggests that the devices have changed, and for the first of a session. */
+  #hasSameDevices(state: Buffer, stateBytes: number): boolean {
+    return (
+      readLastSection(state, stateBytes) === this.#lastSection && this.#guest.shim.mappingsCount === this.#mappingsCount
+    );
+  }
+
+  async #verifyDevices(state: Buffer, stateBytes: number): Promise<void> {
+    this.#lastSection = readLastSection(state, stateBytes);
+    this.#mappingsCount = this.#guest.shim.mappingsCount;
+    if (!(await this.#options.events.verifyDevices())) {
+      throw new Error("the VM's devices have changed");
+    }
   }
 
   #recordResumed(atMs: number): void {

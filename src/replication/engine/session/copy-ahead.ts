@@ -9,6 +9,7 @@
 import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { encodePages, encodeZeroPages, type FrameParts, payloadBytesOf, type RunTable } from "../../core/frames.ts";
 import type { FrameSender } from "./frame-sender.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 import { type CopiedGuest, type CopiedMemory, type PageStream, RamCopy } from "./ram-copy.ts";
 
 export type CopyAheadOptions = {
@@ -52,6 +53,10 @@ export class CopyAhead implements PageStream {
     const runs = new PageRuns();
     this.#sent.toRuns(runs);
     this.#options.missingPages.add(runs);
+  }
+
+  allocate(bytes: number): Buffer {
+    return payloadMemory.allocate(bytes);
   }
 
   sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void {

@@ -39,29 +39,22 @@ export class DiskHashSender {
     }
     await target.settle();
     const count = Math.ceil(target.bytes / GRANULE_BYTES);
+    const throttleRead = (bytes: number): Promise<void> => this.#throttleRead(bytes);
     for (let first = 0; first < count && !this.#options.hasEnded(); first += HASH_FRAME_GRANULES) {
-      const granules = Math.min(HASH_FRAME_GRANULES, count - first);
-      connection.send(encodeDiskHashes(disk, first, await this.#hashRun(target, first, granules)));
+      const run = { first, count: Math.min(HASH_FRAME_GRANULES, count - first), throttleRead };
+      connection.send(encodeDiskHashes(disk, first, await hashGranules(target, run)));
       await connection.drained();
     }
     connection.send(encodeDiskHashesEnd(disk));
   }
 
-  async #hashRun(disk: StandbyDisk, first: number, count: number): Promise<Buffer> {
-    const hashes = Buffer.alloc(count * 16);
-    const throttleRead = (bytes: number): Promise<void> => this.#throttleRead(bytes);
-    for await (const { granule, hash } of hashGranules(disk, { first, count, throttleRead })) {
-      hash.copy(hashes, (granule - first) * 16);
-    }
-    return hashes;
-  }
-
   async #throttleRead(bytes: number): Promise<void> {
     const limit = this.#options.resyncMiBPerSecond();
     if (limit !== undefined && !this.#options.hasEnded()) {
-      await sleep(Math.max(0, this.#pace.nextAtMs - monotonicMs()));
+      const startMs = Math.max(this.#pace.nextAtMs, monotonicMs());
       const chunk = { bytes, bytesPerSecondMax: limit * 2 ** 20, hasGuestWritten: false };
-      this.#pace = chargeResyncPace(this.#pace, chunk, monotonicMs());
+      this.#pace = chargeResyncPace(this.#pace, chunk, startMs); // Before the wait, because other reads are in flight.
+      await sleep(Math.max(0, startMs - monotonicMs()));
     }
   }
 }

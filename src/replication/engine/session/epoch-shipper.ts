@@ -23,6 +23,7 @@ import { encodeChangedPages, encodeFullPages, isHuge, splitRuns } from "./epoch-
 import type { Slot } from "./epoch-slots.ts";
 import type { CheckpointMeter } from "./checkpoint-stats.ts";
 import type { FrameSender } from "./frame-sender.ts";
+import { POOLED_BYTES_MAX } from "../../../platform/memory/payload-memory.ts";
 import { SentPages, SentState } from "./sent-pages.ts";
 
 const compressPages = promisify(zstdCompress);
@@ -86,7 +87,7 @@ export class EpochShipper {
       const rest = this.#encodeDeltasAndState(request);
       this.#shipping = (this.#shipping ?? Promise.resolve()).then(() => this.#shipQueued(request, rest, compress));
     } else {
-      const pages = encodeFullPages(epoch.epoch, slot, PAGES_PER_FRAME_MAX);
+      const pages = encodeFullPages(epoch.epoch, slot, this.#pagesPerChunk);
       this.#sendEpoch(request, [...pages, ...this.#encodeDeltasAndState(request)]);
     }
   }
@@ -97,10 +98,7 @@ export class EpochShipper {
   }
 
   get #pagesPerChunk(): number {
-    const { chunkBytes } = this.#sender;
-    return chunkBytes === undefined
-      ? PAGES_PER_FRAME_MAX
-      : Math.min(PAGES_PER_FRAME_MAX, Math.ceil(chunkBytes / PAGE_BYTES));
+    return Math.ceil(Math.min(this.#sender.chunkBytes ?? Infinity, POOLED_BYTES_MAX) / PAGE_BYTES);
   }
 
   /** Sorts an epoch's pages into deltas, where the standby has an older version, and full pages. */
@@ -181,7 +179,10 @@ export class EpochShipper {
       bytes: epoch.diskBytes + frameBytes,
       deviceStateBytes: stateBytes,
     };
-    this.#sender.send(epoch.epoch, [...frames.slice(sentCount), encodeEpochEnd(epoch.epoch, totals)].flat(), () => {
+    // Frame by frame, so that a heartbeat can pass between them.
+    this.#sender.cork();
+    frames.slice(sentCount).forEach((parts) => this.#sender.send(epoch.epoch, parts));
+    this.#sender.send(epoch.epoch, encodeEpochEnd(epoch.epoch, totals), () => {
       const ms = monotonicMs() - startedMs;
       this.#stats.addPhase("ship", ms);
       this.#compression = observeSent(this.#compression, frameBytes, ms);

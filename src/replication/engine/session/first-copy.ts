@@ -31,7 +31,7 @@ import type { Guest } from "../guest/guest.ts";
 import { slowdownMaxOf } from "./convergence.ts";
 import type { CheckpointMeter } from "./checkpoint-stats.ts";
 import type { FrameSender } from "./frame-sender.ts";
-import { PayloadMemory } from "./payload-memory.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 import {
   type CopiedGuest,
   type CopyLoad,
@@ -68,8 +68,6 @@ export type FirstCopyOptions = {
 
 export class FirstCopy implements PageStream, DiskCopies {
   readonly #options: FirstCopyOptions;
-  /** Buffers for chunks of pages, which are reused once they were sent. */
-  readonly #chunks = new PayloadMemory();
   #ramCopy: RamCopy | undefined;
   #isCopyingMemory = false;
   #memoryDone: Promise<unknown> = Promise.resolve();
@@ -319,12 +317,12 @@ export class FirstCopy implements PageStream, DiskCopies {
   }
 
   allocate(bytes: number): Buffer {
-    return this.#chunks.allocate(bytes);
+    return payloadMemory.allocate(bytes);
   }
 
   sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void {
     this.#recordChunk(data.byteLength);
-    this.#options.sender.send(0, encodePages(0, { starts, counts }, data), () => this.#chunks.release(data));
+    this.#options.sender.send(0, encodePages(0, { starts, counts }, data));
   }
 
   sendZeroPages(starts: Uint32Array, counts: Uint32Array): void {

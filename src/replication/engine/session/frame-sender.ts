@@ -17,6 +17,7 @@ import {
   chunkBytesOf,
   planChunkTime,
 } from "./link-pace.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 import { SentFrames } from "./sent-frames.ts";
 
 /** Interval at which a wait for the share checks whether it can end early. */
@@ -74,7 +75,7 @@ export class FrameSender {
 
   /**
    * Sends frames. `epoch` 0 means bulk data, which is not kept to be sent again. `onEpochSent` is called when the frames
-   * have left; for an epoch, pass it with the last frame.
+   * have left; for an epoch, pass it with the last frame. Pooled buffers among the parts are released when they are not needed.
    */
   send(epoch: number, parts: FrameParts, onEpochSent?: () => void): void {
     if (this.#hasEnded) {
@@ -87,8 +88,16 @@ export class FrameSender {
     if (epoch > 0) {
       this.#sentFrames.send(this.#connection, { epoch, parts, onEpochSent });
     } else {
-      this.#connection.send(parts, onEpochSent);
+      this.#connection.send(parts, () => {
+        parts.forEach(payloadMemory.release);
+        onEpochSent?.();
+      });
     }
+  }
+
+  /** Makes the frames of this turn leave together. */
+  cork(): void {
+    this.#connection.cork();
   }
 
   acknowledge(throughEpoch: number): void {

@@ -12,13 +12,14 @@ import { downgradeMessage } from "../../core/revision.ts";
 import type { LinkLossCause } from "../../core/side-state.ts";
 import { isTakingOver } from "../../core/standby.ts";
 import type { ClosedReason, FrameConnection } from "../../../platform/net/frame-connection.ts";
+import { limitUnsentBytes } from "../../../platform/memory/libc.ts";
 import type { NetFailure } from "../../../platform/net/net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { processTime } from "../../../platform/telemetry/clock.ts";
 import { type HeartbeatLimits, Heartbeats } from "./heartbeats.ts";
 import { LinkChooser } from "./link-chooser.ts";
-import { PayloadMemory } from "./payload-memory.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 
 export type LinksOptions = {
   readonly links: readonly Link[];
@@ -38,9 +39,10 @@ export type LinksOptions = {
   readonly onPeerAlive: () => void;
 };
 
+/** A heartbeat overtakes the queue of this process, but not the kernel's. */
+const UNSENT_BYTES_MAX = 512 * 1024;
+
 export class Links {
-  /** Buffers for payloads that arrive in several reads. A standby releases each once it has written it. */
-  readonly payloads = new PayloadMemory();
   /** The revision of the newest connection, also after its end. */
   peerRevision: number | undefined;
   readonly chooser: LinkChooser;
@@ -169,7 +171,7 @@ export class Links {
       port,
       credentials,
       peerNode,
-      createDecoder: () => new FrameDecoder((bytes) => this.payloads.allocate(bytes)),
+      createDecoder: () => new FrameDecoder(payloadMemory.allocate),
       onConnected: (link, connection) => this.#attach(link.name, connection),
       onProblem: (link, failure) => {
         this.#options.onProblem(link?.name, failure);
@@ -185,6 +187,7 @@ export class Links {
     }
     this.#connections.set(link, connection);
     this.peerRevision = connection.revision;
+    limitUnsentBytes(connection.fileDescriptor ?? -1, UNSENT_BYTES_MAX);
     this.#heartbeats.add(link);
     connection.onFrame = (frame) => this.#receive(link, connection, frame);
     connection.onPart = () => {

@@ -80,3 +80,11 @@ test("a guest that dirties much is checkpointed more often, one that falls silen
   expect(state.silentIntervalMs).toBe(1000);
   expect(startPacing(limits).silentIntervalMs).toBe(5);
 });
+
+test("without a minimum interval an idle guest's reply is checkpointed at once, and a busy guest still runs for 5 ms", () => {
+  const [unset, quick] = [
+    { ...limits, minIntervalMs: undefined },
+    { ...baseline, pauseMs: 0.5 },
+  ];
+  expect([false, true].map((isBusy) => planCapture(quick, { ...moment, isBusy }, unset))).toEqual([100, 105]);
+});

@@ -18,10 +18,12 @@
  * A guest that has used up its share of the links (link-pace.ts) is checkpointed when the share allows it: what it changes twice
  * meanwhile is sent once. What it sends waits longer for that, but no longer than the largest epoch may take.
  */
+import { BUSY_INTERVAL_MS } from "../../core/timing.ts";
 import { LIMITED_EPOCH_MS_MAX } from "./link-pace.ts";
 
 export type PacingLimits = {
-  readonly minIntervalMs: number;
+  /** If unset, a busy guest gets {@link BUSY_INTERVAL_MS}, and one that is idle with output is checkpointed at once. */
+  readonly minIntervalMs?: number | undefined;
   readonly maxIntervalMs: number;
   readonly maxAddedLatencyMs: number;
 };
@@ -59,7 +61,7 @@ const DIRTY_PAGES_TARGET = 4096;
 const SMOOTHING = 0.2;
 
 export function startPacing(limits: PacingLimits): PacingState {
-  return { pauseMs: 4, packetsPerEpoch: 1, silentIntervalMs: limits.minIntervalMs };
+  return { pauseMs: 4, packetsPerEpoch: 1, silentIntervalMs: limits.minIntervalMs ?? BUSY_INTERVAL_MS };
 }
 
 /** Takes one epoch into account. */
@@ -79,7 +81,7 @@ export function observeEpoch(
   return {
     pauseMs: smooth(state.pauseMs, Math.min(epoch.pauseMs, 50)),
     packetsPerEpoch: epoch.packetCount === 0 ? state.packetsPerEpoch : smooth(state.packetsPerEpoch, epoch.packetCount),
-    silentIntervalMs: Math.min(limits.maxIntervalMs, Math.max(limits.minIntervalMs, grownMs, 1)),
+    silentIntervalMs: Math.min(limits.maxIntervalMs, Math.max(limits.minIntervalMs ?? BUSY_INTERVAL_MS, grownMs)),
   };
 }
 
@@ -90,13 +92,13 @@ export function planCapture(state: PacingState, input: PacingInput, limits: Paci
 }
 
 function planWithoutShare(state: PacingState, input: PacingInput, limits: PacingLimits): number {
-  const earliestMs = input.startedAtMs + limits.minIntervalMs;
+  const earliestMs = input.startedAtMs + (limits.minIntervalMs ?? BUSY_INTERVAL_MS);
   const silentAtMs = Math.max(earliestMs, input.startedAtMs + state.silentIntervalMs);
   if (input.outputSinceMs === undefined) {
     return silentAtMs;
   }
   if (!input.isBusy) {
-    return earliestMs;
+    return input.startedAtMs + (limits.minIntervalMs ?? 0);
   }
   const share = Math.min(1, state.packetsPerEpoch / PACKETS_FOR_MAX_GAP);
   const targetMs = state.pauseMs * (GAP_PAUSES_MIN + share * (GAP_PAUSES_MAX - GAP_PAUSES_MIN));

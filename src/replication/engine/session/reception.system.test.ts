@@ -17,8 +17,7 @@ import {
   WIRE_BLOCK_BYTES,
 } from "../../core/frames.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
-import { hashGranule } from "../disks/granule-hashes.ts";
-import { PayloadMemory } from "./payload-memory.ts";
+import { hashGranule } from "../../../../test/fixtures/replication/granule-hash.ts";
 import { Reception } from "./reception.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
 
@@ -49,7 +48,6 @@ test("pending writes of an earlier session are included in the next one's hashes
         memory: {} as unknown as GuestMemory,
         disks: [disk],
         connection,
-        payloads: new PayloadMemory(),
         isWithoutMemory: false,
         resyncMiBPerSecond: () => 10,
       };
@@ -86,7 +84,6 @@ test("a discarded epoch can be resent, with its device state as a delta against 
     isWithoutMemory: false,
     events,
     resyncMiBPerSecond: () => undefined,
-    payloads: new PayloadMemory(),
     connection: {} as unknown as FrameConnection<Frame>,
   });
   const rawBytes = 4 * WIRE_BLOCK_BYTES;
@@ -141,7 +138,6 @@ function receiveInto(
     disks: [],
     isWithoutMemory,
     resyncMiBPerSecond: () => undefined,
-    payloads: new PayloadMemory(),
     connection: {} as unknown as FrameConnection<Frame>,
     events: {
       onEpochReceived: (epoch) => void reported.push(`held ${epoch}`),

@@ -4,6 +4,7 @@
  */
 import type { FrameParts } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 
 /** The required subset of FrameConnection. */
 export interface EpochTransport {
@@ -42,6 +43,11 @@ export class SentFrames {
   }
 
   acknowledge(throughEpoch: number): void {
+    for (const { epoch, parts } of this.#frames) {
+      if (epoch <= throughEpoch) {
+        parts.forEach(payloadMemory.release);
+      }
+    }
     this.#frames = this.#frames.filter(({ epoch }) => epoch > throughEpoch);
   }
 

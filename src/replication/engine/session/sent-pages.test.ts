@@ -146,3 +146,18 @@ test("a delta without its base state is refused", () => {
   states.store(65, new Uint8Array(65));
   expect(() => states.derive(delta)).toThrow(failureWith("Error", "65"));
 });
+
+test("a full cache admits the pages that are written again, whatever their numbers, and a scan does not evict them", () => {
+  const [sent, deltas, full] = [new SentPages(), new DeltaBuffer(), new PageRuns()];
+  const countFull = (first: number, count: number, step: number): number => {
+    const runs = new PageRuns();
+    Array.from({ length: count }).forEach((_, index) => runs.add(first + index * step, 1));
+    sent.sort(runs, Buffer.alloc(count * PAGE_BYTES), deltas, full);
+    return full.pageCount;
+  };
+  countFull(0, 2048, 1);
+  const hot = (): number => countFull(32_768, 280, 37);
+  expect([hot(), hot() > 0, hot()]).toEqual([280, true, 0]);
+  countFull(100_000, 8192, 1);
+  expect(hot()).toBe(0);
+});

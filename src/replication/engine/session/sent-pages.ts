@@ -5,9 +5,11 @@
  * tenth of the bytes differ from the epoch before. Comparing 4 KiB takes a microsecond; encrypting, sending, decrypting and
  * writing them takes ten.
  *
- * A page that is not cached is sent in full, and evicts one that has not been written again for a while (the clock
- * algorithm). The cache has what the stream carried last, acknowledged or not, which is right because the standby applies the
- * stream in order and a new session begins with an empty table.
+ * A page that is not cached is sent in full. If it was also written a short time before, it evicts one that has not been written
+ * again for a while (the clock algorithm). So a scan of the memory costs no copies, and leaves the hot pages cached.
+ *
+ * The cache has what the stream carried last, acknowledged or not, which is right because the standby applies the stream in order
+ * and a new session begins with an empty table.
  */
 import { WIRE_BLOCK_BYTES } from "../../core/frames.ts";
 import type { PageRuns } from "../../../platform/memory/page-runs.ts";
@@ -18,6 +20,8 @@ const PAGE_WORDS = PAGE_BYTES / 8;
 const STATE_MASK_BLOCKS = 32;
 /** The cache holds 8 MiB of pages. A guest that writes little touches little of that memory. */
 const SLOTS = 2048;
+const REJECTED_HASH_BITS = 16;
+const REJECTED_MAX = 2 * SLOTS;
 
 /** Deltas of one epoch in memory that is used again; see `pageDeltas` in replication/core/frames.ts. */
 export class DeltaBuffer {
@@ -53,6 +57,9 @@ export class SentPages {
   readonly #isUsed = new Uint8Array(SLOTS);
   readonly #sent = new BigInt64Array(SLOTS * PAGE_WORDS);
   readonly #sentBytes = Buffer.from(this.#sent.buffer);
+  /** Marks the hashes of the pages that a full cache has turned away lately. A collision only admits a page early. */
+  readonly #rejected = new Uint8Array(2 ** REJECTED_HASH_BITS);
+  #rejectedCount = 0;
   #hand = 0;
 
   /**
@@ -74,7 +81,9 @@ export class SentPages {
           this.#addDelta(slot, source, at, deltas);
           continue;
         }
-        this.#sent.set(words.subarray(at * PAGE_WORDS, (at + 1) * PAGE_WORDS), this.#allocateSlot(page) * PAGE_WORDS);
+        if (this.#admit(page)) {
+          this.#sent.set(words.subarray(at * PAGE_WORDS, (at + 1) * PAGE_WORDS), this.#allocateSlot(page) * PAGE_WORDS);
+        }
         if (full.pageCount !== at) {
           pages.copyWithin(full.pageCount * PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES);
         }
@@ -87,6 +96,19 @@ export class SentPages {
   forget(): void {
     this.#slotOf.clear();
     this.#pageAt.fill(-1);
+  }
+
+  #admit(page: number): boolean {
+    const at = Math.imul(page, 0x9e3779b1) >>> (32 - REJECTED_HASH_BITS);
+    if (this.#slotOf.size < SLOTS || this.#rejected[at] === 1) {
+      return true;
+    }
+    this.#rejectedCount = (this.#rejectedCount + 1) % REJECTED_MAX;
+    if (this.#rejectedCount === 0) {
+      this.#rejected.fill(0);
+    }
+    this.#rejected[at] = 1;
+    return false;
   }
 
   #allocateSlot(page: number): number {

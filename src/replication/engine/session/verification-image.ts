@@ -5,29 +5,11 @@
  * disk writes as they enter the stream, and pages as each checkpoint copies them. Once the image is sealed between two
  * epochs, it equals the guest's data exactly.
  */
-import { hash } from "node:crypto";
 import { allocateAligned } from "../../../platform/memory/block-device.ts";
-import { DISK_HASH_BYTES, type VerifiedPart, verifiedUnitBytes } from "../../core/frames.ts";
+import { type VerifiedPart, verifiedUnitBytes } from "../../core/frames.ts";
 
 /** The size of one read, which takes about 2 ms of CPU time including its hashes. */
 export const CHUNK_BYTES = 1024 * 1024;
-
-const ZEROS = Buffer.alloc(64 * 1024);
-
-/**
- * Half of a SHA-256 for each unit of `data`, of which the last may be short; zeros for zeros, as on disks (hashGranule).
- * Without data the `bytes` are all zeros.
- */
-export function hashUnits(data: Buffer | undefined, bytes: number, unitBytes: number): Buffer {
-  const hashes = Buffer.alloc(Math.ceil(bytes / unitBytes) * DISK_HASH_BYTES);
-  for (let at = 0, to = 0; data !== undefined && at < bytes; at += unitBytes, to += DISK_HASH_BYTES) {
-    const unit = data.subarray(at, at + unitBytes);
-    if (!unit.equals(ZEROS.subarray(0, unit.length))) {
-      hash("sha256", unit, "buffer").copy(hashes, to, 0, DISK_HASH_BYTES);
-    }
-  }
-  return hashes;
-}
 
 type Write = {
   readonly offset: number;
@@ -134,7 +116,7 @@ export class VerificationImage {
       if (index < this.#chunks.length) {
         this.#overlay(index, write);
       } else if (index === this.#chunks.length) {
-        this.#missed?.push(write);
+        this.#missed?.push({ ...write, data: write.data && Buffer.from(write.data) }); // The caller reuses its buffer.
       }
     }
   }

@@ -7,13 +7,15 @@
  * response may be shorter than requested.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { hashUnits } from "../../../platform/memory/engine-routines.ts";
 import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import { encodeVerifyHashes, type Frame, type FrameParts, MEMORY_AREA } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { hashGranules } from "../disks/granule-hashes.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
-import { CHUNK_BYTES, hashUnits } from "./verification-image.ts";
+import { CHUNK_BYTES } from "./verification-image.ts";
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 import { readMemory } from "./verification-memory.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import type { SessionDiskFrame } from "./disk-frames.ts";
@@ -122,14 +124,15 @@ export class VerificationResponder {
     return Buffer.concat(hashes);
   }
 
-  /** Reads the pages in the current turn, and hashes them in a later one. */
+  /** Reads the pages in the current turn, and hashes them on a worker thread. */
   async #hashPages(offset: number, bytes: number): Promise<Buffer> {
-    const chunk = Buffer.allocUnsafeSlow(bytes);
+    const chunk = payloadMemory.allocate(bytes);
     const hasData = readMemory(this.#options.memory, offset, chunk);
-    // Hashing must not delay the epoch that is applied in this turn.
+    // Zeros need no thread, and must not delay the epoch that is applied in this turn.
     await new Promise((resolve) => setImmediate(resolve));
     const startedAtMs = monotonicMs();
-    const hashes = hashUnits(hasData ? chunk : undefined, bytes, PAGE_BYTES);
+    const hashes = await hashUnits(hasData ? chunk : undefined, bytes, PAGE_BYTES);
+    payloadMemory.release(chunk);
     const tookMs = monotonicMs() - startedAtMs;
     if (tookMs >= 1) {
       await sleep(tookMs);
@@ -144,14 +147,8 @@ export class VerificationResponder {
     }
     const { file, isDevice } = disk;
     const run = { first: offset / GRANULE_BYTES, count: Math.ceil(bytes / GRANULE_BYTES) };
-    return disk.runInOrder(async () => {
-      const hashes: Buffer[] = [];
-      const part = { file, isDevice, bytes: offset + bytes };
-      for await (const { hash } of hashGranules(part, { ...run, throttleRead: () => Promise.resolve() })) {
-        hashes.push(hash);
-      }
-      return Buffer.concat(hashes);
-    });
+    const part = { file, isDevice, bytes: offset + bytes };
+    return disk.runInOrder(() => hashGranules(part, { ...run, throttleRead: () => Promise.resolve() }));
   }
 }
 

@@ -23,3 +23,19 @@ test("payloads of other sizes get their own buffer of the exact size", () => {
     expect(memory.allocate(bytes).buffer).not.toBe(payload.buffer);
   }
 });
+
+test("a buffer is taken back only once, and only if it is the pool's", () => {
+  const memory = new PayloadMemory();
+  const own = memory.allocate(MIB);
+  [own, own, Buffer.alloc(own.buffer.byteLength)].forEach(memory.release);
+  expect(memory.allocate(MIB).buffer).toBe(own.buffer);
+  expect([memory.trim(), memory.trim()]).toEqual([0, 0]);
+});
+
+test("the buffers of a burst are dropped once most of them have gone unused", () => {
+  const memory = new PayloadMemory();
+  const use = (count: number): void =>
+    Array.from({ length: count }, () => memory.allocate(MIB)).forEach(memory.release);
+  const trims = [8, 8, 1].map((count) => (use(count), Math.floor(memory.trim() / MIB)));
+  expect(trims).toEqual([0, 0, 8]);
+});

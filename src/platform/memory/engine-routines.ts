@@ -1,0 +1,41 @@
+/** The routines of shim/engine-routines.c. They run on the threads of libuv's pool. */
+import { fileURLToPath } from "node:url";
+import { addressOf, loadAsyncFunction } from "./libc.ts";
+
+export type PlacedData = { readonly offset: number; readonly data: Uint8Array };
+
+const HASH_BYTES = 16;
+const LIBRARY = fileURLToPath(new URL("../../../build/twinrun-shim.so", import.meta.url));
+
+// SAFETY: the prototypes are those of the C file. Loaded at once, because an upgrade may replace the library later.
+const writeListAsync = loadAsyncFunction(LIBRARY, "uint32_t twinrun_write_list(int fd, void *writes, uint32_t count)");
+const hashUnitsAsync = loadAsyncFunction(
+  LIBRARY,
+  "int twinrun_hash_units(void *data, size_t bytes, size_t unitBytes, void *hashes)",
+);
+
+/** Writes in order, and resolves with the writes that are not complete. The caller repeats the first to learn its error. */
+export async function writeList<Write extends PlacedData>(fd: number, writes: readonly Write[]): Promise<Write[]> {
+  const list = new BigUint64Array(new ArrayBuffer(24 * writes.length));
+  writes.forEach(({ data, offset }, index) => {
+    list[3 * index] = addressOf(data);
+    list[3 * index + 1] = BigInt(data.length);
+    list[3 * index + 2] = BigInt(offset);
+  });
+  // SAFETY: `writes` and `list` are used after the call, which keeps their memory alive.
+  const doneCount = await writeListAsync(fd, list, writes.length);
+  return writes.slice(doneCount, list.length / 3);
+}
+
+/**
+ * Half of a SHA-256 for each unit of `data`, of which the last may be short. A unit of zeros hashes to zeros, so that holes need not
+ * be read. Without data the `bytes` are all zeros. `data` must not change meanwhile.
+ */
+export async function hashUnits(data: Uint8Array | undefined, bytes: number, unitBytes: number): Promise<Buffer> {
+  const hashes = Buffer.from(new ArrayBuffer(Math.ceil(bytes / unitBytes) * HASH_BYTES));
+  // SAFETY: `hashes` has room for every unit, and both arrays are used after the call.
+  if (data !== undefined && (await hashUnitsAsync(data, Math.min(bytes, data.length), unitBytes, hashes)) !== 0) {
+    throw new Error(`cannot hash ${data.length} bytes: this build of Node has no usable SHA-256`);
+  }
+  return hashes;
+}

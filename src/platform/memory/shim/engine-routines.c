@@ -1,0 +1,43 @@
+/*
+ * Loops for the engine, which loads this library too and runs them on worker threads (../engine-routines.ts). In JavaScript each
+ * iteration would have to pass through the main thread, and that costs more than the iteration itself. QEMU does not use them.
+ */
+#define _GNU_SOURCE
+#include <stdint.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+enum { HASH_BYTES = 16 };
+
+struct write { const uint8_t *data; uint64_t bytes, offset; };
+
+/* OpenSSL's, from the Node binary. */
+extern uint8_t *SHA256(const uint8_t *data, size_t bytes, uint8_t *digest) __attribute__((weak));
+
+/* Returns the number of complete writes. It stops at the first that fails or is short. */
+uint32_t twinrun_write_list(int fd, const struct write *writes, uint32_t count) {
+  uint32_t done = 0;
+  /* Not pwrite, which this library replaces. */
+  while (done < count
+         && syscall(SYS_pwrite64, fd, writes[done].data, writes[done].bytes, writes[done].offset) == (long)writes[done].bytes) {
+    done++;
+  }
+  return done;
+}
+
+/* Stores half of a SHA-256 for each unit that is not all zeros. The last unit may be short. Returns -1 on failure. */
+int twinrun_hash_units(const uint8_t *data, size_t bytes, size_t unit_bytes, uint8_t *hashes) {
+  for (size_t at = 0; at < bytes; at += unit_bytes, hashes += HASH_BYTES) {
+    size_t length = bytes - at < unit_bytes ? bytes - at : unit_bytes;
+    uint8_t digest[2 * HASH_BYTES];
+    if (data[at] == 0 && memcmp(data + at, data + at + 1, length - 1) == 0) {
+      continue;
+    }
+    if (!SHA256 || !SHA256(data + at, length, digest)) {
+      return -1;
+    }
+    memcpy(hashes, digest, HASH_BYTES);
+  }
+  return 0;
+}
