@@ -52,7 +52,7 @@ list_members() {
     for-release) echo modules shim git npm buildah crun helm ;;
     for-images) echo for-release bootstrap docker-registry ;;
     for-demo) echo for-lab for-debian-guest ;;
-    for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace ;;
+    for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace redis-server ;;
     for-kubevirt-upgrade) echo older_launcher ;;
     for-all) echo for-kubevirt-upgrade for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
     host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
@@ -100,6 +100,7 @@ requirements=(
   "etcd etcd-server"
   "psql postgresql-client"
   "/usr/lib/postgresql/*/bin/pgbench|/usr/libexec/postgresql*/pgbench postgresql-contrib"
+  "redis-server redis-server"
   "/usr/sbin/mariadbd mariadb-server-core"
   "my_print_defaults mariadb-client-core"
   "debootstrap debootstrap"

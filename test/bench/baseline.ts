@@ -52,12 +52,12 @@ export function compareWithBaseline(bench: Bench, commit: string): Promise<Bench
 }
 
 /** Runs `measure` with two labs, of which one has the agents, engines and shim of `commit`. */
-export async function withBaseline(
+export async function withBaseline<Result = BenchResult[]>(
   bench: Bench,
   commit: string,
   protect: (lab: Lab, options: ProtectOptions) => Promise<Cluster>,
-  measure: (clusters: Readonly<Record<keyof Turns, Cluster>>) => Promise<BenchResult[]>,
-): Promise<BenchResult[]> {
+  measure: (clusters: Readonly<Record<keyof Turns, Cluster>>) => Promise<Result>,
+): Promise<Result> {
   // `withLab` would exit on a signal as soon as the first of the two labs is removed.
   const restoreSignals = removeLabsOnSignal();
   const labs: Lab[] = [];

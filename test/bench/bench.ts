@@ -32,7 +32,7 @@ export type GuestHardware = {
 /** `index` numbers the VMs of a lab from 0. */
 type PlaceOptions = GuestHardware & { readonly index?: number; readonly image?: GuestImage };
 
-export type ProtectOptions = Pick<ClusterOptions, "checkpoint" | "failover" | "sourceTree" | "store">;
+export type ProtectOptions = Pick<ClusterOptions, "checkpoint" | "failover" | "mode" | "shim" | "sourceTree" | "store">;
 
 export type Measured<T> = {
   readonly value: T;

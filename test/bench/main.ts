@@ -26,6 +26,10 @@ import { measureFirstCopy } from "./first-copy.ts";
 import { measureLiveProtection } from "./live-protection.ts";
 import { measureMonitoring } from "./monitoring.ts";
 import { measureMonitoringTurns } from "./monitoring-turns.ts";
+import { measureNativeCopy } from "./native-copy.ts";
+import { measureNativeDisk } from "./native-disk.ts";
+import { measureNativePages } from "./native-pages.ts";
+import { measureNativeReplies } from "./native-replies.ts";
 import { measureNeighbour } from "./neighbour.ts";
 import { measureOperator } from "./operator.ts";
 import { measurePairStore } from "./pair-store.ts";
@@ -55,6 +59,10 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   "request-reply": measureRequestReply,
   database: measureDatabase,
   baseline: (bench) => compareWithBaseline(bench, flags.baseline),
+  "native-replies": measureNativeReplies,
+  "native-pages": measureNativePages,
+  "native-disk": measureNativeDisk,
+  "native-copy": measureNativeCopy,
   processor: measureCpu,
   neighbour: measureNeighbour,
   takeover: measureTakeovers,

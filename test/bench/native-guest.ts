@@ -1,0 +1,115 @@
+/** A guest at native speed (native-guest.c), and turns that compare this checkout with a release. */
+import { execFileSync } from "node:child_process";
+import { globSync, truncateSync } from "node:fs";
+import { connect } from "node:net";
+import { join } from "node:path";
+import { json } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+import { present } from "../../src/lib/assert.ts";
+import { round } from "../lab/clients/latency-stats.ts";
+import type { Cluster } from "../lab/cluster.ts";
+import type { Lab } from "../lab/hosts.ts";
+import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
+import type { Bench, ProtectOptions } from "./bench.ts";
+import { readThreadsMs } from "./cpu-time.ts";
+import { type BenchResult, median } from "./row.ts";
+
+export const BASELINE_COMMIT = "e31a8035";
+export const NATIVE_NAME = "native";
+/** The memory that the native guest writes to. */
+export const NATIVE_MIB = 256;
+const EMULATED_MIB = 128;
+const DISK_BYTES = 2 ** 28;
+
+export type Counters = Readonly<Record<"atMs" | "pages" | "pausedMs" | "writes", number>>;
+
+/** Returns a library with the native guest, and with the shim of `tree` if there is one. */
+export function buildNativeGuest(lab: Lab, tree?: string): string {
+  const library = join(lab.diskDirectory("q"), tree === undefined ? "native.so" : "native-shim.so");
+  const shim = tree === undefined ? [] : globSync(join(tree, "src/platform/memory/shim/*.c"));
+  const flags = ["-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread"];
+  execFileSync("gcc", [...flags, "-o", library, join(import.meta.dirname, "native-guest.c"), ...shim]);
+  return library;
+}
+
+/** Its disks are in memory. Both replicas would otherwise write to one device, and that would be measured. */
+export function placeNativeGuest(bench: Bench, lab: Lab, name = NATIVE_NAME, index = 0): PlacedGuest {
+  const options = { memoryMiB: EMULATED_MIB + NATIVE_MIB, usedMiB: EMULATED_MIB };
+  pairHosts.forEach((host) => lab.mountVolume(join(lab.diskDirectory(host), name), 2 * DISK_BYTES));
+  const guest = bench.place(lab, "busybox", name, { index, disksCount: 2, options });
+  pairHosts.forEach((host) => truncateSync(present(guest.specs[host].disks[1], "a disk").path, DISK_BYTES));
+  return guest;
+}
+
+export function protectNativeGuest(bench: Bench, lab: Lab, options: ProtectOptions): Promise<Cluster> {
+  const shim = buildNativeGuest(lab, options.sourceTree ?? join(import.meta.dirname, "../.."));
+  return bench.protect(lab, [placeNativeGuest(bench, lab)], { ...options, shim });
+}
+
+/** Sends a command to a native guest on host A. */
+export function commandNative(lab: Lab, command: string, name = NATIVE_NAME): Promise<Counters> {
+  const socket = connect(join(lab.runDirectory("a"), `${name}.native`));
+  socket.write(command);
+  return json(socket) as Promise<Counters>;
+}
+
+export async function fillNativeMemory({ lab }: Cluster): Promise<void> {
+  while ((await commandNative(lab, `fill ${NATIVE_MIB}`)).pages < NATIVE_MIB * 256) {
+    await sleep(200);
+  }
+}
+
+/** Returns a function that gives the CPU time of both engines since this call, in milliseconds. */
+export async function startEngineMeter(cluster: Cluster): Promise<() => number> {
+  const { sides } = await cluster.readGuest(NATIVE_NAME);
+  const read = (): number =>
+    pairHosts.reduce((sum, host) => sum + readThreadsMs(present(sides[host]?.enginePid, "an engine")), 0);
+  const before = read();
+  return () => read() - before;
+}
+
+/** Measures each candidate in each of `count` turns, in alternating order. */
+export async function takeTurns<Name extends string, Turn>(
+  count: number,
+  candidates: Readonly<Record<Name, () => Promise<Turn>>>,
+): Promise<Record<Name, Turn[]>> {
+  const order = Object.keys(candidates) as Name[];
+  const turns = Object.fromEntries(order.map((name) => [name, [] as Turn[]])) as Record<Name, Turn[]>;
+  for (let turn = 0; turn < count; turn += 1) {
+    for (const name of order.reverse()) {
+      turns[name].push(await candidates[name]());
+    }
+  }
+  return turns;
+}
+
+export type Comparison = {
+  readonly name: string;
+  readonly unit: string;
+  /** What the figure is compared with. */
+  readonly reference: string;
+  /** Without a bound the ratio is only reported. */
+  readonly bound?: readonly ["≤" | "≥", number] | undefined;
+};
+
+/** The ratio is the median of those of the single turns. */
+export function compareNative(
+  { name, unit, reference, bound }: Comparison,
+  current: readonly number[],
+  other: readonly number[],
+): BenchResult {
+  const ratiosOfTurns = current.map((value, turn) => round(value / (other[turn] ?? NaN)));
+  const ratio = median(ratiosOfTurns);
+  return {
+    row: {
+      name,
+      unit,
+      p50: median(current),
+      ratio,
+      target: `${bound === undefined ? "none;" : `${bound.join(" ")} ×`} the ${median(other)} of ${reference}`,
+      met: bound === undefined || (bound[0] === "≤" ? ratio <= bound[1] : ratio >= bound[1]),
+      detail: { ratiosOfTurns },
+    },
+    samples: { current, other },
+  };
+}
