@@ -237,6 +237,8 @@ export const PROTECTED_VM_REASONS = {
   LatencyWithinBound: [
     /** 99 % of the recent packets waited no longer than allowed. */
     "WithinBound",
+    /** The bound is met, but the engine has little capacity left. */
+    "NearCeiling",
     /** Packets waited longer than allowed. */
     "BoundExceeded",
     /** No output has been buffered yet. */

@@ -40,6 +40,14 @@ const codeOf = (advice: Advice): string => (advice.tag === "step" ? advice.step.
 const slowed = (layer: Layer, count: number, difference: Partial<UsageDay> = {}): UsageDay[] =>
   days(14, difference).map((day, index) => (index >= 14 - count ? { ...day, slowdowns: [{ layer, count: 1 }] } : day));
 
+test.each([
+  ["FaultTolerant", "change it to HighAvailability"],
+  ["HighAvailability", "spread its disk writes"],
+])("a VM in %s that is near a ceiling gets advice at once", (mode, says) => {
+  const conditions = [{ type: "LatencyWithinBound", status: "True", reason: "NearCeiling", message: "" }];
+  expect(adviseVm(buildVmView({ spec: { mode }, conditions }), nowMs).says).toContain(says);
+});
+
 test("with fewer than 14 days of data it reports how many are missing, however clear the case", () => {
   expect(advise([]).says).toEqual(textWith("14", "web", "0"));
   const overloaded = { slowdowns: [{ layer: "GuestLoad" as const, count: 9 }] };

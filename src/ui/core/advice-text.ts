@@ -18,6 +18,7 @@ export function adviseVm(vm: ProtectedVmView, nowMs: number): Advice {
       standby: status.standby?.node,
       movedAtMs: findMoveTime(status),
       holdMs: status.checkpoint?.addedLatency.p50Ms,
+      isNearCeiling: status.conditions?.some(({ reason }) => reason === "NearCeiling") === true,
     },
     nowMs,
   );

@@ -18,10 +18,19 @@ export type AdvisedGuest = {
   readonly movedAtMs: number | undefined;
   /** Median output buffering delay, in milliseconds. */
   readonly holdMs: number | undefined;
+  /** Its engine has little capacity left at present. */
+  readonly isNearCeiling: boolean;
 };
 
 export type AdviceStep = {
-  readonly code: "HigherLimit" | "AnotherNode" | "MoreVcpus" | "KeptConnections" | "HighAvailability" | "FewerVcpus";
+  readonly code:
+    | "LessReplication"
+    | "HigherLimit"
+    | "AnotherNode"
+    | "MoreVcpus"
+    | "KeptConnections"
+    | "HighAvailability"
+    | "FewerVcpus";
   readonly says: string; // The recommendation.
   readonly evidence: string;
   /** The step's impact on protection. */
@@ -166,23 +175,50 @@ function adviseConnectionReuse({ guest }: Evidence): AdviceStep | undefined {
   };
 }
 
+const changeMode = ({ name, namespace }: AdvisedGuest): Pick<AdviceStep, "cost" | "how" | "command"> => ({
+  cost:
+    "Clients notice the loss of a node: the VM boots on the other one with every write, but without its memory and its " +
+    "connections. It is unprotected for a while after the change.",
+  how: "Set spec.mode to HighAvailability. The VM keeps running.",
+  command: `kubectl patch pvm ${name} -n ${namespace} --type merge -p '{"spec":{"mode":"HighAvailability"}}'`,
+});
+
+/** Needs no history, because the engine reports it. */
+export function adviseLessReplication(guest: AdvisedGuest): AdviceStep | undefined {
+  const { name, mode, isNearCeiling } = guest;
+  if (!isNearCeiling) {
+    return undefined;
+  }
+  const code = "LessReplication";
+  const evidence = "Its engine is near the most that it can replicate on this node, so more load would slow it down.";
+  return mode === "FaultTolerant"
+    ? {
+        code,
+        evidence,
+        says: `If this load is usual for ${name}, change it to HighAvailability.`,
+        ...changeMode(guest),
+      }
+    : {
+        code,
+        evidence,
+        says: `If this load is usual for ${name}, spread its disk writes over several VMs.`,
+        cost: "None. Each VM has its own engine.",
+        how: "Move databases or logs to another VM, or choose nodes with faster cores in spec.placement.",
+      };
+}
+
 function adviseHighAvailability({ guest, recent }: Evidence): AdviceStep | undefined {
   const minutes = recent.map(({ heldOverObjectiveMinutes = 0 }) => heldOverObjectiveMinutes);
   if (guest.mode !== "FaultTolerant" || minutes.includes(0)) {
     return undefined;
   }
-  const { name, namespace } = guest;
   return {
     code: "HighAvailability",
-    says: `Change ${name} to HighAvailability, or relax its SLO.`,
+    says: `Change ${guest.name} to HighAvailability, or relax its SLO.`,
     evidence:
       `On each of ${recent.length} days it missed an SLO only because output waits for checkpoints, for ` +
       `${Math.min(...minutes)} to ${Math.max(...minutes)} minutes a day.`,
-    cost:
-      "Clients notice the loss of a node: the VM boots on the other one with every write, but without its memory and its " +
-      "connections. It is unprotected for a while after the change.",
-    how: "Set spec.mode to HighAvailability. The VM keeps running.",
-    command: `kubectl patch pvm ${name} -n ${namespace} --type merge -p '{"spec":{"mode":"HighAvailability"}}'`,
+    ...changeMode(guest),
   };
 }
 

@@ -7,6 +7,7 @@ import {
   ADVICE_RULES,
   type AdviceStep,
   type AdvisedGuest,
+  adviseLessReplication,
   countQuietMonthEnds,
   formatPeakUsage,
 } from "./advice-rules.ts";
@@ -30,7 +31,8 @@ export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
     .sort((one, other) => (one.day < other.day ? 1 : -1));
   const all = takeSameSize(stored);
   const complete = all.filter(({ day, minutesCount }) => day < today && minutesCount >= DAY_MINUTES_MIN);
-  if (complete.length < ADVICE_DAYS) {
+  const ceiling = adviseLessReplication(guest);
+  if (complete.length < ADVICE_DAYS && ceiling === undefined) {
     const missingDaysCount = ADVICE_DAYS - complete.length;
     const since = all.length < stored.length ? " since its vCPUs or its CPU limit were changed" : "";
     const missing = missingDaysCount === 1 ? "1 is missing" : `${missingDaysCount} are missing`;
@@ -38,7 +40,8 @@ export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
     return { tag: "tooEarly", says: message, missingDaysCount };
   }
   const evidence = { guest, all, recent: complete.slice(0, ADVICE_DAYS) };
-  const [step, ...later] = ADVICE_RULES.flatMap((rule) => rule(evidence) ?? []);
+  const rules = complete.length < ADVICE_DAYS ? [] : ADVICE_RULES;
+  const [step, ...later] = [ceiling, ...rules.map((rule) => rule(evidence))].filter((each) => each !== undefined);
   return step === undefined
     ? { tag: "fits", says: formatFit(guest, all) }
     : { tag: "step", says: step.says, step, later };

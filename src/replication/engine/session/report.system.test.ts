@@ -160,3 +160,12 @@ test("a conflict with the record or the peer has its own field", () => {
   const problems = new Map([["generation", "host-b has data that host-a may lack"]]);
   expect(reportOf({ state: waiting, generation }, { problems }).conflict).toContain("host-a may lack");
 });
+
+test("an engine near its ceiling says so, unless the bound is exceeded already", () => {
+  const stats = new CheckpointMeter();
+  const read = () => conditionOf("LatencyWithinBound", {}, { stats, outputMode: "held", isNearCeiling: true });
+  stats.addLatency(5);
+  expect(read()).toMatchObject({ status: "True", reason: "NearCeiling" });
+  stats.addLatency(500);
+  expect(read()).toMatchObject({ status: "False", reason: "BoundExceeded" });
+});
