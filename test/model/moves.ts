@@ -10,7 +10,7 @@ import type { StandbyPosition } from "../../src/replication/core/messages.ts";
 import { startSide } from "../../src/replication/core/side.ts";
 import type { QuorumRecord, QuorumRequest, QuorumOutcome } from "../../src/replication/core/quorum-record.ts";
 import type { TimerName } from "../../src/replication/core/side-state.ts";
-import { isTakingOver } from "../../src/replication/core/standby.ts";
+import { isTakeoverState } from "../../src/replication/core/standby.ts";
 import { Violation } from "./search.ts";
 import { newIncarnation, Shell, type Rules } from "./shell.ts";
 import {
@@ -508,7 +508,7 @@ function addLeaseMoves(moves: Move[], world: World, host: HostIndex): void {
   const hasContact =
     engine !== null &&
     peer !== null &&
-    !isTakingOver(peer.side.state.tag) &&
+    !isTakeoverState(peer.side.state.tag) &&
     world.links.some(({ up, closing }) => up[0] && up[1] && !closing[0] && !closing[1]);
   if (guest?.gate === "leased" && !hasContact) {
     fair(moves, `${NODES[host]}: the lease expires`, (shell) => {

@@ -201,3 +201,7 @@ export function aborted(request: string): KubeFailure {
 export function accessUnusable(reason: string, remedy: string, cause?: unknown): KubeFailure {
   return new KubeFailure({ code: "AccessUnusable", reason }, `${reason}: ${remedy}`, { cause });
 }
+
+/** An API server that has just started rejects writes until its admission plugins have filled their caches. */
+export const isAdmissionStarting = ({ message }: Error): boolean =>
+  /not yet synced to use for admission|not yet ready to handle request/.test(message);

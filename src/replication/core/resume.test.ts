@@ -97,6 +97,7 @@ describe("a standby that receives resume on another link", () => {
     const { side, effects } = receive(sideIn("b", { ...holding, link }), { tag: "resume", session });
     expect(side.state).toMatchObject({ tag: "holding", link: "two", epoch: 8 });
     expect(effects).toEqual([
+      ...(link === null ? [] : [{ tag: "closeLink", link }]),
       { tag: "discardStaged" },
       { tag: "send", link: "two", message: { tag: "resumed", session, epoch: 8 } },
     ]);

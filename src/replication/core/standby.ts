@@ -48,7 +48,7 @@ export function enterStandby(draft: Draft): Draft {
 }
 
 /** A standby in such a state must not echo heartbeats: on a link that has just returned, that would renew the primary's lease. */
-export const isTakingOver = (state: string): boolean => state === "asking" || state === "activating";
+export const isTakeoverState = (state: string): boolean => state === "asking" || state === "activating";
 
 export function stepStandby(side: StandbySide, event: SideEvent): Draft {
   const draft = new Draft(side);

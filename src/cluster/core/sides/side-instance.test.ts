@@ -33,7 +33,7 @@ test.each([
       vmi: { metadata: { name: "web" }, status: { phase: "Running" } },
       report: { role: "primary", wantedShape: "primary" },
     };
-    const view = { faults: [], notes: {} };
+    const view = { faults: [], notes: {}, pair: { metadata: {}, spec: {} } };
     const plan = planSideInstance(
       context as unknown as GuestContext,
       view as unknown as PairView,

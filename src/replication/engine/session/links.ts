@@ -10,7 +10,7 @@ import { FrameDecoder } from "../../core/frame-decoder.ts";
 import type { Message } from "../../core/messages.ts";
 import { downgradeMessage } from "../../core/revision.ts";
 import type { LinkLossCause } from "../../core/side-state.ts";
-import { isTakingOver } from "../../core/standby.ts";
+import { isTakeoverState } from "../../core/standby.ts";
 import type { ClosedReason, FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { limitUnsentBytes } from "../../../platform/memory/libc.ts";
 import type { NetFailure } from "../../../platform/net/net-failure.ts";
@@ -59,7 +59,8 @@ export class Links {
     this.#heartbeats = new Heartbeats({
       time: processTime,
       // No heartbeat has the number 0.
-      send: (link, heartbeat) => this.send(link, isTakingOver(options.state()) ? { ...heartbeat, echo: 0 } : heartbeat),
+      send: (link, heartbeat) =>
+        this.send(link, isTakeoverState(options.state()) ? { ...heartbeat, echo: 0 } : heartbeat),
       onSilent: (link) => {
         const connection = this.#connections.get(link);
         if (connection !== undefined) {
