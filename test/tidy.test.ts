@@ -135,9 +135,11 @@ describe("layout", () => {
     expect(tooLong.sort()).toEqual(exceptions);
   });
 
-  test("C is only in the preload shim", () => {
+  test("C is only in the preload shim, and in the benchmarks' native VM, which is linked with it", () => {
     const c = paths.filter((path) => /[.](c|cc|cpp|h|hpp|s)$/i.test(path));
-    expectNone(c.filter((path) => !path.startsWith("src/platform/memory/shim/")));
+    expectNone(
+      c.filter((path) => !path.startsWith("src/platform/memory/shim/") && path !== "test/bench/native-guest.c"),
+    );
   });
 
   test("every file of src is part of a process", () => {

@@ -44,7 +44,8 @@ test.each([
   ["FaultTolerant", "change it to HighAvailability"],
   ["HighAvailability", "spread its disk writes"],
 ])("a VM in %s that is near a ceiling gets advice at once", (mode, says) => {
-  const conditions = [{ type: "LatencyWithinBound", status: "True", reason: "NearCeiling", message: "" }];
+  const condition = { type: "LatencyWithinBound", status: "True", reason: "NearCeiling" } as const;
+  const conditions = [{ ...condition, message: "", lastTransitionTime: "2026-03-10T07:00:00Z" }];
   expect(adviseVm(buildVmView({ spec: { mode }, conditions }), nowMs).says).toContain(says);
 });
 

@@ -5,13 +5,14 @@
 import type { CheckpointLimits } from "../../core/assignment.ts";
 import type { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { PreciseTimer } from "../../../platform/memory/precise-timer.ts";
-import { type Checkpointer, readLastSection } from "../../../platform/qemu/device-state.ts";
+import type { Checkpointer } from "../../../platform/qemu/device-state.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { CapturedEpoch, EpochShipper } from "./epoch-shipper.ts";
 import { EpochSlots, type Slot } from "./epoch-slots.ts";
 import { slowdownMaxOf, planEpochPagesMax } from "./convergence.ts";
 import { CopyAhead } from "./copy-ahead.ts";
+import { DeviceCheck } from "./device-check.ts";
 import { EpochThrottle } from "./epoch-throttle.ts";
 import type { CheckpointMeter } from "./checkpoint-stats.ts";
 import type { FrameSender } from "./frame-sender.ts";
@@ -88,6 +89,7 @@ export class CheckpointLoop {
   readonly #stats: CheckpointMeter;
   readonly #missingPages: PageSet;
   readonly #pages: CheckpointPages;
+  readonly #devices: DeviceCheck;
   readonly #slots = new EpochSlots();
   readonly #inFlight: Epoch[] = [];
   readonly #sender: FrameSender;
@@ -108,11 +110,6 @@ export class CheckpointLoop {
   #startedAtMs = 0;
   #resumedAtMs = 0;
   #failures = 0;
-  /**
-   * This and `#mappingsCount` are from the last checkpoint; a change in either suggests that a device was plugged in.
-   */
-  #lastSection: number | undefined;
-  #mappingsCount: number | undefined;
   #isExpedited = false;
   /** While set, no checkpoint is scheduled. */
   isSuspended = false;
@@ -124,6 +121,7 @@ export class CheckpointLoop {
     this.#stats = options.stats;
     this.#sender = options.sender;
     this.#pages = new CheckpointPages(options.guest, options.missingPages, options.stats);
+    this.#devices = new DeviceCheck(options.guest, () => options.events.verifyDevices());
     this.#pacing = startPacing(options.contract());
     this.#epochThrottle = new EpochThrottle(options.throttle, () => slowdownMaxOf(options.contract()));
   }
@@ -230,7 +228,7 @@ export class CheckpointLoop {
     const shipped: Epoch[] = [];
     // The standby receives the epoch while QEMU restarts the guest. A final epoch starts the switchover, which needs the monitor.
     const onSaved = (stateBytes: number): void => {
-      if (!final && this.#hasSameDevices(slot.state, stateBytes)) {
+      if (!final && this.#devices.isSame(slot.state, stateBytes)) {
         shipped.push(...copied);
         shipped.forEach((epoch) => this.#ship(epoch, stateBytes, false));
       }
@@ -260,8 +258,8 @@ export class CheckpointLoop {
         return;
       }
       this.#recordPhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
-      if (shipped.length === 0 && !this.#hasSameDevices(slot.state, stateBytes)) {
-        await this.#verifyDevices(slot.state, stateBytes);
+      if (shipped.length === 0 && !this.#devices.isSame(slot.state, stateBytes)) {
+        await this.#devices.verify(slot.state, stateBytes);
       }
       this.#isCapturing = false;
       if (shipped.length === 0) {
@@ -277,21 +275,6 @@ export class CheckpointLoop {
         this.#options.log.warn({ error, session: this.#options.session }, "a checkpoint failed after it was sent");
         this.#options.events.onBroken();
       }
-    }
-  }
-
-  /** False if a checkpoint suggests that the devices have changed, and for the first of a session. */
-  #hasSameDevices(state: Buffer, stateBytes: number): boolean {
-    return (
-      readLastSection(state, stateBytes) === this.#lastSection && this.#guest.shim.mappingsCount === this.#mappingsCount
-    );
-  }
-
-  async #verifyDevices(state: Buffer, stateBytes: number): Promise<void> {
-    this.#lastSection = readLastSection(state, stateBytes);
-    this.#mappingsCount = this.#guest.shim.mappingsCount;
-    if (!(await this.#options.events.verifyDevices())) {
-      throw new Error("the VM's devices have changed");
     }
   }
 

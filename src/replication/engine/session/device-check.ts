@@ -1,0 +1,32 @@
+/** Notices in a checkpoint that a device may have been plugged in or removed. The standby could not load such a state. */
+import { readLastSection } from "../../../platform/qemu/device-state.ts";
+import type { Guest } from "../guest/guest.ts";
+
+export class DeviceCheck {
+  readonly #guest: Guest;
+  readonly #areUnchanged: () => Promise<boolean>;
+  /** This and `#mappingsCount` are from the last verified checkpoint. */
+  #lastSection: number | undefined;
+  #mappingsCount: number | undefined;
+
+  /** `areUnchanged` asks QEMU. */
+  constructor(guest: Guest, areUnchanged: () => Promise<boolean>) {
+    this.#guest = guest;
+    this.#areUnchanged = areUnchanged;
+  }
+
+  /** False if a checkpoint suggests that the devices have changed, and for the first of a session. */
+  isSame(state: Buffer, stateBytes: number): boolean {
+    const { mappingsCount } = this.#guest.shim;
+    return readLastSection(state, stateBytes) === this.#lastSection && mappingsCount === this.#mappingsCount;
+  }
+
+  /** Throws if they have changed. */
+  async verify(state: Buffer, stateBytes: number): Promise<void> {
+    this.#lastSection = readLastSection(state, stateBytes);
+    this.#mappingsCount = this.#guest.shim.mappingsCount;
+    if (!(await this.#areUnchanged())) {
+      throw new Error("the VM's devices have changed");
+    }
+  }
+}
