@@ -59,7 +59,7 @@ function beginSession(revision: number, onBroken = nothing): { replication: Repl
     guest: { shim: {}, memory: { pageCount: 1 } },
     disks: { setEpoch: nothing, acknowledge: nothing, endSession: nothing },
     firmware,
-    connection: { backlogBytes: 0, revision, send },
+    connection: { backlogBytes: 0, revision, send, cork: nothing },
     contract: {},
     missingPages: new PageSet(1),
     stats: new CheckpointMeter(undefined),
