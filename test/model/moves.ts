@@ -277,7 +277,7 @@ function freshNonce(world: World, node: string): string {
   for (const { engine, guest } of world.hosts) {
     markUsed(engine === null ? "" : `${engine.side.nonce}:${engine.side.ask?.request.requestId ?? ""}`);
     markUsed(engine !== null && "session" in engine.side.state ? engine.side.state.session : "");
-    markUsed(engine?.side.state.tag === "waiting" ? (engine.side.state.interrupted?.session ?? "") : "");
+    markUsed(interruptedSession(engine));
     markUsed(lastSession(engine));
     markUsed(
       `${engine?.replication?.session ?? ""}:${engine?.base?.session ?? ""}:${engine?.reception?.session ?? ""}`,
@@ -298,6 +298,9 @@ function freshNonce(world: World, node: string): string {
   }
   return `${node}${count}`;
 }
+
+const interruptedSession = (engine: Engine | null): string =>
+  engine?.side.state.tag === "waiting" ? (engine.side.state.interrupted?.session ?? "") : "";
 
 /** Returns an ended session that the side still references. */
 function lastSession(engine: Engine | null): string {

@@ -125,7 +125,7 @@ function begin(observed: Observed, view: PairView | undefined, request: Snapshot
     message: error ?? "waiting for the VM's agents",
     ...createTask(request, observed.nowMs),
     ...omitUndefined({ point }),
-    ...(action === "Restore" && view?.sides.every(hasNoCopy) === true ? { isLastResort: true } : {}),
+    ...markLastResort(request, view),
   };
 }
 
@@ -133,6 +133,9 @@ const isUnbootable = ({ report }: PairSide): boolean => (report?.content?.state 
 
 /** A Node is deleted when it is lost for good. */
 const hasNoCopy = (side: PairSide): boolean => isUnbootable(side) || side.state.node === undefined;
+
+const markLastResort = ({ action }: SnapshotRequest, view?: PairView): Pick<SnapshotOperation, "isLastResort"> =>
+  action === "Restore" && view?.sides.every(hasNoCopy) === true ? { isLastResort: true } : {};
 
 /** The task's ID has the operator's time in it, because a requester may reuse an ID. */
 const createTask = (
