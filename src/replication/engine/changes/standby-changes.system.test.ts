@@ -104,6 +104,12 @@ test("a write after a power loss is noticed", async () => {
   expect(await query()).toEqual(UNKNOWN);
 });
 
+test("an image that was found empty is compared, even if its time is that of the last writes before a power loss", async () => {
+  await receive();
+  writeFileSync(imagePath(), Buffer.alloc(BYTES));
+  expect(await query({ isLost: true })).toEqual(UNKNOWN);
+});
+
 const edits: Readonly<Record<string, () => void>> = {
   "written to": () => writeFileSync(imagePath(), "x", { flag: "r+" }),
   "restored with an earlier time": () => utimesSync(imagePath(), 1_000, 1_000),

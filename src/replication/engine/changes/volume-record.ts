@@ -21,6 +21,8 @@ export type RecordedVolume = StampedVolume & {
   readonly isReadOnly: boolean;
   /** True if the disk does not outlive its pod, or the guest cannot write to it. */
   readonly isDisposable: boolean;
+  /** Its content was found erased or replaced. A stamp misses that within the time that it allows for the last writes. */
+  readonly isLost?: boolean;
 };
 
 /** A replica's positions, and its changes since then on each disk for which they are known. */
@@ -61,6 +63,9 @@ function findStored(
   return { ...stored, stamp, changed: logged.marked };
 }
 
+const isUnchanged = (volume: RecordedVolume, { stamp }: StoredDiskChanges): boolean =>
+  volume.isLost !== true && matchesStamp(volume, stamp);
+
 export class VolumeChangeRecord {
   readonly #file: ChangeFile;
   readonly #activityFile: ChangeFile;
@@ -100,7 +105,7 @@ export class VolumeChangeRecord {
       if (stored === undefined || (volume.isDevice && as === "primary")) {
         continue;
       }
-      if (!matchesStamp(volume, stored.stamp)) {
+      if (!isUnchanged(volume, stored)) {
         this.#cleanStop = volume.isDisposable ? this.#cleanStop : undefined;
       } else if (stored.changed !== undefined && !(volume.isDevice && found.isVmOff)) {
         changed.set(volume.id, stored.changed);

@@ -103,6 +103,11 @@ export class ReplicaVolumes {
     return isLost ? undefined : findEntry(this.#record, name)?.id;
   }
 
+  /** True if the last inspection did not find the volume's recorded content. */
+  wasFoundLost(name: string): boolean {
+    return this.#inspection?.losses.has(name) === true;
+  }
+
   /** False for a new VM, even if it has the name of an earlier one whose records remain. */
   get #hasHistory(): boolean {
     const { generation, record } = this.#options.side();
