@@ -50,7 +50,7 @@ static uint64_t stopped_at, disk_bytes, depth, next_offset;
 static uint8_t *ram;
 static void *region;
 static int listener, taps[2];
-/* `vector` has room for a QEMUIOVector. */
+/* `vector` is large enough for a QEMUIOVector. */
 static struct request { uint64_t vector[8]; struct iovec data; bool is_busy; } requests[DEPTH_MAX];
 
 static uint64_t now_ns(void) {

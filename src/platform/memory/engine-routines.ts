@@ -33,7 +33,7 @@ export async function writeList<Write extends PlacedData>(fd: number, writes: re
  */
 export async function hashUnits(data: Uint8Array | undefined, bytes: number, unitBytes: number): Promise<Buffer> {
   const hashes = Buffer.from(new ArrayBuffer(Math.ceil(bytes / unitBytes) * HASH_BYTES));
-  // SAFETY: `hashes` has room for every unit, and both arrays are used after the call.
+  // SAFETY: `hashes` is large enough for every unit, and both arrays are used after the call.
   if (data !== undefined && (await hashUnitsAsync(data, Math.min(bytes, data.length), unitBytes, hashes)) !== 0) {
     throw new Error(`cannot hash ${data.length} bytes: this build of Node has no usable SHA-256`);
   }

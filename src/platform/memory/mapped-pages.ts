@@ -117,7 +117,7 @@ export class MappedPages {
     this.#pagesCount = 0;
   }
 
-  /** Returns the view of an admitted page. Any other is admitted for the next time, if there is room. */
+  /** Returns the view of an admitted page. Any other is admitted for the next time, unless the limit is reached. */
   #findView(page: number): View | undefined {
     const index = page - this.#block.firstPage;
     const active = this.#active;

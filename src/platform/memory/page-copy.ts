@@ -127,7 +127,7 @@ export class PageCopy {
     return buffer.length < 2 ** 31 ? this.#mapped : undefined;
   }
 
-  /** Makes room for another range. */
+  /** Flushes the ranges if another one would exceed the limits of a call. */
   #reserve(bytes: number, call: SystemCall): void {
     if (Math.max(this.#ranges, this.#localRanges) === RANGES_MAX || this.#bytes + bytes > CALL_BYTES_MAX) {
       this.#flush(call);
