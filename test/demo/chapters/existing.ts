@@ -11,12 +11,12 @@
  *   IMAGE_REGISTRY   registry and path of the images (docker.io/twinrun)
  *   HELM_ARGS        extra arguments for helm install, e.g. the values of the pair store on two nodes
  *
- * An existing Twinrun installation is reused and left in place.
+ * An existing Twinrun installation is reused and left in place. After a failure, a support bundle is written to build/logs.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { stripTypeScriptTypes } from "node:module";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { parseAllDocuments } from "yaml";
@@ -44,7 +44,7 @@ const readJson = (...args: string[]): unknown => JSON.parse(kubectl(...args, "--
 
 /** The ProtectedVM of the manifest. */
 const { name, namespace = "default" } = present(
-  parseAllDocuments(readFileSync(join(root, manifest), "utf8"))
+  parseAllDocuments(readFileSync(resolve(root, manifest), "utf8"))
     .map((document) => document.toJS() as KubeObject | null)
     .find((object) => object?.kind === "ProtectedVM"),
   `a ProtectedVM in ${manifest}`,
@@ -137,8 +137,12 @@ async function installTwinrun(): Promise<void> {
     narrator.log("Twinrun is already installed");
     return;
   }
-  const images = `image.repository=${registry}/twinrun,hook.image.repository=${registry}/twinrun-hook`;
-  const wait = `--wait --timeout 10m --set ${images} ${HELM_ARGS ?? ""}`.trim();
+  const images = [
+    `image.repository=${registry}/twinrun`,
+    `hook.image.repository=${registry}/twinrun-hook`,
+    `vault.image.repository=${registry}/twinrun-vault`,
+  ];
+  const wait = `--wait --timeout 10m --set ${images.join()} ${HELM_ARGS ?? ""}`.trim();
   await shell.show(`helm install twinrun charts/twinrun --namespace twinrun --create-namespace ${wait}`);
 }
 
@@ -271,13 +275,18 @@ async function run(): Promise<readonly Check[]> {
 }
 
 const cleanUp = (): Promise<void> =>
-  shell.show(`kubectl delete protectedvm ${name} ${namespaceFlag} --ignore-not-found`);
-concludeOnSignal(narrator, cleanUp);
-let checks: readonly Check[];
-try {
-  checks = await run();
-} catch (cause) {
-  checks = [createAbortedCheck(narrator.step, cause)];
+  shell.show(`kubectl delete protectedvm ${name} ${namespaceFlag} --ignore-not-found --timeout 5m`);
+
+/** Runs before the cleanup, which deletes the VM's status and the logs of its pods. */
+async function saveSupportBundle(): Promise<void> {
+  const command = `mkdir -p build/logs && kubectl twinrun support-bundle ${namespaceFlag} --file - >build/logs/existing.tar`;
+  await shell.show(command).catch(() => narrator.warn("no support bundle was written"));
 }
-await cleanUp();
+
+concludeOnSignal(narrator, cleanUp);
+const checks = [...(await run().catch((cause: unknown) => [createAbortedCheck(narrator.step, cause)]))];
+if (checks.some(({ isMet }) => !isMet)) {
+  await saveSupportBundle();
+}
+await cleanUp().catch((cause: unknown) => checks.push(createAbortedCheck("Delete the VM", cause)));
 process.exitCode = concludeDemo(narrator, checks);
