@@ -3,13 +3,16 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
-  workflow_call:
 permissions:
   contents: read
 jobs:
   lint:
     uses: ./.github/workflows/make.yml
     with: { target: lint }
+  # Fills the cache for later runs. No job waits for it, because each installs what it misses.
+  cache:
+    uses: ./.github/workflows/make.yml
+    with: { target: setup }
   # make test is one of the shards.
   list:
     runs-on: ubuntu-24.04

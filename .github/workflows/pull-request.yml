@@ -12,12 +12,12 @@ jobs:
   lint:
     uses: ./.github/workflows/make.yml
     with: { target: lint }
-  test:
+  shard:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [test, model, system, hosts, api, clients]
     uses: ./.github/workflows/make.yml
-    with: { target: test }
-  shards:
-    uses: ./.github/workflows/make.yml
-    with: { target: shard, shard: ci }
-  model:
-    uses: ./.github/workflows/make.yml
-    with: { target: shard, shard: model }
+    with:
+      target: shard
+      shard: ${{ matrix.shard }}

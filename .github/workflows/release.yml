@@ -6,10 +6,12 @@ on:
 permissions:
   contents: read
 jobs:
-  tests:
-    uses: ./.github/workflows/nightly.yml
+  # All shards have passed before the tag is pushed, so this only catches a broken last commit.
+  test:
+    uses: ./.github/workflows/make.yml
+    with: { target: test }
   registry:
-    needs: tests
+    needs: test
     runs-on: ubuntu-24.04
     permissions: { contents: read, packages: write }
     steps:

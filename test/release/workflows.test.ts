@@ -2,20 +2,43 @@
 import { expect, test } from "@jest/globals";
 import { parse } from "yaml";
 import { expectNone, read, texts } from "../repository.ts";
+import { shardGroups, shards } from "../shards.ts";
 
-type Job = { readonly with?: { readonly target: string }; readonly steps?: readonly { readonly run?: string }[] };
+type Job = {
+  readonly with?: { readonly target: string; readonly shard?: string };
+  readonly strategy?: { readonly matrix: { readonly shard?: unknown } };
+  readonly steps?: readonly { readonly run?: string }[];
+};
+type Workflow = { readonly on: Record<string, unknown>; readonly jobs: Record<string, Job> };
+
+const readWorkflow = (name: string): Workflow => parse(read(`.github/workflows/${name}.yml`).text) as Workflow;
+const jobs = texts
+  .filter(({ path }) => path.startsWith(".github/workflows/"))
+  .flatMap(({ text }) => Object.values((parse(text) as Workflow).jobs));
 
 test("workflows only call make targets that exist", () => {
-  const jobs = texts
-    .filter(({ path }) => path.startsWith(".github/workflows/"))
-    .flatMap(({ text }) => Object.values((parse(text) as { readonly jobs: Record<string, Job> }).jobs));
   const commands = jobs.flatMap(({ steps = [] }) => steps.flatMap(({ run }) => run ?? []));
   expectNone(commands.filter((command) => !/^make \S+( [A-Z_]+="[^"`(]*")*$/.test(command)));
   const targets = [
     ...commands.map((command) => command.split(" ")[1] ?? "").filter((target) => target !== '"$TARGET"'),
     ...jobs.flatMap((job) => job.with?.target ?? []),
   ];
-  expect(targets).toEqual(expect.arrayContaining(["lint", "test", "shard", "release"]));
+  expect(targets).toEqual(expect.arrayContaining(["lint", "test", "shard", "kind", "release"]));
   const makefile = read("Makefile").text.replaceAll("\\\n", "");
   expectNone(targets.filter((target) => !new RegExp(`^${target}:|^SETUPS :=.* ${target}( |$)`, "m").test(makefile)));
+});
+
+test("workflows only name shards that exist", () => {
+  const named = jobs.flatMap((job) => job.with?.shard ?? []).filter((name) => !name.startsWith("${{"));
+  expect(named).toContain("hosts");
+  expectNone(named.filter((name) => !shards.some((shard) => shard.name === name)));
+});
+
+test("a pull request runs the shards of .ci/run", () => {
+  const inCi = shardGroups.get("ci")?.map(({ name }) => name) ?? [];
+  expect(readWorkflow("pull-request").jobs["shard"]?.strategy?.matrix.shard).toEqual(["test", "model", ...inCi]);
+});
+
+test("no pull request or release can wait for the platform tests", () => {
+  expect(Object.keys(readWorkflow("platforms").on)).toEqual(["schedule", "workflow_dispatch"]);
 });
