@@ -65,7 +65,7 @@ export const PROSE_RULES: readonly WordRule[] = [
 const GUEST_PARTS =
   "os|operating systems?|agents?|kernels?|memory|ram|file ?systems?|clocks?|drivers?|images?|cpu|load";
 
-/** The nouns of the source code. Only pages for developers, and the glossary that translates them, may use them. */
+/** The nouns of the source code. Only pages for developers may use them. */
 export const CODE_NOUN_RULES: readonly WordRule[] = [
   {
     avoid: "guest, guests",

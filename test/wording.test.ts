@@ -42,7 +42,7 @@ function checkExports({ path, text }: TextFile): readonly string[] {
 
 /** Code blocks, code spans, link targets, addresses and HTML anchors. */
 const NOT_PROSE = /^ *```.*?^ *```|`[^`]+`|\]\([^)]*\)|https?:\S+|<a [^>]*>/gms;
-const MAY_USE_CODE_NOUNS = /^(docs\/development\/|docs\/concepts\/glossary[.]md$|CONTRIBUTING[.]md$)/;
+const MAY_USE_CODE_NOUNS = /^(docs\/development\/|CONTRIBUTING[.]md$)/;
 
 function checkPage({ path, text }: TextFile): readonly string[] {
   const check = MAY_USE_CODE_NOUNS.test(path) ? checkDeveloperProse : checkUserProse;
