@@ -55,7 +55,7 @@ describe("the files of the chart", () => {
     expect(named.filter((name) => !known.has(name))).toEqual([]);
   });
 
-  test("every alert has a runbook, and a pointer to it at the README anchor that installed alerts link to", () => {
+  test("every alert has a runbook, and a pointer to it at the README anchor that older installations link to", () => {
     const readme = readFileSync(join(chartPath, "README.md"), "utf8");
     const runbooks = readFileSync(join(root, "docs/troubleshooting/alerts.md"), "utf8");
     const names = [...new Set(alerts.flatMap(({ alert }) => alert ?? []))];

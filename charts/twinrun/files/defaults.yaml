@@ -229,7 +229,7 @@ watchdog:
   secret: ""
   expectsMonitoring: false
   details: false
-  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md
+  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/guides/monitoring/alerting.md
   logLevel: info
   resources:
     requests:
@@ -314,7 +314,7 @@ monitoring:
   dashboard: true
   clusterLabel: ""
   consoleUrl: ""
-  runbookUrl: https://github.com/twinrun/twinrun/blob/main/charts/twinrun/README.md
+  runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/troubleshooting/alerts.md
   otlp:
     endpoint: ""
     headersSecret: ""
