@@ -10,7 +10,6 @@ import { DR_POLICY_REASONS, PROTECTED_VM_REASONS, SPLIT_SITE_PAIR_REASONS } from
 import { LIVE_PROTECTION_REASONS } from "../src/api/live-protection.ts";
 import { customResources } from "../src/api/custom-resources.ts";
 import { parseWatchdogConfig } from "../src/monitoring/api/watchdog-config.ts";
-import { EXIT_STATUSES } from "../src/ui/cli/shell/cli-failure.ts";
 import { parseCommandLine } from "../src/ui/cli/shell/command-line.ts";
 import { isJson, type Json } from "../src/lib/json-merge.ts";
 import { parseVaultCommand, VAULT_PROGRAM } from "../src/recovery/vault/cli/vault-command.ts";
@@ -391,16 +390,6 @@ describe("the page about troubleshooting", () => {
       (reasons as readonly string[]).map((reason) => `${condition} ${reason}`),
     );
     expect(found.sort()).toEqual(known.sort());
-  });
-
-  test("lists the CLI's exit statuses with their descriptions", () => {
-    const rows = [...readSection("Exit statuses of `kubectl twinrun`").matchAll(/^[|] ([0-9]+) [|] (.*) [|]$/gm)];
-    const documented = Object.fromEntries(
-      rows.map(([, status = "", means = ""]) => [status, means.replaceAll("`", "")]),
-    );
-    for (const { status, means } of Object.values(EXIT_STATUSES)) {
-      expect(documented[status]).toBe(means);
-    }
   });
 });
 

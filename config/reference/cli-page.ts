@@ -125,7 +125,7 @@ export function generateCliPage(): string {
     "### Global flags",
     formatEntries("Flag", commonFlags),
     "### Exit status",
-    formatTable(["Status", "Meaning"], [["0", "Success."], ...statuses]),
+    formatTable(["Status", "Meaning"], [["0", "Success."], ...statuses, ["130", "Interrupted with Ctrl+C."]]),
     ...COMMAND_NAMES.flatMap(formatPluginCommand),
     "## Host programs",
     formatParagraph(
