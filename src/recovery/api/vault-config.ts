@@ -129,6 +129,9 @@ const site = object("an object such as { guestsMax: 100 }", {
       "The `status.restoreKey` of the site's DRPolicy, which a restore in place needs. The site's operator can " +
         "then let its nodes read one point of one VM, for an hour at a time.",
     ),
+  restoreKeyPath: path("a file with a restore key")
+    .optional()
+    .describe("A file with one more of these keys. It is reloaded when it changes."),
   restore: z
     .boolean("true or false")
     .optional()
@@ -312,7 +315,7 @@ export const vaultConfig = object("an object", {
     .describe("The IANA time zone of schedules, weeks and months. Default: the host's time zone."),
   encryptionKeyPath: path("the file with the key")
     .optional()
-    .describe("A file with the key that encrypts the points. Default: no encryption."),
+    .describe("A file with the key that encrypts the points of new VMs. Default: no encryption."),
   previousEncryptionKeyPath: path("the file with the previous key")
     .optional()
     .describe("For key rotation: the old key, which the vault replaces when it starts."),

@@ -46,6 +46,19 @@ test("reloads a changed file except for fields that need a restart, and ignores 
   expect(changes).toMatchObject([{ lockedFor: 86_400_000, directory: "/var/lib/twinrun-vault" }]);
 });
 
+test("a site's restore key is read from its file, and again when that changes", async () => {
+  const [first, second] = [`ed25519-${"1".repeat(64)}`, `ed25519-${"2".repeat(64)}`];
+  const keyPath = join(directory, "restore-key");
+  writeFileSync(path, sample.replace("restoreKeys: []", `restoreKeyPath: ${keyPath}`));
+  expect(() => ConfigFile.open(path)).toThrow(/restoreKeyPath: .*restore-key must contain/);
+  const listKeys = ({ sites }: VaultConfig): unknown => Object.values(sites).flatMap((site) => site.restoreKeys ?? []);
+  writeFileSync(keyPath, `${first}\n`);
+  const opened = (file = ConfigFile.open(path));
+  expect(listKeys(opened.config)).toEqual([first]);
+  writeFileSync(keyPath, second);
+  expect(listKeys(await new Promise((resolve) => opened.watch(silentLog, resolve, 5)))).toEqual([second]);
+});
+
 test("the error for a missing file names the file and the flag", () => {
   expect(() => ConfigFile.open(join(directory, "nothing.yaml"))).toThrow(
     failureWith("ConfigUnreadable", "nothing.yaml", "--config FILE"),

@@ -4,8 +4,10 @@ import {
   type CopiesReaderConfig,
   parseCopiesReaderConfig,
   parseVaultConfig,
+  type SiteConfig,
   type VaultConfig,
 } from "../api/vault-config.ts";
+import { RESTORE_KEY_PATTERN } from "../../api/restore-grant.ts";
 import { parseConfigYaml } from "../../platform/kube/config-yaml.ts";
 import { readConfigText } from "../../platform/linux/config-text.ts";
 import { Failure } from "../../lib/failure.ts";
@@ -30,12 +32,14 @@ export class ConfigFile {
   readonly #path: string;
   #config: VaultConfig;
   #stamp: string;
+  #keys: string;
   #timer: NodeJS.Timeout | undefined;
 
   private constructor(path: string) {
     this.#path = path;
     this.#stamp = readStamp(path);
     this.#config = readConfig(path);
+    this.#keys = listFileKeys(this.#config);
   }
 
   /** Throws an InputFailure that lists all errors, or a {@link ConfigFileFailure}. */
@@ -49,11 +53,11 @@ export class ConfigFile {
 
   watch(log: Log, onChanged: (config: VaultConfig) => void, intervalMs: number = POLL_INTERVAL_MS): void {
     this.#timer = setInterval(() => {
-      const stamp = readStamp(this.#path);
-      if (stamp === this.#stamp) {
+      const [stamp, keys] = [readStamp(this.#path), listFileKeys(this.#config)];
+      if (stamp === this.#stamp && keys === this.#keys) {
         return;
       }
-      this.#stamp = stamp;
+      [this.#stamp, this.#keys] = [stamp, keys];
       try {
         const next = readConfig(this.#path);
         const later = RESTART_FIELDS.filter(
@@ -82,7 +86,40 @@ export class ConfigFile {
 /** Reads the S3 settings from a file, which need not be a full vault configuration. Throws like {@link ConfigFile.open}. */
 export const readCopiesConfig = (path: string): CopiesReaderConfig => parseCopiesReaderConfig(readYaml(path), path);
 
-const readConfig = (path: string): VaultConfig => parseVaultConfig(readYaml(path), path);
+function readConfig(path: string): VaultConfig {
+  const config = parseVaultConfig(readYaml(path), path);
+  const sites = Object.entries(config.sites).map(([name, site]): [string, SiteConfig] => [
+    name,
+    addFileKey(name, site),
+  ]);
+  return { ...config, sites: Object.fromEntries(sites) };
+}
+
+function addFileKey(name: string, site: SiteConfig): SiteConfig {
+  const { restoreKeyPath: path, restoreKeys = [] } = site;
+  if (path === undefined) {
+    return site;
+  }
+  const key = readKey(path);
+  if (!RESTORE_KEY_PATTERN.test(key)) {
+    const message = `sites.${name}.restoreKeyPath: ${path} must contain the status.restoreKey of the site's DRPolicy`;
+    throw new ConfigFileFailure({ code: "ConfigUnreadable", path }, message);
+  }
+  return { ...site, restoreKeys: [...restoreKeys, key] };
+}
+
+const listFileKeys = ({ sites }: VaultConfig): string =>
+  Object.values(sites)
+    .flatMap(({ restoreKeyPath: path }) => (path === undefined ? [] : [readKey(path)]))
+    .join();
+
+function readKey(path: string): string {
+  try {
+    return readConfigText(path).trim();
+  } catch {
+    return "";
+  }
+}
 
 function readYaml(path: string): unknown {
   try {

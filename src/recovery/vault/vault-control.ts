@@ -27,6 +27,7 @@ import type { VaultGuest } from "./guests/vault-guest.ts";
 import { VaultRefusal } from "./guests/vault-refusal.ts";
 import type { CertificateWatch } from "../../platform/net/certificate-watch.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
+import { listUnencrypted } from "./guests/key-check.ts";
 import { listStandingAccess } from "./guests/restore-access.ts";
 import { listPointNames } from "./guests/snapshot-records.ts";
 
@@ -139,6 +140,7 @@ export class VaultControl {
         ...guests.flatMap(({ unusualChange }) => unusualChange ?? []),
         ...oldRuns,
         ...listStandingAccess(this.#vault.config),
+        ...listUnencrypted(this.#vault.config, guests),
       ],
       isFailing:
         errors.length > 0 || described.some(({ copy }) => copy !== null && (copy.isLate || copy.problem !== null)),

@@ -33,6 +33,7 @@ import { type RefusedSender, RefusedSenders } from "./guests/refused-senders.ts"
 import { assertWithinGuestQuota, shareNamespace } from "./guests/site-limits.ts";
 import { applyVaultDefaults, openVaultDefaults, type VaultDefaults } from "./vault-defaults.ts";
 import { changeGuestKey } from "./guests/key-change.ts";
+import { findKeyProblem } from "./guests/key-check.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { serveSnapshotRequest } from "./server/snapshot-session.ts";
 import { mayReadForRestore } from "./guests/restore-access.ts";
@@ -58,6 +59,7 @@ export class Vault implements VaultHost {
   /** The load error of each guest directory that is not served. */
   readonly #unreadable = new Map<string, string>();
   readonly #keyErrors: string[] = [];
+  #keyProblem: string | undefined;
   readonly #defaults: VaultDefaults;
   #config: VaultConfig;
 
@@ -92,6 +94,7 @@ export class Vault implements VaultHost {
       await vault.#changeKey(join(config.directory, key));
       await vault.#load(key);
     }
+    await vault.#checkKey();
     await vault.tests.clean();
     vault.starts.resume(vault.guests);
     vault.copies.start();
@@ -139,6 +142,9 @@ export class Vault implements VaultHost {
         );
       }
       return known;
+    }
+    if (this.#keyProblem !== undefined) {
+      throw new VaultRefusal("NotAllowed", this.#keyProblem);
     }
     const siteGuests = [...this.#guests, ...this.#creating].filter(([other]) => other.startsWith(`${site}/`));
     assertWithinGuestQuota(
@@ -353,6 +359,15 @@ export class Vault implements VaultHost {
       const message = `the key change in ${directory} is incomplete; check previousEncryptionKeyPath and restart the vault: ${messageOf(error)}`;
       this.#keyErrors.push(message);
       this.#log.error({ error }, message);
+    }
+  }
+
+  /** An incomplete key change has its own message, and the new key is the right one for new VMs. */
+  async #checkKey(): Promise<void> {
+    this.#keyProblem = this.#keyErrors.length > 0 ? undefined : await findKeyProblem(this.#config, this.guests);
+    if (this.#keyProblem !== undefined) {
+      this.#keyErrors.push(this.#keyProblem);
+      this.#log.error({}, this.#keyProblem);
     }
   }
 

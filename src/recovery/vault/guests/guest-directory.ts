@@ -5,6 +5,7 @@ import { GuestHistory } from "./guest-history.ts";
 import { type GuestRecord, readGuestRecord, writeGuestRecord } from "./guest-record.ts";
 import { memoryStoreOf } from "./memory-store.ts";
 import { GuestStore } from "../store/guest-store.ts";
+import { readStoreEncryption } from "../store/store-record.ts";
 import type { StoredPoint } from "../store/stored-point.ts";
 import type { Hello } from "./point-sink.ts";
 import { relocateRuns } from "./guest-runs.ts";
@@ -14,6 +15,8 @@ export type VaultGuestDirectory = {
   readonly points: readonly StoredPoint[];
   readonly memoryPoints: readonly StoredPoint[];
   readonly history: GuestHistory;
+  /** Undefined without a store. */
+  readonly isEncrypted?: boolean | undefined;
 };
 
 export const NO_SENDER = "";
@@ -32,6 +35,7 @@ export async function loadGuestDirectory(directory: string): Promise<VaultGuestD
     points,
     memoryPoints,
     history: await GuestHistory.load(directory),
+    isEncrypted: await readStoreEncryption(storeOf(directory)),
   };
 }
 

@@ -212,7 +212,7 @@ export class GuestStarts {
     const flash = disks.filter(({ id }) => machine.firmware === "UEFI" && isFirmwareDisk(id));
     const ids = [...machine.disks, ...flash].map(({ id }) => id);
     const files = ids.map((id) => disks.find((disk) => disk.id === id)?.path ?? "");
-    await run.snapshotDisks(files, this.#config().encryptionKeyPath !== undefined);
+    await run.snapshotDisks(files, guest.keyFile !== undefined);
     return cuts;
   }
 

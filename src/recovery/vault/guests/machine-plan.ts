@@ -78,7 +78,7 @@ export async function planMachine({
     machine,
     disks,
     directory,
-    keyFile: config.encryptionKeyPath,
+    keyFile: guest.keyFile,
     accelerator: config.accelerator ?? (hasKvm() ? "kvm" : "tcg"),
     firmware,
     sandbox,

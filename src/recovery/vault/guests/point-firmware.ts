@@ -15,10 +15,19 @@ import type { WrittenOverlays } from "../store/overlay-files.ts";
 import type { Hello } from "./point-sink.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
+const TPM_REMEDIES = {
+  vault: "use a vault with encryptionKeyPath (in the chart: vault.encryptionSecret or snapshots.enabled)",
+  store: "its points predate the vault's key, so remove the VM from the vault, which then stores it again",
+} as const;
+
 /** A readable TPM state would unlock the encrypted disks that are stored next to it. */
-export function assertTpmEncrypted({ guest, disks }: Hello, isEncrypted: boolean): void {
+export function assertTpmEncrypted(
+  { guest, disks }: Hello,
+  isEncrypted: boolean,
+  scope: keyof typeof TPM_REMEDIES,
+): void {
   if (!isEncrypted && disks.some(({ id }) => id === TPM_FIRMWARE_DISK)) {
-    const message = `${guest.name} has a TPM, whose keys a vault stores only encrypted: use a vault with encryptionKeyPath (in the chart: vault.encryptionSecret)`;
+    const message = `${guest.name} has a TPM, whose keys a vault stores only encrypted: ${TPM_REMEDIES[scope]}`;
     throw new VaultRefusal("NotAllowed", message).withSubcode("NotEncrypted");
   }
 }

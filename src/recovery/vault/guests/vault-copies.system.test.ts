@@ -1,7 +1,7 @@
 /** A vault that copies points to a real S3 server, tested through its commands. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
-import { open, readFile } from "node:fs/promises";
+import { open, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { failureWith, textWith } from "../../../../test/fixtures/messages.ts";
 import { S3Server, s3ServerMissing } from "../../../../test/fixtures/recovery/s3-server.ts";
@@ -124,6 +124,41 @@ describeWithS3(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s
     expect(image.equals(Buffer.concat([Buffer.alloc(65_536), data, Buffer.alloc(3 * MIB - 65_536)]))).toBe(true);
     await expect(run(`restore shop/web --to ${target}`)).rejects.toThrow(failureWith("Local", "root.raw"));
     await expect(run("copies shop/db")).rejects.toThrow(failureWith("NotFound", "shop/db"));
+  }, 300_000);
+
+  test("after a key is added, only the copies of a new VM need it", async () => {
+    const encryptionKeyPath = join(bench.directory, "key");
+    await writeFile(encryptionKeyPath, randomBytes(48).toString("base64"));
+    const config = { sites: { hamburg: {} }, directory: join(bench.directory, "mixed") };
+    const data = randomBytes(MIB);
+    const sendPoint = async (name: string): Promise<void> => {
+      const courier = await bench.connect("site", "hamburg");
+      await courier.ask(helloOf(name, MIB), "welcome");
+      await courier.send(encodeBlocks(0, [{ offset: 0, bytes: MIB }], data));
+      courier.endPoint("one");
+      await courier.expect("pointKept");
+      courier.close();
+    };
+    await bench.start(config);
+    await sendPoint("old");
+    await bench.stop();
+    await bench.start({ ...config, encryptionKeyPath, copies: describeCopies({}) });
+    await sendPoint("new");
+    await pollUntil({ tag: "points", guest: null }, (all) => all.every(({ points }) => points[0]?.copiedAt !== null));
+
+    const restore = async (name: string, key?: string): Promise<boolean> => {
+      const target = join(bench.directory, name);
+      const command = parseVaultCommand(["restore", `shop/${name}`, "--to", target], Date.now());
+      const quiet = { print: () => undefined, printStatus: () => undefined, prompt: () => Promise.resolve("") };
+      await runCopySubcommand({
+        command: command as Parameters<typeof runCopySubcommand>[0]["command"],
+        config: { copies: server.configOf(), encryptionKeyPath: key },
+        terminal: { ...quiet, palette: plainPalette, isInteractive: false },
+      });
+      return data.equals(await readFile(join(target, "root.raw")));
+    };
+    await expect(restore("new")).rejects.toThrow("the copies are encrypted");
+    expect([await restore("old"), await restore("new", encryptionKeyPath)]).toEqual([true, true]);
   }, 300_000);
 });
 

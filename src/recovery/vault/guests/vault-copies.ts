@@ -175,7 +175,7 @@ export class VaultCopies {
       const sentBytes = await copier?.step({
         objects,
         signal,
-        keyFile: this.#config().encryptionKeyPath,
+        keyFile: guest.keyFile,
         bucket: `${copies.endpoint}/${copies.bucket}`,
         rules: { everyMs: copies.every, fullCopyIntervalMs: copies.wholeEvery, lockedForMs: copies.lockedFor },
       });

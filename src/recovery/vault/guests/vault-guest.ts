@@ -63,6 +63,8 @@ export class VaultGuest implements PointSink {
   readonly memory: MemoryStore;
   readonly history: GuestHistory;
   readonly log: Log;
+  /** The key of its points, memory, runs and S3 copies. A VM that came before the vault had a key stays unencrypted. */
+  readonly keyFile: string | undefined;
   /** The size of its points when last measured. */
   usedBytes: number;
   /** Null until there is enough history. */
@@ -91,17 +93,19 @@ export class VaultGuest implements PointSink {
 
   private constructor(
     { directory, storeOptions, log }: VaultGuestOptions,
-    { record, points, memoryPoints, history }: VaultGuestDirectory,
+    { record, points, memoryPoints, history, isEncrypted }: VaultGuestDirectory,
   ) {
     const { uid, name } = record.guest;
     this.history = history;
     this.directory = directory;
     this.log = log.child({ site: record.site, guest: name });
+    this.keyFile = isEncrypted === false ? undefined : storeOptions().keyFile;
     this.#record = record;
     this.usedBytes = record.usedBytes;
     this.#lastSeenAtMs = Date.parse(record.heardAt);
     const options = (): StoreOptions => ({
       ...storeOptions(),
+      keyFile: this.keyFile,
       guest: uid,
       disks: this.#record.disks,
       log: this.log,
@@ -118,7 +122,7 @@ export class VaultGuest implements PointSink {
     this.memory = new MemoryStore({
       directory,
       points: memoryPoints,
-      storeOptions: () => ({ ...storeOptions(), guest: uid, log: this.log }),
+      storeOptions: () => ({ ...storeOptions(), keyFile: this.keyFile, guest: uid, log: this.log }),
       hasPoint: (id) => this.points.some((point) => point.id === id),
       usedBytes: record.memoryBytes ?? 0,
       recordUsage: (memoryBytes) => this.updateRecord((before) => ({ ...before, memoryBytes })),

@@ -324,14 +324,16 @@ async function admitSender(
   { site, hello, isMemoryStream }: CourierHandshake,
 ): Promise<{ readonly guest: VaultGuest; readonly hello: Hello }> {
   assertHello(hello);
-  assertTpmEncrypted(hello, host.isEncrypted);
+  assertTpmEncrypted(hello, host.isEncrypted, "vault");
   const found = host.findFailback(site, hello.guest.uid);
   if (found === undefined) {
     // If admitted as a new guest, it would resume in its cluster although its source site may already run it.
     if (isFailbackId(hello.guest.uid)) {
       throw new VaultRefusal("NotAllowed", `this vault knows no failback of ${hello.guest.name} by site ${site}`);
     }
-    return { guest: await host.admit(site, hello), hello };
+    const admitted = await host.admit(site, hello);
+    assertTpmEncrypted(hello, admitted.keyFile !== undefined, "store");
+    return { guest: admitted, hello };
   }
   const { guest, failback } = found;
   if (failback.end === "CalledOff" || isMemoryStream) {
@@ -340,6 +342,7 @@ async function admitSender(
       : `the failback of ${guest.name} was cancelled`;
     throw new VaultRefusal("NotAllowed", message);
   }
+  assertTpmEncrypted(hello, guest.keyFile !== undefined, "store");
   // A standalone host retains its variables, even if the cluster has not recovered them.
   const isStandalone = guest.record.guest.manifest === undefined;
   const toNewId = (id: string): string => (isStandalone && id === FIRMWARE_DISK ? INTERIM_FIRMWARE_DISK : id);

@@ -56,6 +56,14 @@ export async function ensureStoreRecord(
   return { record, keyFile: key };
 }
 
+/** Undefined if there is no store yet. An unreadable record is reported when the store is opened. */
+export async function readStoreEncryption(directory: string): Promise<boolean | undefined> {
+  const path = join(directory, FILE);
+  return readFile(path)
+    .then((bytes) => parseStoreRecord(bytes, path).isEncrypted)
+    .catch(() => undefined);
+}
+
 export async function writeStoreRecord(directory: string, record: StoreRecord): Promise<void> {
   await writeDurably(join(directory, FILE), encodeStoreFile(record));
 }
