@@ -8,7 +8,7 @@ import type { Check } from "../demo/checks.ts";
 import { type Client, startClient } from "../lab/clients/client-process.ts";
 import { waitForPostgres } from "../lab/clients/pgbench.ts";
 import { findMissingInImage } from "../lab/clients/synced-disk.ts";
-import { sendGuestCommand } from "../lab/guest-commands.ts";
+import { formatDial, sendGuestCommand } from "../lab/guest-commands.ts";
 import { guestPorts } from "../lab/guests.ts";
 import type { LabClient } from "../lab/kubernetes/lab-client.ts";
 import { buildProtectedGuest } from "./guest-manifests.ts";
@@ -218,7 +218,7 @@ export class LifecycleSteps {
 
   /** Returns the number of bytes that the guest OS gets. */
   async #readLastSector(diskBytes: number): Promise<number> {
-    const script = `exec 3<>/dev/tcp/${till.address}/${guestPorts.sectors}; echo vda ${diskBytes / 512 - 1} 1 >&3; wc -c <&3`;
+    const script = `${formatDial(till.address, guestPorts.sectors)}; echo vda ${diskBytes / 512 - 1} 1 >&3; wc -c <&3`;
     return Number(await this.#lab.client.execute("c", ["timeout", String(TIMEOUT_MS / 1_000), "bash", "-c", script]));
   }
 

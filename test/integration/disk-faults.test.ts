@@ -1,6 +1,7 @@
 /** Disk faults on the primary and the standby: clients see nothing, and users see the failed disk and the fix. */
 import { describe, expect, test, jest } from "@jest/globals";
 import type { GuestView, Problem } from "../lab/cluster.ts";
+import { formatDial } from "../lab/guest-commands.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { countLastReplies, countReplies, waitForReplies } from "../lab/load.ts";
 import { pairHosts, type PairHost } from "../lab/placement.ts";
@@ -26,7 +27,7 @@ async function waitForDisks({ cluster }: Scenario, reason: string): Promise<void
 
 /** Makes the guest read uncached sectors. */
 function readDisk({ lab, guest }: Scenario): Promise<string> {
-  const script = `exec 3<>/dev/tcp/${guest.address}/${guestPorts.sectors}; echo 'vda 0 8' >&3; wc -c <&3`;
+  const script = `${formatDial(guest.address, guestPorts.sectors)}; echo 'vda 0 8' >&3; wc -c <&3`;
   return lab.execute("c", ["bash", "-c", script]);
 }
 

@@ -14,6 +14,10 @@ type Addressed = Pick<PlacedGuest, "address">;
 const SYNC_EVERY_MS = 2_000;
 const DIAL_SECONDS = 120;
 
+/** A bash command that connects descriptor 3 to a service of the guest, which briefly stops listening between connections. */
+export const formatDial = (address: string, port: number): string =>
+  `for _ in {1..50}; do exec 3<>/dev/tcp/${address}/${port} && break; sleep 0.2; done`;
+
 /** Sends a command and returns the response. Retries, because the service briefly stops listening between connections. */
 export async function queryGuest(lab: ClientHost, guest: Addressed, line: string, timeoutMs: number): Promise<string> {
   const deadlineMs = Date.now() + timeoutMs;

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { type Cluster, type GuestView, hasProblem } from "../lab/cluster.ts";
 import type { DiskErrno } from "../lab/faulty-disk.ts";
+import { formatDial } from "../lab/guest-commands.ts";
 import { guestPorts } from "../lab/guests.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
 import { type SoakFault, label, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
@@ -144,7 +145,7 @@ async function readSectors({ cluster, guest }: FaultContext, device: string): Pr
     cluster.guests.find(({ name }) => name === guest),
     guest,
   );
-  const script = `exec 3<>/dev/tcp/${address}/${guestPorts.sectors}; echo '${device} 0 8' >&3; wc -c <&3`;
+  const script = `${formatDial(address, guestPorts.sectors)}; echo '${device} 0 8' >&3; wc -c <&3`;
   return (await cluster.lab.execute("c", ["bash", "-c", script])).trim();
 }
 

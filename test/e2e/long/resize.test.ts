@@ -1,6 +1,6 @@
 /** `kubectl twinrun resize` on a cluster: a template VM on block volumes, and an adopted VM on images. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { queryGuest } from "../../lab/guest-commands.ts";
+import { formatDial, queryGuest } from "../../lab/guest-commands.ts";
 import { guestPorts } from "../../lab/guests.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
@@ -32,7 +32,7 @@ describeOnCluster(import.meta.filename)("resize", () => {
 
   /** Has the guest read 16 sectors of its first disk, and pipes them into `filter`. */
   async function readSectors({ address }: Guest, first: number, filter: string): Promise<string> {
-    const script = `exec 3<>/dev/tcp/${address}/${guestPorts.sectors}; echo vda ${first} 16 >&3; ${filter} <&3`;
+    const script = `${formatDial(address, guestPorts.sectors)}; echo vda ${first} 16 >&3; ${filter} <&3`;
     return (await platform.lab.execute("c", ["timeout", "60", "bash", "-c", script])).trim();
   }
 
