@@ -4,7 +4,7 @@
  */
 import { isJson, type Json, readObjects, readText } from "../lib/json-merge.ts";
 import type { CustomResource } from "./custom-resource.ts";
-import { protectedVmResource, type ProtectedVmStatus } from "./protected-vm.ts";
+import { type ProtectedVm, protectedVmResource, type ProtectedVmStatus } from "./protected-vm.ts";
 
 /** Losing one of these costs at most a part of the VM's history. The other fields decide where its data is. */
 const REPORTED_FIELDS: readonly string[] = [
@@ -23,19 +23,39 @@ export function dropInvalidStatus<Status extends Json>(resource: CustomResource,
 }
 
 /** Settings that have no say in which disks a deletion retains. */
-const OPTIONAL_SETTINGS = ["storage", "checkpoint", "failover", "start", "liveProtection"];
+const OPTIONAL_SETTINGS = [
+  "storage",
+  "checkpoint",
+  "failover",
+  "start",
+  "liveProtection",
+  "runStrategy",
+  "allowMasquerade",
+];
+
+/** The state that the VM is in, so that its deletion neither starts, resumes nor stops it. */
+function findPresentRunState(status: Json): ProtectedVm["spec"]["runState"] {
+  if (["Stopping", "Stopped"].includes(readText(status, "power", "phase") ?? "")) {
+    return "Stopped";
+  }
+  return readText(status, "guestState") === "Paused" ? "Paused" : "Running";
+}
 
 /**
- * A ProtectedVM without the settings that its deletion does not need and that may stop the planner. The source of its disks, its
- * power state and its DRPolicy are never guessed, so the result may still be invalid.
+ * A ProtectedVM without the settings that its deletion does not need and that may stop the planner. The source of its disks is
+ * never guessed, so the result may still be invalid.
  */
 export function reduceForDeletion(stored: { readonly spec?: unknown; readonly status?: unknown }): unknown {
   const status = dropInvalidStatus(protectedVmResource, isJson(stored.status) ? stored.status : {});
   const spec = { ...(isJson(stored.spec) ? stored.spec : {}), hardware: undefined, monitoring: undefined };
   const nodes = readObjects(status, "replicas").map((replica) => readText(replica, "node"));
+  const policy = readText(stored.status, "disasterRecovery", "policy");
   const substitutes: Json = {
     ...Object.fromEntries(OPTIONAL_SETTINGS.map((field) => [field, undefined])),
     mode: "FaultTolerant",
+    runState: findPresentRunState(status),
+    // Without its policy, a VM that a site failover has stopped would resume.
+    disasterRecovery: policy === undefined ? undefined : { policyRef: { name: policy } },
     // No node has an empty host name, so no replica is created.
     placement: nodes.length === 2 ? { nodes } : { nodeSelector: { "kubernetes.io/hostname": "" } },
   };

@@ -94,6 +94,8 @@ describe("deletion", () => {
   test.each([
     { hardware: { restartAt: "soon" } },
     { mode: "Triple" },
+    { runState: "Hibernated", runStrategy: "Sometimes" },
+    { disasterRecovery: { policyRef: { name: "Not a name" } } },
     { placement: { nodes: ["node-a", "node-b", "node-c"] }, checkpoint: { verifyEvery: "often" } },
   ])("with %j moves the VM back to its own disks, and leaves it running", async (spec) => {
     const scenario = await protect();
@@ -117,13 +119,18 @@ describe("deletion", () => {
     expect(scenario.cluster.listKind("PersistentVolumeClaim")).toHaveLength(2);
   });
 
-  test("does not guess the power state, and continues once that is corrected", async () => {
+  test("with an invalid runState does not start a stopped VM", async () => {
     const scenario = await protect();
+    await scenario.play('spec web {"runState":"Stopped"}; wait 20');
+    const startsCount = listLines(scenario, "runs the guest").length;
     scenario.edit("ProtectedVM", { runState: "Hibernated" });
-    await scenario.play("delete web; wait 20");
+    await scenario.play("wait 2");
     expectInvalid(scenario, "spec.runState");
-    scenario.edit("ProtectedVM", { runState: null });
-    await scenario.play("wait 30");
-    expect(scenario.cluster.listKind("ProtectedVM")).toEqual([]);
+    await scenario.play("delete web; wait 30");
+    expect([
+      ...scenario.cluster.listKind("ProtectedVM"),
+      ...scenario.cluster.listKind("VirtualMachineInstance"),
+    ]).toEqual([]);
+    expect(listLines(scenario, "runs the guest")).toHaveLength(startsCount);
   });
 });
