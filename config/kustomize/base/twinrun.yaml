@@ -8914,27 +8914,27 @@ spec:
         && variables.after.?domain.?firmware.?bootloader == variables.before.?domain.?firmware.?bootloader
       message: >-
         the instance type, preference, TPM and bootloader cannot be changed while Twinrun protects the VM, because both replicas must
-        match: use kubectl twinrun resize --instancetype; for other changes, kubectl twinrun unprotect
+        match: for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
         volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:
-        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.cardsAfter == variables.cardsBefore
       message: >-
         network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas must match:
-        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.sizeAfter == variables.sizeBefore
       message: >-
         CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
-        use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.isStopped || variables.changed == []
       messageExpression: >-
         variables.changed.join(', ') + ' cannot be changed while the protected VM runs, because both replicas must match:
-        use kubectl twinrun resize, or stop the VM (kubectl twinrun stop), change it and start it again'
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-marks.yaml
@@ -9117,8 +9117,7 @@ spec:
     - expression: variables.machine == '' || variables.protected != variables.machine
       messageExpression: >-
         'VirtualMachine ' + variables.machine + ' is protected by Twinrun (ProtectedVM ' + params.metadata.name
-        + '), and this operation would cover only one replica: copy its disks with kubectl twinrun export ' + params.metadata.name
-        + ' --live, or end the protection first (kubectl twinrun unprotect)'
+        + '), and this operation would cover only one replica: use kubectl twinrun snapshot and restore, or copy its disks with kubectl twinrun export'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-starts.yaml
@@ -9251,13 +9250,12 @@ spec:
         && variables.after.?dataVolumeTemplates.orValue([]) == variables.before.?dataVolumeTemplates.orValue([])
       message: >-
         spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
-        to grow, add or detach a disk, use spec.hardware or kubectl twinrun resize
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM
       reason: Forbidden
     - expression: variables.isDown || variables.after == variables.before
       message: >-
-        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match: stop it
-        (kubectl twinrun stop), change the template, then start it again
-        (for CPUs, memory, disks and interfaces, use spec.hardware or kubectl twinrun resize instead)
+        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match:
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/machine-deletion.yaml

@@ -1,4 +1,5 @@
 /** Effect runner for the source state machine (live-protection/core/switch/source.ts). */
+import { ANY_VM, formatForceOwnerCommand } from "../../api/remedies.ts";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { killProcess } from "../../platform/linux/linux-process.ts";
 import { unreachable } from "../../lib/assert.ts";
@@ -227,7 +228,7 @@ export class SourceMigrator {
     if (quorumProblem !== undefined) {
       return `the VM is paused until the quorum answers: ${quorumProblem}`;
     }
-    const force = `kubectl twinrun failover NAME --force-owner ${config.node} --reason TEXT resumes it`;
+    const force = `${formatForceOwnerCommand(ANY_VM, config.node)} resumes it`;
     return record?.owner === config.node
       ? "the VM is paused for the switch"
       : `the VM is paused until ${config.peerNode} runs it; if that node is permanently off, ${force}`;

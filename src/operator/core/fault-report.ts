@@ -1,4 +1,5 @@
 /** Fault reporting for a guest: the condition, events, the fix for isolation, and the response to a clear request. */
+import { formatClearFaultsCommand } from "../../api/remedies.ts";
 import type { FaultStatus } from "../../api/fault.ts";
 import type { ComponentsReason } from "../../api/conditions.ts";
 import type { ProtectedVm } from "../../api/protected-vm.ts";
@@ -19,7 +20,7 @@ const formatComponent = ({ component, node }: FaultStatus): string => `${compone
 export function formatIsolation(record: FaultStatus, { metadata, spec }: ProtectedVm): string {
   const { name, namespace = "" } = metadata;
   const summary = `failed at least ${spec.failover.isolateAfterFaults} times within an hour and is isolated`;
-  return `${formatComponent(record)} ${summary}: ${record.remedy}; then kubectl twinrun faults clear ${name} -n ${namespace}`;
+  return `${formatComponent(record)} ${summary}: ${record.remedy}; then ${formatClearFaultsCommand({ name, namespace })}`;
 }
 
 export function evaluateComponents(

@@ -6,6 +6,7 @@
  * No instance or volume is created or deleted before the VM is resumed. A user has to confirm, because the objects do not show
  * whether a restored claim has its data yet, nor whether the original VM still runs.
  */
+import { formatForceOwnerCommand } from "../../api/remedies.ts";
 import type { StalledReason } from "../../api/conditions.ts";
 import {
   DISCARD_DISKS_ANNOTATION,
@@ -36,7 +37,7 @@ import { retainRoles, type RolePlan } from "../../cluster/core/pair/pair-roles.t
 import { encodePair, isApplied, ownPort, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { noWork } from "../../cluster/core/pair/planned-work.ts";
 import { planHalt } from "../../cluster/core/sides/adoption.ts";
-import { listWritableClaims, formatForceOwnerCommand } from "../../cluster/core/sides/owner-volumes.ts";
+import { listWritableClaims } from "../../cluster/core/sides/owner-volumes.ts";
 import { deletePair } from "../../cluster/core/sides/object-cleanup.ts";
 import { FINALIZER, isDiscarded, planRemovalAndRestore } from "../../cluster/core/sides/protected-vm-deletion.ts";
 import { isReplicaVolume } from "../../cluster/core/sides/volumes.ts";
@@ -245,7 +246,7 @@ function findMissingClaims(
     missing &&
     incomplete(
       `PersistentVolumeClaim ${missing.name} of the replica on ${node ?? ""} is missing: restore it. To boot the ` +
-        `other replica instead, which may be stale: ${formatForceOwnerCommand(context.identity, other)}`,
+        `other replica instead, which may be stale: ${formatForceOwnerCommand(context.identity, other, { mayPeerBeUp: true })}`,
     )
   );
 }
@@ -257,7 +258,7 @@ function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides 
       : `It last ran on ${owner.node}`;
   const message =
     `the VM was restored from a backup. ${where}. When its volumes have their data and the original VM is off, boot it ` +
-    `there: ${formatForceOwnerCommand(identity, owner?.node ?? "NODE")}`;
+    `there: ${formatForceOwnerCommand(identity, owner?.node ?? "NODE", { mayPeerBeUp: true })}`;
   return { reason: "RestoreUnconfirmed", message };
 }
 

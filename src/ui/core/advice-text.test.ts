@@ -14,11 +14,12 @@ type Difference = {
   readonly trips?: number;
   readonly spec?: object;
   readonly history?: object[];
+  readonly hardware?: object;
 };
 
 function advise(
   usage: readonly UsageDay[],
-  { probe = { http: {} }, trips = 1, spec, history = [] }: Difference = {},
+  { probe = { http: {} }, trips = 1, spec, history = [], hardware }: Difference = {},
 ): Advice {
   const probes = [{ name: "web", state: "Met", roundTripsCount: trips }];
   const vm = buildVmView({
@@ -27,7 +28,7 @@ function advise(
       monitoring: monitoring.parse({ probes: [{ name: "web", port: 80, ...probe }] }),
       ...spec,
     },
-    status: { monitoring: { probes, usage }, history },
+    status: { monitoring: { probes, usage }, history, hardware },
   });
   return adviseVm(vm, nowMs);
 }
@@ -62,15 +63,17 @@ test.each([{ vcpusCount: 3 }, { limitCores: 3 }])("after a step to %j the days a
   expect(advise(usage).says).toEqual(textWith("web", "4", "10"));
 });
 
-test("more vCPUs after three slowdowns by the guest's own load, with the field of the VirtualMachine or the template", () => {
+test("more vCPUs after three slowdowns by the guest's own load, with the command that resizes it", () => {
   expect([advise(slowed("GuestLoad", 2)), advise(slowed("Disk", 9))].map(codeOf)).toEqual(["fits", "fits"]);
   const adopted = advise(slowed("GuestLoad", 3, { vcpusCount: 8, limitCores: 8 }));
   expect(adopted.says).toEqual(textWith("web", "10", "8"));
-  expect(JSON.stringify(adopted)).toEqual(
-    textWith("spec.template.spec.domain.cpu.cores", "VirtualMachine", "web-vm", "limits.cpu", "10"),
-  );
-  const own = advise(slowed("GuestLoad", 3), { spec: { virtualMachineRef: undefined } });
-  expect(JSON.stringify(own)).toEqual(textWith("spec.virtualMachineTemplate.spec.template.spec.domain.cpu.cores", "3"));
+  expect(adopted).toMatchObject({ step: { command: "kubectl twinrun resize web --cpus 10 -n shop" } });
+  expect(advise(slowed("GuestLoad", 3), { hardware: { instancetype: "u1.large" } })).toMatchObject({
+    step: {
+      how: expect.stringContaining("3 vCPUs"),
+      command: "kubectl twinrun resize web --instancetype TYPE -n shop",
+    },
+  });
 });
 
 test("a higher limit above 5 % of throttling, and it is the one step although more vCPUs are wanted, too", () => {

@@ -12,6 +12,7 @@ export function adviseVm(vm: ProtectedVmView, nowMs: number): Advice {
       name: metadata.name,
       mode: spec.mode ?? "FaultTolerant",
       machine: virtualMachineNameOf(vm),
+      hasInstancetype: status.hardware?.instancetype !== undefined,
       spec: spec.monitoring ?? {},
       status: status.monitoring,
       primary: status.primary?.node,

@@ -1,4 +1,5 @@
 /** Tables and remedies of `faults`. */
+import { formatClearFaultsCommand } from "../../api/remedies.ts";
 import type { FaultStatus } from "../../api/fault.ts";
 import { formatAgeOf } from "../../lib/age.ts";
 import type { Palette } from "../../lib/colors.ts";
@@ -55,7 +56,7 @@ export function formatRemedies(faults: readonly FaultView[]): readonly string[] 
 
 function formatRemedy({ vm: { metadata }, fault: { node, component, state, remedy } }: FaultView): string {
   const { name, namespace = "default" } = metadata;
-  const clear = `kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
+  const clear = formatClearFaultsCommand({ name, namespace }, `${node}/${component}`);
   return `  ${component} of ${node}: ${remedy}${state === "Isolated" ? `; then ${clear}` : ""}`;
 }
 

@@ -53,8 +53,7 @@ spec:
     - expression: variables.machine == '' || variables.protected != variables.machine
       messageExpression: >-
         'VirtualMachine ' + variables.machine + ' is protected by Twinrun (ProtectedVM ' + params.metadata.name
-        + '), and this operation would cover only one replica: copy its disks with kubectl twinrun export ' + params.metadata.name
-        + ' --live, or end the protection first (kubectl twinrun unprotect)'
+        + '), and this operation would cover only one replica: {{ include "twinrun.remedy.copy" . }}'
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -47,13 +47,12 @@ spec:
         && variables.after.?dataVolumeTemplates.orValue([]) == variables.before.?dataVolumeTemplates.orValue([])
       message: >-
         spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
-        to grow, add or detach a disk, use spec.hardware or kubectl twinrun resize
+        {{ include "twinrun.remedy.resize" . }}
       reason: Forbidden
     - expression: variables.isDown || variables.after == variables.before
       message: >-
-        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match: stop it
-        (kubectl twinrun stop), change the template, then start it again
-        (for CPUs, memory, disks and interfaces, use spec.hardware or kubectl twinrun resize instead)
+        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match:
+        {{ include "twinrun.remedy.stoppedChange" . }}
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

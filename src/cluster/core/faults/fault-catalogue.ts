@@ -1,4 +1,5 @@
 /** Fault catalogue: the automatic action, the remedy and the recovery condition for each kind of fault. */
+import { ANY_VM, formatResizeCommand } from "../../../api/remedies.ts";
 import type { FaultCode } from "../../../replication/core/faults.ts";
 
 export type FaultEntry = {
@@ -41,8 +42,7 @@ export const FAULTS: Readonly<Record<FaultCode, FaultEntry>> = {
   },
   DevicesChanged: {
     done: "the VM continues with the devices common to both replicas if possible; otherwise it runs unprotected",
-    remedy:
-      "unprotect the VM, edit its VirtualMachine, restart it and protect it again; do not hotplug devices while it is protected",
+    remedy: `undo the hotplug, and change the hardware with ${formatResizeCommand(ANY_VM, "FLAGS")}, which changes both replicas`,
     endsWith: "inSync",
   },
   DiskFailed: {

@@ -4,6 +4,7 @@
  * One that was aborted costs a resync, so automatic work repeats it with a growing delay. One that rebooted the VM shows a fault
  * that every other VM may share, so automatic work stops for all of them until a user clears it.
  */
+import { formatClearFaultsCommand } from "../../../api/remedies.ts";
 import { requestAnnotations } from "../../../api/requests.ts";
 import type { SideSwitchoverFailure, SwitchoverFailure } from "../../../api/switchover-failure.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -67,7 +68,7 @@ export const describeReboot = ({ node }: RebootNote): string =>
 /** Names what ends the pause of automatic work. `vm` is NAMESPACE/NAME. */
 export function describePause(vm: string): string {
   const [namespace = "", name = ""] = vm.split("/");
-  return `a switchover rebooted ${vm}; find the cause, then run: kubectl twinrun faults clear ${name} -n ${namespace}`;
+  return `a switchover rebooted ${vm}; find the cause, then run: ${formatClearFaultsCommand({ name, namespace })}`;
 }
 
 /** Returns what all automatic work waits for, as a phrase that follows "it waits for". */

@@ -83,15 +83,6 @@ export function findLostVolume(context: GuestContext, view: PairView, side: Pair
         `data to it, select ${side.node} with --force-owner`;
 }
 
-/** With `retired`, the command selects the retired replica that had this claim. */
-export const formatForceOwnerCommand = (
-  { name, namespace }: GuestContext["identity"],
-  node: string,
-  retired?: string,
-): string =>
-  `kubectl twinrun failover ${name} -n ${namespace} --force-owner ${node}${retired === undefined ? "" : ` --retired ${retired}`} ` +
-  "--reason TEXT --i-know-the-other-side-is-down";
-
 const hadNoClaim = (recorded: object | undefined): boolean =>
   recorded !== undefined && Object.keys(recorded).length === 0;
 

@@ -1,11 +1,12 @@
 /** The replicas that an override can select: a side's present volumes, or the retired volumes of a former side. */
+import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import { describeUnbootable } from "../../../replication/core/override-refusal.ts";
 import { type PairSide, type PairView, viewFutureSide } from "../guest/pair-view.ts";
 import { isSideDown } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { findMissingClaim, formatForceOwnerCommand, listWritableClaims } from "./owner-volumes.ts";
+import { findMissingClaim, listWritableClaims } from "./owner-volumes.ts";
 
 export type ReplicaChoice = {
   readonly side: PairSide;
@@ -99,7 +100,7 @@ function formatChoice({ identity }: GuestContext, { side, retired, content }: Re
   const name = `the ${retired === undefined ? "" : "retired "}replica on ${side.node}`;
   const age = content?.time === undefined ? "" : ` (data of ${content.time})`;
   const condition = isSideDown(side) ? ", once that node is back" : "";
-  return `${name}${age}${condition}: ${formatForceOwnerCommand(identity, side.node, retired?.[0])}`;
+  return `${name}${age}${condition}: ${formatForceOwnerCommand(identity, side.node, { retired: retired?.[0], mayPeerBeUp: true })}`;
 }
 
 const CHOICES_SHOWN_MAX = 2;
@@ -131,7 +132,7 @@ export function adviseNewerReplica(context: GuestContext, view: PairView): strin
   return older === undefined || compareGenerations(newer.side, older.side) > 0
     ? `select ${formatChoice(context, newer)}`
     : `it is unknown whether ${newer.side.node} or ${older.side.node} has the newer data, so select the one that ran the VM last: ` +
-        formatForceOwnerCommand(context.identity, "NODE");
+        formatForceOwnerCommand(context.identity, "NODE", { mayPeerBeUp: true });
 }
 
 /** Zero if they are equal, or one is unknown. In the same term a standby is newer only if it has seen a later sync. */

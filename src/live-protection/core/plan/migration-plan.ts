@@ -8,6 +8,7 @@
  * The agents and the quorum decide between moved and stayed. Until they have, the operator only asks: a frozen source needs its
  * migrator and the record, and the target's instance may be all that is left of the guest.
  */
+import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import type { SideLiveProtection } from "../../../api/live-protection.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { LOSS_GRACE_MS } from "../../../cluster/core/objects/node-eligibility.ts";
@@ -149,7 +150,7 @@ function reportAttempt({ observed, migration }: MigrationContext, plan: SidePlan
   const status = { phase, ...attemptFieldsOf(migration), percent, leftBytes, secondsLeft, message } as const;
   return {
     liveProtection: encodeLiveStatus(observed, status),
-    stalled: findLostSource(migration, observed.nowMs) ?? plan.problem,
+    stalled: findLostSource(migration, observed) ?? plan.problem,
     waitsFor,
   };
 }
@@ -173,10 +174,13 @@ function formatAwaited(
   return `${COPIES[phase]} from ${source.node} to ${target.node}${message === undefined ? "" : `: ${message}`}`;
 }
 
-function findLostSource(migration: Migration, nowMs: number): SidePlan["problem"] {
+function findLostSource(
+  migration: Migration,
+  { protectedVm, nowMs }: MigrationContext["observed"],
+): SidePlan["problem"] {
   const { source, target } = migration;
   const remedy = hasTargetFullCopy(migration)
-    ? `resume the VM from its copy, which may be older (kubectl twinrun failover --force-owner ${target.node}); ` +
+    ? `resume the VM from its copy, which may be older (${formatForceOwnerCommand(protectedVm.metadata, target.node)}); ` +
       "deleting its Node discards that copy"
     : "delete its Node";
   const message =

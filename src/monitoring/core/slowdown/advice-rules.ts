@@ -1,4 +1,5 @@
 /** Advice rules for advice.ts. Each reports its evidence, the change to make, and the impact on protection. */
+import { formatResizeCommand, formatStoppedChange } from "../../../api/remedies.ts";
 import { type MonitoringSpec, probeKindOf, type ProbeSpec } from "../../../api/monitoring.ts";
 import type { Layer, MonitoringStatus, UsageDay } from "../../../api/monitoring-status.ts";
 import { round } from "../../../lib/round.ts";
@@ -10,6 +11,7 @@ export type AdvisedGuest = {
   readonly mode: "FaultTolerant" | "HighAvailability";
   /** The VirtualMachine that is protected; undefined for a guest that is created from a template. */
   readonly machine: string | undefined;
+  readonly hasInstancetype: boolean;
   readonly spec: MonitoringSpec;
   readonly status: MonitoringStatus | undefined;
   readonly primary: string | undefined;
@@ -72,15 +74,23 @@ const formatVcpus = (count: number): string => `${count} ${count === 1 ? "vCPU" 
 export const formatPeakUsage = (days: readonly UsageDay[]): string =>
   `In the busiest hour of ${days.length} days it needed ${round(findPeak(days))} of its ${formatVcpus(vcpusOf(days))} (p99).`;
 
-/** `field` is below `domain` in the spec of the guest. */
-const formatChange = ({ machine }: AdvisedGuest, field: string, value: string): string =>
-  machine === undefined
-    ? `Stop the VM, set spec.virtualMachineTemplate.spec.template.spec.domain.${field} to ${value}, and start it again.`
-    : `Remove the protection, set spec.template.spec.domain.${field} of VirtualMachine ${machine} to ${value}, restart it, and protect it again.`;
+function changeLimit({ machine }: AdvisedGuest, cores: number): string {
+  const limit = "spec.template.spec.domain.resources.limits.cpu";
+  const field =
+    machine === undefined ? `spec.virtualMachineTemplate.${limit}` : `${limit} of VirtualMachine ${machine}`;
+  return `To change the limit, ${formatStoppedChange(`set ${field} to ${cores}`)}.`;
+}
 
-/** The rest of `cpu`, such as the model, has to stay. Sockets and threads multiply the cores. */
-const formatCoresChange = (guest: AdvisedGuest, count: number): string =>
-  formatChange(guest, "cpu.cores", `${count} (with one socket and one thread)`);
+const changeVcpus = (guest: AdvisedGuest, count: number): Pick<AdviceStep, "how" | "command"> =>
+  guest.hasInstancetype
+    ? {
+        how: `Choose an instance type with ${formatVcpus(count)}. It applies at the next restart.`,
+        command: formatResizeCommand(guest, "--instancetype TYPE"),
+      }
+    : {
+        how: "Resize the VM. CPU requests and limits follow, and the change applies at the next restart.",
+        command: formatResizeCommand(guest, `--cpus ${count}`),
+      };
 
 const RESTART_COST = "The VM is restarted once, and is unprotected until its standby is in sync again.";
 
@@ -98,7 +108,7 @@ function adviseHigherLimit({ guest, recent }: Evidence): AdviceStep | undefined 
     says: `Raise the CPU limit of ${guest.name} from ${round(limitCores)} to ${cores}.`,
     evidence: `In ${recent.length} days it was throttled for ${round(share * 100)} % of its busy time; more than 5 % is too much.`,
     cost: `${RESTART_COST} A VM that does more work changes more memory, so its checkpoints may grow.`,
-    how: formatChange(guest, "resources.limits.cpu", String(cores)),
+    how: changeLimit(guest, cores),
   };
 }
 
@@ -133,14 +143,12 @@ function adviseMoreVcpus({ guest, recent }: Evidence): AdviceStep | undefined {
   }
   const before = vcpusOf(recent);
   const after = before + stepOf(before);
-  const { limitCores = Infinity } = recent[0] ?? {};
-  const limit = limitCores < after ? ` Raise resources.limits.cpu there to ${after} as well.` : "";
   return {
     code: "MoreVcpus",
     says: `Give ${guest.name} ${formatVcpus(after)} instead of ${before}.`,
     evidence: `Its own load was the cause of ${count} slowdowns. ${formatPeakUsage(recent)}`,
     cost: `${RESTART_COST} Both nodes need capacity for it, and more vCPUs change more memory, so checkpoints may grow.`,
-    how: formatCoresChange(guest, after) + limit,
+    ...changeVcpus(guest, after),
   };
 }
 
@@ -251,7 +259,7 @@ function adviseFewerVcpus({ guest, all }: Evidence): AdviceStep | undefined {
     says: `${guest.name} needs only ${formatVcpus(after)} instead of ${before}.`,
     evidence: `${formatPeakUsage(all)} These days include ${monthEnds} month-ends; the end of a quarter or a year may need more.`,
     cost: `${RESTART_COST} Afterwards it needs less capacity on both nodes.`,
-    how: formatCoresChange(guest, after),
+    ...changeVcpus(guest, after),
   };
 }
 

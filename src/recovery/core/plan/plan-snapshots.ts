@@ -9,6 +9,7 @@
  * firmware state only at its start. The GuestPair's task and the power state follow from the stored status alone, so an operator
  * can die at any step.
  */
+import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import {
   encodeRequestBasis,
   findRequestConflict,
@@ -301,7 +302,7 @@ function stepCopying(context: Context): Change {
 
 function awaitOwner({ observed, operation }: Context, { node, report, isUnresponsive }: PairSide): Change {
   const message = isUnresponsive
-    ? `waiting for ${node}; if it is lost, continue on the other node with kubectl twinrun failover --force-owner`
+    ? `waiting for ${node}; if it is lost, continue on the other node: ${formatForceOwnerCommand(observed.protectedVm.metadata, "NODE")}`
     : (report?.trouble ?? `opening the VM's volumes on ${node}`);
   // A restore never times out here, because its owner may have begun to write.
   return operation.action === "Take" && hasLasted(operation.since, TIMEOUT_SECONDS.Take, observed)

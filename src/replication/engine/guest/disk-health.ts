@@ -2,6 +2,7 @@
  * Disk health of this side: failed disks (disk-faults.ts), a guest that is paused by one (io-error-retry.ts), and slow
  * disks (disk-latency-monitor.ts).
  */
+import { ANY_VM, formatForceOwnerCommand } from "../../../api/remedies.ts";
 import type { GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { readRequestTotals, type RequestTotals } from "../../../platform/qemu/request-totals.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -31,8 +32,8 @@ export type DiskHealthOptions = {
 export type GuestDiskTotals = RequestTotals & { readonly id: string };
 
 const INCOMPLETE_DISKS_MESSAGE =
-  "the VM cannot run because its disks on this node are missing acknowledged writes: kubectl twinrun failover " +
-  "--force-owner lets you choose the node whose disks it continues from";
+  "the VM cannot run because its disks on this node are missing acknowledged writes; choose the node whose disks it " +
+  `continues from: ${formatForceOwnerCommand(ANY_VM, "NODE")}`;
 
 /** A disk as QEMU names it. */
 type QemuDisk = Parameters<Guest["findDisk"]>[0];

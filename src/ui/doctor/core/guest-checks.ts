@@ -2,6 +2,7 @@
  * Doctor's checks of one ProtectedVM, or of the draft that `protect` is about to create. A draft has no status, so
  * status checks yield no findings.
  */
+import { formatClearFaultsCommand } from "../../../api/remedies.ts";
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import { isJson, type Json, readObject } from "../../../lib/json-merge.ts";
 import type { GuestBlocker } from "../../../api/guest-blockers.ts";
@@ -130,7 +131,7 @@ function checkFaults({ metadata, status }: ProtectedVmView): readonly Finding[] 
   const componentFindings = (status?.faults ?? []).flatMap(({ node, component, state, message, remedy }) => {
     switch (state) {
       case "Isolated": {
-        const clear = `${remedy}; then kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
+        const clear = `${remedy}; then ${formatClearFaultsCommand({ name, namespace }, `${node}/${component}`)}`;
         return [failure("Faults", `${component} of ${node} is isolated after repeated faults: ${message}`, clear)];
       }
       case "OutOfService":

@@ -1,4 +1,5 @@
 /** Doctor's checks of live protection: whether a running VirtualMachine can migrate, and the migration's progress. */
+import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import { applyMasquerade } from "../../../api/pod-network.ts";
 import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
@@ -108,7 +109,7 @@ function checkMigration(vm: ProtectedVmView, message: string, nowMs: number): Fi
         "LiveProtection",
         `for ${formatAge(lastsMs)} ${message}`,
         "restore the quorum or the other node; if it is permanently lost, choose the node that resumes the VM: " +
-          `kubectl twinrun failover ${name} -n ${namespace} --force-owner NODE --reason TEXT`,
+          formatForceOwnerCommand({ name, namespace }, "NODE"),
       )
     : note("LiveProtection", message);
 }
