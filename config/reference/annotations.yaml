@@ -101,7 +101,8 @@ ProtectedVM annotations:
       - TEXT
       - >-
         `true` requests the failback of a recovered VM, and removing it requests cancellation. `abandon` declares that
-        the vault is lost and that the VM does not run at its original site.
+        the vault is lost and that the VM runs at no other site. It ends a failback, or lets a superseded VM resume without
+        its DRPolicy. The operator then removes it.
     recovery-asked-by:
       - USER
       - >-
@@ -116,6 +117,9 @@ Other objects:
       - >-
         Namespace annotation. The sources whose VMs may be recovered into this namespace. Either part may be `*`, and an
         entry without a site applies to all sites.
+    recovery-secrets:
+      - NAME,...
+      - Namespace annotation. The Secrets that the monitoring probes of VMs recovered into this namespace may use.
     allow-stale:
       - "true"
       - Label of a snapshot, clone or export. Allows the copy of a stale claim. See docs/guides/backup-restore.md.
@@ -272,7 +276,7 @@ Managed annotations:
       - On recovered claims and VirtualMachines. The source VM, the recovery point and the ProtectedVM.
     source-protection:
       - JSON
-      - On a manifest in the vault. The mode and start order at the source site, for `recovery start --all`.
+      - On a manifest in the vault. The mode, start order, run strategy and monitoring at the source site.
     issued-for:
       - TEXT
       - On a certificate Secret. The identity that the certificate was issued for.

@@ -4,8 +4,8 @@ import { counter, oneOf, struct, text, time, integerInRange } from "./fields.ts"
 
 /**
  * Annotation of a ProtectedVM with `recoverFrom`. "true" requests a failback; removing it cancels the failback if the
- * vault agrees. With "abandon" a user declares that the vault is lost and that the guest does not run at the source
- * site.
+ * vault agrees. With "abandon" a user declares that the vault is lost and that the guest runs at no other site. That also
+ * applies to a superseded guest at its source site; see superseded-guard.ts.
  */
 export const FAILBACK_ANNOTATION = "twinrun.dev/return";
 
@@ -30,7 +30,7 @@ export const failbackStatus = struct({
     "Asked: the vault has not accepted yet. Sending: the vault receives the VM's changes. Copying: the source site " +
       "receives them while the VM runs. Stopping: the VM is paused and the rest is sent. Finishing: the source site receives " +
       "the rest. Returned: that site owns the VM again. CalledOff: cancelled; the VM stays here. Overtaken: the " +
-      "ProtectedVM is being deleted, and the VM was started elsewhere during the failback.",
+      "VM was started elsewhere during the failback, and stays stopped here.",
   ),
   message: text(FAILBACK_MESSAGE_LENGTH_MAX).describe("A human-readable description of the phase."),
   obstacle: text(FAILBACK_MESSAGE_LENGTH_MAX).optional().describe("What blocks the failback, with the fix."),
@@ -46,6 +46,6 @@ export const failbackStatus = struct({
 
 export type FailbackStatus = z.output<typeof failbackStatus>;
 
-/** The guest is paused here, with its last point at the vault. */
+/** The guest is paused here, because another site has it or is about to. */
 export const isPausedForFailback = (status: Pick<FailbackStatus, "phase"> | undefined): boolean =>
-  status?.phase === "Finishing" || status?.phase === "Returned";
+  ["Finishing", "Returned", "Overtaken"].includes(status?.phase ?? "");

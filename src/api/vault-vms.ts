@@ -6,7 +6,7 @@
  */
 export const VAULT_VMS_RESOURCE = "vaultvms";
 
-/** On the VirtualMachine manifest in a vault: the mode and start order of its ProtectedVM as JSON, unless they are the defaults. */
+/** On the VirtualMachine manifest in a vault: the mode, start order, run strategy and monitoring of its ProtectedVM as JSON. */
 export const SOURCE_PROTECTION_ANNOTATION = "twinrun.dev/source-protection";
 
 export type VaultVm = {

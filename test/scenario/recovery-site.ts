@@ -28,6 +28,7 @@ type RecoveryState = {
   pinned?: ObservedRecovery["pinned"];
   toldTest?: ObservedRecovery["reportedTest"];
   isolation?: ObservedRecovery["isolation"];
+  settings?: ObservedRecovery["settings"];
 };
 
 export class SimulatedRecoverySite {
@@ -42,6 +43,12 @@ export class SimulatedRecoverySite {
   readonly superseded: string[] = [];
   /** The entries of the Namespace's annotation twinrun.dev/may-recover. */
   sources: readonly string[] = ["*:shop"];
+  /** The entries of its annotation twinrun.dev/recovery-secrets. */
+  probeSecrets: readonly string[] = [];
+  /** If set, the API server refuses changes of a ProtectedVM's spec by the operator with this message. */
+  settingsRefusal: string | undefined;
+  /** Replaces the default manifest of the guests that are added. */
+  manifest: string | undefined;
   /** A manifest that the site sent after the recovered points. */
   newestManifest: string | undefined;
   isOn = true;
@@ -84,7 +91,7 @@ export class SimulatedRecoverySite {
       disks,
       nics,
     };
-    const guest = { uid: `uid-of-${name}-${site}`, name, machine, manifest: JSON.stringify(manifest) };
+    const guest = { uid: `uid-of-${name}-${site}`, name, machine, manifest: this.manifest ?? JSON.stringify(manifest) };
     this.#guests.push({ guest, site, disks: [{ id: "ua-system", bytes: 10 * GIB }], generation: 0, points });
     this.#cluster.log("vault", `has ${count} points of ${name}`);
   }
@@ -115,6 +122,7 @@ export class SimulatedRecoverySite {
       pinned,
       toldTest: reportedTest,
       isolation,
+      settings,
     } = this.#getState(metadata.uid);
     const site = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
     const facts: ObservedRecovery = {
@@ -125,6 +133,7 @@ export class SimulatedRecoverySite {
       pinned,
       reportedTest,
       isolation,
+      settings,
       restoredBytes: new Map(),
     };
     return spec.recoverFrom === undefined ? undefined : facts;
@@ -140,6 +149,10 @@ export class SimulatedRecoverySite {
     const known = this.#getState(metadata.uid);
     if (step.tag === "followReturn" || step.tag === "callOffReturn") {
       known.returnAnswer = this.#respondToFailback(step);
+    } else if (step.tag === "restoreSettings") {
+      known.settings = { refusal: this.settingsRefusal };
+      const spec = this.settingsRefusal === undefined ? step.settings : {};
+      this.#cluster.patch("ProtectedVM", { namespace: metadata.namespace ?? "", name: metadata.name }, { spec });
     } else {
       this.#recover(step, known);
     }
@@ -152,7 +165,7 @@ export class SimulatedRecoverySite {
       return { tag: "failed", id, step: asked, atMs, message: "the vault does not answer" };
     }
     const response = { tag: "told", id, step: asked, atMs, vault: { host: "vault", port: 7443 } } as const;
-    if (this.#overtaken.has(id) && step.tag === "callOffReturn" && step.unlessOvertaken === true) {
+    if (this.#overtaken.has(id)) {
       return { ...response, progress: { phase: "Overtaken", readBytes: 0 } };
     }
     this.#failbacks.set(id, this.#failbacks.get(id) ?? seconds);
@@ -176,7 +189,10 @@ export class SimulatedRecoverySite {
       : (FAILBACK_PHASES[Math.floor((this.#cluster.seconds - since) / PHASE_SECONDS)] ?? "Returned");
   }
 
-  #recover(step: Exclude<RecoveryStep, FailbackStep>, known: RecoveryState): void {
+  #recover(
+    step: Exclude<RecoveryStep, FailbackStep | { readonly tag: "restoreSettings" }>,
+    known: RecoveryState,
+  ): void {
     const { nowMs } = this.#cluster;
     switch (step.tag) {
       case "askVault":
@@ -210,7 +226,7 @@ export class SimulatedRecoverySite {
   }
 
   #respond(step: VaultQueryStep, known: RecoveryState): VaultQueryResult {
-    const { sources, newestManifest } = this;
+    const { sources, probeSecrets, newestManifest } = this;
     const { uid, point } = step;
     const isAllowed = mayQueryVault(sources, step);
     if (isAllowed && step.tag === "supersedeSource") {
@@ -220,7 +236,16 @@ export class SimulatedRecoverySite {
     const guests = this.#guests
       .filter(({ guest }) => isAllowed && guest.name === step.guest && (uid ?? guest.uid) === guest.uid)
       .map((stored) => ({ ...stored, guest: { ...stored.guest, ...later } }));
-    return { tag: "listed", atMs: this.#cluster.nowMs, guests, sources, uid, point, started: known.started };
+    return {
+      tag: "listed",
+      atMs: this.#cluster.nowMs,
+      guests,
+      sources,
+      probeSecrets,
+      uid,
+      point,
+      started: known.started,
+    };
   }
 
   /** In a planned move the source sends its last point before the vault agrees. */

@@ -5659,8 +5659,8 @@ spec:
                             Copying: the source site receives them while the VM runs. Stopping: the
                             VM is paused and the rest is sent. Finishing: the source site receives
                             the rest. Returned: that site owns the VM again. CalledOff: cancelled;
-                            the VM stays here. Overtaken: the ProtectedVM is being deleted, and the
-                            VM was started elsewhere during the failback."
+                            the VM stays here. Overtaken: the VM was started elsewhere during the
+                            failback, and stays stopped here."
                         message:
                           type: string
                           minLength: 1

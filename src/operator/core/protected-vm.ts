@@ -35,6 +35,7 @@ import { encodePair, isApplied, type GuestContext } from "../../cluster/core/pai
 import { listFaults, type PairView, viewPair } from "../../cluster/core/guest/pair-view.ts";
 import { findReturnRecheck } from "../../cluster/core/pair/preferred-node.ts";
 import { findReportExpiry } from "../../cluster/core/guest/stale-report.ts";
+import { planOverrideExpiry } from "../../cluster/core/guest/superseded-guard.ts";
 import { planFailedStart } from "./first-start.ts";
 import { planClear } from "./fault-report.ts";
 import { planRecovery } from "../../recovery/core/plan/plan-recovery.ts";
@@ -204,7 +205,12 @@ function buildPlan(
   const status = planStatus(observed, findings, recovery);
   const clear = planClear(observed, findings.faults);
   const plan = {
-    actions: limitActions([...clear.actions, ...actions, ...planDeletedVmInstance(observed)]),
+    actions: limitActions([
+      ...clear.actions,
+      ...actions,
+      ...planDeletedVmInstance(observed),
+      ...planOverrideExpiry(observed, findings.view),
+    ]),
     status,
     events: [...clear.events, ...events],
     changes: planStatusEvents(observed, status),

@@ -16,8 +16,8 @@ export type SiteQuery = {
 /** Explains the result "forgotten". */
 export const explainForgotten = ({ by, at }: Supersession): string =>
   `the vault has no record that ${by} started this VM at another site at ${at}, so it stays stopped here; ` +
-  "if it runs nowhere else, release it: remove spec.disasterRecovery (on plain hosts, recovery in both assignments), " +
-  "and add it again once the VM runs";
+  "if it runs nowhere else, release it: annotate it with twinrun.dev/return=abandon and remove spec.disasterRecovery " +
+  "(on plain hosts, remove recovery in both assignments), and add it again once the VM runs";
 
 /**
  * Null: no other site runs it. "forgotten": the vault does not know of `superseded`, so it cannot know where the VM runs.

@@ -2,7 +2,7 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { ScriptedVault } from "../../../test/fixtures/recovery/scripted-vault.ts";
 import { buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
@@ -10,6 +10,7 @@ import { parseProtectedVm, type ProtectedVm } from "../../api/protected-vm.ts";
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import type { RecoveryStep } from "../../cluster/core/guest/recovery-types.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
+import { KubeFailure } from "../../platform/kube/kube-failure.ts";
 import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
 import { issueCertificate } from "../../platform/net/pki.ts";
@@ -91,13 +92,14 @@ async function responseTo(step: RecoveryStep, protectedVm = build(), recoveries 
 
 test("the vault is queried at its Service's address, and the Namespace lists the allowed sources", async () => {
   put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
-  const annotations = { "twinrun.dev/may-recover": "bank, far:shop," };
+  const annotations = { "twinrun.dev/may-recover": "bank, far:shop,", "twinrun.dev/recovery-secrets": "probe" };
   objects.set("Namespace /shop", { apiVersion: "v1", kind: "Namespace", metadata: { name: "shop", annotations } });
   expect(await responseTo({ tag: "askVault", guest: "shop/web" })).toEqual({
     tag: "listed",
     atMs: 5,
     guests: [stored],
     sources: ["bank", "far:shop"],
+    probeSecrets: ["probe"],
     started: undefined,
   });
   // Pods find it without a DNS.
@@ -121,6 +123,21 @@ test("without consent nothing reaches the vault, unless the installation allows 
   expect(vault.requests).toHaveLength(count);
   expect(await responseTo(query, unannotated, open(vault.port, 5, true))).toMatchObject({ sources: ["mail"] });
   expect(vault.requests).toHaveLength(count + 1);
+});
+
+test("settings are added to the ProtectedVM, and only a refusal is not retried", async () => {
+  const [recoveries, protectedVm] = [open(), build()];
+  const step = { tag: "restoreSettings", settings: { runStrategy: "Always" } } as const;
+  const patch = jest.spyOn(cluster, "patch");
+  patch.mockRejectedValueOnce(new KubeFailure({ code: "Conflict", says: "" }, "it has changed"));
+  await expect(recoveries.perform(step, protectedVm)).rejects.toThrow("it has changed");
+  expect(recoveries.observe(protectedVm)?.settings).toBeUndefined();
+  patch.mockRejectedValueOnce(new KubeFailure({ code: "Forbidden", says: "" }, "a policy denies it"));
+  await recoveries.perform(step, protectedVm);
+  expect(recoveries.observe(protectedVm)?.settings).toEqual({ refusal: "a policy denies it" });
+  patch.mockRestore();
+  await recoveries.perform(step, protectedVm);
+  expect(objects.get("ProtectedVM shop/web")).toMatchObject({ spec: step.settings });
 });
 
 test("the VM is requested as it was at its point", async () => {

@@ -35,6 +35,8 @@ import { validateSiteCredentials } from "./site-secret.ts";
 import type { VaultFlags } from "./vault-flags.ts";
 import type { StoredGuest } from "../../replication/core/journal/recovery-spec.ts";
 import { CONSENT_ANNOTATION, hasConsent, mayQueryVault } from "../core/plan/recovery-consent.ts";
+import { PROBE_SECRETS_ANNOTATION } from "../core/plan/source-protection.ts";
+import { API_VERSION } from "../../api/custom-resource.ts";
 import type { VaultVm } from "../../api/vault-vms.ts";
 import { buildVaultInventory, type InventoryEntry } from "../core/plan/vault-inventory.ts";
 
@@ -74,6 +76,7 @@ type RecoveryState = {
   pinned?: ObservedRecovery["pinned"];
   reportedTest?: ObservedRecovery["reportedTest"];
   isolation?: ObservedRecovery["isolation"];
+  settings?: ObservedRecovery["settings"];
   readonly filledBytes: Map<string, number>;
 };
 
@@ -132,6 +135,7 @@ export class Recoveries {
       reportedTest: state.reportedTest,
       restoredBytes: state.filledBytes,
       isolation: state.isolation,
+      settings: state.settings,
     };
   }
 
@@ -144,7 +148,7 @@ export class Recoveries {
       const entries: InventoryEntry[] = [];
       for (const { guest, site } of await reader.listGuests(null)) {
         const namespace = scope ?? parseSourceNamespace(guest.name);
-        const sources = consents.get(namespace) ?? (await this.#readSources(namespace ?? ""));
+        const sources = consents.get(namespace) ?? (await this.#readConsent(namespace ?? "")).sources;
         consents.set(namespace, sources);
         const isAllowed = hasConsent(sources, guest.name, site);
         // Only the response for a single VM has its manifest.
@@ -200,6 +204,9 @@ export class Recoveries {
           (await this.#readFilledBytes(step.pod)) ?? state.filledBytes.get(step.pod) ?? 0,
         );
         return;
+      case "restoreSettings":
+        state.settings = await this.#restoreSettings(step.settings, protectedVm);
+        return;
       case "moveVolume":
         return this.#moveVolume(step);
       case "removePod":
@@ -218,13 +225,14 @@ export class Recoveries {
   async #query(step: VaultQueryStep, protectedVm: ProtectedVm, state: RecoveryState): Promise<VaultQueryResult> {
     const { nowMs = Date.now } = this.#options;
     try {
-      const sources = await this.#readSources(protectedVm.metadata.namespace ?? "");
+      const { sources, probeSecrets } = await this.#readConsent(protectedVm.metadata.namespace ?? "");
       const guests = mayQueryVault(sources, step) ? await this.#callVault(step, protectedVm, state) : [];
       return {
         tag: "listed",
         atMs: nowMs(),
         guests,
         sources,
+        probeSecrets,
         uid: step.uid,
         point: step.point,
         started: state.started,
@@ -264,7 +272,7 @@ export class Recoveries {
       const { host, port } = await this.#findVault();
       const request: Parameters<VaultReader["advanceFailback"]>[0] =
         step.tag === "callOffReturn"
-          ? { tag: "returnCalledOff", guest, uid: id, unlessOvertaken: step.unlessOvertaken }
+          ? { tag: "returnCalledOff", guest, uid: id, unlessOvertaken: true }
           : {
               tag: "returnWanted",
               guest,
@@ -353,15 +361,41 @@ export class Recoveries {
     return { host, port: vault?.port ?? 0 };
   }
 
-  async #readSources(name: string): Promise<readonly string[]> {
+  async #readConsent(name: string): Promise<Record<"sources" | "probeSecrets", readonly string[]>> {
     const found = await this.#options.cluster.read<KubeObject>({
       kind: kindOf("v1", "Namespace"),
       namespace: undefined,
       name,
     });
-    const text = found?.metadata.annotations?.[CONSENT_ANNOTATION] ?? "";
+    const readList = (annotation: string): readonly string[] =>
+      (found?.metadata.annotations?.[annotation] ?? "")
+        .split(",")
+        .map((each) => each.trim())
+        .filter((each) => each !== "");
     const sameNamespace = this.#options.vault?.allowsSameNamespace === true ? [name] : [];
-    return [...text.split(","), ...sameNamespace].map((each) => each.trim()).filter((each) => each !== "");
+    return {
+      sources: [...readList(CONSENT_ANNOTATION), ...sameNamespace],
+      probeSecrets: readList(PROBE_SECRETS_ANNOTATION),
+    };
+  }
+
+  /** A refusal, such as by an admission policy of this cluster, is returned: the VM must start regardless. */
+  async #restoreSettings(spec: Json, { metadata }: ProtectedVm): Promise<ObservedRecovery["settings"]> {
+    const { namespace, name, resourceVersion } = metadata;
+    const target = { kind: kindOf(API_VERSION, "ProtectedVM"), namespace, name };
+    try {
+      await this.#options.cluster.patch(
+        target,
+        { metadata: { resourceVersion }, spec },
+        { fieldManager: FIELD_MANAGER },
+      );
+      return {};
+    } catch (error) {
+      if (hasKubeCode(error, "Refused", "Forbidden")) {
+        return { refusal: messageOf(error) };
+      }
+      throw error;
+    }
   }
 
   /** Reads the progress from the log of the pod that fills a volume; undefined until the pod has logged any. */

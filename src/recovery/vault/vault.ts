@@ -268,7 +268,7 @@ export class Vault implements VaultHost {
       advanceFailback: async (guest, request) => {
         assertOperator("may fail VMs back from a cluster");
         return request.tag === "returnCalledOff"
-          ? this.#clusterFailbacks.cancel(guest, request.uid, request.unlessOvertaken)
+          ? this.#clusterFailbacks.cancel(guest, request.uid)
           : this.#clusterFailbacks.advance(guest, {
               ...request,
               by: `${request.by} (operator ${name})`.slice(0, BY_LENGTH_MAX),

@@ -37,8 +37,13 @@ test("following a failback ignores an earlier cancelled one, and waits through t
 test("a cancellation that comes too late is refused", () => {
   const { evaluate } = offerFailbackCancellation(build({ phase: "Finishing" }, true));
   expect(
-    ["Finishing", "CalledOff", "Returned"].map((phase) => evaluate(build({ phase } as FailbackStatus)).tag),
-  ).toEqual(["waiting", "done", "refused"]);
+    ["Finishing", "CalledOff", "Returned", "Overtaken"].map(
+      (phase) => evaluate(build({ phase } as FailbackStatus)).tag,
+    ),
+  ).toEqual(["waiting", "done", "refused", "refused"]);
+  const overtaken = build({ phase: "Overtaken" }, true);
+  expect(offerFailbackCancellation(overtaken).refused).toMatch(/would run twice/);
+  expect(offerFailback(overtaken).evaluate(overtaken).tag).toBe("refused");
 });
 
 test("a VM with a DRPolicy cannot start a failback, but an existing one is followed", () => {

@@ -75,6 +75,9 @@ function evaluateFailback(now: ProtectedVmView, earlier: string | undefined): Wa
   if (failback.phase === "Returned") {
     return { tag: "done", message };
   }
+  if (failback.phase === "Overtaken") {
+    return { tag: "refused", message };
+  }
   if (failback.phase === "Asked" && failback.obstacle !== undefined) {
     return { tag: "refused", message: `${failback.obstacle}; the request stays pending until you cancel it` };
   }
@@ -88,10 +91,10 @@ export function offerFailbackCancellation(vm: ProtectedVmView): GuestChange {
   const isUnderWay = hasFailbackRequest(vm) || (failback !== undefined && failback.phase !== "CalledOff");
   const refused = isUnderWay ? undefined : `no failback of ${name} is in progress`;
   return {
-    refused: failback?.phase === "Returned" ? formatTooLate(vm) : refused,
+    refused: explainTooLate(vm) ?? refused,
     confirmation: {
       explains: [
-        `${name} ${isPausedForFailback(failback) ? "resumes here" : "stays here"}, unless ${site} already has all its data.`,
+        `${name} ${isPausedForFailback(failback) ? "resumes here" : "stays here"}, unless ${site} already has all its data or it was started elsewhere.`,
         `The disks at ${site} may be partly overwritten, so the VM can run there only after another failback.`,
       ],
       asks: `Cancel the failback of ${name}?`,
@@ -101,13 +104,20 @@ export function offerFailbackCancellation(vm: ProtectedVmView): GuestChange {
   };
 }
 
-const formatTooLate = (vm: ProtectedVmView): string =>
-  `${vm.metadata.name} has already failed back to ${siteOf(vm)}: to run it here again, delete the local copy and move it`;
+/** Undefined unless a cancellation would run the VM a second time. */
+function explainTooLate(vm: ProtectedVmView): string | undefined {
+  const failback = findFailbackStatus(vm);
+  if (failback?.phase === "Returned") {
+    return `${vm.metadata.name} has already failed back to ${siteOf(vm)}: to run it here again, delete the local copy and move it`;
+  }
+  return failback?.phase === "Overtaken" ? `${vm.metadata.name} would run twice: ${failback.message}` : undefined;
+}
 
 function evaluateCancellation(now: ProtectedVmView): WaitStep {
   const failback = findFailbackStatus(now);
-  if (failback?.phase === "Returned") {
-    return { tag: "refused", message: formatTooLate(now) };
+  const tooLate = explainTooLate(now);
+  if (tooLate !== undefined) {
+    return { tag: "refused", message: tooLate };
   }
   return !hasFailbackRequest(now) && (failback === undefined || failback.phase === "CalledOff")
     ? { tag: "done", message: failback?.message ?? "the failback is cancelled" }

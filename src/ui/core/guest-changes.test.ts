@@ -20,10 +20,14 @@ test("a restart is followed until the guest runs, or is blocked by something els
   ).toEqual(["waiting", "refused", "done"]);
 });
 
-test("removing the DRPolicy of a superseded VM resumes it here, so its name must be typed", () => {
+test("the DRPolicy of a superseded VM is removed only with the override, and after typing its name", () => {
   const superseded = buildVmView({ conditions: [buildCondition("RecoveryPointFresh", "False", "Superseded", "")] });
-  expect([buildVmView(), superseded].map((vm) => offerPolicy(vm, undefined).confirmation.word)).toEqual([
-    undefined,
-    "web",
+  expect(offerPolicy(superseded, undefined).refused).toMatch(/would run twice/);
+  expect(offerPolicy(superseded, "other").refused).toMatch(/would run twice/);
+  const metadata = { ...superseded.metadata, annotations: { "twinrun.dev/return": "abandon" } };
+  const offers = [buildVmView(), { ...superseded, metadata }].map((vm) => offerPolicy(vm, undefined));
+  expect(offers.map(({ refused, confirmation }) => [refused, confirmation.word])).toEqual([
+    [undefined, undefined],
+    [undefined, "web"],
   ]);
 });

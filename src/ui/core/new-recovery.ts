@@ -134,6 +134,9 @@ function summarizeRecovered({ guest, site, point, at, return: known }: RecoveryS
     return { tone: "good", word: "Recovered", sentence: `${guest} came from ${site}, from point ${point} of ${at}.` };
   }
   const sentence = toSentence(known.obstacle ?? known.message);
+  if (known.phase === "Overtaken") {
+    return { tone: "off", word: "Runs elsewhere", sentence };
+  }
   return known.phase === "Returned"
     ? { tone: "off", word: "Failed back", sentence }
     : { tone: known.obstacle === undefined ? "pending" : "needsAttention", word: "Failing back", sentence };

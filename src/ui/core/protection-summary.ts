@@ -66,7 +66,8 @@ function describeInactive(vm: ProtectedVmView): (Description & Pick<ProtectionSu
 /** A guest that has failed back still has a paused primary here. */
 function describeFailback(vm: ProtectedVmView): Description | undefined {
   const failback = vm.status?.recovery?.return;
-  const word = failback?.phase === "Returned" ? "Failed back" : "Failing back";
+  const words: Readonly<Record<string, string>> = { Returned: "Failed back", Overtaken: "Runs elsewhere" };
+  const word = words[failback?.phase ?? ""] ?? "Failing back";
   return failback !== undefined && isPausedForFailback(failback)
     ? { tone: "off", word, sentence: toSentence(failback.message), remedy: failback.obstacle }
     : undefined;

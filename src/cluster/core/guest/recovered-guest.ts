@@ -10,6 +10,7 @@ import type { GuestPair } from "../../../api/guest-pair.ts";
 import { applyKubevirtDefaults } from "../../../api/kubevirt-defaults.ts";
 import { VM_MANIFEST_LENGTH_MAX } from "../../../api/recovery-schemas.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isSecretName } from "../../../lib/secret-names.ts";
 import { readMemorySize, readSockets } from "../objects/guest-size.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
@@ -30,21 +31,27 @@ export function encodeRecoveredGuest(
   identity: GuestIdentity,
   spec?: ProtectedVmSpec,
 ): GuestDescription {
-  const manifest = JSON.stringify(sortFields(mergeJson(encodeManifest(source, identity), encodeProtection(spec))));
+  const virtualMachine = encodeManifest(source, identity);
+  // A recovery needs the VirtualMachine more than its monitoring, if both do not fit.
+  const manifest = [spec, spec && { ...spec, monitoring: undefined }]
+    .map((each) => JSON.stringify(sortFields(mergeJson(virtualMachine, encodeProtection(each)))))
+    .find(({ length }) => length <= VM_MANIFEST_LENGTH_MAX);
   return {
     uid: identity.series ?? source.virtualMachine?.metadata.uid ?? identity.uid,
     name: `${identity.namespace}/${identity.name}`,
     machine: encodeMachine(source, identity),
-    ...(manifest.length > VM_MANIFEST_LENGTH_MAX ? {} : { manifest }),
+    ...omitUndefined({ manifest }),
   };
 }
 
 function encodeProtection(spec: ProtectedVmSpec | undefined): Json {
-  if (spec === undefined || (spec.mode === "FaultTolerant" && spec.start.order === 0)) {
+  if (spec === undefined) {
     return {};
   }
-  const protection = JSON.stringify({ mode: spec.mode, ...spec.start });
-  return { metadata: { annotations: { [SOURCE_PROTECTION_ANNOTATION]: protection } } };
+  const { mode, start, runStrategy, monitoring } = spec;
+  const isDefault = mode === "FaultTolerant" && start.order === 0 && (runStrategy ?? monitoring) === undefined;
+  const protection = JSON.stringify({ mode, ...start, runStrategy, monitoring: sortFields(monitoring) });
+  return isDefault ? {} : { metadata: { annotations: { [SOURCE_PROTECTION_ANNOTATION]: protection } } };
 }
 
 function encodeMachine(source: GuestSource, { uid }: GuestIdentity): Machine {

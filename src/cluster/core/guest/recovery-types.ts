@@ -29,6 +29,8 @@ export type VaultQueryResult =
       readonly point?: number | undefined;
       /** Sources whose VMs may be recovered in the ProtectedVM's namespace; see recovery-consent.ts. */
       readonly sources: readonly string[];
+      /** The Secrets of that namespace that recovered probes may use; see source-protection.ts. */
+      readonly probeSecrets: readonly string[];
       /** Set once the vault has recorded that the guest runs at this site. */
       readonly started?: { readonly uid: string; readonly generation: number } | undefined;
     }
@@ -46,7 +48,7 @@ export type FailbackStep =
       ClusterFailbackRequest,
       "generation" | "disks"
     >)
-  | { readonly tag: "callOffReturn"; readonly id: string; readonly uid: string; readonly unlessOvertaken?: boolean };
+  | { readonly tag: "callOffReturn"; readonly id: string; readonly uid: string };
 
 export type ObservedRecovery = {
   /** The ProtectedVM's own VM template. */
@@ -60,6 +62,8 @@ export type ObservedRecovery = {
   readonly pinned?: { readonly point: number; readonly atMs: number } | undefined;
   /** The last test result sent to the vault: the time of the test, the time of the attempt, and whether it was stored. */
   readonly reportedTest?: { readonly at: string; readonly atMs: number; readonly isStored: boolean } | undefined;
+  /** Set once the settings from the source site were added to the ProtectedVM, or the API server has refused them. */
+  readonly settings?: { readonly refusal?: string | undefined } | undefined;
   /** Bytes restored so far, by restore pod. */
   readonly restoredBytes: ReadonlyMap<string, number>;
   /** Network isolation of a test. `open`: another NetworkPolicy allows traffic. */
@@ -86,6 +90,8 @@ export type RecoveryStep =
   | { readonly tag: "pinPoint"; readonly uid: string; readonly point: number }
   /** Stores a test result at the vault, so that it outlives the ProtectedVM. */
   | { readonly tag: "tellTest"; readonly uid: string; readonly test: Omit<ClusterTest, "by"> }
+  /** Adds these fields to the spec of the ProtectedVM. */
+  | { readonly tag: "restoreSettings"; readonly settings: Json }
   | { readonly tag: "readFilledBytes"; readonly pod: string }
   /** Rebinds a claim's volume to another claim, which need not exist yet. */
   | { readonly tag: "moveVolume"; readonly volume: string; readonly from: ObjectName; readonly to: ObjectName }

@@ -4,6 +4,8 @@
  */
 import { isTrue } from "../../../api/conditions.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
+import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
+import { readRunStrategy } from "../sides/run-strategy.ts";
 import { FAILBACK_POLICY } from "../../../api/failback-policy.ts";
 import { present } from "../../../lib/assert.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
@@ -16,6 +18,9 @@ import type { GuestIdentity } from "../guest/replica-template.ts";
 import { allowsNamespace } from "../../../api/dr-policy.ts";
 import { pickRecoverySettings } from "../../../api/recovery-schemas.ts";
 import { encodeTaskFields, isUsingDisks } from "../guest/snapshot-needs.ts";
+import { findRetainedRecovery } from "../guest/superseded-guard.ts";
+import { parseNotes } from "../objects/guest-notes.ts";
+import { readOriginalSpec } from "../guest/original-spec.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 type PairRecovery = NonNullable<GuestPair["spec"]["recovery"]>;
@@ -28,7 +33,8 @@ export const planPairRecovery = (
   source: GuestSource,
   identity: GuestIdentity,
 ): PairRecovery | undefined =>
-  planFailbackSpec(observed, source, identity) ?? addSnapshotTask(observed, planPolicySpec(observed, source, identity));
+  planFailbackSpec(observed, source, identity) ??
+  addSnapshotTask(observed, findRetainedRecovery(observed) ?? planPolicySpec(observed, source, identity));
 
 /** The number of a point means nothing to another vault, so a change of the DRPolicy waits for the end of a restore. */
 function addSnapshotTask(observed: Observed, planned: PairRecovery | undefined): PairRecovery | undefined {
@@ -80,8 +86,23 @@ function planPolicySpec(observed: Observed, source: GuestSource, identity: Guest
     ...settings,
     ...(consistency === "Crash" ? {} : { consistency }),
     ...encodeGroup(protectedVm),
-    guest: encodeRecoveredGuest(source, identity, protectedVm.spec),
+    guest: encodeRecoveredGuest(source, identity, {
+      ...protectedVm.spec,
+      runStrategy: findRestartStrategy(observed, source),
+    }),
   };
+}
+
+/** The run strategy that is in effect (auto-restart.ts), if it restarts the VM. A recovered VM stays off by default. */
+function findRestartStrategy(
+  { protectedVm, pair, settings }: Observed,
+  { virtualMachine }: GuestSource,
+): ProtectedVmSpec["runStrategy"] {
+  const followsOwn = pair === undefined || (parseNotes(pair)?.followsRunStrategy ?? settings.followsRunStrategy);
+  const own =
+    followsOwn === true && virtualMachine !== undefined ? readRunStrategy(readOriginalSpec(virtualMachine)) : undefined;
+  const strategy = protectedVm.spec.runStrategy ?? own;
+  return (["Always", "RerunOnFailure"] as const).find((each) => each === strategy);
 }
 
 /** After cancelling a failback, a deletion would mistake its last report for one from the DRPolicy's vault. */

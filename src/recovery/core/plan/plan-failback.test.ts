@@ -136,7 +136,7 @@ test("the agents' current failback takes precedence over the status and over the
 test("a deletion cancels the failback, unless it was overtaken", () => {
   const deleted = { request: "true", isDeleted: true };
   expect(plan({ ...deleted, phase: "Copying", ordered: id })).toMatchObject({
-    steps: [{ tag: "callOffReturn", unlessOvertaken: true }],
+    steps: [{ tag: "callOffReturn" }],
     blocksDeletion: true,
   });
   expect(plan({ ...deleted, phase: "CalledOff" }).blocksDeletion).toBe(false);

@@ -4,7 +4,7 @@
  *
  *   Asked --the vault agrees--> Sending --> Copying --> Stopping --> Finishing --> Returned
  *     +--the annotation is removed or the ProtectedVM is deleted, and the vault agrees--> CalledOff
- *     +--the ProtectedVM is deleted, and the guest was started elsewhere meanwhile--> Overtaken
+ *     +--the guest was started elsewhere meanwhile--> Overtaken, which cannot be cancelled: the guest would run twice
  *
  * From Sending on the guest's agents send its points to that vault (pair-recovery.ts), and that is also how they
  * learn that it must pause. So that recovery spec is removed only after the vault has confirmed a cancellation: without
@@ -26,6 +26,7 @@ import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest
 import type { RecoveryStep, FailbackStepResult } from "../../../cluster/core/guest/recovery-types.ts";
 import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
+import { findRetainedRecovery } from "../../../cluster/core/guest/superseded-guard.ts";
 import { readCompletedRecovery } from "./plan-recovery.ts";
 import { toDiskNames } from "./recovered-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -137,21 +138,18 @@ function findResponse(
   return response?.id === id && response.step === tag ? response : undefined;
 }
 
-function encodeStep({ observed, recovery, intent }: FailbackContext, { id }: State): RecoveryStep {
+function encodeStep({ recovery, intent }: FailbackContext, { id }: State): RecoveryStep {
   const { uid, generation = 0 } = recovery;
   const ids = recovery.disks.map(({ name }) => name);
   const disks = toDiskNames(ids).map((sentAs, index) => ({ id: ids[index] ?? "", sentAs }));
-  if (intent === "failBack") {
-    return { tag: "followReturn", id, uid, generation, disks };
-  }
-  // Unlike cancelling an overtaken failback, a deletion is not a decision to run a second copy of the guest.
-  const isDeleted = observed.protectedVm.metadata.deletionTimestamp !== undefined;
-  return { tag: "callOffReturn", id, uid, ...(isDeleted ? { unlessOvertaken: true } : {}) };
+  return intent === "failBack"
+    ? { tag: "followReturn", id, uid, generation, disks }
+    : { tag: "callOffReturn", id, uid };
 }
 
 /** Agents connect to one vault only. During a failback they would miss that a DRPolicy's vault has started the guest. */
 function findRefusal({ observed, view }: FailbackContext): string | undefined {
-  if (observed.protectedVm.spec.disasterRecovery === undefined) {
+  if (observed.protectedVm.spec.disasterRecovery === undefined && findRetainedRecovery(observed) === undefined) {
     const other = findExclusiveOperation(observed, view);
     return other === undefined || other.kind === "Failback" ? undefined : `${other.message}: the failback follows`;
   }
@@ -203,7 +201,9 @@ const PHASE_MESSAGES: Readonly<Record<FailbackStatus["phase"], (site: string) =>
   Returned: (site) =>
     `the VM has failed back to ${site} with all its data; it stays stopped here, and nothing is deleted`,
   CalledOff: (site) => `the failback to ${site} is cancelled, and the VM stays here`,
-  Overtaken: (site) => `the failback to ${site} has ended, because the VM was started elsewhere meanwhile`,
+  Overtaken: (site) =>
+    `the failback to ${site} has ended, because the VM was started elsewhere meanwhile; it stays stopped here, and deleting ` +
+    "the ProtectedVM releases it as Halted, with its disks",
 };
 
 function encodePlan({ observed, recovery }: FailbackContext, { state, step, pollInMs }: Transition): FailbackPlan {

@@ -2,12 +2,13 @@
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { viewAtPoint } from "../wire/point-view.ts";
 import type { ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import type { Action } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { ObservedRecovery, VaultQueryResult } from "../../../cluster/core/guest/recovery-types.ts";
 import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { buildRecoveredVmSpec, type RecoveredVmSpec } from "./recovered-machine.ts";
 import { belongsToRecovery, RECOVERED_ANNOTATION, TEST_LABEL } from "./recovery-names.ts";
 import { encodeTestInstance, evaluateRecoveryTest, planTestReport } from "./recovery-test.ts";
+import { restoreSettings } from "./source-protection.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import {
   VAULT_RESPONSE_TTL_MS,
@@ -20,7 +21,7 @@ import {
 } from "./recovery-context.ts";
 
 export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStatus, origin: string): RecoveryPlan {
-  const { observed, identity, request, observedRecovery } = context;
+  const { request, observedRecovery } = context;
   const response = findResponseForPoint(observedRecovery, recovery);
   const stored =
     response?.tag === "listed"
@@ -33,8 +34,9 @@ export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStat
     return requestManifest(context, recovery);
   }
   const claims = new Map(recovery.disks.map(({ name, claim }) => [name, claim]));
+  const atPoint = viewAtPoint(stored, recovery.point);
   const vmSpec = buildRecoveredVmSpec({
-    stored: viewAtPoint(stored, recovery.point),
+    stored: atPoint,
     claims,
     firmwareUuid: recovery.firmwareUuid,
     template: observedRecovery.template,
@@ -43,9 +45,35 @@ export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStat
     const hadAgent = stored.points.some(({ kind }) => kind === "Application");
     return planTest(context, recovery, { vmSpec, origin, hadAgent });
   }
+  return planTakeover(context, recovery, { vmSpec, origin, manifest: atPoint.guest.manifest });
+}
+
+type TakeoverTarget = {
+  readonly vmSpec: RecoveredVmSpec;
+  readonly origin: string;
+  readonly manifest: string | undefined;
+};
+
+/** The settings come first: the recovery is complete once the VirtualMachine exists, so nothing would retry them after that. */
+function planTakeover(
+  { observed, identity, observedRecovery }: RecoveryContext,
+  recovery: RecoveryStatus,
+  { vmSpec, origin, manifest }: TakeoverTarget,
+): RecoveryPlan {
   if (observed.virtualMachine !== undefined) {
     return { actions: [], findings: { recovery, stalled: describeNameConflict(observed.virtualMachine) }, events: [] };
   }
+  const { response, settings: outcome } = observedRecovery;
+  const allowedSecrets = response?.tag === "listed" ? response.probeSecrets : [];
+  const { settings, omitted } = restoreSettings(manifest, observed.protectedVm.spec, allowedSecrets);
+  if (outcome === undefined && Object.keys(settings).length > 0) {
+    return {
+      actions: [{ tag: "recover", step: { tag: "restoreSettings", settings } }],
+      findings: { recovery, waitsFor: `its settings from ${recovery.site}`, settlesInMs: RECOVERY_REQUEUE_MS },
+      events: describeOmitted(recovery, omitted),
+    };
+  }
+  const refused = outcome?.refusal === undefined ? [] : [`spec.monitoring and spec.runStrategy (${outcome.refusal})`];
   const object = encodeVirtualMachine(identity, vmSpec, origin);
   const waitsFor = `VirtualMachine ${identity.name}`;
   // There may have been a test before.
@@ -53,9 +81,15 @@ export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStat
   return {
     actions: [cleanup, { tag: "createObject", object }],
     findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },
-    events: [{ type: "Normal", reason: "Recovered", message: formatRecovered(recovery, vmSpec, observed.nowMs) }],
+    events: [
+      ...describeOmitted(recovery, outcome === undefined ? omitted : refused),
+      { type: "Normal", reason: "Recovered", message: formatRecovered(recovery, vmSpec, observed.nowMs) },
+    ],
   };
 }
+
+const describeOmitted = ({ site }: RecoveryStatus, omitted: readonly string[]): readonly PlannedEvent[] =>
+  omitted.map((each) => ({ type: "Warning", reason: "Recovering", message: `not restored from ${site}: ${each}` }));
 
 function formatRecovered({ point, at, site }: RecoveryStatus, { omitted }: RecoveredVmSpec, nowMs: number): string {
   const minutes = Math.max(0, Math.round((nowMs - Date.parse(at)) / 60_000));

@@ -2,15 +2,17 @@
  * Builds the VM spec of a recovered guest.
  *
  * The stored manifest comes from the lost site, which may have been compromised, and the operator creates the VM with
- * its own permissions. So only an allowlist is copied: CPUs, memory, disks, NICs and firmware. The manifest cannot
- * refer to a Secret, executable, node, volume or device of this cluster. Anything else goes in virtualMachineTemplate,
+ * its own permissions. So only an allowlist is copied: CPUs, memory, disks, NICs, firmware and probes. The manifest
+ * cannot refer to a Secret, executable, node, volume or device of this cluster. Anything else goes in virtualMachineTemplate,
  * which is merged on top.
  */
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import type { RecoveredMachine, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { isFirmwareDisk, TPM_FIRMWARE_DISK } from "../../../lib/firmware-image.ts";
 import { encodePersistentFirmware, readFirmwareSettings } from "../../../api/firmware-settings.ts";
+import { parseLivenessProbe } from "../../../api/liveness-probe.ts";
 import { uuidOf } from "../../../api/guest-names.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { hasPersistentState } from "../../../cluster/core/objects/persistent-state.ts";
 
 export type RecoveredVmInput = {
@@ -27,7 +29,7 @@ export type RecoveredVmSpec = {
   readonly labels: Readonly<Record<string, string>>;
   /** The spec of a VirtualMachineInstance. */
   readonly spec: Json;
-  /** Devices of the original VM that were not restored, for messages. */
+  /** Parts of the original VM that were not restored, for messages. */
   readonly omitted: readonly string[];
 };
 
@@ -86,13 +88,21 @@ export function buildRecoveredVmSpec({ stored, claims, template, firmwareUuid }:
   const merged = mergeJson(mergeJson(withState, readObject(overrides, "spec")), {
     domain: { firmware: { uuid: firmwareUuid } },
   });
+  // An invalid probe would keep the VM from being protected, and so from starting.
+  const liveness =
+    merged["livenessProbe"] === undefined
+      ? parseLivenessProbe({ ...merged, livenessProbe: spec["livenessProbe"] })
+      : {};
   return {
     labels: {
       ...sanitizeLabels(readObject(original, "metadata", "labels")),
       ...pickStrings(readObject(overrides, "metadata", "labels")),
     },
-    spec: merged,
-    omitted: overrides["spec"] === undefined ? listOmitted(spec, merged) : [],
+    spec: { ...merged, ...omitUndefined({ livenessProbe: liveness.probe }) },
+    omitted: [
+      ...(overrides["spec"] === undefined ? listOmitted(spec, merged) : []),
+      ...(liveness.problem === undefined ? [] : [`${liveness.problem.field} (it ${liveness.problem.message})`]),
+    ],
   };
 }
 

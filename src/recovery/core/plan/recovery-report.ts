@@ -1,6 +1,8 @@
 /** Disaster recovery status of a ProtectedVM: RPO compliance, the list of recovery points, and past violations. */
 import { type Condition, isTrue, type ProtectedVmReason } from "../../../api/conditions.ts";
 import { type DisasterRecoveryStatus, RECOVERY_ERROR_REASONS } from "../../../api/recovery-schemas.ts";
+import { FAILBACK_ANNOTATION } from "../../../api/failback.ts";
+import { findRetainedRecovery } from "../../../cluster/core/guest/superseded-guard.ts";
 import { type Courier, findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
@@ -44,7 +46,7 @@ type ReportContext = {
 
 /** Undefined for a guest without a DRPolicy. */
 export function reportRecovery(observed: Observed, view: PairView | undefined): RecoveryReport | undefined {
-  const policy = observed.protectedVm.spec.disasterRecovery?.policyRef.name;
+  const policy = findRetainedRecovery(observed)?.policy ?? observed.protectedVm.spec.disasterRecovery?.policyRef.name;
   if (policy === undefined) {
     return undefined;
   }
@@ -120,7 +122,8 @@ function evaluateSuperseded({ courier, view }: ReportContext): RecoveryVerdict |
   const message =
     `another site runs the VM, so no more points are sent: ${courier.trouble?.message ?? ""}; there, ` +
     "twinrun vault failback or kubectl twinrun recovery failback brings it back; to resume here without its changes, " +
-    "stop the VM there, then remove spec.disasterRecovery, unless a failback has started";
+    "run twinrun vault stop --give-back, unless a failback has started; if the vault is lost and the VM runs nowhere else, " +
+    `annotate it with ${FAILBACK_ANNOTATION}=abandon and remove spec.disasterRecovery`;
   return { status: "False", reason: "Superseded", message };
 }
 

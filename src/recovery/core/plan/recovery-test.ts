@@ -37,6 +37,8 @@ export function encodeTestInstance(identity: GuestIdentity, { spec }: RecoveredV
       domain: { devices: { interfaces, autoattachPodInterface: false } },
       networks: interfaces.map(() => ({ name: "isolated", pod: {} })),
       evictionStrategy: "None",
+      // It may fail only because the VM is isolated, and the kubelet would then end the test.
+      livenessProbe: null,
       // A test VM's unsaved data is not needed.
       terminationGracePeriodSeconds: 0,
     }),

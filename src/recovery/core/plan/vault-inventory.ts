@@ -1,8 +1,8 @@
 /** Inventory of a vault, for recovering a whole site: each VM with its start order and the point to start it from. */
-import { SOURCE_PROTECTION_ANNOTATION, type VaultVm } from "../../../api/vault-vms.ts";
-import { isJson, type Json, readText } from "../../../lib/json-merge.ts";
+import type { VaultVm } from "../../../api/vault-vms.ts";
 import type { PointSummary, StoredGuest } from "../../../replication/core/journal/recovery-spec.ts";
 import { choosePoint } from "./point-choice.ts";
+import { parseModeAndStart } from "./source-protection.ts";
 
 export type InventoryEntry = Pick<VaultVm, "namespace" | "isAllowed"> & { readonly stored: StoredGuest };
 
@@ -25,7 +25,7 @@ export function buildVaultInventory(entries: readonly InventoryEntry[], nowMs: n
       namespace,
       isAllowed,
       isDormant: siteEndMs - readNewestMs(stored) > DORMANT_MS,
-      ...parseProtection(guest.manifest),
+      ...parseModeAndStart(guest.manifest),
       group: shared?.group?.name.split("/").at(-1),
       point: point && { number: point.number, at: point.at },
       bytes: disks.reduce((sum, { bytes }) => sum + bytes, 0),
@@ -51,26 +51,4 @@ function findGroupPoint({ points }: StoredGuest, siteGuests: readonly StoredGues
       }) !== undefined;
     return group !== undefined && siteGuests.filter(hasInstant).length === group.size;
   });
-}
-
-/** The manifest is untrusted, so an invalid value gets its default. */
-function parseProtection(manifest: string | undefined): Pick<VaultVm, "mode" | "start"> {
-  const { mode, order, waitSeconds } = parseObject(
-    readText(parseObject(manifest), "metadata", "annotations", SOURCE_PROTECTION_ANNOTATION),
-  );
-  const upTo = (max: number, value: unknown): number | undefined =>
-    typeof value === "number" && Number.isInteger(value) && value >= 0 && value <= max ? value : undefined;
-  return {
-    mode: mode === "HighAvailability" ? mode : "FaultTolerant",
-    start: { order: upTo(1_000, order) ?? 0, waitSeconds: upTo(3_600, waitSeconds) },
-  };
-}
-
-function parseObject(text = "{}"): Json {
-  try {
-    const value: unknown = JSON.parse(text);
-    return isJson(value) ? value : {};
-  } catch {
-    return {};
-  }
 }

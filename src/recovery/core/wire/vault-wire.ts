@@ -236,9 +236,7 @@ export const aMessageToVault = aVariant({
   returnCalledOff: {
     guest: aName,
     uid: aName,
-    /**
-     * If the guest was started elsewhere during the failback, the response is Overtaken and it stays paused in the cluster.
-     */
+    /** Without it, a vault before 0.3.0 resumes a guest that was started elsewhere meanwhile, instead of responding Overtaken. */
     unlessOvertaken: optional(aBoolean),
   },
   pointEnd: {

@@ -50,6 +50,7 @@ export type ControlRequest =
       readonly by: string;
       readonly isForced: boolean;
       readonly givesBack: boolean; // Allows the source site to run the guest again.
+      readonly forcesOwner?: boolean | undefined; // Also if it was started in a cluster, which may still run it.
       readonly patienceMs: number; // The shutdown timeout.
     })
   | (Named & { readonly tag: "move"; readonly by: string; readonly reason: string })

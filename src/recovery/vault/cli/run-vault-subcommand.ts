@@ -219,6 +219,7 @@ async function runStop(context: Context): Promise<number> {
     by: getCallerName(),
     isForced,
     givesBack,
+    forcesOwner: switches.has("force-owner"),
     patienceMs: SHUTDOWN_TIMEOUT_MS,
   } as const;
   const { guest: name, directory } = await query(context, request);

@@ -26,7 +26,7 @@ export const VAULT_PROGRAM = {
       required: ["reason"],
       help: "fail a VM over to this host, superseding its source site",
     },
-    stop: { args: ["VM"], flags: ["yes", "force", "give-back"], help: "shut down a VM that runs here" },
+    stop: { args: ["VM"], flags: ["yes", "force", "give-back", "force-owner"], help: "shut down a VM that runs here" },
     move: { args: ["VM"], flags: ["reason", "yes"], required: ["reason"], help: "move a VM here without data loss" },
     failback: {
       alias: "return",
@@ -63,7 +63,7 @@ export const VAULT_PROGRAM = {
     to: { value: "PATH", help: "the file to export to, or the directory to restore to" },
     reason: { value: "TEXT", help: "the reason to record for the report" },
     yes: { help: "do not ask for confirmation" },
-    "force-owner": { help: "start the VM even if its source site may still run it" },
+    "force-owner": { help: "start the VM, or give it back, even if another site may still run it" },
     force: { help: "power the VM off instead of shutting it down" },
     "give-back": { help: "allow the source site to run the VM again" },
     since: { value: "DURATION", default: "90d", help: "the period to report on" },

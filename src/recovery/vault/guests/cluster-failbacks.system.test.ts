@@ -215,19 +215,18 @@ test("a grown disk is reported, and another start ends the failback and stops th
   const before = failbackRequest("r3");
   await recover();
   await courier.expect("superseded");
-  expect((await query(operator, before, "refused")).message).toEqual(textWith());
+  expect((await query(operator, before, "returnProgress")).phase).toBe("Overtaken");
   expect((await queryLocation(home, "web"))?.returnPoint).toBeUndefined();
 });
 
-test("deleting an overtaken failback leaves the VM paused, and cancelling it resumes the VM", async () => {
-  const deleted = { tag: "returnCalledOff", guest: "web", uid: "r3", unlessOvertaken: true } as const;
-  expect((await query(operator, deleted, "returnProgress")).phase).toBe("Overtaken");
+test("an overtaken failback cannot be cancelled, also by an operator of an earlier release", async () => {
+  const request = { tag: "returnCalledOff", guest: "web", uid: "r3", unlessOvertaken: true } as const;
+  expect((await query(operator, request, "returnProgress")).phase).toBe("Overtaken");
+  expect(await cancel("r3")).toBe("Overtaken");
   expect(await queryLocation(cluster, "r3")).toMatchObject({ reason: "fire" });
-  expect(await cancel("r3")).toBe("CalledOff");
-  expect(await queryLocation(cluster, "r3")).toBeNull();
   await pollPhase("r4");
   for (const uid of ["r4", "never"]) {
-    expect((await query(operator, { ...deleted, uid }, "returnProgress")).phase).toBe("CalledOff");
+    expect((await query(operator, { ...request, uid }, "returnProgress")).phase).toBe("CalledOff");
   }
 });
 

@@ -8,7 +8,7 @@
  *   Stopping    the guest is paused in the cluster, and its last point is in transit
  *   Finishing   the site syncs its disks to that point
  *   Returned    the site has confirmed the point and owns the guest again; it stays paused in the cluster permanently
- *   Overtaken   the guest was restarted or given back meanwhile; it is paused in the cluster until the failback is cancelled
+ *   Overtaken   the guest was restarted or given back meanwhile; it stays paused in the cluster permanently
  *
  * The operator repeats its request every few seconds, and each request runs the next step that is due. Every step is
  * one update of the guest's record, except Stopping: if this process exits then, the guest resumes in the cluster and
@@ -64,27 +64,27 @@ export class ClusterFailbacks {
   }
 
   /**
-   * Resumes the guest in the cluster, unless its site already owns it. A failback that never started cannot start afterwards.
+   * Resumes the guest in the cluster, unless its site already owns it or it was started elsewhere. A failback that never started
+   * cannot start afterwards.
    */
-  async cancel(guest: VaultGuest, uid: string, unlessOvertaken = false): Promise<FailbackProgress> {
+  async cancel(guest: VaultGuest, uid: string): Promise<FailbackProgress> {
     const wasActive = findActiveFailback(guest.record)?.uid === uid;
     await guest.updateRecord((record) => {
       const failback = findClusterFailback(record, uid) ?? { ...NEVER_STARTED, uid, at: new Date().toISOString() };
-      const isUnchanged = failback.end !== undefined || (unlessOvertaken && isOvertaken(record, uid));
+      const isUnchanged = failback.end !== undefined || isOvertaken(record, uid);
       return isUnchanged ? record : withFailbackCancelled(record, failback);
     });
     if (wasActive && findClusterFailback(guest.record, uid)?.end === "CalledOff") {
       await this.#resumeInCluster(guest);
       guest.log.warn({ uid }, "failback cancelled; the VM continues in its cluster");
     }
-    return isOvertaken(guest.record, uid)
-      ? { phase: "Overtaken", readBytes: findClusterFailback(guest.record, uid)?.readBytes ?? 0 }
-      : this.#getProgress(guest, uid);
+    return this.#getProgress(guest, uid);
   }
 
   /** Called when the guest's site reports that its disks hold that point. */
   async confirmFailbackPoint(guest: VaultGuest, point: number): Promise<void> {
     const offered = guest.record.start?.returning;
+    guest.recordContact(); // The site boots the guest before its courier connects.
     await guest.updateRecord((record) => {
       const [active, { start }] = [findActiveFailback(record), record];
       const offer = start?.returning;
@@ -207,9 +207,7 @@ export class ClusterFailbacks {
       return { phase: failback?.end ?? "CalledOff", readBytes: failback?.readBytes ?? 0 };
     }
     if (isOvertaken(guest.record, uid)) {
-      return refuse(
-        `${formatOvertaken(guest.record)}, so this failback has ended: cancel it to run the VM here as well`,
-      );
+      return { phase: "Overtaken", readBytes: failback.readBytes };
     }
     const phase = this.#findPhase(guest, failback);
     return { phase, readBytes: this.#countRead(guest, failback), obstacle: this.#findBlocker(guest, failback, phase) };

@@ -38,6 +38,8 @@ export type StopRequest = {
   readonly patienceMs: number; // The shutdown timeout, named as in the control request.
   /** The source may run the guest again. */
   readonly givesBack: boolean;
+  /** Gives it back even if it was started in a cluster. */
+  readonly forcesOwner?: boolean | undefined;
 };
 
 export type StartedRun = GuestRunRecord & {
@@ -86,6 +88,7 @@ export class GuestStarts {
   async start(guest: VaultGuest, request: StartRequest): Promise<StartedRun> {
     this.#assertStartable(guest, request);
     guest.isChangingRun = true;
+    const wasAway = guest.record.start !== null;
     let run: GuestRunRecord | undefined;
     try {
       const { from } = request;
@@ -95,6 +98,7 @@ export class GuestStarts {
       await this.#check(guest, chosen, request);
       const resumed = "directory" in from ? undefined : await this.#resumeFromMemory(guest, chosen);
       const recordStart = async (): Promise<void> => {
+        await guest.updateRecord((record) => (wasAway ? withdrawFailbackOffer(record) : record));
         const generation = await guest.supersede({ by, reason, run: chosen, isPlanned });
         if (isPlanned !== true) {
           const event = { tag: "started", at: new Date().toISOString(), by, reason, generation } as const;
@@ -255,10 +259,11 @@ export class GuestStarts {
   }
 
   /** Throws a {@link VaultRefusal} when the guest does not shut down in time. */
-  async stop(guest: VaultGuest, { by, isForced, patienceMs: timeoutMs, givesBack }: StopRequest): Promise<void> {
+  async stop(guest: VaultGuest, request: StopRequest): Promise<void> {
+    const { by, isForced, patienceMs: timeoutMs, givesBack } = request;
     const run = this.#runs.get(guest);
     if (givesBack) {
-      assertNoFailbackStarted(guest);
+      assertCanGiveBack(guest, request);
     } else if (run === undefined) {
       throw new VaultRefusal("NotFound", `${guest.name} is not running here`);
     }
@@ -274,7 +279,7 @@ export class GuestStarts {
     }
     if (givesBack && guest.record.start !== null) {
       await guest.updateRecord((record) => {
-        assertNoFailbackStarted({ name: guest.name, record }); // A failback may have begun while the guest shut down.
+        assertCanGiveBack({ name: guest.name, record }, request); // A failback may have begun while the guest shut down.
         return { ...record, start: null };
       });
       await guest.history.add({ tag: "givenBack", at: new Date().toISOString(), by });
@@ -381,13 +386,31 @@ export class GuestStarts {
   }
 }
 
-/** After `--give-back`, the site would boot the guest from partly overwritten disks. */
-function assertNoFailbackStarted({ name, record }: Pick<VaultGuest, "name" | "record">): void {
+/** A start cancels a failback. It is too late for that if the failback has completed while QEMU was launched. */
+function withdrawFailbackOffer(record: GuestRecord): GuestRecord {
+  const { start, guest, site } = record;
+  if (start === null) {
+    throw new VaultRefusal("NotAllowed", `${guest.name} is back at ${site} by now, and would run twice: use move`);
+  }
+  return start.returning === undefined
+    ? record
+    : { ...record, start: { ...start, returning: undefined, wasReturning: true } };
+}
+
+/** After `--give-back`, the site would boot the guest from partly overwritten disks, or while a cluster still runs it. */
+function assertCanGiveBack({ name, record }: Pick<VaultGuest, "name" | "record">, { forcesOwner }: StopRequest): void {
   if (hasFailbackStarted(record)) {
     const message =
       `${record.site} may have started to overwrite the disks of ${name}, so they are inconsistent: finish with ` +
       "failback; to discard the data written here, first stop the VM and start it from an earlier point";
     throw new VaultRefusal("NotAllowed", message).withSubcode("ReturnInProgress");
+  }
+  const { start } = record;
+  if (start?.run === null && forcesOwner !== true) {
+    const message =
+      `${start.by} started ${name} in a cluster at ${start.at}, so it would run twice: fail it back, or stop it there and add ` +
+      "--force-owner (with kubectl twinrun, --force)";
+    throw new VaultRefusal("NotAllowed", message).withSubcode("StartedInCluster");
   }
 }
 

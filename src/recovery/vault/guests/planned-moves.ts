@@ -250,14 +250,18 @@ export class PlannedMoves {
       return; // The site is retrying because our first response was lost.
     }
     const { returning: offer, run } = start;
+    const restarted = `${guest.name} is not failing back to point ${point}: it was started here again`;
     if (offer?.number !== point) {
-      return refuse("Restarted", `${guest.name} is not failing back to point ${point}: it was started here again`);
+      return refuse("Restarted", restarted);
     }
     if (offer.isAhead === true) {
       this.#arrived.add(offer.id);
       return;
     }
-    await guest.updateRecord((record) => ({ ...record, start: null }));
+    guest.recordContact(); // The site boots the guest before its courier connects.
+    await guest.updateRecord((record) =>
+      record.start?.returning?.id === offer.id ? { ...record, start: null } : refuse("Restarted", restarted),
+    );
     const readBytes = guest.readBytes - (this.#readBefore.get(offer) ?? guest.readBytes);
     await recordFailback(guest, offer, readBytes);
     if (run !== null) {

@@ -290,7 +290,10 @@ test("[superseded-source] a source is superseded when its guest is started elsew
 
   const call = { onProgress: (): void => undefined, signal: new AbortController().signal };
   const release = { tag: "stop", guest: "moved", by: "ann", isForced: false, givesBack: true, patienceMs: 0 } as const;
-  await new VaultControl(present(bench.vault, "the vault")).execute(release, call);
+  const control = new VaultControl(present(bench.vault, "the vault"));
+  // The cluster may still run it.
+  await expect(control.execute({ ...release, isForced: true }, call)).rejects.toThrow(/ann.*--force-owner/);
+  await control.execute({ ...release, forcesOwner: true }, call);
   (await sendHello("hamburg", helloOf("moved", diskBytes))).close();
   admin.close();
 });
