@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
-import { textWith } from "../../../test/fixtures/messages.ts";
+import { failureWith, textWith } from "../../../test/fixtures/messages.ts";
 import { ScriptedVault } from "../../../test/fixtures/recovery/scripted-vault.ts";
 import { buildProtectedVm } from "../../../test/fixtures/cluster/resources.ts";
 import { parseProtectedVm, type ProtectedVm } from "../../api/protected-vm.ts";
@@ -130,7 +130,7 @@ test("settings are added to the ProtectedVM, and only a refusal is not retried",
   const step = { tag: "restoreSettings", settings: { runStrategy: "Always" } } as const;
   const patch = jest.spyOn(cluster, "patch");
   patch.mockRejectedValueOnce(new KubeFailure({ code: "Conflict", says: "" }, "it has changed"));
-  await expect(recoveries.perform(step, protectedVm)).rejects.toThrow("it has changed");
+  await expect(recoveries.perform(step, protectedVm)).rejects.toThrow(failureWith("Conflict"));
   expect(recoveries.observe(protectedVm)?.settings).toBeUndefined();
   patch.mockRejectedValueOnce(new KubeFailure({ code: "Forbidden", says: "" }, "a policy denies it"));
   await recoveries.perform(step, protectedVm);

@@ -4,7 +4,6 @@ import { execFileSync, fork } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-assignment.ts";
@@ -286,10 +285,13 @@ test("a VM is not given back if a failback starts while it shuts down", async ()
 test("of a failback that completes and a start that would cancel it, only one succeeds", async () => {
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: false } as const;
   const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
+  let failback: Promise<unknown> = Promise.resolve();
   const offerLastPoint = async (): Promise<number> => {
     await pollAsSite();
     await sendControl(stop);
-    sendControl({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 }).catch(() => undefined);
+    failback = sendControl({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 }).catch(
+      () => undefined,
+    );
     return (await awaitFailbackPoint()).number;
   };
   const { guests, moves, starts } = present(bench.vault, "the vault");
@@ -299,17 +301,17 @@ test("of a failback that completes and a start that would cancel it, only one su
   const run = present(guest.record.start?.run ?? undefined, "a run");
   const superseded = guest.supersede({ by: "ann", reason: "flood", run });
   await expect(moves.confirmFailbackPoint(guest, first)).rejects.toThrow(failureWith("NotAllowed/Restarted"));
-  await superseded;
+  await Promise.all([superseded, failback]);
 
-  await sleep(1_000); // The cancelled failback ends at its next poll.
   await sendControl(start);
   const last = await offerLastPoint();
   const request = { from: present(guest.points[0], "a point"), by: "ann", reason: "flood", isForced: false };
   const late = starts.start(guest, request);
   await moves.confirmFailbackPoint(guest, last);
-  await expect(late).rejects.toThrow(/is back at hamburg/);
-  await expect(sendControl(start)).rejects.toThrow(/was last seen/);
+  await expect(late).rejects.toThrow(failureWith("NotAllowed", "hamburg"));
+  await expect(sendControl(start)).rejects.toThrow(failureWith("NotAllowed", varying(/\d+ s/), "--force-owner"));
   expect([guest.record.start, starts.stateOf(guest)]).toEqual([null, undefined]);
+  await failback;
 });
 
 test("a VM is not given back to a site with a partial failback, even after another start", async () => {
