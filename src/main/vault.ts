@@ -13,7 +13,7 @@ import { FlagFailure } from "../lib/flag-failure.ts";
 import { oneLine } from "../lib/table.ts";
 import { choosePalette } from "../lib/colors.ts";
 import { ConfigFile, readCopiesConfig } from "../recovery/vault/config-file.ts";
-import { ControlFailure } from "../recovery/vault/cli/control-client.ts";
+import { connectToLocalVault, ControlFailure } from "../recovery/vault/cli/control-client.ts";
 import { NotConfirmed, openVaultTerminal, runVaultSubcommand } from "../recovery/vault/cli/run-vault-subcommand.ts";
 import {
   isCopyCommand,
@@ -55,7 +55,7 @@ try {
   } else {
     const { runDirectory } = ConfigFile.open(command.configPath).config;
     const terminal = openVaultTerminal(choosePalette(process.stdout.isTTY, process.env));
-    process.exitCode = await runVaultSubcommand({ command, runDirectory, terminal });
+    process.exitCode = await runVaultSubcommand({ command, vault: connectToLocalVault(runDirectory), terminal });
   }
 } catch (error) {
   const usage = error instanceof FlagFailure ? "\n`twinrun vault help` lists all commands and flags" : "";

@@ -398,6 +398,21 @@ const ofOne: readonly OneAlert[] = [
     summary: "VM shop/web from site hamburg writes far more incompressible data than usual.",
   },
   {
+    alert: "TwinrunVaultMemoryLow",
+    series: {
+      [nameSeries("twinrun_vault_memory_needed_bytes", { instance: "vault:9443" })]: "1800x9 1900x50",
+      [nameSeries("twinrun_vault_memory_limit_bytes", { instance: "vault:9443" })]: "2048x60",
+    },
+    labels: { instance: "vault:9443" },
+    summary: "The vault at vault:9443 may run out of memory: its disks need over 90 % of its limit.",
+  },
+  {
+    alert: "TwinrunVaultFailoverUnconfirmed",
+    series: { [nameSeries("twinrun_vault_guest_failover_unconfirmed", ofCopy)]: begins },
+    labels: ofCopy,
+    summary: "The vault may have been restored, and does not enforce the failover of shop/web from site hamburg.",
+  },
+  {
     alert: "TwinrunRecoveryClockSkew",
     series: { [nameSeries("twinrun_vault_guest_source_ahead_seconds", ofCopy)]: "0x9 -30x50" },
     labels: { site: "hamburg" },

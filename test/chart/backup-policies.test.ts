@@ -1,4 +1,4 @@
-/** The admission policies for backup tools and snapshot requests, on a real API server. */
+/** The admission policies for backup tools, snapshot requests and vault commands, on a real API server. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -155,6 +155,55 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the poli
     }
     expect(await tryRequest("ann", requestOf(undefined, "Take"))).toBeUndefined();
   });
+
+  test("the vault's roles allow its commands, but no shell, no other pod, and for a viewer no change", async () => {
+    expect(await send("POST", "/api/v1/namespaces", { metadata: { name: "twinrun" } })).toBeUndefined();
+    const rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/twinrun";
+    const objects = renderChart({ vault: { enabled: true } });
+    for (const object of objects.filter(({ metadata }) =>
+      /^twinrun-vault-(viewer|admin|commands)$/.test(metadata.name),
+    )) {
+      const { apiVersion, kind, metadata } = object;
+      const path = kind === "Role" ? `${rbac}/roles` : `/apis/${apiVersion}/${kind.toLowerCase().replace(/y$/, "ie")}s`;
+      expect(await send("POST", path, object)).toBeUndefined();
+      const subjects = [{ kind: "User", name: metadata.name.replace("twinrun-vault-", "") }];
+      const binding = { metadata, roleRef: { kind, name: metadata.name }, subjects };
+      expect(kind === "Role" ? await send("POST", `${rbac}/rolebindings`, binding) : undefined).toBeUndefined();
+    }
+    const exec = async (
+      user: string | undefined,
+      command: readonly string[],
+      pod = "twinrun-vault-0",
+    ): Promise<string | undefined> => {
+      const query = command.map((word) => `command=${encodeURIComponent(word)}`).join("&");
+      const headers = user === undefined ? {} : { "Impersonate-User": user };
+      const { body } = await plane.admin.send(
+        "GET",
+        `/api/v1/namespaces/twinrun/pods/${pod}/exec?stdout=true&${query}`,
+        { headers },
+      );
+      return readText(body, "message");
+    };
+    const relay = (access: string, by: string): readonly string[] => [
+      "node",
+      "src/main/vault-relay.ts",
+      "/run/twinrun",
+      access,
+      by,
+      "{}",
+    ];
+    // The API server looks for the pod only after it has admitted the request.
+    const admitted = 'pods "twinrun-vault-0" not found';
+    await waitForRefusal(() => exec("admin", ["sh"]), "allow only `kubectl twinrun vault`");
+    expect(await exec("viewer", relay("read", "doctor"))).toBe(admitted);
+    expect(await exec("admin", relay("write", "admin"))).toBe(admitted);
+    expect(await exec(undefined, ["sh"])).toBe(admitted);
+    expect(await exec("viewer", ["sh"])).toContain("allow only");
+    expect(await exec("viewer", relay("write", "viewer"))).toContain("twinrun-vault-admin");
+    expect(await exec("admin", relay("write", "ann"))).toContain("your own name");
+    expect(await exec("admin", relay("write", "admin"), "twinrun-operator")).toContain("cannot get resource");
+    expect(await exec("ann", relay("read", "ann"))).toContain("cannot get resource");
+  }, 240_000);
 
   test("an upgraded installation admits earlier plugins and Harvester's backups, but no forged name or stale claim", async () => {
     await applyPolicies({ compatibilityVersion: "0.2.0" });

@@ -191,6 +191,16 @@
   for: 0m
   severity: warning
   summary: "VM {{ $labels.guest }} from site {{ $labels.site }} writes far more incompressible data than usual."
+- alert: TwinrunVaultMemoryLow
+  expr: max by (instance) (twinrun_vault_memory_needed_bytes / twinrun_vault_memory_limit_bytes) > 0.9
+  for: 5m
+  severity: warning
+  summary: "The vault at {{ $labels.instance }} may run out of memory: its disks need over 90 % of its limit."
+- alert: TwinrunVaultFailoverUnconfirmed
+  expr: max by (site, guest) (twinrun_vault_guest_failover_unconfirmed) == 1
+  for: 0m
+  severity: critical
+  summary: "The vault may have been restored, and does not enforce the failover of {{ $labels.guest }} from site {{ $labels.site }}."
 - alert: TwinrunRecoveryClockSkew
   expr: max by (site) (abs(twinrun_vault_guest_source_ahead_seconds)) > 5
   for: 1m

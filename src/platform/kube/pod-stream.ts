@@ -5,6 +5,7 @@
  * final Status. In v5, a message on 255 closes the channel that it names.
  */
 import type { Agent } from "node:http";
+import { Readable } from "node:stream";
 import type { RawData, WebSocket } from "ws";
 import { aborted, hasKubeCode, KubeFailure, parseConnectionFailure } from "./kube-failure.ts";
 import type { Access } from "./server-access.ts";
@@ -86,6 +87,27 @@ export class PodStream {
   /** Sets the stdout listener. Earlier output is lost. */
   onOutput(onMessage: (chunk: Buffer) => void): void {
     this.#onOutput = onMessage;
+  }
+
+  /** Stdout as a stream with backpressure, in place of a listener. It fails with the command; destroying it disconnects. */
+  readOutput(): Readable {
+    const output = new Readable({
+      read: () => this.#socket.resume(),
+      destroy: (error, done) => {
+        this.close();
+        done(error);
+      },
+    });
+    this.onOutput((chunk) => {
+      if (!output.push(chunk)) {
+        this.#socket.pause();
+      }
+    });
+    this.ended.then(
+      () => output.push(null),
+      (error: unknown) => output.destroy(error as Error),
+    );
+    return output;
   }
 
   /** Resolves when the data is flushed to the connection. */

@@ -24,7 +24,7 @@ import { readFinalPoint, removeFinalPoint } from "../../replication/engine/journ
 import { queryOtherSite, explainForgotten } from "../courier/site-query.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { GroupCutter } from "./group-cutter.ts";
-import { saveOtherSite, readOtherSite } from "./site-state-file.ts";
+import { saveOtherSite, readOtherSite, readReleasedStart } from "./site-state-file.ts";
 import { reportFailback, reportSuperseded } from "./superseded-report.ts";
 import { type CourierEnvironment, type FailbackState, FailbackSupervisor } from "./failback-supervisor.ts";
 import { GuestSnapshots } from "./guest-snapshots.ts";
@@ -337,6 +337,7 @@ export class CourierSupervisor {
       node,
       sourceSocket: join(runDirectory, guest, SOURCE_SOCKET),
       superseded: this.#findSupersession(guest, spec),
+      released: readReleasedStart({ guest, spec }),
     };
   }
 
@@ -403,7 +404,8 @@ export class CourierSupervisor {
       // A guest that kept running here cannot fail back, because its two histories have diverged.
       const canFailBack = this.#mustPause(guest, entry.spec, entry.location);
       const superseded = this.#findSupersession(guest, entry.spec);
-      const location = await queryOtherSite({ spec: entry.spec, canFailBack, timeoutMs, superseded });
+      const released = readReleasedStart({ guest, spec: entry.spec });
+      const location = await queryOtherSite({ spec: entry.spec, canFailBack, timeoutMs, superseded, released });
       entry.isVaultReachable = true;
       entry.isUnknownToVault = location === "forgotten";
       return location === "forgotten" ? (superseded ?? null) : location;
@@ -427,8 +429,8 @@ export class CourierSupervisor {
     if (JSON.stringify(entry.location) !== JSON.stringify(location)) {
       entry.location = location;
       entry.isUnknownToVault &&= location !== null;
-      entry.courier?.configure(this.#configOf(guest, entry.spec));
       saveOtherSite({ guest, spec: entry.spec }, location, this.#options.log);
+      entry.courier?.configure(this.#configOf(guest, entry.spec));
       this.#options.onChanged(guest);
     }
     if (location?.returnPoint === undefined) {

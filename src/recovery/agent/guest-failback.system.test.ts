@@ -83,8 +83,9 @@ async function runAtVault() {
   return { disk, path, guest, assignment, recovery };
 }
 
-test("a guest that ran at its vault boots here once its disks have what it wrote there", async () => {
+test("a guest that ran at its vault boots here once its disks have what it wrote there, and a restored vault does not stop it", async () => {
   const { disk, path, guest } = await runAtVault();
+  const beforeFailback = guest.record;
   const returned = vault.moves.failBack(guest, following);
   await host.sendFromEngine("web", { tag: "report", report: buildReport({ role: "primary" }) });
   await waitForMessage("guestFound");
@@ -92,6 +93,23 @@ test("a guest that ran at its vault boots here once its disks have what it wrote
   expect((await returned).readBytes).toBeLessThan(bytes / 4);
   expect(guest.record.start).toBeNull();
   expect(existsSync(`${path}.returning.json`)).toBe(false);
+
+  // As after the restore of a volume snapshot, the vault's own file has the old record. Only the site knows better.
+  await guest.updateRecord(() => beforeFailback);
+  const listen = { host: "127.0.0.1", port: bench.port };
+  await host.stop("SIGKILL");
+  await bench.stop();
+  const restored = present((await bench.start({ sites: { here: {} }, listen })).guests[0], "the VM");
+  expect(restored.record.start).toEqual(beforeFailback.start);
+  const { length } = host.listReceived("web");
+  await host.start();
+  await until("the vault doubts its record", () => restored.record.start?.confirmation);
+  expect(
+    host
+      .listReceived("web")
+      .slice(length)
+      .map(({ message }) => message.tag),
+  ).not.toContain("superseded");
 });
 
 test("a partial failback is not booted without the order or with Alert, and can be finished", async () => {

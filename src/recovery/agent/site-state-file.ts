@@ -1,25 +1,28 @@
 /**
  * Persists a guest's location as last reported by the vault, so that a host that boots without a connection to the
  * vault does not start a guest known to run elsewhere. Only a vault that knows of that start, or an administrator,
- * clears it.
+ * clears it. The cleared location is retained in a second file, as evidence for a vault that was restored from a backup.
  */
-import { mkdirSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { replaceFileSync, syncPathSync } from "../../platform/linux/atomic-file.ts";
-import type { GuestLocation, RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
+import type { GuestLocation, RecoverySpec, StartRef } from "../../replication/core/journal/recovery-spec.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 
 type GuestRef = { readonly guest: string; readonly spec: RecoverySpec };
 type StoredSite = { readonly version: 1; readonly uid: string; readonly site: GuestLocation };
 
-const pathOf = ({ guest, spec }: GuestRef): string => join(spec.directory, `${guest}.elsewhere.json`);
+const pathOf = ({ guest, spec }: GuestRef, kind: "elsewhere" | "released"): string =>
+  join(spec.directory, `${guest}.${kind}.json`);
 
 /** The site is durable on the disk when this returns. A failed write is logged. */
 export function saveOtherSite(ref: GuestRef, site: GuestLocation | null, log: Log): void {
-  const path = pathOf(ref);
+  const path = pathOf(ref, "elsewhere");
   try {
     if (site === null) {
-      rmSync(path, { force: true });
+      if (existsSync(path)) {
+        renameSync(path, pathOf(ref, "released"));
+      }
       return;
     }
     const stored: StoredSite = { version: 1, uid: ref.spec.guest.uid, site };
@@ -34,9 +37,17 @@ export function saveOtherSite(ref: GuestRef, site: GuestLocation | null, log: Lo
 }
 
 /** Undefined if the vault has reported nothing, or that the guest may run here. */
-export function readOtherSite(ref: GuestRef): GuestLocation | undefined {
+export const readOtherSite = (ref: GuestRef): GuestLocation | undefined => readSite(ref, pathOf(ref, "elsewhere"));
+
+/** The start that the vault has ended last; undefined if there is none, or another is in effect. */
+export function readReleasedStart(ref: GuestRef): StartRef | undefined {
+  const site = readOtherSite(ref) === undefined ? readSite(ref, pathOf(ref, "released")) : undefined;
+  return site && { generation: site.generation, at: site.at };
+}
+
+function readSite(ref: GuestRef, path: string): GuestLocation | undefined {
   try {
-    const { version, uid, site } = JSON.parse(readFileSync(pathOf(ref), "utf8")) as StoredSite;
+    const { version, uid, site } = JSON.parse(readFileSync(path, "utf8")) as StoredSite;
     return (version as number) === 1 && uid === ref.spec.guest.uid ? site : undefined;
   } catch {
     return undefined;

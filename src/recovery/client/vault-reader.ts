@@ -8,6 +8,7 @@ import type { TLSSocket } from "node:tls";
 import { Failure } from "../../lib/failure.ts";
 import type {
   GuestLocation,
+  StartRef,
   ClusterTest,
   StoredGuest,
   FailbackProgress,
@@ -157,10 +158,17 @@ export class VaultReader {
   }
 
   /** Returns null if the source site may run the guest. `canFailBack`: that site can perform a failback. */
-  async findOtherSite(guest: string, canFailBack: boolean, known?: GuestLocation): Promise<GuestLocation | null> {
+  async findOtherSite(
+    guest: string,
+    canFailBack: boolean,
+    known?: GuestLocation,
+    ended?: StartRef,
+  ): Promise<GuestLocation | null> {
     const isSent = known !== undefined && this.#socket.alpnProtocol !== VAULT_PROTOCOL_1;
     const superseded = isSent ? { generation: known.generation, at: known.at } : undefined;
-    const { elsewhere } = await this.#request({ tag: "siteWanted", guest, takesBack: canFailBack, superseded }, "site");
+    const released = readVaultVersion(this.#socket.alpnProtocol) >= 4 ? ended : undefined;
+    const request = { tag: "siteWanted", guest, takesBack: canFailBack, superseded, released } as const;
+    const { elsewhere } = await this.#request(request, "site");
     return elsewhere;
   }
 

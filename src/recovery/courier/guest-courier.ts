@@ -160,17 +160,20 @@ export class GuestCourier {
     }
   }
 
-  /** A vault without a record of a superseded VM would accept it as a new one, which the agent would treat as a release. */
+  /**
+   * A vault without a record of a superseded VM would accept it as a new one, which the agent would treat as a release. One that has
+   * forgotten a release would stop the VM.
+   */
   async #assertNotForgotten(): Promise<void> {
-    const { order: spec, superseded } = this.#config;
-    if (superseded === undefined) {
+    const { order: spec, superseded, released } = this.#config;
+    if ((superseded ?? released) === undefined) {
       return;
     }
-    const query = { spec, superseded, canFailBack: false, timeoutMs: QUERY_TIMEOUT_MS };
+    const query = { spec, superseded, released, canFailBack: false, timeoutMs: QUERY_TIMEOUT_MS };
     const response = await queryOtherSite(query).catch((cause: unknown) => {
       throw new CourierFailure({ code: "VaultUnreachable" }, messageOf(cause), { cause });
     });
-    if (response === "forgotten") {
+    if (response === "forgotten" && superseded !== undefined) {
       throw new CourierFailure({ ...superseded, code: "Superseded" }, explainForgotten(superseded));
     }
   }

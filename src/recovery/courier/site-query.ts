@@ -2,7 +2,12 @@
 import { isFailbackSpec } from "../../api/failback-policy.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
-import type { GuestLocation, RecoverySpec, Supersession } from "../../replication/core/journal/recovery-spec.ts";
+import type {
+  GuestLocation,
+  RecoverySpec,
+  StartRef,
+  Supersession,
+} from "../../replication/core/journal/recovery-spec.ts";
 
 export type SiteQuery = {
   readonly spec: RecoverySpec;
@@ -11,6 +16,8 @@ export type SiteQuery = {
   readonly timeoutMs: number;
   /** Why the VM is stopped here, if it is. */
   readonly superseded?: Supersession | undefined;
+  /** Otherwise, the last start from which the vault has released it. */
+  readonly released?: StartRef | undefined;
 };
 
 /** Explains the result "forgotten". */
@@ -28,6 +35,7 @@ export async function queryOtherSite({
   canFailBack,
   timeoutMs,
   superseded,
+  released,
 }: SiteQuery): Promise<GuestLocation | null | "forgotten"> {
   const { vault: target, tls, guest } = spec;
   const signal = AbortSignal.timeout(timeoutMs);
@@ -37,7 +45,7 @@ export async function queryOtherSite({
     const disconnect = (): void => vault.close();
     signal.addEventListener("abort", disconnect);
     try {
-      return await vault.findOtherSite(guest.uid, canFailBack, superseded);
+      return await vault.findOtherSite(guest.uid, canFailBack, superseded, released);
     } finally {
       signal.removeEventListener("abort", disconnect);
       vault.close();

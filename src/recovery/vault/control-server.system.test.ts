@@ -7,7 +7,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { VaultDecoder } from "../core/wire/vault-decoder.ts";
 import { encodeBlocks, type VaultFrameParts } from "../core/wire/vault-wire.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
-import { sendVaultControlRequest } from "./cli/control-client.ts";
+import { connectToLocalVault, sendVaultControlRequest } from "./cli/control-client.ts";
 import { openControlServer } from "./control-server.ts";
 import { copyDiskFrames } from "./cli/disk-image.ts";
 import { VaultStoreFailure } from "./store/vault-store-failure.ts";
@@ -42,7 +42,7 @@ test.each([
   const control = { execute: () => Promise.resolve({ result: "disk", stream: { frames: frames(), end } }) };
   server = await openControlServer(directory, control as unknown as VaultControl, silentLog);
   const request = { tag: "export", guest: "shop/web", point: { tag: "newest" }, disk: null } as never;
-  const { rest, close } = await sendVaultControlRequest(directory, request, () => undefined);
+  const { rest, close } = await sendVaultControlRequest(connectToLocalVault(directory), request, () => undefined);
   await expect(copyDiskFrames(rest, new VaultDecoder("vault"), file)).rejects.toMatchObject({
     detail: { code },
     message: expect.stringContaining("the volume is gone"),

@@ -29,6 +29,14 @@ import type { CertificateWatch } from "../../platform/net/certificate-watch.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
 import { listUnencrypted } from "./guests/key-check.ts";
 import { listStandingAccess } from "./guests/restore-access.ts";
+import { assertGuestUnused, listRemovalHolds } from "./guests/guest-removal.ts";
+import { listMemoryWarnings, measureVaultMemory } from "./guests/memory-monitor.ts";
+import {
+  assertStartNotPending,
+  explainPendingStart,
+  isStartUnconfirmed,
+  withStartConfirmation,
+} from "./guests/start-confirmation.ts";
 import { listPointNames } from "./guests/snapshot-records.ts";
 
 export type ControlCall = {
@@ -74,6 +82,10 @@ export class VaultControl {
         return { result: await describeRuns(this.#select(request.guest)) };
       case "removeRun":
         return { result: await this.#removeRun(request) };
+      case "remove":
+        return { result: await this.#remove(request) };
+      case "confirm":
+        return { result: await this.#confirm(request) };
       case "stop":
         return { result: await this.#stop(request) };
       case "move":
@@ -108,6 +120,7 @@ export class VaultControl {
         objectiveSeconds,
         sourceAheadMs,
         start,
+        isUnconfirmed: isStartUnconfirmed(guest.record),
         freshness: evaluatePointFreshness(config, guest, nowMs),
         ageSeconds: Math.round(guest.ageMs(nowMs) / 1_000),
         isConnected: guest.isConnected,
@@ -124,6 +137,7 @@ export class VaultControl {
     const expiry = this.#certificates?.condition;
     const errors = [
       ...problems,
+      ...guests.flatMap((guest) => explainPendingStart(guest) ?? []),
       ...guests.flatMap(listDamage),
       ...refusals.map(({ site, name, message }) => `points of ${site}:${name} are refused: ${message}`),
       ...copyErrors,
@@ -131,12 +145,15 @@ export class VaultControl {
     ];
     const oldRuns = (await describeRuns(guests)).filter(({ isCurrent }) => !isCurrent).map(formatOldRun);
     const described = guests.map(describe);
+    const memory = measureVaultMemory(guests);
     return {
       guests: described,
       freeBytes: bavail * bsize,
       growthBytesPerDay,
+      memory,
       problems: [
         ...errors,
+        ...listMemoryWarnings(memory),
         ...guests.flatMap(({ unusualChange }) => unusualChange ?? []),
         ...oldRuns,
         ...listStandingAccess(this.#vault.config),
@@ -196,9 +213,53 @@ export class VaultControl {
     return { directory: record.directory };
   }
 
+  async #remove({ guest: name, by, isForced, isDryRun }: Request<"remove">): Promise<ControlResults["remove"]> {
+    const { starts, tests, copies } = this.#vault;
+    const runs = await listStoredRuns(this.#find(name));
+    // Nothing is awaited from here to the removal, so no peer can begin to use the guest in between.
+    const guest = this.#find(name);
+    const isRead = tests.isTesting(guest) || copies.isCopying(guest);
+    assertGuestUnused(guest, { isRunning: starts.stateOf(guest) !== undefined, isRead }, Date.now());
+    const holds = listRemovalHolds(guest, runs.length, Date.now());
+    if (holds.length > 0 && !isForced) {
+      throw new VaultRefusal(
+        "NotAllowed",
+        `${guest.label} is retained: ${holds.join("; ")}; to delete it anyway, add --force`,
+      );
+    }
+    const { record, points, usedBytes, memory } = guest;
+    const pointsCount = points.length;
+    if (!isDryRun) {
+      await this.#vault.remove(guest);
+      guest.log.warn({ by, uid: record.guest.uid, pointsCount, holds }, "the VM was removed with its points");
+    }
+    return {
+      guest: `${record.site}:${guest.name}@${record.guest.uid}`,
+      pointsCount,
+      usedBytes: usedBytes + memory.usedBytes,
+      holds,
+    };
+  }
+
+  async #confirm({ guest: name, by }: Request<"confirm">): Promise<ControlResults["confirm"]> {
+    const guest = this.#find(name);
+    await guest.updateRecord((record) => {
+      if (!isStartUnconfirmed(record)) {
+        throw new VaultRefusal("NotAllowed", `${guest.label} has no failover that awaits confirmation`);
+      }
+      return withStartConfirmation(record, "Given");
+    });
+    guest.log.warn({ by }, "the failover was confirmed; its source is superseded");
+    this.#vault.starts.resume([guest]);
+    return { guest: guest.name };
+  }
+
   async #start(request: Request<"start">, { onProgress }: ControlCall): Promise<ControlResults["start"]> {
     const { guest: name, by, reason, isForced } = request;
     const guest = this.#find(name);
+    if (!isForced) {
+      assertStartNotPending(guest);
+    }
     const from = await chooseSource(guest, request, onProgress);
     // The only copy of the guest's work depends on that point, so a run continues in spite of damage.
     const base = "directory" in from ? guest.points.find(({ number }) => number === from.point) : undefined;
@@ -225,6 +286,7 @@ export class VaultControl {
     call: ControlCall,
   ): Promise<ControlResults["return"]> {
     const guest = this.#find(name);
+    assertStartNotPending(guest);
     const result = await this.#vault.moves.failBack(guest, { ...request, ...call });
     return { guest: guest.name, site: guest.record.site, ...result };
   }

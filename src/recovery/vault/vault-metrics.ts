@@ -3,6 +3,8 @@ import type { VaultConfig } from "../api/vault-config.ts";
 import { type Counter, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 import { evaluatePointFreshness } from "./guests/rpo-monitor.ts";
 import { effectiveRpoSeconds } from "./guests/machine-plan.ts";
+import { measureVaultMemory } from "./guests/memory-monitor.ts";
+import { isStartUnconfirmed } from "./guests/start-confirmation.ts";
 import { sumDays } from "./guests/rpo-days.ts";
 import type { GuestCopyState } from "./guests/vault-copies.ts";
 import type { VaultGuest } from "./guests/vault-guest.ts";
@@ -110,7 +112,25 @@ function formatWarningMetrics(guests: readonly VaultGuest[]): string {
     "twinrun_vault_guest_unusual_change",
     "1 for a day after the VM wrote far more incompressible data than usual.",
   );
+  const unconfirmed = gauge(
+    "twinrun_vault_guest_failover_unconfirmed",
+    "1 while the VM's failover awaits confirmation, because the vault may have been restored.",
+  );
+  const { neededBytes, limitBytes } = measureVaultMemory(guests);
+  registry
+    .gauge({
+      name: "twinrun_vault_memory_needed_bytes",
+      help: "Estimated peak memory of the vault with its current disks.",
+    })
+    .set(neededBytes);
+  registry
+    .gauge({
+      name: "twinrun_vault_memory_limit_bytes",
+      help: "Memory limit of the vault's cgroup, or else of its host.",
+    })
+    .set(limitBytes);
   for (const guest of guests) {
+    unconfirmed(guest, isStartUnconfirmed(guest.record) ? 1 : 0);
     damaged(guest, guest.damagedPoints.length);
     unusual(guest, guest.unusualChange === undefined ? 0 : 1);
   }

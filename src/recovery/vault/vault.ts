@@ -8,7 +8,7 @@
  *   DIRECTORY/SITE/UID/tests/...      see guest-history.ts
  */
 import { mkdir, readdir, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import type { VaultConfig } from "../api/vault-config.ts";
 import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
 import type { VaultHealthSummary } from "../../replication/core/journal/recovery-spec.ts";
@@ -36,6 +36,9 @@ import { changeGuestKey } from "./guests/key-change.ts";
 import { findKeyProblem } from "./guests/key-check.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { serveSnapshotRequest } from "./server/snapshot-session.ts";
+import { discardGuestDirectory, purgeRemovedGuests } from "./guests/guest-removal.ts";
+import { VaultMemoryMonitor } from "./guests/memory-monitor.ts";
+import { assertStartNotPending, checkReleasedStart, logPendingStart } from "./guests/start-confirmation.ts";
 import { mayReadForRestore } from "./guests/restore-access.ts";
 
 const GIB = 1024 ** 3;
@@ -53,10 +56,12 @@ export class Vault implements VaultHost {
   readonly refusals = new RefusedSenders(({ site, uid }) => this.#guests.get(`${site}/${uid}`));
   readonly #log: Log;
   readonly #rpoMonitor: VaultRpoMonitor;
+  readonly #memoryMonitor: VaultMemoryMonitor;
+  readonly #openedAtMs = Date.now();
   readonly #clusterFailbacks = new ClusterFailbacks();
   readonly #guests = new Map<string, VaultGuest>();
   readonly #creating = new Map<string, { readonly name: string; readonly guest: Promise<VaultGuest> }>();
-  /** The load error of each guest directory that is not served. */
+  /** The reason for each guest directory that is not served. */
   readonly #unreadable = new Map<string, string>();
   readonly #keyErrors: string[] = [];
   #keyProblem: string | undefined;
@@ -80,11 +85,15 @@ export class Vault implements VaultHost {
     });
     this.metrics = new VaultMetrics(getConfig, listGuests, (guest) => this.copies.stateOf(guest));
     this.#rpoMonitor = new VaultRpoMonitor(getConfig, listGuests, log);
+    this.#memoryMonitor = new VaultMemoryMonitor(listGuests, log);
   }
 
   /** A guest whose files cannot be read is skipped, and the others are served. */
   static async open(config: VaultConfig, log: Log): Promise<Vault> {
     await mkdir(config.directory, { recursive: true, mode: 0o700 });
+    await purgeRemovedGuests(config.directory).catch((error: unknown) =>
+      log.error({ error }, "cannot delete a removed VM"),
+    );
     const keys: string[] = [];
     for (const site of await listDirectories(config.directory)) {
       keys.push(...(await listDirectories(join(config.directory, site))).map((uid) => `${site}/${uid}`));
@@ -96,6 +105,7 @@ export class Vault implements VaultHost {
     }
     await vault.#checkKey();
     await vault.tests.clean();
+    vault.guests.forEach(logPendingStart);
     vault.starts.resume(vault.guests);
     vault.copies.start();
     return vault;
@@ -170,6 +180,22 @@ export class Vault implements VaultHost {
     } finally {
       this.#creating.delete(key);
     }
+  }
+
+  /** Deletes a guest that nothing uses. If its site connects again, it is a new one. */
+  async remove(guest: VaultGuest): Promise<void> {
+    const key = relative(this.#config.directory, guest.directory);
+    this.#guests.delete(key);
+    for (const other of guest.sameNameGuests) {
+      other.sameNameGuests = other.sameNameGuests.filter((each) => each !== guest);
+    }
+    this.#unreadable.set(
+      key,
+      `${guest.name} is being removed; if this persists, restart the vault and remove it again`,
+    );
+    await discardGuestDirectory(guest);
+    this.#unreadable.delete(key);
+    await purgeRemovedGuests(this.#config.directory);
   }
 
   findFailback(site: string, uid: string): ReturnType<VaultHost["findFailback"]> {
@@ -264,9 +290,12 @@ export class Vault implements VaultHost {
         }
         return serveSnapshotRequest(guest, request, this.#config.sites[name] ?? {});
       },
+      recordRelease: async (guest, released) =>
+        isOperator ? undefined : checkReleasedStart(guest, released, this.#openedAtMs),
       findFailback: (uid) => (isOperator ? undefined : this.findFailback(name, uid)?.guest),
       advanceFailback: async (guest, request) => {
         assertOperator("may fail VMs back from a cluster");
+        assertStartNotPending(guest);
         return request.tag === "returnCalledOff"
           ? this.#clusterFailbacks.cancel(guest, request.uid)
           : this.#clusterFailbacks.advance(guest, {
@@ -277,7 +306,11 @@ export class Vault implements VaultHost {
       recordRemoteStart: async (guest, { by: requester, reason, isPlanned = false }) => {
         assertOperator("may start VMs elsewhere");
         const by = `${requester} (operator ${name})`.slice(0, BY_LENGTH_MAX);
-        return isPlanned ? this.moves.moveToCluster(guest, by, reason) : this.#recordRemoteStart(guest, by, reason);
+        if (!isPlanned) {
+          return this.#recordRemoteStart(guest, by, reason);
+        }
+        assertStartNotPending(guest);
+        return this.moves.moveToCluster(guest, by, reason);
       },
       pin: async (guest, point) => {
         assertOperator("may pin points");
@@ -313,6 +346,7 @@ export class Vault implements VaultHost {
   /** The points stay as they are, and guests that were started here keep running. */
   async close(): Promise<void> {
     this.#rpoMonitor.close();
+    this.#memoryMonitor.close();
     await this.copies.close();
     this.moves.close();
     await this.#clusterFailbacks.close();

@@ -317,7 +317,7 @@ function decodeFile(name: string, bytes: Uint8Array): Entry {
     const { revision, record } = JSON.parse(line) as { revision: number; record: unknown };
     return { revision: String(revision), record: parseQuorumRecord(record) };
   } catch (error) {
-    const message = `${name} is damaged (${String(error)}): remove the file, restart the quorum, and force the owner of the VM as docs/guides/backup-restore.md describes`;
+    const message = `${name} is damaged (${String(error)}): remove the file, restart the quorum, and force the owner of the VM as docs/troubleshooting/symptoms.md describes`;
     return { damaged: new StoreFailure({ code: "RecordDamaged", where: name }, message, { cause: error }) };
   }
 }

@@ -29,6 +29,7 @@ import { runSerial } from "./commands/run-serial.ts";
 import { runAdvise, runSlow } from "./commands/run-slow.ts";
 import { runDescribe, runEvents, runStatus } from "./commands/run-status.ts";
 import { runResize } from "./commands/run-resize.ts";
+import { runVault } from "./commands/run-vault.ts";
 import { runVerify } from "./commands/run-verify.ts";
 import { runVersion } from "./commands/run-version.ts";
 import type { Session } from "./shell/session.ts";
@@ -111,6 +112,7 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   restore: runRestore,
   retired: runRetired,
   recovery: runRecovery,
+  vault: runVault,
   invite: runInvite,
   join: runJoin,
   events: runEvents,

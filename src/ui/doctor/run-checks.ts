@@ -1,7 +1,7 @@
 /** Runs doctor's checks for the CLI and the console: all of them, or those for a draft ProtectedVM. */
 import { checkCluster } from "./core/cluster-checks.ts";
 import type { ClusterFacts } from "./core/facts.ts";
-import { unknownFinding, type FindingGroup, note } from "./core/findings.ts";
+import { unknownFinding, type Finding, type FindingGroup, note } from "./core/findings.ts";
 import { checkGuest } from "./core/guest-checks.ts";
 import { checkNodes } from "./core/node-checks.ts";
 import { checkPolicies } from "./core/policy-checks.ts";
@@ -12,11 +12,13 @@ import { readGuestFacts } from "./read-facts.ts";
 import { readOperatorOutage } from "../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../cluster/core/objects/operator-outage.ts";
 import { applyNetworkDefault } from "../../cluster/core/objects/stricter-defaults.ts";
-import { listFlagValues } from "../../cluster/core/objects/workloads.ts";
+import { componentOf, listFlagValues } from "../../cluster/core/objects/workloads.ts";
 import { readDefaultsRecord } from "../../cluster/informers/defaults-record.ts";
 import { kinds, listObjects, tryLookup } from "../../platform/kube/cluster-reader.ts";
 import { checkRecoveryConsent } from "./core/consent-checks.ts";
 import { checkRetainedDefaults } from "./core/default-checks.ts";
+import { checkVaultStatus } from "./core/vault-checks.ts";
+import { readChartVaultStatus } from "./vault-pod.ts";
 import { listVaultVms } from "./vault-vms.ts";
 
 /** VMs read in parallel: enough for a large cluster, without loading its API server. */
@@ -62,7 +64,18 @@ export async function runDoctorChecks(
     : groups;
 }
 
-async function checkVault(context: DoctorContext, { workloads }: ClusterFacts): Promise<readonly FindingGroup[]> {
+async function checkVault(context: DoctorContext, facts: ClusterFacts): Promise<readonly FindingGroup[]> {
+  // A support bundle runs no command in a pod.
+  const isQueried =
+    facts.readsSecrets === true && valueOr(facts.workloads, []).some((workload) => componentOf(workload) === "vault");
+  const findings = [
+    ...(isQueried ? checkVaultStatus(await readChartVaultStatus(context)) : []),
+    ...(await checkConsent(context, facts)),
+  ];
+  return findings.length === 0 ? [] : [{ subject: "Vault", findings }];
+}
+
+async function checkConsent(context: DoctorContext, { workloads }: ClusterFacts): Promise<readonly Finding[]> {
   const hasFlag = (flag: string): boolean => listFlagValues(valueOr(workloads, []), "operator", flag).length > 0;
   // The operator serves the vault's list at the address of its streams.
   if (!hasFlag("streams") || !["vault", "vault-service"].some(hasFlag)) {
@@ -72,7 +85,7 @@ async function checkVault(context: DoctorContext, { workloads }: ClusterFacts): 
     tryLookup(listVaultVms(context, undefined)),
     tryLookup(listObjects(context, kinds.namespace)),
   ]);
-  return [{ subject: "Vault", findings: checkRecoveryConsent(vms, namespaces) }];
+  return checkRecoveryConsent(vms, namespaces);
 }
 
 /** Checks a ProtectedVM before it is created. Of the cluster's findings, only failures are included. */

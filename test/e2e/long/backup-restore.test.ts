@@ -1,5 +1,5 @@
 /**
- * Follows "Cluster objects" in docs/guides/backup-restore.md. The objects and the quorum's records are lost, the
+ * Follows docs/guides/backup-restore.md. The objects and the quorum's records are lost, the
  * PersistentVolumes are retained. The restore does to each object what Velero does.
  */
 import { closeSync, fstatSync, fsyncSync, openSync, readSync, writeSync } from "node:fs";

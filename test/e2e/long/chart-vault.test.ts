@@ -4,9 +4,10 @@
  * another name, and returns. The images are those of the Containerfile.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parse } from "yaml";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
@@ -51,16 +52,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
 
   const inSystem = (...args: readonly string[]): Promise<string> =>
     kubectl(platform, "--namespace", systemNamespace, ...args);
-  const runVaultCli = (...args: readonly string[]): Promise<string> =>
-    inSystem(
-      "exec",
-      "twinrun-vault-0",
-      "--",
-      "node",
-      "src/main/vault.ts",
-      ...args,
-      "--config=/etc/twinrun/vault/vault.yaml",
-    );
+  const runVaultCli = (...args: readonly string[]): Promise<string> => twinrun(platform, "vault", ...args);
 
   test(
     "stores the points of a site that has the credentials which the command prints, also when its pod is replaced",
@@ -88,6 +80,10 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       await inSystem("delete", "pod/twinrun-vault-0");
       await inSystem("rollout", "status", "statefulset/twinrun-vault", `--timeout=${waitTimeoutMs}ms`);
       expect(await listNumbers()).toEqual(expect.arrayContaining([...before]));
+
+      expect(await runVaultCli("verify")).toContain("all points are intact");
+      const report = await twinrun(platform, "doctor", "-o", "wide").catch(String);
+      expect(report).toMatch(/ok +VaultMemory: the vault needs up to /);
     },
     faultMsMax,
   );
@@ -112,6 +108,34 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
       const [row] = JSON.parse(await runVaultCli("report", "-o", "json")) as ControlResults["report"];
       log(JSON.stringify(row?.moves));
       expect(row?.moves.map(({ tag }) => tag)).toEqual(["moved", "returned"]);
+
+      const [name, image] = [`${tenantNamespace}/web`, join(directory, "web.raw")];
+      const [listed] = JSON.parse(await runVaultCli("points", name, "-o", "json")) as ControlResults["points"];
+      const disks = listed?.points[0]?.disks ?? [];
+      for (const { id, bytes } of disks) {
+        await runVaultCli("export", name, "--disk", id, "--file", image + id);
+        expect(statSync(image + id).size).toBe(bytes);
+      }
+      expect(disks.map(({ id }) => findMissingInImage([image + id], 1, awayCount))).toContain(undefined);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "removes a VM without a restart, but only once it no longer sends",
+    async () => {
+      const remove = (): Promise<string> =>
+        runVaultCli("remove", `${tenantNamespace}/web`, "--force", "--yes").catch(String);
+      expect(await remove()).toContain("is still replicated by hamburg");
+      const patch = '--patch={"spec":{"disasterRecovery":null}}';
+      await kubectl(platform, "--namespace", tenantNamespace, "patch", "protectedvm/web", "--type=merge", patch);
+      let output = await remove();
+      while (/is still replicated|is being recovered/.test(output)) {
+        await sleep(10_000);
+        output = await remove();
+      }
+      expect(output).toContain("was removed");
+      expect(await runVaultCli("status")).toContain("no source site has sent a VM yet");
     },
     faultMsMax,
   );

@@ -63,7 +63,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   });
 
   test(
-    "the steps of docs/guides/backup-restore.md replace the records under a running VM, which fails over again afterwards",
+    "the steps of docs/troubleshooting/symptoms.md replace the records under a running VM, which fails over again afterwards",
     async () => {
       const { primary } = await witness.readContext();
       const operator = `system:serviceaccount:${systemNamespace}:twinrun-operator`;

@@ -23,6 +23,7 @@ import {
 import { openControlServer } from "../../../src/recovery/vault/control-server.ts";
 import { evaluatePointFreshness } from "../../../src/recovery/vault/guests/rpo-monitor.ts";
 import type { VaultGuest } from "../../../src/recovery/vault/guests/vault-guest.ts";
+import { connectToLocalVault } from "../../../src/recovery/vault/cli/control-client.ts";
 import { VaultControl } from "../../../src/recovery/vault/vault-control.ts";
 import type { Vault } from "../../../src/recovery/vault/vault.ts";
 import { VaultBench } from "../../fixtures/recovery/vault-bench.ts";
@@ -74,12 +75,14 @@ async function cli(...args: string[]): Promise<Outcome> {
   const print = (line: string): void => void lines.push(line);
   const terminal = { palette: plainPalette, isInteractive: false, print, printStatus: print, prompt: async () => "" };
   const command = parseVaultCommand(args, Date.now()) as VaultClientCommand<VaultSubcommand>;
-  const status = await runVaultSubcommand({ command, terminal, runDirectory: vault.config.runDirectory }).catch(
-    (error: unknown) => {
-      print(messageOf(error));
-      return 1;
-    },
-  );
+  const status = await runVaultSubcommand({
+    command,
+    terminal,
+    vault: connectToLocalVault(vault.config.runDirectory),
+  }).catch((error: unknown) => {
+    print(messageOf(error));
+    return 1;
+  });
   return { status, text: lines.join("\n") };
 }
 

@@ -158,6 +158,7 @@ export type DiskRun = ParsedBy<typeof aDiskRun>;
 const aDiskRun = anObject({ offset: aNumber, bytes: aNumber });
 
 const diskRefFields = { guest: aName, point: aNumber, disk: aNumber };
+const aStartRef = anObject({ generation: aNumber, at: aName });
 const aPointList = aList(aPoint, SHORT_LIST_POINTS_MAX);
 
 export type SnapshotChange = ParsedBy<typeof aSnapshotChange>;
@@ -210,7 +211,9 @@ export const aMessageToVault = aVariant({
     guest: aName,
     takesBack: aBoolean,
     /** What stopped the VM at its site. A vault without a record of it refuses with NotFound instead of releasing the VM. */
-    superseded: optional(anObject({ generation: aNumber, at: aName })),
+    superseded: optional(aStartRef),
+    /** Since version 4: the last start from which the site was released. A vault that still has it was restored, and refuses. */
+    released: optional(aStartRef),
   },
   /** `since`: ids or numbers of points. `runs` are sent whether or not they have changed. */
   differenceWanted: {

@@ -1,6 +1,7 @@
-/** Client for the control socket of the vault on this host; see control-messages.ts. */
+/** Client for the control socket of a vault; see control-messages.ts. */
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
+import type { Readable } from "node:stream";
 import { Failure } from "../../../lib/failure.ts";
 import { LineSplitter } from "../../../platform/net/line-splitter.ts";
 import { CONTROL_SOCKET, type ControlLine, type ControlRequest, type ControlResults } from "./control-messages.ts";
@@ -15,15 +16,24 @@ export type VaultControlResponse<Tag extends keyof ControlResults> = {
   readonly close: () => void;
 };
 
+/** Sends a request, and resolves with the stream of its response. Destroying that stream cancels the request. */
+export type ControlTransport = (request: ControlRequest) => Promise<Readable>;
+
+export const connectToLocalVault =
+  (runDirectory: string): ControlTransport =>
+  async (request) => {
+    const socket = await open(join(runDirectory, CONTROL_SOCKET));
+    socket.write(`${JSON.stringify(request)}\n`);
+    return socket;
+  };
+
 export async function sendVaultControlRequest<Request extends ControlRequest>(
-  runDirectory: string,
+  vault: ControlTransport,
   request: Request,
   onProgress: (message: string) => void,
 ): Promise<VaultControlResponse<Request["tag"]>> {
-  const path = join(runDirectory, CONTROL_SOCKET);
-  const socket = await open(path);
-  socket.write(`${JSON.stringify(request)}\n`);
-  const chunks = socket[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
+  const response = await vault(request);
+  const chunks = response[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
   const lines = new LineSplitter();
   for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) {
     for (const bytes of lines.split(next.value)) {
@@ -31,11 +41,11 @@ export async function sendVaultControlRequest<Request extends ControlRequest>(
       if (line.tag === "progress") {
         onProgress(line.says);
       } else if (line.tag === "failed") {
-        socket.destroy();
+        response.destroy();
         throw new ControlFailure({ code: line.code }, line.message);
       } else {
         const close = (): void => {
-          socket.destroy();
+          response.destroy();
         };
         return { result: line.result as ControlResults[Request["tag"]], rest: readRest(lines, chunks), close };
       }

@@ -10,6 +10,7 @@
  * Clients load this file. `import type` keeps the server out of them; with `import { type … }` Node would load the module.
  */
 import type { PointSummary } from "../../../replication/core/journal/recovery-spec.ts";
+import type { VaultMemory } from "../../api/vault-memory.ts";
 import type { Freshness } from "../guests/rpo-monitor.ts";
 import type { GroupInstant } from "../guests/group-choice.ts";
 import type { PlannedMove, TestEvent } from "../guests/guest-history.ts";
@@ -61,6 +62,9 @@ export type ControlRequest =
       readonly isForced: boolean;
       readonly patienceMs: number; // The shutdown timeout.
     })
+  /** `isForced` overrides the holds of guest-removal.ts. A dry run refuses in the same cases. */
+  | (Named & { readonly tag: "remove"; readonly by: string; readonly isForced: boolean; readonly isDryRun: boolean })
+  | (Named & { readonly tag: "confirm"; readonly by: string })
   | { readonly tag: "verify"; readonly guest: string | null }
   | { readonly tag: "report"; readonly sinceMs: number }
   | (Source & { readonly tag: "export"; readonly disk: string | null });
@@ -83,6 +87,8 @@ export type VaultGuestStatus = {
   readonly usedBytes: number;
   readonly lastTest: TestEvent | null;
   readonly start: GuestStart | null;
+  /** True while `start` has no effect, because the vault may have been restored. */
+  readonly isUnconfirmed?: boolean | undefined;
   /** The state of a guest that should run here; null for any other guest. */
   readonly run: { readonly isRunning: boolean; readonly problem?: string | undefined } | null;
   /** The state of the guest's copies in the S3 store; null if the vault makes no copies. */
@@ -150,14 +156,23 @@ export type ControlResults = {
   };
   readonly runs: readonly ListedRun[];
   readonly removeRun: { readonly directory: string };
+  /** `guest` is `SITE:NAME@UID`, and `holds` are those that were overridden. */
+  readonly remove: {
+    readonly guest: string;
+    readonly pointsCount: number;
+    readonly usedBytes: number;
+    readonly holds: readonly string[];
+  };
+  readonly confirm: { readonly guest: string };
   readonly group: GroupInstant;
   readonly status: {
     readonly guests: readonly VaultGuestStatus[];
     readonly freeBytes: number;
     /** The daily growth of all guests that have enough history to measure it. */
     readonly growthBytesPerDay: number;
+    readonly memory: VaultMemory;
     readonly problems: readonly string[];
-    /** True if points are damaged, refused or unreadable, or copies fail. */
+    /** True if points are damaged, refused or unreadable, a failover is unconfirmed, or copies fail. */
     readonly isFailing?: boolean | undefined;
   };
   readonly points: readonly GuestPoints[];

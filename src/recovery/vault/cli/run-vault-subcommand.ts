@@ -8,7 +8,7 @@ import type { Palette } from "../../../lib/colors.ts";
 import { formatLocalTime } from "../../../lib/past-time.ts";
 import { oneLine } from "../../../lib/table.ts";
 import { VaultDecoder } from "../../core/wire/vault-decoder.ts";
-import { sendVaultControlRequest, type VaultControlResponse } from "./control-client.ts";
+import { type ControlTransport, sendVaultControlRequest, type VaultControlResponse } from "./control-client.ts";
 import type { ControlRequest, ControlResults } from "./control-messages.ts";
 import { copyDiskFrames } from "./disk-image.ts";
 import type { VaultClientCommand, VaultSubcommand } from "./vault-command.ts";
@@ -35,7 +35,7 @@ export type VaultTerminal = {
 };
 
 type Command = VaultClientCommand<VaultSubcommand>;
-type Context = { readonly command: Command; readonly runDirectory: string; readonly terminal: VaultTerminal };
+type Context = { readonly command: Command; readonly vault: ControlTransport; readonly terminal: VaultTerminal };
 
 const SHUTDOWN_TIMEOUT_MS = 180_000;
 
@@ -102,6 +102,16 @@ const HANDLERS: Readonly<Record<VaultSubcommand, (context: Context) => Promise<n
     await confirm(context, [`The data that ${guest} wrote in run ${run} will be deleted. This may be the only copy.`]);
     const result = await query(context, { tag: "removeRun", guest, run, by: getCallerName() });
     printVaultResult(context, result, () => [`${result.directory} was deleted`]);
+    return 0;
+  },
+  remove: runRemove,
+  confirm: async (context) => {
+    const { guest } = context.command;
+    await confirm(context, [
+      `${guest} will be paused at its source site, and boots here if it ran here. If it has failed back, use stop --give-back instead.`,
+    ]);
+    const result = await query(context, { tag: "confirm", guest, by: getCallerName() });
+    printVaultResult(context, result, () => [`the failover of ${oneLine(result.guest)} is in effect`]);
     return 0;
   },
   verify: async (context) => {
@@ -229,6 +239,19 @@ async function runStop(context: Context): Promise<number> {
   return 0;
 }
 
+async function runRemove(context: Context): Promise<number> {
+  const { guest: name, switches } = context.command;
+  const request = { tag: "remove", by: getCallerName(), isForced: switches.has("force") } as const;
+  const { guest, pointsCount, usedBytes, holds } = await query(context, { ...request, guest: name, isDryRun: true });
+  await confirm(context, [
+    `${guest} will be deleted with all its recovery points (${pointsCount}, ${formatSize(usedBytes)}). This cannot be undone.`,
+    ...holds.map((hold) => `warning: ${hold}`),
+  ]);
+  const result = await query(context, { ...request, guest, isDryRun: false });
+  printVaultResult(context, result, () => [`${oneLine(guest)} was removed`]);
+  return 0;
+}
+
 async function runMove(context: Context): Promise<number> {
   const { guest, reason } = context.command;
   await confirm(context, [`${guest} will be paused at its source site, and start on this host without data loss.`]);
@@ -298,10 +321,10 @@ async function query<Request extends ControlRequest>(
 }
 
 function call<Request extends ControlRequest>(
-  { runDirectory, terminal }: Context,
+  { vault, terminal }: Context,
   request: Request,
 ): Promise<VaultControlResponse<Request["tag"]>> {
-  return sendVaultControlRequest(runDirectory, request, (message) => {
+  return sendVaultControlRequest(vault, request, (message) => {
     terminal.printStatus(oneLine(message));
   });
 }

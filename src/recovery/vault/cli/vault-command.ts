@@ -36,6 +36,8 @@ export const VAULT_PROGRAM = {
     },
     runs: { args: ["[VM]"], flags: ["output"], help: "list runs: the data that VMs wrote after each start here" },
     "remove-run": { args: ["VM"], flags: ["run", "yes"], required: ["run"], help: "delete an earlier run" },
+    remove: { args: ["VM"], flags: ["yes", "force"], help: "delete a VM that no longer sends, with all its points" },
+    confirm: { args: ["VM"], flags: ["yes"], help: "put a failover back into effect after the vault was restored" },
     verify: { args: ["[VM]"], help: "read all points and report the damaged ones" },
     export: {
       args: ["VM"],
@@ -64,7 +66,7 @@ export const VAULT_PROGRAM = {
     reason: { value: "TEXT", help: "the reason to record for the report" },
     yes: { help: "do not ask for confirmation" },
     "force-owner": { help: "start the VM, or give it back, even if another site may still run it" },
-    force: { help: "power the VM off instead of shutting it down" },
+    force: { help: "power the VM off instead of shutting it down; remove: also delete locked points and snapshots" },
     "give-back": { help: "allow the source site to run the VM again" },
     since: { value: "DURATION", default: "90d", help: "the period to report on" },
     output: { value: "FORMAT", short: "o", default: "table", help: "table or json; report also supports csv" },

@@ -13,9 +13,12 @@ import type { TestEvent } from "../guests/guest-history.ts";
 const formatLastTest = ({ at, result }: TestEvent, nowMs: number): string =>
   `${result.toLowerCase()} ${formatAge(nowMs - Date.parse(at))} ago`;
 
-function formatRunState({ run, start }: VaultGuestStatus): string {
+function formatRunState({ run, start, isUnconfirmed }: VaultGuestStatus): string {
   if (start === null) {
     return "at its source";
+  }
+  if (isUnconfirmed === true) {
+    return "unconfirmed";
   }
   if (run !== null) {
     return run.isRunning ? "here" : `not running: ${run.problem ?? "it is being started"}`;
@@ -42,7 +45,7 @@ function formatTimeLeft(freeBytes: number, growthBytesPerDay: number): string {
 }
 
 export function formatVaultStatus(
-  { guests, freeBytes, growthBytesPerDay, problems }: ControlResults["status"],
+  { guests, freeBytes, growthBytesPerDay, problems }: Omit<ControlResults["status"], "memory">,
   nowMs: number,
   palette: Palette,
 ): readonly string[] {

@@ -1,13 +1,15 @@
 /** Directory of a guest in a vault: creates it at the first contact, and loads it when the vault starts. */
-import { mkdir } from "node:fs/promises";
+import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { GuestHistory } from "./guest-history.ts";
-import { type GuestRecord, readGuestRecord, writeGuestRecord } from "./guest-record.ts";
+import { type GuestRecord, isGuestRecordCopied, readGuestRecord, writeGuestRecord } from "./guest-record.ts";
 import { memoryStoreOf } from "./memory-store.ts";
 import { GuestStore } from "../store/guest-store.ts";
 import { readStoreEncryption } from "../store/store-record.ts";
 import type { StoredPoint } from "../store/stored-point.ts";
 import type { Hello } from "./point-sink.ts";
+import { copiesDirectory } from "../s3/copy-record.ts";
+import { withStartConfirmation } from "./start-confirmation.ts";
 import { relocateRuns } from "./guest-runs.ts";
 
 export type VaultGuestDirectory = {
@@ -23,9 +25,18 @@ export const NO_SENDER = "";
 
 export async function loadGuestDirectory(directory: string): Promise<VaultGuestDirectory> {
   const stored = await readGuestRecord(directory);
-  const record = await relocateRuns(directory, stored);
-  if (record !== stored) {
+  const isRestored = await isGuestRecordCopied(directory, stored);
+  const checked = isRestored ? withStartConfirmation(stored, "Pending") : stored;
+  if (isRestored) {
+    // The bucket may have later layers of the same names, so the next S3 copy must be a full one.
+    await rm(copiesDirectory(storeOf(directory)), { recursive: true, force: true });
+  }
+  const record = await relocateRuns(directory, checked);
+  if (record !== checked) {
     await writeGuestRecord(directory, record);
+  } else if (isRestored || stored.file === undefined) {
+    // A vault with a full volume must still serve its points. Its next start repeats the check.
+    await writeGuestRecord(directory, record).catch(() => undefined);
   }
   // A vault that was killed before it created the guest's first store has left a record and no points.
   const points = await GuestStore.readPoints(storeOf(directory)).catch(ignoreMissing);

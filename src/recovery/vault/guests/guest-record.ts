@@ -4,14 +4,15 @@
  * Each machine description and manifest is retained for the points that were created with it, so that a later one,
  * which may be an intruder's, changes no older point.
  */
-import { readFile } from "node:fs/promises";
+import type { BigIntStats } from "node:fs";
+import { open, readFile, rename, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type {
   RecoveredGuest,
   RecoveredMachine,
   GuestLocation,
 } from "../../../replication/core/journal/recovery-spec.ts";
-import { writeDurably } from "../store/durable-files.ts";
+import { syncPath, TEMPORARY_SUFFIX } from "../../../platform/linux/atomic-file.ts";
 import type { StoredDisk } from "../store/stored-point.ts";
 import type { ChangeRecord } from "./unusual-change.ts";
 import type { ChainDamage } from "../store/verification.ts";
@@ -35,6 +36,8 @@ export type GuestStart = {
   readonly wasReturning?: boolean | undefined;
   /** The user has accepted a failback with damaged data. */
   readonly returnsDamaged?: boolean | undefined;
+  /** Set once the vault may have been restored; see start-confirmation.ts. */
+  readonly confirmation?: "Pending" | "Given" | undefined;
 };
 
 export type DamageMark = ChainDamage & {
@@ -164,10 +167,14 @@ export type GuestRecord = {
   readonly restore?: { readonly id: string; readonly number: number; readonly at: string } | undefined;
   /** See restore-access.ts. */
   readonly restoreGrants?: readonly StoredGrant[] | undefined;
+  /** Identifies the file that the record was read from; see {@link isGuestRecordCopied}. Absent before 0.3.0. */
+  readonly file?: string | undefined;
   readonly start: GuestStart | null;
 };
 
 const FILE = "guest.json";
+/** A file's creation may appear to follow its last write, if the clock was set back in between. */
+const CLOCK_STEP_MS_MAX = 60_000;
 
 /** Rejects with a user-facing message if the record is missing or unreadable. */
 export async function readGuestRecord(directory: string): Promise<GuestRecord> {
@@ -181,7 +188,26 @@ export async function readGuestRecord(directory: string): Promise<GuestRecord> {
 }
 
 export async function writeGuestRecord(directory: string, record: GuestRecord): Promise<void> {
-  await writeDurably(join(directory, FILE), `${JSON.stringify(record, undefined, 2)}\n`);
+  const path = join(directory, FILE);
+  const handle = await open(path + TEMPORARY_SUFFIX, "w", 0o600);
+  try {
+    const file = identifyFile(await handle.stat({ bigint: true }));
+    await handle.writeFile(`${JSON.stringify({ ...record, file }, undefined, 2)}\n`);
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+  await rename(path + TEMPORARY_SUFFIX, path);
+  await syncPath(directory);
+}
+
+/** No backup tool can set either value. Some file systems have no creation time, and others no stable inode numbers. */
+const identifyFile = ({ birthtimeNs, ino }: BigIntStats): string => String(birthtimeNs === 0n ? ino : birthtimeNs);
+
+/** True if the record that was just read is not in the file to which a vault wrote it, as after a restore from a backup. */
+export async function isGuestRecordCopied(directory: string, { file }: GuestRecord): Promise<boolean> {
+  const stats = await stat(join(directory, FILE), { bigint: true });
+  return file === undefined ? stats.birthtimeMs - stats.mtimeMs > CLOCK_STEP_MS_MAX : file !== identifyFile(stats);
 }
 
 /** True if the source site may have started to overwrite its disks with a point of this vault. */

@@ -18,6 +18,7 @@ import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { runDirectoryOf } from "./guest-runs.ts";
 import { checkPoint } from "./point-check.ts";
+import { isStartUnconfirmed } from "./start-confirmation.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 
@@ -72,7 +73,7 @@ export class GuestStarts {
   resume(guests: readonly VaultGuest[]): void {
     for (const guest of guests) {
       const run = guest.record.start?.run;
-      if (run?.isWanted === true) {
+      if (run?.isWanted === true && !isStartUnconfirmed(guest.record) && !this.#runs.has(guest)) {
         this.#log.info({ guest: guest.name }, "a recovered VM should be running here");
         this.#runs.set(guest, GuestRun.resume(this.#optionsOf(guest, run)));
       }
@@ -399,6 +400,9 @@ function withdrawFailbackOffer(record: GuestRecord): GuestRecord {
 
 /** After `--give-back`, the site would boot the guest from partly overwritten disks, or while a cluster still runs it. */
 function assertCanGiveBack({ name, record }: Pick<VaultGuest, "name" | "record">, { forcesOwner }: StopRequest): void {
+  if (isStartUnconfirmed(record)) {
+    return; // The record may be outdated. The site's own marker still prevents a boot from partly overwritten disks.
+  }
   if (hasFailbackStarted(record)) {
     const message =
       `${record.site} may have started to overwrite the disks of ${name}, so they are inconsistent: finish with ` +

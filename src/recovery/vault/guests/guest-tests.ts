@@ -42,6 +42,8 @@ export class GuestTests {
   readonly #options: GuestTestsOptions;
   readonly #shutdown = new AbortController();
   readonly #timer: NodeJS.Timeout;
+  /** The guest of each running or waiting test, in order. */
+  readonly #queued: VaultGuest[] = [];
   #queue: Promise<unknown> = Promise.resolve();
   #isScheduled = false;
 
@@ -64,8 +66,13 @@ export class GuestTests {
   test(guest: VaultGuest, point: StoredPoint, onProgress: OnProgress, signal?: AbortSignal): Promise<TestEvent> {
     const signals = [this.#shutdown.signal, ...(signal === undefined ? [] : [signal])];
     const tested = this.#queue.then(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
-    this.#queue = tested.catch(() => undefined);
+    this.#queued.push(guest);
+    this.#queue = tested.catch(() => undefined).then(() => this.#queued.shift());
     return tested;
+  }
+
+  isTesting(guest: VaultGuest): boolean {
+    return this.#queued.includes(guest);
   }
 
   /**

@@ -28,6 +28,7 @@ export class OpenStore {
   readonly #points: readonly StoredPoint[];
   #closing: Promise<void> = Promise.resolve();
   #idleTimer: NodeJS.Timeout | undefined;
+  #isRetired = false;
 
   /** `options` is called each time the store is opened. */
   constructor(directory: string, points: readonly StoredPoint[], options: () => StoreOptions, log: Log) {
@@ -42,7 +43,14 @@ export class OpenStore {
     return this.#current?.points ?? this.#points;
   }
 
+  get isInUse(): boolean {
+    return (this.#opened?.refCount ?? 0) > 0;
+  }
+
   async acquire(): Promise<StoreHandle> {
+    if (this.#isRetired) {
+      throw new VaultStoreFailure("NoSuchPoint", "the VM was removed from the vault");
+    }
     clearTimeout(this.#idleTimer);
     const opened = (this.#opened ??= { store: this.#open(), refCount: 0 });
     opened.refCount += 1;
@@ -84,6 +92,12 @@ export class OpenStore {
       this.#drop(this.#opened);
     }
     await this.#closing;
+  }
+
+  /** Closes the store for good, so that queued work cannot recreate its directory. */
+  retire(): Promise<void> {
+    this.#isRetired = true;
+    return this.close();
   }
 
   /** Waits until the previous instance has closed its files. */

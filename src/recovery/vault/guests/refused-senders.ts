@@ -1,5 +1,6 @@
 /** Recent refusals of a guest's points, for `vault status`. Couriers retry within a minute, so nothing is stored. */
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
+import { isStartUnconfirmed } from "./start-confirmation.ts";
 import type { VaultGuest } from "./vault-guest.ts";
 import type { VaultRefusal } from "./vault-refusal.ts";
 
@@ -25,6 +26,9 @@ export class RefusedSenders {
       return; // Normal after a failover.
     }
     const guest = this.#find(sender);
+    if (guest !== undefined && isStartUnconfirmed(guest.record)) {
+      return; // `status` reports this by itself, until it is resolved.
+    }
     // All unknown guests of a site share one entry, so a site cannot fill the map.
     this.#entries.set(guest ?? sender.site, {
       ...sender,

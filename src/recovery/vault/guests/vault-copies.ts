@@ -40,13 +40,14 @@ export class VaultCopies {
   readonly #listGuests: () => readonly VaultGuest[];
   readonly #log: Log;
   readonly #onSent: (guest: VaultGuest, bytes: number) => void;
-  readonly #copiers = new Map<VaultGuest, GuestCopier>();
-  readonly #problems = new Map<VaultGuest, { readonly message: string; readonly atMs: number }>();
+  readonly #copiers = new WeakMap<VaultGuest, GuestCopier>();
+  readonly #problems = new WeakMap<VaultGuest, { readonly message: string; readonly atMs: number }>();
   readonly #loggedAtMs = new Map<string, number>();
   readonly #throttle = new Throttle();
   readonly #shutdown = new AbortController();
   #done: Promise<void> = Promise.resolve();
   #opened: Opened | undefined;
+  #copying: VaultGuest | undefined;
   #problem: string | undefined;
 
   constructor(parts: {
@@ -75,6 +76,10 @@ export class VaultCopies {
   /** The reason why no points are copied at all, with the remedy. */
   get problem(): string | undefined {
     return this.#problem;
+  }
+
+  isCopying(guest: VaultGuest): boolean {
+    return this.#copying === guest;
   }
 
   /** Null if copies are not configured. */
@@ -140,7 +145,8 @@ export class VaultCopies {
     while (busy.length > 0 && !this.#shutdown.signal.aborted && this.#config().copies === copies) {
       const remaining: VaultGuest[] = [];
       for (const guest of busy) {
-        if (await this.#copy(guest, objects, copies)) {
+        // It may have been removed during another's step.
+        if (this.#listGuests().includes(guest) && (await this.#copy(guest, objects, copies))) {
           remaining.push(guest);
         }
       }
@@ -171,6 +177,7 @@ export class VaultCopies {
   async #copy(guest: VaultGuest, objects: ObjectStore, copies: CopiesConfig): Promise<boolean> {
     const copier = this.#copiers.get(guest);
     const { signal } = this.#shutdown;
+    this.#copying = guest;
     try {
       const sentBytes = await copier?.step({
         objects,
@@ -197,6 +204,8 @@ export class VaultCopies {
       this.#problems.set(guest, { message, atMs: Date.now() });
       this.#logError(guest.log, error, `its points are not copied: ${message}`);
       return false;
+    } finally {
+      this.#copying = undefined;
     }
   }
 

@@ -35,6 +35,7 @@ import { VaultRefusal } from "../guests/vault-refusal.ts";
 import { samplePoints } from "../guests/guest-summary.ts";
 import { assertTpmEncrypted } from "../guests/point-firmware.ts";
 import { recordFinalPoint } from "../guests/planned-stop.ts";
+import { assertStartNotPending } from "../guests/start-confirmation.ts";
 import { isSnapshotPoint } from "../guests/snapshot-records.ts";
 
 /** The vault's services for this session. */
@@ -100,6 +101,7 @@ export class CourierSession {
     const { courier, isMemoryStream, acceptsZeros, send } = handshake;
     const { guest, hello } = await admitSender(host, handshake);
     const { uid } = hello.guest;
+    assertStartNotPending(guest);
     const supersession = guest.findSupersession(uid);
     if (supersession !== null) {
       guest.recordContact();

@@ -18,8 +18,10 @@ import {
   type StoredGuest,
   type FailbackProgress,
   type ClusterFailbackRequest,
+  type StartRef,
 } from "../../../replication/core/journal/recovery-spec.ts";
 import { assertIntact } from "../guests/point-selection.ts";
+import { assertStartNotPending } from "../guests/start-confirmation.ts";
 import type { PointReader } from "../store/point-reader.ts";
 import type { SiteSnapshotRequest } from "./snapshot-session.ts";
 
@@ -51,6 +53,8 @@ export interface ReaderHost {
   ): Promise<FailbackProgress>;
   /** Only for the guest's own site; throws a {@link VaultRefusal} otherwise. */
   serveSnapshots(guest: VaultGuest, request: SiteSnapshotRequest): Promise<FromVault>;
+  /** Reports that the vault once released the guest's site from that start. */
+  recordRelease(guest: VaultGuest, released: StartRef): Promise<void>;
   /** The guest that the reader's cluster fails back under this uid. The reader may only query its location. */
   findFailback(uid: string): VaultGuest | undefined;
 }
@@ -71,7 +75,7 @@ type OpenPoint = {
 const GUESTS_MAX = 1_024;
 
 /** False in a vault that was replaced, or restored from an older backup. A cancelled move has not raised the generation. */
-const hasRecordOf = ({ record }: VaultGuest, { generation, at }: NonNullable<LocationRequest["superseded"]>): boolean =>
+const hasRecordOf = ({ record }: VaultGuest, { generation, at }: StartRef): boolean =>
   record.generation >= generation || record.movesBegunAt?.includes(at) === true;
 
 export class ReaderSession {
@@ -124,6 +128,7 @@ export class ReaderSession {
     }
     if (message.tag === "returned") {
       const guest = this.#find(message.guest);
+      assertStartNotPending(guest);
       await this.#host.confirmFailbackPoint(guest, message.point);
       return this.#send(encodeVaultMessage({ tag: "site", elsewhere: guest.findLocation() }));
     }
@@ -136,12 +141,15 @@ export class ReaderSession {
     throw new VaultRefusal("BadRequest", `unexpected message ${message.tag} from a reader`);
   }
 
-  async #sendLocation({ guest: uid, takesBack: canFailBack, superseded }: LocationRequest): Promise<void> {
+  async #sendLocation({ guest: uid, takesBack: canFailBack, superseded, released }: LocationRequest): Promise<void> {
     const failingBack = this.#host.findFailback(uid);
     if (failingBack !== undefined) {
+      assertStartNotPending(failingBack);
       return this.#send(encodeVaultMessage({ tag: "site", elsewhere: failingBack.findLocation(uid) }));
     }
     const guest = this.#find(uid);
+    await (released && this.#host.recordRelease(guest, released));
+    assertStartNotPending(guest);
     const location = guest.findLocation();
     if (location !== null) {
       guest.recordContact();

@@ -160,6 +160,9 @@ export type RecoveryErrorReason =
   /** A disk of this side could not be read. */
   | "DiskReadFailed";
 
+/** Identifies a {@link Supersession}. */
+export type StartRef = Pick<Supersession, "generation" | "at">;
+
 /** Record that another site now runs the guest: who started it there, why, and when (ISO 8601). */
 export type Supersession = ParsedFields<typeof supersessionFields>;
 export const supersessionFields = {
@@ -217,6 +220,8 @@ export type CourierConfig = {
   readonly sourceSocket: string;
   /** The reason that the VM is stopped here. Only a vault that knows of it can release the VM. */
   readonly superseded?: Supersession | undefined;
+  /** Without `superseded`, the last one that the vault has ended. A vault that still has it was restored from a backup. */
+  readonly released?: StartRef | undefined;
   /** The duration of one pass of the scheduled comparison, if it is not the default. */
   readonly comparisonPeriodMs?: number | undefined;
   /** Failback: instead of sending points, the courier restores the disks to one, while nothing else has them open. */

@@ -9,6 +9,7 @@ import { parseDuration, parseDurationWithUnit } from "../../../lib/duration.ts";
 import { RETIRED_COMMAND } from "./retired-command.ts";
 import { JOIN_COMMANDS } from "./join-commands.ts";
 import { POWER_COMMANDS } from "./power-commands.ts";
+import { CHART_VAULT_COMMAND, CHART_VAULT_FLAGS } from "./vault-commands.ts";
 
 export type Choice = readonly [string, ...string[]];
 
@@ -143,6 +144,7 @@ const flagTable = {
   },
   uid: { value: "UID", help: "which VM to recover, if the vault has several of that name" },
   site: { value: "NAME", help: "the name of the other site" },
+  ...CHART_VAULT_FLAGS,
   "take-over": { help: "disconnect the user who has the console open" },
   "proxy-only": { help: "do not start a viewer; print the local port for your own viewer" },
   port: { value: COUNT_VALUE, help: "the local port (default: any free port)" },
@@ -534,6 +536,7 @@ const commandTable = {
       { line: "export web --disk data --live -f data.raw", summary: "one of several disks, while the VM runs" },
     ],
   },
+  vault: CHART_VAULT_COMMAND,
   ...JOIN_COMMANDS,
   events: {
     summary: "show the events of protected VMs",
