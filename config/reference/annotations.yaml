@@ -94,6 +94,14 @@ ProtectedVM annotations:
       - >-
         Lets a deletion proceed although the remaining claims lack the VM's latest writes. Those writes are lost. If a
         copy into the claims was in progress, their earlier content is lost too.
+    keep-vm:
+      - "true"
+      - >-
+        Turns a VM from a template into a VirtualMachine with its disks when the ProtectedVM is deleted. A running VM is
+        restarted. It is in effect once `status.convertsTo` is present.
+    restart-on-release:
+      - "true"
+      - Restarts a running, adopted VirtualMachine when the ProtectedVM is deleted.
     overwrite-virtual-machine:
       - UID
       - Lets the VirtualMachine with this UID replace a deleted, adopted one. Its disks are overwritten.
@@ -123,6 +131,9 @@ Other objects:
     allow-stale:
       - "true"
       - Label of a snapshot, clone or export. Allows the copy of a stale claim. See docs/guides/backup-restore.md.
+    allow-delete:
+      - "true"
+      - Label of a replica's VMI or pod. Allows its deletion while the VM runs in it.
     rotate-authority:
       - TEXT
       - Annotation of a CA Secret. Any value starts a CA rotation. See docs/guides/ca-rotation.md.
@@ -211,6 +222,9 @@ Managed annotations:
     resized:
       - JSON
       - On an adopted VirtualMachine. The overrides from `spec.hardware` that it has, and how to undo them.
+    conversion:
+      - JSON
+      - On a VirtualMachine that `keep-vm` creates, until it may start. Its claims and its final run strategy.
     added-for:
       - TEXT
       - On a claim. The GuestPair of the VM to which a resize added this disk.

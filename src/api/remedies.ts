@@ -18,6 +18,13 @@ export const formatStoppedChange = (change: string): string =>
 export const formatClearFaultsCommand = (vm: NamedVm, ...component: readonly string[]): string =>
   formatPluginCommand("faults clear", vm, ...component);
 
+export const formatUnprotectCommand = (vm: NamedVm, flag: "--restart" | "--keep-vm"): string =>
+  formatPluginCommand("unprotect", vm, flag);
+
+/** For a VirtualMachine whose protection has ended without a restart. */
+export const formatReleasedRestart = ({ name, namespace = "default" }: NamedVm): string =>
+  `virtctl restart ${name} -n ${namespace}`;
+
 type Override = {
   /** Selects the retired replica that had this claim. */
   readonly retired?: string | undefined;

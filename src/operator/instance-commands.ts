@@ -1,4 +1,4 @@
-/** Calls of KubeVirt's subresources of a VMI. */
+/** Calls of KubeVirt's subresources of a VMI and of its VirtualMachine. */
 import type { ProtectedVm } from "../api/protected-vm.ts";
 import { encodeLastRequest, isRepeatedRequest, POWER_ERROR_ANNOTATION, powerAnnotations } from "../api/requests.ts";
 import type { Action, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
@@ -11,7 +11,9 @@ import type { KubeObject } from "../platform/kube/kube-object.ts";
 type InstanceCommand = Extract<Action, { tag: "commandInstance" }>;
 type CommandCluster = Pick<Cluster, "read" | "patch" | "putSubresource">;
 
-const kind = { ...cachedKinds.vmi, apiVersion: "subresources.kubevirt.io/v1" };
+const apiVersion = "subresources.kubevirt.io/v1";
+const kind = { ...cachedKinds.vmi, apiVersion };
+const vmKind = { ...cachedKinds.machine, apiVersion };
 
 /** If the VMI is gone, the guest is thawed on its other side once it resumes there. */
 export const thawInstance = (cluster: CommandCluster, name: InstanceCommand["name"]): Promise<unknown> =>
@@ -55,7 +57,7 @@ function findResetRequest(vm: KubeObject | undefined): string | undefined {
 /** Returns the error message, if any. */
 async function send(cluster: CommandCluster, { name, verb }: InstanceCommand): Promise<string | undefined> {
   try {
-    await cluster.putSubresource({ kind, ...name }, verb, {});
+    await cluster.putSubresource({ kind: verb === "restart" ? vmKind : kind, ...name }, verb, {});
     return undefined;
   } catch (error) {
     const message = `KubeVirt did not ${verb} the VM: ${messageOf(error)}`;

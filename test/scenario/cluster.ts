@@ -372,6 +372,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         hardwarePolicy: this.hardwarePolicy,
       },
       virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),
+      findVirtualMachine: (each) => this.#trim("VirtualMachine", each, trimVirtualMachine),
       conflictingVms: this.#listRivals(protectedVm),
       splitSitePair: this.#findSites(protectedVm),
       drPolicy: this.#listPolicies().find(
@@ -382,6 +383,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       scheduling: {
         kubevirt: this.listKind("KubeVirt")[0] as Observed["scheduling"]["kubevirt"],
         pods: this.scheduler.listPods().map(trimScheduledPod),
+        isNamespaceTerminating: (name) => this.get("Namespace", { name })?.metadata.deletionTimestamp !== undefined,
         findNamespaceLabels: (each) => ({
           ...this.get("Namespace", { name: each })?.metadata.labels,
           "kubernetes.io/metadata.name": each,

@@ -50,7 +50,9 @@ export function runInstanceCommand(
   { name, verb }: Extract<Action, { tag: "commandInstance" }>,
   vm: ClusterObject["metadata"],
 ): void {
-  if (verb === "reset") {
+  if (verb === "restart") {
+    cluster.patch("VirtualMachine", name, planVmCommand(verb, ...read(cluster, name)) ?? {});
+  } else if (verb === "reset") {
     cluster.annotate(vm.name, "twinrun.dev/last-reset", vm.annotations?.[powerAnnotations.reset]);
     cluster.annotate(vm.name, powerAnnotations.reset, undefined);
     if (withoutReset.has(cluster)) {

@@ -194,7 +194,9 @@ describe.each(["template", "adopted"] as const)(
       const scenario = await attachClaim();
       await scenario.play(`unclean-stops; ${STOP}; ${START}; wait 15`);
       expect(scenario.read().node).toBeUndefined();
-      expect(scenario.readCondition("Stalled")?.["message"]).toContain("the data of new disk archive is on node-a");
+      expect(scenario.readCondition("Stalled")?.["message"]).toContain(
+        "disk archive is new or was read-only, and its data is on node-a",
+      );
     });
 
     test.each([

@@ -5099,6 +5099,13 @@ spec:
                 deleting:
                   description: True once the operator has begun to delete the VM's objects, its GuestPair among them.
                   type: boolean
+                convertsTo:
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+                  pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                  description: The VirtualMachine that takes over the VM's disks when the ProtectedVM is deleted.
+                    Present only with the annotation twinrun.dev/keep-vm.
                 history:
                   description: The history of the VM's nodes and protection state, the latest change first.
                   maxItems: 32
@@ -7154,16 +7161,17 @@ rules:
   - apiGroups: [subresources.kubevirt.io]
     resources: [expand-vm-spec]
     verbs: [update]
-  # Adopted VirtualMachines are modified, but never created or deleted.
+  # Adopted VirtualMachines are modified. One is created for a VM that is recovered, or kept when its protection ends.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]
-    verbs: [get, list, watch, update, patch]
+    verbs: [get, list, watch, create, update, patch]
   - apiGroups: [subresources.kubevirt.io]
     resources:
       - virtualmachineinstances/unfreeze
       - virtualmachineinstances/pause
       - virtualmachineinstances/unpause
       - virtualmachineinstances/reset
+      - virtualmachines/restart
     verbs: [update]
   # Proxied to users who may get protectedvms/screen and protectedvms/serial.
   - apiGroups: [subresources.kubevirt.io]
@@ -9021,6 +9029,11 @@ spec:
         && variables.after.?annotations[?'twinrun.dev/without-edit'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/without-edit'].orValue('')
       message: "annotations twinrun.dev/deferred-edit and twinrun.dev/without-edit are reserved for Twinrun: edit the spec instead"
+      reason: Forbidden
+    # Its disks may still be in use by a replica.
+    - expression: >-
+        !('twinrun.dev/conversion' in object.metadata.?annotations.orValue({})) || object.?spec.?runStrategy.orValue('') == 'Halted'
+      message: this VirtualMachine cannot be started until its ProtectedVM, which is being deleted, is gone
       reason: Forbidden
     - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')

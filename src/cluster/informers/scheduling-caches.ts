@@ -19,7 +19,7 @@ type OpenCache = <Cached>(config: {
 export class SchedulingCaches implements SchedulingFacts {
   readonly #pods: Reflector<RawObject, ScheduledPod>;
   readonly #kubevirts: Reflector<RawObject, KubeVirt>;
-  readonly namespaces: Reflector<RawObject, Labels>;
+  readonly namespaces: Reflector<RawObject, { readonly labels: Labels; readonly isTerminating: boolean }>;
 
   constructor(open: OpenCache) {
     const scope = { fieldSelector: SCHEDULED_PODS };
@@ -35,7 +35,13 @@ export class SchedulingCaches implements SchedulingFacts {
         status: { observedDeploymentID: readText(rest, "status", "observedDeploymentID") ?? "" },
       }),
     });
-    this.namespaces = open({ kind: kindOf("v1", "Namespace"), transform: ({ metadata }) => metadata.labels ?? {} });
+    this.namespaces = open({
+      kind: kindOf("v1", "Namespace"),
+      transform: ({ metadata }) => ({
+        labels: metadata.labels ?? {},
+        isTerminating: metadata.deletionTimestamp !== undefined,
+      }),
+    });
   }
 
   get pods(): readonly ScheduledPod[] {
@@ -46,5 +52,7 @@ export class SchedulingCaches implements SchedulingFacts {
     return this.#kubevirts.list()[0];
   }
 
-  readonly findNamespaceLabels = (name: string): Labels | undefined => this.namespaces.get(name);
+  readonly findNamespaceLabels = (name: string): Labels | undefined => this.namespaces.get(name)?.labels;
+
+  readonly isNamespaceTerminating = (name: string): boolean => this.namespaces.get(name)?.isTerminating === true;
 }

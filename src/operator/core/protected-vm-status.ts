@@ -35,6 +35,7 @@ import { encodeStall } from "../../cluster/core/guest/recorded-state.ts";
 import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
 import type { Findings } from "./plan-findings.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
+import { nameConvertedVm } from "../../cluster/core/sides/converted-vm.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
 import { describeOwnPause, reportSwitchoverFailure } from "../../cluster/core/pair/failed-switchovers.ts";
@@ -90,7 +91,7 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...(view && encodeReplicas(view, findings.unknownContentOn)),
     ...omitUndefined({ group: groupStatus, power: findings.power, switchoverFailure }),
     ...encodeVmAddresses(observed, findPrimaryVmi(view)),
-    ...encodeRecordedState(findings),
+    ...encodeRecordedState(observed, findings),
     ...encodeLiveProtection(observed, findings),
     ...encodeHardwareStatus(observed, findings),
     ...encodeRecovery(observed, findings),
@@ -118,8 +119,15 @@ const encodeHardwareStatus = (
 
 const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
 
-const encodeRecordedState = ({ stalled, deleting }: Findings): Pick<ProtectedVmStatus, "stall" | "deleting"> =>
-  omitUndefined({ stall: encodeStall(stalled), deleting: deleting !== undefined || undefined });
+const encodeRecordedState = (
+  observed: Observed,
+  { stalled, deleting, view }: Findings,
+): Pick<ProtectedVmStatus, "stall" | "deleting" | "convertsTo"> =>
+  omitUndefined({
+    stall: encodeStall(stalled),
+    deleting: deleting !== undefined || undefined,
+    convertsTo: nameConvertedVm(observed, view),
+  });
 
 /** A refusal does not hide a stall that puts data at risk. An operator of 0.2.0 also reads those from the condition. */
 function addRefusal(findings: Findings, { refusal }: Observed): Findings {

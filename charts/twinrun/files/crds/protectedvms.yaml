@@ -1742,6 +1742,13 @@ spec:
                 deleting:
                   description: True once the operator has begun to delete the VM's objects, its GuestPair among them.
                   type: boolean
+                convertsTo:
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+                  pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                  description: The VirtualMachine that takes over the VM's disks when the ProtectedVM is deleted.
+                    Present only with the annotation twinrun.dev/keep-vm.
                 history:
                   description: The history of the VM's nodes and protection state, the latest change first.
                   maxItems: 32

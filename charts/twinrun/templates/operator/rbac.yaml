@@ -53,16 +53,17 @@ rules:
   - apiGroups: [subresources.kubevirt.io]
     resources: [expand-vm-spec]
     verbs: [update]
-  # Adopted VirtualMachines are modified, but never created or deleted.
+  # Adopted VirtualMachines are modified. One is created for a VM that is recovered, or kept when its protection ends.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]
-    verbs: [get, list, watch, update, patch]
+    verbs: [get, list, watch, create, update, patch]
   - apiGroups: [subresources.kubevirt.io]
     resources:
       - virtualmachineinstances/unfreeze
       - virtualmachineinstances/pause
       - virtualmachineinstances/unpause
       - virtualmachineinstances/reset
+      - virtualmachines/restart
     verbs: [update]
   {{- if .Values.screens.enabled }}
   # Proxied to users who may get protectedvms/screen and protectedvms/serial.

@@ -81,6 +81,11 @@ spec:
         == variables.before.?annotations[?'twinrun.dev/without-edit'].orValue('')
       message: "annotations twinrun.dev/deferred-edit and twinrun.dev/without-edit are reserved for Twinrun: edit the spec instead"
       reason: Forbidden
+    # Its disks may still be in use by a replica.
+    - expression: >-
+        !('twinrun.dev/conversion' in object.metadata.?annotations.orValue({})) || object.?spec.?runStrategy.orValue('') == 'Halted'
+      message: this VirtualMachine cannot be started until its ProtectedVM, which is being deleted, is gone
+      reason: Forbidden
     - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')
         == (oldObject == null ? '' : oldObject.metadata.?annotations[?variables.original].orValue(''))

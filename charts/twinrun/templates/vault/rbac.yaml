@@ -9,9 +9,6 @@ metadata:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 rules:
-  - apiGroups: [kubevirt.io]
-    resources: [virtualmachines]
-    verbs: [create]
   # A volume is restored in the namespace that has the vault credentials, then rebound in the VM's namespace.
   - apiGroups: [""]
     resources: [persistentvolumes]

@@ -28,6 +28,7 @@ export type SchedulingFacts = {
   readonly kubevirt?: KubeVirt | undefined;
   readonly pods?: readonly ScheduledPod[] | undefined;
   readonly findNamespaceLabels?: ((name: string) => Labels | undefined) | undefined;
+  readonly isNamespaceTerminating?: ((name: string) => boolean) | undefined;
 };
 
 /** The pod of a replica. `pods` has none of the VM's own that would make way for it. */

@@ -133,7 +133,7 @@ export function findAttachProblem(context: GuestContext, view: PairView, next: G
 /** The same check before a boot, because the owner may have changed, and a VirtualMachine can be edited without a resize. */
 export function findStaleCopy(context: GuestContext, view: PairView, side: PairSide): string | undefined {
   const problem = isForced(view, side) ? undefined : findStaleDisk(context, view, side);
-  return problem === undefined ? undefined : `${problem}. To start the VM now, detach the disk again`;
+  return problem === undefined ? undefined : `${problem}. To start the VM now, undo the change of that disk`;
 }
 
 function findStaleDisk(

@@ -1,6 +1,6 @@
 /**
- * ProtectedVM deletion. A guest created from a template is deleted with all its objects. An adopted VirtualMachine is
- * released without interrupting its guest:
+ * ProtectedVM deletion. A guest created from a template is deleted with all its objects, unless it is to be kept as a
+ * VirtualMachine (converted-vm.ts). An adopted VirtualMachine is released without interrupting its guest:
  *
  *   guest on the other side --switchover--> on its own side --intent Release--> released --> pair deleted -->
  *   VirtualMachine restored, second side and volumes deleted --> finalizer removed
@@ -23,24 +23,22 @@ import {
   planHalt,
   planNoRestart,
   planStoppedRelease,
-  planVmRestore,
   isReserved,
 } from "./adoption.ts";
 import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
-import { findAnySource, listWritableVolumes } from "../guest/guest-source.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../guest/courier-view.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../guest/lost-pair.ts";
 import { wasDeleting, wasStalled } from "../guest/recorded-state.ts";
-import { isVmReplaced, readAdoptingGuest } from "../guest/replaced-vm.ts";
-import { listOwnQuorums } from "../pair/pair-quorum.ts";
+import { isVmReplaced } from "../guest/replaced-vm.ts";
 import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
-import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findDisplacedOriginWait } from "./override-loser.ts";
 import { findLostVolume } from "./owner-volumes.ts";
-import { deletePair, planObjectCleanup, type Removal } from "./object-cleanup.ts";
-import { listOwnedVolumes } from "./volumes.ts";
+import { deletePair } from "./object-cleanup.ts";
+import { planRemovalAndRestore } from "./final-removal.ts";
+import { findConversionBlocker, findSurvivingSide, isConverting, planConvertedVm } from "./converted-vm.ts";
+import { findRetainedSide, hasOwnDisks, isDiscarded, listRetainedClaims, mayDiscard } from "./retained-disks.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
 import {
   findMissingOriginal,
@@ -91,7 +89,22 @@ export function planDeletion(
 ): DeletionStep {
   return view === undefined
     ? (planWithLostPair(observed, guest) ?? planRemovalAndRestore(observed, guest))
-    : addRetiredWarning(observed, view, planWithPair(observed, guest, view, context));
+    : addRetiredWarning(observed, view, guardConversion(observed, view, planWithPair(observed, guest, view, context)));
+}
+
+/** A guest that is to be kept stays protected until its VirtualMachine can be created, and has its pair until that exists. */
+function guardConversion(observed: Observed, view: PairView, step: DeletionStep): DeletionStep {
+  if (!isConverting(observed) || !endsProtection(view, step)) {
+    return step;
+  }
+  const { node, report } = findSurvivingSide(observed, view);
+  const isReleased = report?.role === "released";
+  const message = findConversionBlocker(observed, view);
+  if (message !== undefined) {
+    return isReleased ? { tag: "remove", actions: [], message } : { tag: "handBack", node, message };
+  }
+  const isOff = view.hasShutDown || isStoppedBySpec(observed) || isDiscarded(observed) || runsAtOtherSite(view);
+  return (step.tag === "remove" ? planConvertedVm(observed, view, isReleased || !isOff) : undefined) ?? step;
 }
 
 function planWithPair(
@@ -222,12 +235,11 @@ function planDiscard(observed: Observed, view: PairView): DeletionStep {
 /** If the retained disks were lost or replaced, the other side's volumes are the only copy. */
 function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | undefined {
   const { observed } = context;
-  const { hasShutDown, sides } = view;
-  const own = sides.find(({ isOrigin }) => isOrigin);
+  const own = findRetainedSide(observed, view);
   if (own === undefined || !bootsNext(view, own) || !hasOwnDisks(observed) || mayDiscard(observed)) {
     return undefined;
   }
-  const start = hasShutDown ? "run kubectl twinrun start, and then " : "";
+  const start = view.hasShutDown ? "run kubectl twinrun start, and then " : "";
   const message =
     `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
     `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
@@ -242,13 +254,22 @@ function hasLostData(context: GuestContext, view: PairView, side: PairSide): boo
 const bootsNext = (view: PairView, side: PairSide): boolean =>
   view.hasShutDown ? findLastOwner(view) === side.node : view.primary === side && isCold(side);
 
-const hasOwnDisks = (observed: Observed): boolean =>
-  observed.virtualMachine !== undefined || listRetainedClaims(observed).length > 0;
-
 function planHandBack(observed: Observed, guest: string, view: PairView): DeletionStep {
+  if (isConverting(observed)) {
+    return planHandBackToSurvivor(observed, view);
+  }
   return observed.protectedVm.spec.virtualMachineTemplate === undefined
     ? planHandBackToVm(observed, guest, view)
     : (planHandBackToClaims(observed, view) ?? planClaimsRelease(observed, view) ?? planPairDeletion(view));
+}
+
+function planHandBackToSurvivor(observed: Observed, view: PairView): DeletionStep {
+  const own = findSurvivingSide(observed, view);
+  if (own.report?.role === "released") {
+    return planPairDeletion(view);
+  }
+  const hasNoQemu = view.isNew || isUnstarted(view, own);
+  return planStopped(observed, view, { own }) ?? (hasNoQemu ? planPairDeletion(view) : planRelease(view, own));
 }
 
 /** Only the owner's release proves that no failover has happened since its last report, and that none will. */
@@ -314,19 +335,6 @@ function isStillAtSource(observed: Observed): boolean {
   return isSource && others.length === 0 && phase !== "Moved" && !isMarkedForHalt(observed);
 }
 
-export const isDiscarded = ({ protectedVm }: Observed): boolean =>
-  protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
-
-/** The deletion of a namespace removes both replicas. Waiting for consent then would save nothing, and block that deletion. */
-function mayDiscard(observed: Observed): boolean {
-  const { virtualMachine, vmis } = observed;
-  const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];
-  return (
-    isDiscarded(observed) ||
-    (objects.every((object) => isTerminating(object)) && listRetainedClaims(observed).length === 0)
-  );
-}
-
 function planHandBackToVm(observed: Observed, guest: string, view: PairView): DeletionStep {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
   const virtualMachine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
@@ -343,13 +351,15 @@ function isPowerChanging(observed: Observed, view: PairView): boolean {
   return isChanging && !view.isNew && !view.sides.some(({ isUnresponsive }) => isUnresponsive);
 }
 
+const isBeingDeleted = (vm: VirtualMachine | undefined): boolean => vm !== undefined && isTerminating(vm);
+
 /** Undefined unless the VM is stopped, or being stopped or restarted. */
 function planStopped(
   observed: Observed,
   view: PairView,
-  { own, virtualMachine }: { own: PairSide; virtualMachine: VirtualMachine },
+  { own, virtualMachine }: { own: PairSide; virtualMachine?: VirtualMachine },
 ): DeletionStep | undefined {
-  if (isPowerChanging(observed, view) && !isTerminating(virtualMachine) && !mayDiscard(observed)) {
+  if (isPowerChanging(observed, view) && !isBeingDeleted(virtualMachine) && !mayDiscard(observed)) {
     return { tag: "handBack", node: own.node, message: "waiting for the VM to stop or restart" };
   }
   if (!view.hasShutDown) {
@@ -362,8 +372,8 @@ function planStopped(
     : guardNewerDisks(observed, view, own);
 }
 
-function planStoppedDeletion(virtualMachine: VirtualMachine, view: PairView): DeletionStep {
-  const halt = view.pair.spec.power?.state === "Off" ? planStoppedRelease(virtualMachine) : undefined;
+function planStoppedDeletion(virtualMachine: VirtualMachine | undefined, view: PairView): DeletionStep {
+  const halt = view.pair.spec.power?.state === "Off" ? virtualMachine && planStoppedRelease(virtualMachine) : undefined;
   return halt === undefined
     ? planPairDeletion(view)
     : { tag: "remove", actions: [halt], message: "the VirtualMachine is released as Halted" };
@@ -406,14 +416,6 @@ function formatHandBackHint({ hasShutDown }: PairView, origin: string | undefine
   return hasShutDown
     ? `run kubectl twinrun start to move the VM back to ${origin}`
     : `the VM moves back to ${origin} once that replica is in sync (a partially copied claim is unusable)`;
-}
-
-/** Lists the pre-existing writable claims that are not being deleted. */
-function listRetainedClaims(observed: Observed): readonly string[] {
-  const choice = findAnySource(observed);
-  const claims =
-    choice.tag === "found" ? listOriginalClaims(observed, choice.source, listWritableVolumes(choice.source)) : [];
-  return claims.filter((claim) => !isTerminating(claim)).map(({ metadata }) => metadata.name);
 }
 
 /** The last owner, by the quorum's record as it was last read. */
@@ -472,25 +474,4 @@ function planUnstarted(
   const isOurs = vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest);
   const action = isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view);
   return { tag: "remove", actions: [action], message };
-}
-
-/** Restores the VirtualMachine immediately, because a standby's QEMU that never ran may take half a minute to exit. */
-export function planRemovalAndRestore(observed: Observed, guest: string): Removal {
-  // A copied or half-restored ProtectedVM must not release the VirtualMachine of another guest, which would boot stale disks.
-  const isAdopted = (readAdoptingGuest(observed.virtualMachine) ?? guest) === guest;
-  const restoring =
-    isAdopted || (isMarkedForHalt(observed) && observed.conflictingVms.length === 0)
-      ? planVmRestore(observed, guest)
-      : [];
-  const { actions, message } = planRemoval(observed, guest);
-  return { tag: "remove", actions: [...restoring, ...actions], message };
-}
-
-function planRemoval(observed: Observed, guest: string): Removal {
-  const rest: readonly Action[] = [
-    { tag: "deleteCopies", guest },
-    { tag: "deleteRecord", guest, quorums: listOwnQuorums(observed) },
-    { tag: "removeFinalizer" },
-  ];
-  return planObjectCleanup(observed) ?? { tag: "remove", actions: rest, message: "removing the remaining objects" };
 }

@@ -3,6 +3,7 @@
  * eviction strategy External, so KubeVirt blocks evictions and waits for another controller, and the shim in QEMU
  * prevents live migration.
  */
+import { formatReleasedRestart } from "../../../api/remedies.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { isFinal, isTerminating, type Vmi } from "../objects/cluster-objects.ts";
 
@@ -23,14 +24,14 @@ export type DrainDecision =
   | { readonly tag: "none" };
 
 /** `strategy` is the VirtualMachine's eviction strategy, or else the cluster's. KubeVirt's default is None. */
-export function decideDrain({ metadata: { namespace = "default", name } }: Vmi, strategy = "None"): DrainDecision {
+export function decideDrain({ metadata }: Vmi, strategy = "None"): DrainDecision {
   switch (strategy) {
     case "External":
       return { tag: "none" };
     case "LiveMigrate": {
       const message =
-        `the drain waits for ${name}: it was protected by Twinrun when it was started, and cannot be live-migrated ` +
-        `before it is restarted once (virtctl restart ${name} -n ${namespace})`;
+        `the drain waits for ${metadata.name}: it was protected by Twinrun when it was started, and cannot be live-migrated ` +
+        `before it is restarted once (${formatReleasedRestart(metadata)})`;
       return { tag: "wait", message };
     }
     default:

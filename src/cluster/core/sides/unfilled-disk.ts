@@ -1,6 +1,6 @@
 /**
- * Disks that a user adds to the spec of a protected VM. Only the origin has the user's claim, or fills a DataVolume from its source.
- * The other side gets an empty volume, which would overwrite that data if the VM booted there first.
+ * Disks that a user adds to the spec of a protected VM, or makes writable. Only the origin has the user's claim, or fills a DataVolume
+ * from its source. The other side may have an empty volume, which would overwrite that data if the VM booted there first.
  */
 import { readPath, readText } from "../../../lib/json-merge.ts";
 import { claimNameOf, listWritableVolumes } from "../guest/guest-source.ts";
@@ -28,5 +28,7 @@ export function findUnfilledDisk(
     claim !== undefined &&
     readPath(template, "spec", "source", "blank") === undefined &&
     readHardware(buildResizedSpec(observed)).disks.some(({ name }) => name === disk);
-  return mayHaveData ? `the data of new disk ${disk} is on ${peer.node}; switch over to that node first` : undefined;
+  return mayHaveData
+    ? `disk ${disk} is new or was read-only, and its data is on ${peer.node}; switch over to that node first`
+    : undefined;
 }

@@ -1,0 +1,13 @@
+/** What the deletion of a ProtectedVM leaves behind. The annotations are persistent, and have no effect before the deletion. */
+import { objectName } from "./fields.ts";
+
+/** On a ProtectedVM with a template: "true" turns the VM into a VirtualMachine with its disks. A running VM is restarted. */
+export const CONVERT_ANNOTATION = "twinrun.dev/keep-vm";
+
+/** On a ProtectedVM that adopts a VirtualMachine: "true" restarts a running VM once it is released. */
+export const RESTART_ON_RELEASE_ANNOTATION = "twinrun.dev/restart-on-release";
+
+/** Clients wait for this before they delete, because an operator of an earlier release would ignore the annotation. */
+export const convertsTo = objectName().describe(
+  `The VirtualMachine that takes over the VM's disks when the ProtectedVM is deleted. Present only with the annotation ${CONVERT_ANNOTATION}.`,
+);

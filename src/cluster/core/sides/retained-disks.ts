@@ -1,0 +1,34 @@
+/** Which of a guest's disks outlive its ProtectedVM, and whether their data may be given up. */
+import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
+import { findAnySource, listWritableVolumes } from "../guest/guest-source.ts";
+import type { PairSide, PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { isTerminating } from "../objects/cluster-objects.ts";
+import { listOriginalClaims } from "../pair/volume-affinity.ts";
+import { findSurvivingSide, isConverting } from "./converted-vm.ts";
+import { listOwnedVolumes } from "./volumes.ts";
+
+/** Lists the pre-existing writable claims that are not being deleted. */
+export function listRetainedClaims(observed: Observed): readonly string[] {
+  const choice = findAnySource(observed);
+  const claims =
+    choice.tag === "found" ? listOriginalClaims(observed, choice.source, listWritableVolumes(choice.source)) : [];
+  return claims.filter((claim) => !isTerminating(claim)).map(({ metadata }) => metadata.name);
+}
+
+export const hasOwnDisks = (observed: Observed): boolean =>
+  observed.virtualMachine !== undefined || isConverting(observed) || listRetainedClaims(observed).length > 0;
+
+export const findRetainedSide = (observed: Observed, view: PairView): PairSide | undefined =>
+  isConverting(observed) ? findSurvivingSide(observed, view) : view.sides.find(({ isOrigin }) => isOrigin);
+
+export const isDiscarded = ({ protectedVm }: Observed): boolean =>
+  protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
+
+/** The deletion of a namespace removes both replicas. Waiting for consent then would save nothing, and block that deletion. */
+export function mayDiscard(observed: Observed): boolean {
+  const { virtualMachine, vmis } = observed;
+  const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];
+  const isAllDeleted = objects.every((object) => isTerminating(object)) && listRetainedClaims(observed).length === 0;
+  return isDiscarded(observed) || (isAllDeleted && !isConverting(observed));
+}
