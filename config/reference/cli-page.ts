@@ -20,6 +20,7 @@ import {
   COMMANDS,
   COMMON_FLAGS,
   FLAGS,
+  resolveFlags,
 } from "../../src/ui/cli/shell/command-table.ts";
 import { describeFlag } from "../../src/ui/cli/shell/help.ts";
 import { CONSOLE_PROGRAM } from "../../src/ui/console/console-flags.ts";
@@ -79,7 +80,7 @@ function formatPluginCommand(name: CommandName): readonly string[] {
     browser: "on",
   };
   const entries = flags.map((flag) => ({
-    ...toEntry(flag, { ...FLAGS[flag], help: describeFlag(name, flag) }),
+    ...toEntry(flag, { ...resolveFlags(name)[flag], help: describeFlag(name, flag) }),
     default: defaults[flag],
   }));
   return [

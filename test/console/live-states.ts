@@ -58,6 +58,6 @@ export const liveStates = {
       const moved = { phase: "Moved", sourceNode: "node-c", targetNode: "node-b", pauseMs: 212 };
       changeSample(api, "ProtectedVM", "web", { status: { liveProtection: { ...moved, since: ago(Date.now(), 40) } } });
     },
-    expectedText: "virtctl on VirtualMachine web now shows the standby on node-c.",
+    expectedText: "KubeVirt shows VirtualMachine web as Paused, and virtctl reaches its standby on node-c.",
   },
 } satisfies Record<string, PageState>;

@@ -77,11 +77,44 @@ describePages("tasks in the console", (browser) => {
     await press(page, "Check");
     await see(page, "must be a whole number from 10 to 60000");
     await fill(page, "Maximum migration pause", "800");
+    await page.getByLabel(/^Move it back afterwards/).check();
     await press(page, "Check");
     await press(page, "Protect billing");
     await page.getByRole("heading", { name: "billing" }).waitFor();
     const { metadata, spec } = parseProtectedVm(findSample(browser().api, "ProtectedVM", "billing"), "it");
-    expect([metadata.annotations, spec.liveProtection, ...errors]).toEqual([undefined, { maxPauseMs: 800 }]);
+    expect([metadata.annotations, spec.liveProtection, ...errors]).toEqual([
+      undefined,
+      { maxPauseMs: 800, switchBack: true },
+    ]);
+  });
+
+  test("a VM is moved back after its live protection, and unprotected with a restart", async () => {
+    const { api } = browser();
+    const { page, errors } = await openState(browser(), "live-moved");
+    await press(page, "Move it back to node-c");
+    await page.getByRole("dialog").getByRole("button", { name: "Switch over" }).click();
+    await awaitNoDialog(page);
+    await openMore(page);
+    await confirm(page, "Unprotect and restart");
+    expect(listChanges(api)).toEqual(["PATCH", "PATCH", "DELETE"].map((method) => `${method} shop/protectedvms/web`));
+    expect(JSON.stringify(api.requests.map(({ body }) => body))).toMatch(/switchover-to":"node-c.*restart-on-release/);
+    expect(errors).toEqual([]);
+  });
+
+  test("a VM from a template is deleted only after the operator has confirmed that it keeps the VM", async () => {
+    const { api } = browser();
+    const virtualMachineTemplate = { spec: { template: { spec: { domain: {} } } } };
+    changeSample(api, "ProtectedVM", "web", { spec: { virtualMachineRef: null, virtualMachineTemplate } });
+    const { page, errors } = await browser().openPage("machines/shop/web");
+    await openMore(page);
+    const confirmed = confirm(page, "Unprotect and keep the VM");
+    await waitForCondition(() => listChanges(api).length > 2);
+    expect(readText(findSample(api, "ProtectedVM", "web"), "metadata", "annotations", "twinrun.dev/keep-vm")).toBe(
+      "true",
+    );
+    changeSample(api, "ProtectedVM", "web", { status: { convertsTo: "web" } });
+    await confirmed;
+    expect([listChanges(api).at(-1), errors]).toEqual(["DELETE shop/protectedvms/web", []]);
   });
 
   test("a VM with a bridge on the pod network is protected once masquerade is allowed", async () => {

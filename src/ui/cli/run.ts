@@ -9,7 +9,8 @@ import { COMMAND_NAMES, type CommandName, resolveCommandName, SHELLS } from "./s
 import { COMPLETE_COMMAND, formatCompletionScript } from "./shell/completion.ts";
 import { openCluster } from "./shell/connection.ts";
 import { formatCommandHelp, formatCliHelp } from "./shell/help.ts";
-import { runFailover, runSwitchover, runUnprotect } from "./commands/run-changes.ts";
+import { runFailover, runSwitchover } from "./commands/run-changes.ts";
+import { runUnprotect } from "./commands/run-unprotect.ts";
 import { runConsole } from "./commands/run-console.ts";
 import { runComplete } from "./commands/run-complete.ts";
 import { runDoctor } from "./commands/run-doctor.ts";

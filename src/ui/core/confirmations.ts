@@ -3,6 +3,7 @@
  */
 import { FULL_RESYNC_ANNOTATION, DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
+import { formatReleasedRestart, formatUnprotectCommand } from "../../api/remedies.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import { matchesClearRequest } from "../../cluster/core/faults/component-faults.ts";
 import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./requests.ts";
@@ -12,6 +13,7 @@ import { explainVmState, findVmState } from "./vm-state.ts";
 import { listRetired, needsDecision } from "../../cluster/core/objects/retired-views.ts";
 import { explainContents } from "./content-text.ts";
 import { explainRetired } from "./retired-table.ts";
+import { mayBeRunning, willConvert, willRestart } from "./unprotect-request.ts";
 import type { FaultStatus } from "../../api/fault.ts";
 
 export type ActionOffer =
@@ -136,7 +138,7 @@ function findSpecialOutcome(
     const result = "its restored objects and volumes stay";
     return { explains: [`The restore of ${name} is cancelled; ${result}.`], result };
   }
-  if (hasOnlyLastCopy(vm)) {
+  if (hasOnlyLastCopy(vm) && !willConvert(vm)) {
     const ends = `VM ${name} is TERMINATED, and the volumes that were created for it are deleted. They may be the LAST COPY of its disks.`;
     const waits = `The deletion waits for: kubectl annotate pvm -n ${namespace} ${name} ${DISCARD_DISKS_ANNOTATION}=true`;
     return { explains: isDiscarding(vm) ? [ends] : [ends, waits], result: "the VM was terminated" };
@@ -172,9 +174,10 @@ function explainRetiredFate(vm: ProtectedVmView): readonly string[] {
   }
   const deleted = "These retired volumes are DELETED too";
   const waits = "waits until you release these retired volumes (kubectl twinrun retired release)";
-  const fate = isAdopted(vm)
-    ? `The deletion ${waits}.`
-    : `${deleted}. If pre-existing PVCs are kept, the deletion ${waits}.`;
+  const fate =
+    isAdopted(vm) || willConvert(vm)
+      ? `The deletion ${waits}.`
+      : `${deleted}. If pre-existing PVCs are kept, the deletion ${waits}.`;
   return [...volumes.map(explainRetired), isDiscarding(vm) ? `${deleted}.` : fate];
 }
 
@@ -184,47 +187,63 @@ function buildDeletionConfirmation(vm: ProtectedVmView): ConfirmationPrompt {
   if (unusual !== undefined) {
     return { explains: unusual.explains, asks: `Delete ProtectedVM ${name}?`, word: name };
   }
-  if (isAdopted(vm)) {
-    const reference = virtualMachineNameOf(vm) ?? name;
-    return {
-      explains: [
-        `VirtualMachine ${reference} keeps running where it is, unprotected, and gets its original settings back.`,
-        "Its copy on the other node is deleted, with the volumes that were created for it.",
-        "Protecting it again requires a restart of the VM. Until that restart it cannot be live-migrated.",
-      ],
-      asks: `End the protection of ${name}?`,
-    };
+  if (isAdopted(vm) || willConvert(vm)) {
+    const explains = isAdopted(vm) ? explainRelease(vm) : explainConversion(vm);
+    return { explains, asks: `End the protection of ${name}?` };
   }
   return {
     explains: [
       `VM ${name} exists only under protection: it is shut off, on both nodes.`,
       "Its VirtualMachineInstances and the volumes that were created for it are deleted, WITH THEIR CONTENT.",
       "Pre-existing PVCs are kept. If the VM has since written to other volumes, it first moves back to these PVCs.",
+      `To keep it as an ordinary VirtualMachine instead: ${formatUnprotectCommand(vm.metadata, "--keep-vm")}`,
     ],
     asks: "Delete the VM?",
     word: name,
   };
 }
 
+const RESTART_EFFECT = "It is shut down and booted again, so its clients lose their connections.";
+
+function explainRelease(vm: ProtectedVmView): readonly string[] {
+  const subject = `VirtualMachine ${virtualMachineNameOf(vm) ?? vm.metadata.name}`;
+  const deleted = "Its copy on the other node is deleted, with the volumes that were created for it.";
+  return willRestart(vm)
+    ? [`${subject} gets its original settings back.`, deleted, ...(mayBeRunning(vm) ? [RESTART_EFFECT] : [])]
+    : [
+        `${subject} keeps running where it is, unprotected, and gets its original settings back.`,
+        deleted,
+        "Protecting it again requires a restart of the VM. Until that restart it cannot be live-migrated.",
+      ];
+}
+
+const explainConversion = (vm: ProtectedVmView): readonly string[] => [
+  `VM ${vm.metadata.name} becomes an ordinary VirtualMachine, with the disks of one replica. The other replica is deleted.`,
+  mayBeRunning(vm) ? RESTART_EFFECT : "It stays stopped.",
+];
+
 export function decideUnprotectStep(current: ProtectedVmView | undefined, before: ProtectedVmView): WaitStep {
   const { name, uid } = before.metadata;
   if (current === undefined || current.metadata.uid !== uid) {
-    const rest = isAdopted(before)
-      ? describeReleased(before)
-      : "the VM is gone, with the volumes that were created for it";
+    const rest = isAdopted(before) ? describeReleased(before) : describeTemplateEnd(before);
     return { tag: "done", message: `${name} is not protected any more; ${findSpecialOutcome(before)?.result ?? rest}` };
   }
   return decideDeletionWait(current);
 }
+
+const describeTemplateEnd = (vm: ProtectedVmView): string =>
+  willConvert(vm)
+    ? "it is now an ordinary VirtualMachine"
+    : "the VM is gone, with the volumes that were created for it";
 
 /** An instance that was started for Twinrun is tied to its node, whatever KubeVirt's condition LiveMigratable claims. */
 function describeReleased(vm: ProtectedVmView): string {
   const { name, namespace = "default" } = vm.metadata;
   const vmName = virtualMachineNameOf(vm) ?? name;
   const returned = `VirtualMachine ${vmName} has its original spec again`;
-  return vm.status?.term === undefined
+  return vm.status?.term === undefined || willRestart(vm)
     ? returned
-    : `${returned}. If it is running, it needs a restart to apply that spec and to be live-migrated: virtctl restart ${vmName} -n ${namespace}`;
+    : `${returned}. If it is running, it needs a restart to apply that spec and to be live-migrated: ${formatReleasedRestart({ name: vmName, namespace })}`;
 }
 
 function decideDeletionWait(current: ProtectedVmView): WaitStep {

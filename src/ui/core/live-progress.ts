@@ -3,8 +3,9 @@ import { liveProtection, type LiveProtectionStatus, MAX_PAUSE_MS_DEFAULT } from 
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import { formatSize } from "../../lib/size.ts";
+import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import type { DescribedField } from "./described-fields.ts";
-import { findMigration, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { findMigration, findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 
 /** Returns an error message unless the value is valid for spec.liveProtection.maxPauseMs. */
 export function validateMaxPause(maxPauseMs: number): string | undefined {
@@ -50,9 +51,16 @@ export function findVacatedNode({ status = {} }: ProtectedVmView): string | unde
   return phase === "Moved" && status.standby?.node === sourceNode ? sourceNode : undefined;
 }
 
+/** The vacated node, if the VM can move back there now, and the operator does not decide where it runs. */
+export function findSwitchBackNode(vm: ProtectedVmView): string | undefined {
+  const { failover, placement } = vm.spec ?? {};
+  const isFree = (failover?.group ?? placement?.preferredNode) === undefined && !isTerminating(vm);
+  return isFree && findVmCondition(vm, "Ready")?.status === "True" ? findVacatedNode(vm) : undefined;
+}
+
 /** Warns that KubeVirt's tools do not reach the guest by the VirtualMachine's name; `node` is what {@link findVacatedNode} found. */
 export const formatVirtctlWarning = (vm: ProtectedVmView, node: string): string =>
-  `virtctl on VirtualMachine ${virtualMachineNameOf(vm) ?? vm.metadata.name} now shows the standby on ${node}`;
+  `KubeVirt shows VirtualMachine ${virtualMachineNameOf(vm) ?? vm.metadata.name} as Paused, and virtctl reaches its standby on ${node}`;
 
 /** Empty for a guest that was started under protection. */
 export function listLiveFields(vm: ProtectedVmView, nowMs: number): readonly DescribedField[] {

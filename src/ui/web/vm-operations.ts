@@ -46,6 +46,16 @@ import {
 } from "../core/snapshot-changes.ts";
 import { offerRelease } from "../core/release-request.ts";
 import { offerResize, type ResizeRequest } from "../core/resize-request.ts";
+import {
+  applyUnprotectOptions,
+  decideConversionAccepted,
+  encodeUnprotectOptions,
+  isFromInlineTemplate,
+  mayBeRunning,
+  type UnprotectOptions,
+  willConvert,
+} from "../core/unprotect-request.ts";
+import type { Json } from "../../lib/json-merge.ts";
 
 /** The observed state after a request was sent. */
 export type OperationObservation = {
@@ -146,19 +156,60 @@ const resync = (cluster: string, vm: ProtectedVmView): Operation => ({
 const isTest = ({ spec }: ProtectedVmView): boolean => spec?.recoverFrom?.use === "Test";
 const formatEndLabel = (vm: ProtectedVmView): string => (isTest(vm) ? "End the test" : "End protection");
 
-export const endProtection = (cluster: string, vm: ProtectedVmView): Operation => ({
-  label: formatEndLabel(vm),
-  confirmLabel: formatEndLabel(vm),
-  isDangerous: true,
-  permission: permissionTo("delete", vm),
-  confirmation: buildUnprotectConfirmation(vm),
-  send: () => {
-    const { name, uid = "" } = vm.metadata;
-    return call({ verb: "remove", cluster, kind: "ProtectedVM", namespace: namespaceOf(vm), name, uid });
-  },
-  isWaiting: () => false,
-  evaluate: ({ vm: current }) => decideUnprotectStep(current, vm),
-});
+const ACCEPTANCE_POLLS = 30;
+
+/** Reads the ProtectedVM with a dry run of `patch`, because the server offers no other way to read one object. */
+async function waitForAcceptance(cluster: string, vm: ProtectedVmView, patch: Json = {}): Promise<void> {
+  const target = { cluster, kind: "ProtectedVM", namespace: namespaceOf(vm), name: vm.metadata.name } as const;
+  for (let polls = 1; ; polls += 1) {
+    const step = decideConversionAccepted(
+      await call<ProtectedVmView>({ verb: "patch", ...target, patch, isDry: true }),
+    );
+    if (step.tag === "done") {
+      return;
+    }
+    if (polls === ACCEPTANCE_POLLS) {
+      throw new Error(`Nothing was deleted: still ${step.message}.`);
+    }
+    await new Promise((resolve) => setTimeout(resolve, 1_000));
+  }
+}
+
+export function endProtection(
+  cluster: string,
+  stored: ProtectedVmView,
+  options: UnprotectOptions = {},
+  label = formatEndLabel(stored),
+): Operation {
+  const [vm, patch] = [applyUnprotectOptions(stored, options), encodeUnprotectOptions(stored, options)];
+  return {
+    label,
+    confirmLabel: label,
+    isDangerous: true,
+    permission: permissionTo("delete", vm),
+    confirmation: buildUnprotectConfirmation(vm),
+    send: async () => {
+      if (patch !== undefined) {
+        await patchVm(cluster, vm, patch);
+      }
+      if (willConvert(vm)) {
+        await waitForAcceptance(cluster, vm, patch);
+      }
+      const { name, uid = "" } = vm.metadata;
+      return call({ verb: "remove", cluster, kind: "ProtectedVM", namespace: namespaceOf(vm), name, uid });
+    },
+    isWaiting: () => false,
+    evaluate: ({ vm: current }) => decideUnprotectStep(current, vm),
+  };
+}
+
+/** The ways to end the protection that leave an ordinary VirtualMachine behind. */
+function listReleases(cluster: string, vm: ProtectedVmView): readonly Operation[] {
+  if (isFromInlineTemplate(vm)) {
+    return [endProtection(cluster, vm, { converts: true }, "Unprotect and keep the VM")];
+  }
+  return mayBeRunning(vm) ? [endProtection(cluster, vm, { restarts: true }, "Unprotect and restart")] : [];
+}
 
 const GONE: WaitStep = { tag: "refused", message: "the ProtectedVM was deleted in the meantime" };
 
@@ -302,6 +353,7 @@ export function listMoreOperations(cluster: string, vm: ProtectedVmView): readon
     resync(cluster, vm),
     changeOf(cluster, vm, offerOtherMode(vm), `Change to ${findOtherMode(vm)}`),
     failOver(cluster, vm),
+    ...listReleases(cluster, vm),
   ];
   return [...(isTest(vm) ? [] : others), endProtection(cluster, vm)];
 }

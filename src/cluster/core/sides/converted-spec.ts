@@ -1,4 +1,4 @@
-/** The spec of the VirtualMachine that replaces a guest from a template (converted-vm.ts): same hardware and identity, without Twinrun. */
+/** The spec of the VirtualMachine that replaces a guest from a template (converted-vm.ts), with its hardware and identity. */
 import { type Json, mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
 import { identifyGuest } from "../guest/guest-identity.ts";
 import { claimNameOf, type GuestSource } from "../guest/guest-source.ts";

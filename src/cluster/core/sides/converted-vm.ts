@@ -109,7 +109,7 @@ export function findConversionBlocker(observed: Observed, view: PairView): strin
     vmiName.namespace === namespaceOf(observed)
       ? findNamesake(observed, name, vmiName.name)
       : `its disks on ${node} are in the namespace ${vmiName.namespace}; switch over, or export them`;
-  return problem && `the VM cannot be kept as VirtualMachine ${name}: ${problem}`;
+  return problem === undefined ? undefined : `the VM cannot be kept as VirtualMachine ${name}: ${problem}`;
 }
 
 /** KubeVirt would give the VirtualMachine any VMI, and any firmware state, that has its name. */

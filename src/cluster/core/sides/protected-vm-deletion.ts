@@ -103,9 +103,14 @@ function guardConversion(observed: Observed, view: PairView, step: DeletionStep)
   if (message !== undefined) {
     return isReleased ? { tag: "remove", actions: [], message } : { tag: "handBack", node, message };
   }
-  const isOff = view.hasShutDown || isStoppedBySpec(observed) || isDiscarded(observed) || runsAtOtherSite(view);
-  return (step.tag === "remove" ? planConvertedVm(observed, view, isReleased || !isOff) : undefined) ?? step;
+  return (
+    (step.tag === "remove" ? planConvertedVm(observed, view, isReleased || !mustStayOff(observed, view)) : undefined) ??
+    step
+  );
 }
+
+const mustStayOff = (observed: Observed, view: PairView): boolean =>
+  view.hasShutDown || isStoppedBySpec(observed) || isDiscarded(observed) || runsAtOtherSite(view);
 
 function planWithPair(
   observed: Observed,

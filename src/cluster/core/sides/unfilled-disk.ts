@@ -1,6 +1,6 @@
 /**
- * Disks that a user adds to the spec of a protected VM, or makes writable. Only the origin has the user's claim, or fills a DataVolume
- * from its source. The other side may have an empty volume, which would overwrite that data if the VM booted there first.
+ * Disks that a user adds to the spec of a protected VM, or makes writable. Only the origin has the user's claim, or fills a
+ * DataVolume from its source. The other side may have an empty volume, which would overwrite that data if the VM booted there.
  */
 import { readPath, readText } from "../../../lib/json-merge.ts";
 import { claimNameOf, listWritableVolumes } from "../guest/guest-source.ts";

@@ -5,16 +5,16 @@ import { findFailedStart, awaitsRestart, isRestartAllowed } from "../../core/gue
 import {
   findVacatedNode,
   findLongerPauseMs,
-  formatVirtctlWarning,
   formatMigrationResult,
   formatMigrationProgress,
 } from "../../core/live-progress.ts";
 import type { WaitStep } from "../../core/requests.ts";
 import { findVmCondition, isStatusBehind, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import type { Invocation } from "../shell/command-line.ts";
-import { formatRelatedCommand, formatRepeatedCommand } from "../shell/command-text.ts";
+import { formatRepeatedCommand } from "../shell/command-text.ts";
 import { type VmWaitOptions, waitForVm } from "../shell/follow.ts";
 import type { Session } from "../shell/session.ts";
+import { formatSwitchBackHint } from "./switch-back.ts";
 
 /** Resolves with the final message when the ProtectedVM is Ready. */
 export function waitForReady(session: Session, vm: Pick<VmWaitOptions, "namespace" | "name">): Promise<string> {
@@ -87,16 +87,11 @@ export function addCommands(step: WaitStep, vm: ProtectedVmView | undefined, inv
 }
 
 function formatMigrationLines(vm: ProtectedVmView, invocation: Invocation): readonly string[] {
-  const { name, namespace = "default" } = vm.metadata;
   const [migrationResult, sourceNode] = [formatMigrationResult(vm), findVacatedNode(vm)];
-  if (migrationResult === undefined || sourceNode === undefined) {
-    return migrationResult === undefined ? [] : [migrationResult];
-  }
   return [
-    migrationResult,
-    `${formatVirtctlWarning(vm, sourceNode)}; to run the VM there again, after another short pause:`,
-    `  ${formatRelatedCommand(invocation, ["switchover", name, "-n", namespace, "--to", sourceNode])}`,
-  ];
+    migrationResult ?? [],
+    sourceNode === undefined ? [] : formatSwitchBackHint(vm, sourceNode, invocation),
+  ].flat();
 }
 
 /** Repeats the user's command line for each remedy. `pauseMs` is a longer pause that would help, if any. */

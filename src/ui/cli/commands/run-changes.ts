@@ -1,10 +1,5 @@
-/** `unprotect`, `switchover` and `failover`: send a request to the operator and wait for the result. */
-import {
-  decideUnprotectStep,
-  buildUnprotectConfirmation,
-  encodeRequest,
-  offerFailover,
-} from "../../core/confirmations.ts";
+/** `switchover` and `failover`: send a request to the operator and wait for the result. */
+import { encodeRequest, offerFailover } from "../../core/confirmations.ts";
 import {
   buildForceOwnerConfirmation,
   findOwnerBlocker,
@@ -21,7 +16,6 @@ import { annotationOf, countEvents, evaluateRequest, listNewEvents, type Request
 import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
-import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 export const CLI_FIELD_MANAGER = "kubectl-twinrun";
 
@@ -31,29 +25,6 @@ async function readNamed(session: Session): Promise<ProtectedVmView> {
 }
 
 const namespaceOf = ({ metadata }: ProtectedVmView): string => metadata.namespace ?? "default";
-
-export async function runUnprotect(session: Session): Promise<number> {
-  const vm = await readNamed(session);
-  const { name, uid } = vm.metadata;
-  const namespace = namespaceOf(vm);
-  await confirm(session, buildUnprotectConfirmation(vm));
-  await session.cluster.remove(
-    { kind: kinds.protectedVm, namespace, name },
-    { ...session.call, ...omitUndefined({ uid }) },
-  );
-  if (!shouldWait(session)) {
-    session.terminal.print([`protectedvm.twinrun.dev/${name} is being deleted`]);
-    return 0;
-  }
-  const message = await waitForVm(session, {
-    namespace,
-    name,
-    timeoutHint: "it continues in the background; check with: kubectl twinrun status",
-    decide: (current) => decideUnprotectStep(current, vm),
-  });
-  session.terminal.print([message]);
-  return 0;
-}
 
 export async function runSwitchover(session: Session): Promise<number> {
   const vm = await readNamed(session);

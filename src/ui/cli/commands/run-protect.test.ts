@@ -13,7 +13,7 @@ import {
 } from "../../../../test/console/sample-clusters.ts";
 import { FakeApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
-import type { Json } from "../../../lib/json-merge.ts";
+import { type Json, readText } from "../../../lib/json-merge.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
 import type { Terminal } from "../shell/terminal.ts";
@@ -23,6 +23,8 @@ const directory = mkdtempSync(join(tmpdir(), "twinrun-protect-"));
 const kubeconfig = join(directory, "config");
 const stop = new AbortController();
 let api: FakeApiServer;
+/** What the user types at a prompt; undefined without a terminal. */
+let response: string | undefined;
 
 beforeAll(async () => {
   // As kubectl does, the command sends no token without TLS.
@@ -44,6 +46,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 beforeEach(() => {
+  response = undefined;
   api.clear();
   api.put(...buildSampleCluster({ nowMs: Date.now() }), buildRunningInstance("shop/billing", "node-b"));
 });
@@ -58,7 +61,11 @@ function start(line: string, ...words: readonly string[]) {
   const terminal = {
     paint: plainPalette,
     stderrPaint: plainPalette,
-    isInteractive: false,
+    isInteractive: response !== undefined,
+    prompt: (question: string) => {
+      log(question);
+      return Promise.resolve(response);
+    },
     print,
     log,
     showProgress: log,
@@ -401,5 +408,80 @@ describe("a migrating VM", () => {
     report({ phase });
     const ran = await twinrun(`failover billing --force-owner ${node} --reason fire`);
     expect(ran).toEqual({ status, output: textWith(message) });
+  });
+});
+
+describe("after a live protection", () => {
+  const readRequest = (): string | undefined =>
+    readText(findSample(api, "ProtectedVM", "billing"), "metadata", "annotations", "twinrun.dev/switchover-to");
+  const arrive = (): void =>
+    report({ phase: "Moved" }, { conditions: ready, primary: side("node-c"), standby: side("node-b") });
+
+  test("a user in a terminal can move the VM back", async () => {
+    response = "y";
+    const { ended, see } = start(`${PROTECT} --wait`);
+    await see("created");
+    arrive();
+    await see("Move it back to node-b now?");
+    while (readRequest() === undefined) {
+      await sleep(10);
+    }
+    expect(readRequest()).toBe("node-b");
+    api.remove(findSample(api, "ProtectedVM", "billing"));
+    await ended;
+  });
+
+  test("a VM that is not moved back has the command in its status, while that applies", async () => {
+    response = "";
+    const { ended, see } = start(`${PROTECT} --wait`);
+    await see("created");
+    arrive();
+    expect([(await ended).status, readRequest()]).toEqual([0, undefined]);
+    expect((await twinrun("status billing")).output).toMatch(/as Paused.*\n.* switchover billing -n shop --to node-b$/);
+    expect((await twinrun("status billing -o name")).output).not.toContain("switchover");
+    report({ phase: "Moved" }, { conditions: ready, primary: side("node-b"), standby: side("node-c") });
+    expect((await twinrun("status billing")).output).not.toContain("switchover");
+  });
+});
+
+describe("unprotect", () => {
+  const listWrites = (): readonly string[] => api.requests.map(({ method }) => method).filter((each) => each !== "GET");
+
+  beforeEach(() => {
+    api.requests.length = 0;
+  });
+
+  function useTemplate(): void {
+    api.remove(findSample(api, "VirtualMachine", "web"));
+    const virtualMachineTemplate = { spec: { template: { spec: { domain: {} } } } };
+    changeSample(api, "ProtectedVM", "web", { spec: { virtualMachineRef: null, virtualMachineTemplate } });
+  }
+
+  test.each([
+    ["--restart", 2, "--restart needs --keep-vm"],
+    ["--keep-vm", 3, "kubectl twinrun unprotect web --keep-vm --yes --restart"],
+    ["--keep-vm --restart --timeout 1s", 4, "nothing was deleted"],
+  ])("%s does not delete a running VM from a template", async (flags, status, message) => {
+    useTemplate();
+    expect(await twinrun(`unprotect web ${flags} --yes`)).toEqual({ status, output: expect.stringContaining(message) });
+    expect(listWrites()).not.toContain("DELETE");
+  });
+
+  test("--keep-vm deletes the ProtectedVM once the operator has confirmed that it keeps the VM", async () => {
+    useTemplate();
+    const { ended, see } = start("unprotect --restart web --keep-vm --yes --no-wait");
+    await see("waiting for the operator to confirm");
+    changeSample(api, "ProtectedVM", "web", { status: { convertsTo: "web" } });
+    expect([(await ended).status, listWrites()]).toEqual([0, ["PATCH", "DELETE"]]);
+  });
+
+  test("--restart fails if the VM still runs in its replica afterwards", async () => {
+    api.put(buildRunningInstance("shop/web", "node-b"));
+    changeSample(api, "VirtualMachineInstance", "web", { metadata: { annotations: { "twinrun.dev/guest": "web" } } });
+    const { status, output } = await twinrun("unprotect web --restart --yes");
+    expect([status, output]).toEqual([
+      3,
+      expect.stringContaining("was not restarted; run: virtctl restart web -n shop"),
+    ]);
   });
 });

@@ -17,6 +17,7 @@ import { readClusterFacts } from "../../doctor/read-facts.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { tryLookup, findObject, kinds, listObjects, readNamespace, type Session } from "../shell/session.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
+import { offerSwitchBack } from "./switch-back.ts";
 import { isStoppedVm } from "../../core/stopped-vm.ts";
 
 export async function runProtect(session: Session): Promise<number> {
@@ -31,6 +32,7 @@ export async function runProtect(session: Session): Promise<number> {
     terminal.log("dry run: nothing was created");
   } else if (shouldWait(session)) {
     terminal.print([await waitForReady(session, { namespace, name })]);
+    await offerSwitchBack(session, { namespace, name });
   } else {
     terminal.log(`follow it with: kubectl twinrun status -n ${namespace} ${name} --watch`);
   }

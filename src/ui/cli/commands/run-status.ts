@@ -28,6 +28,7 @@ import { type Column, measureTable, formatTable } from "../../../lib/table.ts";
 import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
 import { readDefaultsRecord } from "../../../cluster/informers/defaults-record.ts";
 import { followVerifiedVms } from "../shell/follow-vms.ts";
+import { logSwitchBackHints } from "./switch-back.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 const outputFormatOf = ({ invocation }: Session): ObjectFormat | undefined => {
@@ -50,6 +51,7 @@ export async function runStatus(session: Session): Promise<number> {
     terminal.print(vms.map(({ metadata }) => `protectedvm.twinrun.dev/${metadata.name}`));
   } else {
     await printStatus(session, vms, namespace);
+    logSwitchBackHints(session, vms);
   }
   return 0;
 }

@@ -8,6 +8,7 @@ import {
   FLAGS,
   listFlags,
   resolveCommandName,
+  resolveFlags,
 } from "./command-table.ts";
 import { usageError } from "../../../lib/cli-failure.ts";
 import { parseFlagValue } from "../../../lib/flag-table.ts";
@@ -40,7 +41,7 @@ export function parseCommandLine(args: readonly string[]): Invocation {
 }
 
 function parseInvocation(args: readonly string[]): Invocation {
-  const { values, positionals } = parseValues(args);
+  const { values, positionals } = parseValues(args, findRedefiningCommand(args));
   const [word, ...rest] = positionals;
   const wantsHelp = values["help"] === true;
   const command = parseCommand(word ?? "help");
@@ -52,9 +53,23 @@ function parseInvocation(args: readonly string[]): Invocation {
   return build(command, rest, values);
 }
 
-function parseValues(args: readonly string[]): { readonly values: Values; readonly positionals: readonly string[] } {
+/** The command must be known to tell whether a flag that it redefines takes a value. */
+function findRedefiningCommand(args: readonly string[]): CommandName | undefined {
+  return COMMAND_NAMES.find((command) => {
+    const flags = Object.keys(COMMANDS[command].redefinedFlags ?? {}).map((name) => `--${name}`);
+    const others = args.filter((word) => !flags.includes(word));
+    return flags.length > 0 && args.includes(command) && parseValues(others, undefined).positionals[0] === command;
+  });
+}
+
+function parseValues(
+  args: readonly string[],
+  command: CommandName | undefined,
+): { readonly values: Values; readonly positionals: readonly string[] } {
   const syntax = { allowPositionals: true, allowNegative: true } as const;
-  const { values, positionals } = tokenizeFlags(FLAGS, args.flatMap(splitShort).flatMap(expandSwitch), syntax);
+  const flags = resolveFlags(command);
+  const words = args.flatMap(splitShort).flatMap((word) => expandSwitch(word, flags));
+  const { values, positionals } = tokenizeFlags(flags, words, syntax);
   // Node parses --no-headers as the negation of --headers, even though it is declared under its full name.
   const { headers, ...others } = values;
   return { values: headers === false ? { ...others, "no-headers": true } : others, positionals };
@@ -67,9 +82,9 @@ function splitShort(word: string): readonly string[] {
 }
 
 /** kubectl takes `--wait=false` for `--no-wait`. */
-function expandSwitch(word: string): readonly string[] {
+function expandSwitch(word: string, flags: typeof FLAGS): readonly string[] {
   const [, name = "", value = ""] = /^--([-a-z]+)=(true|false)$/i.exec(word) ?? [];
-  if (!isFlagName(name) || FLAGS[name].value !== undefined) {
+  if (!isFlagName(name) || flags[name].value !== undefined) {
     return [word];
   }
   if (value.toLowerCase() === "true") {

@@ -5,6 +5,7 @@
  */
 import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
 import { RESIZE_COMMAND, RESIZE_FLAGS } from "./resize-command.ts";
+import { UNPROTECT_COMMAND, UNPROTECT_FLAGS } from "./unprotect-command.ts";
 import { parseDuration, parseDurationWithUnit } from "../../../lib/duration.ts";
 import { RETIRED_COMMAND } from "./retired-command.ts";
 import { JOIN_COMMANDS } from "./join-commands.ts";
@@ -137,6 +138,7 @@ const flagTable = {
     help: "export: the disk's name, if there are several; resize: NAME=SIZE,... to grow",
   },
   ...RESIZE_FLAGS,
+  ...UNPROTECT_FLAGS,
   live: { help: "export while the VM runs; it is paused for the last part of the copy" },
   at: {
     value: "POINT",
@@ -196,6 +198,8 @@ export type Command = {
   readonly flags: readonly FlagName[];
   /** Numeric flags that may begin with `+`. The command gets them as text. */
   readonly incrementalFlags?: readonly FlagName[];
+  /** Flags that have another type for other commands. */
+  readonly redefinedFlags?: Readonly<Partial<Record<FlagName, Flag>>>;
   /** Valid values of -o. */
   readonly outputs?: Choice;
   readonly waits?: WaitDefaults;
@@ -273,7 +277,7 @@ const commandTable = {
       "A running VM is protected without a restart. Its disks and memory are copied to the second node while it runs; " +
         "then it pauses briefly and resumes there, and its original node gets the standby. --wait shows the progress " +
         "and the length of the pause. From then on, KubeVirt shows the standby under the VM's name, until " +
-        "a switchover brings the VM back. --switch-back does that as the last step.",
+        "a switchover brings the VM back. In a terminal, --wait offers that; --switch-back does it without asking.",
       "A VM that cannot migrate keeps running, and the command reports why. Repeat it with --max-pause if the VM dirties " +
         "its memory too fast, or with --allow-restart. Both also update a ProtectedVM that was refused or is still copying; " +
         "--nodes is optional then. Without either flag, a failed migration is retried.",
@@ -290,19 +294,7 @@ const commandTable = {
       },
     ],
   },
-  unprotect: {
-    summary: "remove protection from a VM",
-    usage: "NAME",
-    arguments: oneProtectedVm,
-    flags: ["yes", "wait", "timeout"],
-    waits: { isDefault: true, until: "protection has ended", timeoutMs: 10 * MINUTE_MS },
-    details: [
-      "An adopted VM gets its original spec back and keeps running. A VM that was created from the ProtectedVM's " +
-        "own template exists only under protection: it is shut off, and the volumes that were created for it are " +
-        "deleted.",
-    ],
-    examples: [{ line: "unprotect web", summary: "explain the consequences, ask for confirmation, and wait" }],
-  },
+  unprotect: UNPROTECT_COMMAND,
   ...POWER_COMMANDS,
   switchover: {
     summary: "move the VM to its standby, with a brief pause for clients",
@@ -746,6 +738,11 @@ const commandTable = {
 export type CommandName = keyof typeof commandTable;
 export const COMMANDS: Readonly<Record<CommandName, Command>> = commandTable;
 export const COMMAND_NAMES = Object.keys(commandTable) as readonly CommandName[];
+
+export const resolveFlags = (command: CommandName | undefined): typeof FLAGS => ({
+  ...FLAGS,
+  ...(command === undefined ? {} : COMMANDS[command].redefinedFlags),
+});
 
 export const resolveCommandName = (word = ""): CommandName | undefined =>
   COMMAND_NAMES.find((name) => name === word || COMMANDS[name].alias === word);

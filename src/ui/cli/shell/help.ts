@@ -1,6 +1,14 @@
 /** Help texts, generated from the command table. */
 import { EXIT_STATUSES } from "./cli-failure.ts";
-import { COMMAND_NAMES, COMMANDS, COMMON_FLAGS, type CommandName, type FlagName, FLAGS } from "./command-table.ts";
+import {
+  COMMAND_NAMES,
+  COMMANDS,
+  COMMON_FLAGS,
+  type CommandName,
+  type FlagName,
+  FLAGS,
+  resolveFlags,
+} from "./command-table.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { formatDefinitions, formatFlagTerm, wrapWords } from "../../../lib/usage-text.ts";
 
@@ -50,7 +58,9 @@ export function formatCommandHelp(name: CommandName): readonly string[] {
     ...(alias === undefined ? [] : [`alias: ${alias}`]),
     ...section(
       "flags:",
-      formatDefinitions(flags.map((flag) => [formatFlagTerm(flag, FLAGS[flag]), describeFlag(name, flag)])),
+      formatDefinitions(
+        flags.map((flag) => [formatFlagTerm(flag, resolveFlags(name)[flag]), describeFlag(name, flag)]),
+      ),
     ),
     ...section(
       "global flags:",
@@ -74,7 +84,7 @@ export function describeFlag(name: CommandName, flag: FlagName): string {
   if (flag === "timeout" && waits !== undefined) {
     return `how long to wait${waits.isDefault ? "" : " with --wait"} (default ${formatAge(waits.timeoutMs)})`;
   }
-  return FLAGS[flag].help;
+  return resolveFlags(name)[flag].help;
 }
 
 function formatExamples(examples: readonly { readonly line: string; readonly summary: string }[]): readonly string[] {

@@ -1,5 +1,5 @@
 /** Warns of a drain that would wait forever after the VirtualMachine's protection ends (cluster/core/sides/released-vmi.ts). */
-import { virtualMachineNameOf } from "../../../api/recover-from.ts";
+import { formatUnprotectCommand } from "../../../api/remedies.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { encodeManifest } from "../../core/manifests.ts";
@@ -19,7 +19,7 @@ export function checkLaterDrain({ kubevirts }: ClusterFacts, { vm, virtualMachin
           "Eviction",
           `${own === undefined ? "the cluster's" : "the VM's"} evictionStrategy is LiveMigrate: after its protection has ended, ` +
             "the VM cannot be live-migrated until it is restarted, and a drain of its node waits for that",
-          `when you end its protection, plan one restart: virtctl restart -n ${vm.metadata.namespace ?? ""} ${virtualMachineNameOf(vm) ?? ""}`,
+          `end its protection with a restart: ${formatUnprotectCommand(vm.metadata, "--restart")}`,
         ),
       ]
     : [];

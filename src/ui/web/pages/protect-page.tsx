@@ -65,10 +65,20 @@ type Fields = ProtectionFields & {
   readonly staysStopped: string;
   readonly mayMasquerade: string;
   readonly maxPauseMs: string;
+  readonly switchesBack: string;
 };
 
 /** A VM that is restarted does not pause, so the entered value is ignored. */
 const findPause = ({ mayRestart, maxPauseMs }: Fields): string => (mayRestart === "" ? maxPauseMs : "");
+
+function encodeLiveProtection(fields: Fields): { readonly liveProtection?: object } {
+  const pause = findPause(fields);
+  const liveProtection = {
+    ...(pause === "" ? {} : { maxPauseMs: Number(pause) }),
+    ...(fields.mayRestart === "" && fields.switchesBack !== "" ? { switchBack: true } : {}),
+  };
+  return Object.keys(liveProtection).length === 0 ? {} : { liveProtection };
+}
 
 const encodeRunState = ({ staysStopped }: Fields, isStopped: boolean): { readonly runState?: string } =>
   isStopped && staysStopped !== "" ? { runState: "Stopped" } : {};
@@ -89,6 +99,7 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
         staysStopped: "",
         mayMasquerade: "",
         maxPauseMs: "",
+        switchesBack: "",
       };
     },
     (values) => ({
@@ -101,7 +112,6 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
   const { values } = form;
   const [namespace = "", virtualMachine = ""] = values.machine.split("/");
   const { name, mode } = values;
-  const pause = findPause(values);
   const isStopped = unprotected.some((each) => keyOf(each) === values.machine && isStoppedVm(each));
   const chosen = unprotected.find((each) => keyOf(each) === values.machine);
   const hasPodBridge = findPodBridge(readObject(chosen, "spec", "template", "spec")) !== undefined;
@@ -118,7 +128,7 @@ function ProtectForm({ unprotected }: { readonly unprotected: readonly ClusterOb
         ...encodeOptions(values),
         ...encodeRunState(values, isStopped),
         ...(allowMasquerade ? { allowMasquerade } : {}),
-        ...(pause === "" ? {} : { liveProtection: { maxPauseMs: Number(pause) } }),
+        ...encodeLiveProtection(values),
       },
     }),
   );
@@ -165,11 +175,17 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
         {...form.bind("mayRestart")}
       />
       {form.values.mayRestart === "" && (
-        <TextField
-          label="Maximum migration pause"
-          hint={`In milliseconds; ${MAX_PAUSE_MS_DEFAULT} if empty. A VM that dirties memory quickly needs more.`}
-          {...form.bind("maxPauseMs")}
-        />
+        <>
+          <TextField
+            label="Maximum migration pause"
+            hint={`In milliseconds; ${MAX_PAUSE_MS_DEFAULT} if empty. A VM that dirties memory quickly needs more.`}
+            {...form.bind("maxPauseMs")}
+          />
+          <CheckboxField
+            label="Move it back afterwards, with a second short pause. Otherwise KubeVirt shows it as Paused."
+            {...form.bind("switchesBack")}
+          />
+        </>
       )}
     </>
   );

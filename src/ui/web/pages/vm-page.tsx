@@ -47,7 +47,7 @@ export function VmPage({ namespace, name }: VmAddress): ReactNode {
             <>
               <PendingSnapshot vm={machine.vm} />
               <PendingResize vm={machine.vm} onSent={setSent} />
-              <MigrationAlert vm={machine.vm} nowMs={nowMs} />
+              <MigrationAlert vm={machine.vm} nowMs={nowMs} onSent={setSent} />
               <PairMap {...machine} />
               <UsageTiles machine={machine} nowMs={nowMs} />
               <CurrentMetrics machine={machine} nowMs={nowMs} />
