@@ -32,7 +32,8 @@ export async function queryGuest(lab: ClientHost, guest: Addressed, line: string
 
 /** Sends a command that has no response, such as a shutdown. */
 export async function sendGuestCommand(lab: ClientHost, guest: Addressed, line: string): Promise<void> {
-  await exchange(lab, guest, line, 1);
+  const script = `${formatDial(guest.address, guestPorts.acts)}; echo '${line}' >&3 || exit 1; timeout 1 cat <&3; exit 0`;
+  await lab.execute("c", ["timeout", String(DIAL_SECONDS), "bash", "-c", script]);
 }
 
 /** Resumes a guest that waits midway through its boot. Retries until the guest listens. */

@@ -71,6 +71,7 @@ describeOnCluster(import.meta.filename)("a VM with runStrategy Always and a live
     "starts again after it has powered itself off",
     async () => {
       await sendGuestCommand(platform.lab, guest, "poweroff");
+      await platform.waitForProtectedVm(name, ({ status }) => status?.power !== undefined);
       await expectBooted("node-a");
       expect(await listResets()).toBe("");
     },
