@@ -231,6 +231,9 @@ Managed annotations:
     requested-storage:
       - TEXT
       - On a claim. The request that the operator has set to grow a disk, and may lower again.
+    encryption-secret:
+      - NAME
+      - On the vault's claim. The Secret with the key of its snapshots. The operator generates no key for such a claim.
     held-at:
       - TIMESTAMP
       - On a VirtualMachine before its adoption. From this time, only the operator starts it.

@@ -103,14 +103,13 @@ async function runOperator(flags: OperatorFlags, log: ProcessLog): Promise<numbe
   const afterAction = openFailPoints(process.env, () => {
     process.kill(process.pid, "SIGKILL");
   });
-  const { settings, identity } = flags;
+  const { settings, identity, vault } = flags;
   const usesCertManager = flags.caSource === "cert-manager";
   const stopping = new AbortController();
   const openCredentials = provideCredentials(flags, { cluster, stop: stopping.signal }, log);
   const { quorum: endpoints, quorumService: service } = flags;
   const { namespace } = settings;
   const quorumRecords = new QuorumRecords({ cluster, namespace, service, endpoints, openCredentials });
-  const { vault } = flags;
   const recoveries = new Recoveries({
     cluster,
     namespace,
@@ -139,6 +138,7 @@ async function runOperator(flags: OperatorFlags, log: ProcessLog): Promise<numbe
     quorumRecords,
     pairStore: flags.pairStorePort === undefined ? undefined : { port: flags.pairStorePort, openCredentials },
     recoveries,
+    snapshotKeySecret: flags.snapshotKeySecret,
     identity,
     afterAction,
     log,

@@ -34,6 +34,7 @@ import type { QuorumRecords } from "./quorum-records.ts";
 import type { Recoveries } from "../recovery/operator/recoveries.ts";
 import { RecoveryCredentials } from "../recovery/operator/recovery-credentials.ts";
 import { RestoreKey } from "../recovery/operator/restore-key.ts";
+import { SnapshotVault } from "../recovery/operator/snapshot-vault.ts";
 import type { RenewalServer } from "../cluster/certificates/external-renewal.ts";
 import { listRenewalServers } from "./renewal-servers.ts";
 import { ServiceRouter } from "./services/service-router.ts";
@@ -65,6 +66,8 @@ export type OperatorOptions = {
   /** Undefined unless the quorum is a pair store. */
   readonly pairStore?: PairStoreSettings | undefined;
   readonly recoveries: Recoveries;
+  /** The Secret with the key of the vault for snapshots; undefined if they are not enabled. */
+  readonly snapshotKeySecret?: string | undefined;
   /** Leader election identity, unique to this process. */
   readonly identity: string;
   /** Is called after every action with the action's tag. */
@@ -179,7 +182,8 @@ export class Operator {
     const resync = setInterval(() => this.#queueAll(), RESYNC_MS);
     queue.start();
     const sitesQueue = this.#startSites(() => leadership.isCertain());
-    const policiesQueue = this.#startPolicies(() => leadership.isCertain(), restoreKey);
+    const snapshotVault = this.#openSnapshotVault(restoreKey);
+    const policiesQueue = this.#startPolicies(() => leadership.isCertain(), restoreKey, snapshotVault);
     const shared = { cluster, namespace: settings.namespace, log, signal: leadership.signal };
     const controllers = [
       new ServiceRouter({ ...shared, caches: this.#caches, leadership }).run(),
@@ -191,6 +195,7 @@ export class Operator {
       runDrainController({ ...shared, caches: this.#caches, events }),
       monitoring?.run(leadership.signal) ?? Promise.resolve(),
       this.#recordUsage(leadership.signal),
+      snapshotVault?.run(leadership.signal) ?? Promise.resolve(),
     ];
     if (!leadership.signal.aborted) {
       await once(leadership.signal, "abort");
@@ -224,6 +229,7 @@ export class Operator {
       usesCertManager: this.#options.usesCertManager,
       servesStreams: this.#options.servesStreams,
       hasVault: recoveries.isVaultOurs,
+      hasSnapshots: this.#options.snapshotKeySecret !== undefined,
       hasWatchdog: this.#options.hasWatchdog,
       listRenewalServers: () => listRenewalServers(renewalServers, this.#caches, recoveries),
       log,
@@ -299,11 +305,18 @@ export class Operator {
     return restoreKey;
   }
 
-  #startPolicies(isLeader: () => boolean, restoreKey: RestoreKey): WorkQueue {
+  #openSnapshotVault(restoreKey: RestoreKey): SnapshotVault | undefined {
+    const { cluster, settings, snapshotKeySecret: keySecret, log } = this.#options;
+    const { namespace } = settings;
+    return keySecret === undefined ? undefined : new SnapshotVault({ cluster, namespace, keySecret, restoreKey, log });
+  }
+
+  #startPolicies(isLeader: () => boolean, restoreKey: RestoreKey, snapshotVault: SnapshotVault | undefined): WorkQueue {
     const { cluster, settings, log } = this.#options;
     const { namespace } = settings;
     const shared = { cluster, namespace, isLeader, nowMs: Date.now };
-    const credentials = new RecoveryCredentials({ ...shared, restoreKey, hasVault: this.#options.recoveries.hasVault });
+    const { hasVault } = this.#options.recoveries;
+    const credentials = new RecoveryCredentials({ ...shared, restoreKey, hasVault, snapshotVault });
     const reconciler = new DrPolicyReconciler({
       ...shared,
       cluster: withCrdCompatibility(cluster, log),

@@ -3,6 +3,7 @@ import { parseIfValid } from "../api/checked-input.ts";
 import { parseDrPolicy } from "../api/dr-policy.ts";
 import { reduceForDeletion } from "../api/invalid-objects.ts";
 import { parseProtectedVm, type ProtectedVm } from "../api/protected-vm.ts";
+import { choosePolicyName } from "../api/snapshot-vault.ts";
 import { parseSplitSitePair } from "../api/split-site-pair.ts";
 import type { Observed } from "../cluster/core/guest/plan-types.ts";
 import type { ObjectCaches, StoredVm } from "../cluster/informers/object-caches.ts";
@@ -17,5 +18,5 @@ export const findReferenced = (
   { spec }: ProtectedVm,
 ): Pick<Observed, "splitSitePair" | "drPolicy"> => ({
   splitSitePair: parseIfValid(parseSplitSitePair, splitSitePairs.get(spec.placement.splitSitePairRef?.name ?? "")),
-  drPolicy: parseIfValid(parseDrPolicy, drPolicies.get(spec.disasterRecovery?.policyRef.name ?? "")),
+  drPolicy: parseIfValid(parseDrPolicy, drPolicies.get(choosePolicyName(spec))),
 });

@@ -1,4 +1,5 @@
 /** Lists the servers outside the cluster with which the operator renews certificates. */
+import { SNAPSHOT_TLS_SECRET } from "../api/snapshot-vault.ts";
 import type { RenewalServer } from "../cluster/certificates/external-renewal.ts";
 import type { ObjectCaches } from "../cluster/informers/object-caches.ts";
 import { parseHostPort } from "../lib/host-port.ts";
@@ -23,7 +24,9 @@ export async function listRenewalServers(
     .map((server) => ({ server, issues: "quorum" }) as const);
   const vaults = drPolicies.list().flatMap(({ spec: { target } }) => {
     const server = parseHostPort(target.endpoint);
-    return server === undefined ? [] : [{ server, secret: target.credentialsSecretRef.name }];
+    const secret = target.credentialsSecretRef.name;
+    // The operator issues that one itself.
+    return server === undefined || secret === SNAPSHOT_TLS_SECRET ? [] : [{ server, secret }];
   });
   return [...configured, ...quorums, ...vaults, ...(await recoveries.listRenewalServers())];
 }

@@ -9,6 +9,7 @@ import { parseVaultConfig } from "../../src/recovery/api/vault-config.ts";
 import { parseWatchdogConfig } from "../../src/monitoring/api/watchdog-config.ts";
 import { parseOperatorFlags } from "../../src/operator/operator-flags.ts";
 import { AGENT_PROGRAM } from "../../src/agent/agent-flags.ts";
+import { readText } from "../../src/lib/json-merge.ts";
 import { parseFlags } from "../../src/platform/linux/flag-parser.ts";
 import { parseQuorumFlags } from "../../src/replication/quorum/quorum-flags.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
@@ -515,6 +516,27 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       });
       const { volumes } = findPodSpec(renderChart({ vault }), "StatefulSet twinrun-vault");
       expect(volumes).toContainEqual({ name: "copies", secret: expect.objectContaining({ secretName: "s3-account" }) });
+    });
+
+    test("comes with snapshots.enabled, closed to other sites, and no template holds its key", () => {
+      const snapshots = { enabled: true };
+      const observe = (values: Json): unknown => {
+        const objects = renderChart({ snapshots, ...values });
+        const find = (kind: string): ChartObject | undefined =>
+          ofKind(objects, kind).find(({ metadata }) => metadata.name === "twinrun-vault");
+        const config = parseVaultConfig(parse(readText(find("ConfigMap"), "data", "vault.yaml") ?? ""), "vault.yaml");
+        const { args = [] } = findPodSpec(objects, "Deployment twinrun-operator").containers[0] ?? {};
+        const { snapshotKeySecret } = parseOperatorFlags(args.slice(args.indexOf("src/main/operator.ts") + 1));
+        expect(findPodSpec(objects, "StatefulSet twinrun-vault")["volumes"]).toContainEqual({
+          name: "encryption",
+          secret: expect.objectContaining({ secretName: snapshotKeySecret }),
+        });
+        expect(ofKind(objects, "Secret")).toEqual([]);
+        expect(JSON.stringify(findPodSpec(objects, "Job twinrun-cleanup"))).not.toContain("twinrun-vault-key");
+        return [snapshotKeySecret, Object.keys(config.sites), find("Service")?.spec?.["type"]];
+      };
+      expect(observe({})).toEqual(["twinrun-vault-key", ["twinrun-snapshots"], "ClusterIP"]);
+      expect(observe({ vault })).toEqual(["points-key", ["hamburg", "twinrun-snapshots"], "NodePort"]);
     });
 
     test("is configured in the operator, with the settings that pods need to read from it", () => {

@@ -15,13 +15,17 @@ const root = join(import.meta.dirname, "../..");
 const PROMPTING = /^kubectl twinrun (failover|retired release|maintenance \S+ begin) .*/gm;
 
 /** The shell blocks under the heading of a numbered step. */
-export function readStep(page: string, step: number): readonly string[] {
+export const readStep = (page: string, step: number): readonly string[] => readBlocks(page, `${step}. `);
+
+/** The blocks of one language under a heading. */
+export function readBlocks(page: string, heading: string, language = "sh"): readonly string[] {
   const sections = readFileSync(join(root, "docs/guides", page), "utf8").split(/^## /m);
   const section = present(
-    sections.find((each) => each.startsWith(`${step}. `)),
-    `${page} has a step ${step}`,
+    sections.find((each) => each.startsWith(heading)),
+    `${page} has a heading ${heading}`,
   );
-  return [...section.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = ""]) => block);
+  const blocks = [...section.matchAll(/^```(\w+)\n(.*?)^```/gms)];
+  return blocks.flatMap(([, name, block = ""]) => (name === language ? [block] : []));
 }
 
 /** Returns the output, or rejects at the first command that fails. `values` replaces placeholders and example names. */
@@ -37,8 +41,8 @@ export async function runBlocks(
   const directory = mkdtempSync(join(tmpdir(), "twinrun-manual-"));
   try {
     symlinkSync(join(root, "src/main/kubectl-twinrun.sh"), join(directory, "kubectl-twinrun"));
-    const kubectl = present(requirePrograms(["kubectl"]).get("kubectl"), "kubectl");
-    const path = [directory, dirname(kubectl), process.env["PATH"]].join(":");
+    const programs = [...requirePrograms(["kubectl", "helm"]).values()];
+    const path = [directory, ...programs.map((program) => dirname(program)), process.env["PATH"]].join(":");
     const env = { ...process.env, KUBECONFIG: lab.kubeconfigPath, PATH: path };
     log(script);
     const child = spawn("bash", ["-ec", script], { cwd: directory, env, stdio: ["ignore", "pipe", "pipe"] });

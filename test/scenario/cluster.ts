@@ -22,6 +22,7 @@ import type { HardwarePolicy } from "../../src/api/hardware-fault.ts";
 import { exemptFromPruning } from "../../src/cluster/core/objects/gitops-tools.ts";
 import { listIsolatedNodes } from "../../src/cluster/core/faults/component-faults.ts";
 import { guestNameOf, parseSideSuffix } from "../../src/api/guest-names.ts";
+import { choosePolicyName } from "../../src/api/snapshot-vault.ts";
 import { planDrPolicyStatus, type PolicyCredentials } from "../../src/recovery/core/plan/dr-policy-status.ts";
 import type { Action, Observed, PlannedEvent } from "../../src/cluster/core/guest/plan-types.ts";
 import { listLinkUsage } from "../../src/cluster/core/objects/link-capacity.ts";
@@ -375,9 +376,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       findVirtualMachine: (each) => this.#trim("VirtualMachine", each, trimVirtualMachine),
       conflictingVms: this.#listRivals(protectedVm),
       splitSitePair: this.#findSites(protectedVm),
-      drPolicy: this.#listPolicies().find(
-        ({ metadata }) => metadata.name === protectedVm.spec.disasterRecovery?.policyRef.name,
-      ),
+      drPolicy: this.#listPolicies().find(({ metadata }) => metadata.name === choosePolicyName(protectedVm.spec)),
       nodes: this.#listTrimmed("Node", trimNode),
       agents: this.#listTrimmed("Pod", trimPod).filter(({ metadata }) => metadata.name.startsWith("agent-")),
       scheduling: {
@@ -614,6 +613,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
         this.setStatus("VirtualMachineInstance", action.name, { fsFreezeStatus: null });
         return;
       case "clearRequest":
+        if (action.spec !== undefined) {
+          this.patch(
+            "ProtectedVM",
+            { namespace: protectedVm.metadata.namespace ?? "", name: protectedVm.metadata.name },
+            { spec: action.spec },
+          );
+        }
         this.annotate(protectedVm.metadata.name, action.annotation, undefined);
         this.annotate(
           protectedVm.metadata.name,

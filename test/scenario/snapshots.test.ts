@@ -16,6 +16,7 @@ import { OperatorScenario } from "./scenario.ts";
 import { decideCurrentSide } from "../../src/transfer/steps/export-plan.ts";
 import { evaluateRecoveryStart } from "../../src/ui/core/new-recovery.ts";
 
+const ENABLED = "policy twinrun-snapshots objective=20";
 const NODES = ["node-a", "node-b"];
 const TEMPLATE = "apply db nodes=node-a,node-b policy=far";
 const ADOPTED = "vm db stopped lan; apply db ref=db nodes=node-a,node-b policy=far";
@@ -29,6 +30,15 @@ class Site extends OperatorScenario {
     site.write("good");
     expect(await site.finish(site.request(offerSnapshot, "good"))).toBe("done");
     site.write("bad");
+    return site;
+  }
+
+  /** A protected VM without a DRPolicy. */
+  static async startWithoutPolicy(commands: string, crashesAlways = false): Promise<Site> {
+    const site = new Site(crashesAlways);
+    await site.run(`node node-a; node node-b; apply db nodes=node-a,node-b; ${commands}`);
+    await site.until(() => site.isReady);
+    site.write("good");
     return site;
   }
 
@@ -94,6 +104,51 @@ test.each([TEMPLATE, ADOPTED])("an operator that dies after every action restore
   expect(site.agents.snapshots.boots).toEqual(["good"]);
   expect(await site.finish(site.request(offerSnapshotDeletion, "good"))).toBe("done");
   expect(listSnapshots(site.vm).map(({ name }) => name)).toEqual([expect.stringMatching(/^before-restore-/)]);
+});
+
+test.each(["wait 1", "shutdown node-a; wait 45"])("a first snapshot gives a VM its policy: %s", async (commands) => {
+  const site = await Site.startWithoutPolicy(ENABLED, true);
+  await site.run(commands);
+  expect(site.vm.status?.disasterRecovery).toBeUndefined();
+  expect(await site.finish(site.request(offerSnapshot, "good"))).toBe("done");
+  expect(site.vm.spec?.disasterRecovery).toEqual({ policyRef: { name: "twinrun-snapshots" } });
+  expect(site.agents.snapshots.stored.get("good")?.content).toBe("good");
+});
+
+test("a VM with its own policy keeps it", async () => {
+  const site = await Site.start(`${ENABLED}; ${TEMPLATE}`);
+  expect(site.vm.spec?.disasterRecovery).toEqual({ policyRef: { name: "far" } });
+});
+
+test.each([
+  ["wait 1", "set the chart value snapshots.enabled=true"],
+  [`${ENABLED}; credentials twinrun-snapshots missing`, "Secret twinrun-snapshots is missing"],
+])("a first snapshot without a usable policy says why, and leaves the VM as it is: %s", async (commands, message) => {
+  const site = await Site.startWithoutPolicy(commands);
+  const { evaluate } = site.request(offerSnapshot, "good");
+  await site.run("wait 2");
+  expect(evaluate(site.vm)).toEqual({ tag: "refused", message: expect.stringContaining(message) });
+  expect(site.vm.spec?.disasterRecovery).toBeUndefined();
+});
+
+test("a first snapshot waits for a long copy, but not for a vault that refuses the VM", async () => {
+  const site = await Site.startWithoutPolicy(ENABLED);
+  const { vault, snapshots } = site.agents;
+  Object.assign(vault, { refusal: "the site has reached its limit of VMs", copySeconds: 30 });
+  snapshots.isSilent = true;
+  const refused = site.request(offerSnapshot, "good");
+  await site.finish(refused);
+  expect(refused.evaluate(site.vm)).toEqual({ tag: "refused", message: "the site has reached its limit of VMs" });
+  vault.refusal = undefined;
+  await site.run("wait 2");
+  const change = site.request(offerSnapshot, "good");
+  await site.run("wait 2; skip 3600; wait 45");
+  expect([site.vm.status?.disasterRecovery?.newestPoint, change.evaluate(site.vm).tag]).toEqual([
+    expect.any(String),
+    "waiting",
+  ]);
+  snapshots.isSilent = false;
+  expect(await site.finish(change)).toBe("done");
 });
 
 test("the status and the grant name the requester, and a long restore gets new grants for the same point", async () => {

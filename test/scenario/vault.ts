@@ -11,10 +11,11 @@ type Guest = { readonly points: PointSummary[]; copiedSeconds: number };
 /** Superseded: somebody started the guests there. */
 export type VaultState = "on" | "off" | "full" | "superseded";
 
-const COPY_SECONDS = 3;
-
 export class SimulatedVault {
   state: VaultState = "on";
+  copySeconds = 3;
+  /** The message with which the vault refuses every courier. */
+  refusal: string | undefined;
   readonly #guests = new Map<string, Guest>();
   /** The points that each courier last received, by guest and node. */
   readonly #receivedPoints = new Map<string, readonly PointSummary[]>();
@@ -23,7 +24,7 @@ export class SimulatedVault {
   send({ guest: { uid }, objectiveSeconds }: Order, node: string, nowMs: number): CourierReport {
     const guest = this.#guests.get(uid) ?? { points: [], copiedSeconds: 0 };
     this.#guests.set(uid, guest);
-    if (this.state === "on") {
+    if (this.state === "on" && this.refusal === undefined) {
       this.#storePoint(guest, objectiveSeconds, nowMs);
     }
     const key = `${uid} ${node}`;
@@ -52,7 +53,7 @@ export class SimulatedVault {
     guest.copiedSeconds += 1;
     const [newest] = guest.points;
     const isDue = newest === undefined || nowMs - Date.parse(newest.at) >= 500 * objectiveSeconds;
-    if (guest.copiedSeconds > COPY_SECONDS && isDue) {
+    if (guest.copiedSeconds > this.copySeconds && isDue) {
       const at = new Date(nowMs).toISOString();
       guest.points.unshift({ number: guest.points.length + 1, at, kind: "Crash", bytes: 4_096 });
     }
@@ -68,7 +69,7 @@ export class SimulatedVault {
   #findError(): CourierReport["trouble"] {
     switch (this.state) {
       case "on":
-        return undefined;
+        return this.refusal === undefined ? undefined : { reason: "Refused", message: this.refusal };
       case "off":
         return { reason: "VaultUnreachable", message: "connection refused" };
       case "full":

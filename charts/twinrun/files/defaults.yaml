@@ -167,6 +167,8 @@ quorum:
     extraEnvFrom: []
     extraVolumes: []
     extraVolumeMounts: []
+snapshots:
+  enabled: false
 vault:
   enabled: false
   endpoint: ""

@@ -14,6 +14,7 @@ values.yaml, so `make generate` copies it to files/defaults.yaml.
   {{- include "twinrun.removeNulls" $values -}}
   {{- $_ := set . "Namespace" ($values.namespaceOverride | default .Release.Namespace) -}}
   {{- include "twinrun.applyStricterDefaults" . -}}
+  {{- include "twinrun.applySnapshots" . -}}
 
   {{- $secrets := list -}}
   {{- range concat $values.imagePullSecrets $values.global.imagePullSecrets -}}
@@ -29,6 +30,25 @@ values.yaml, so `make generate` copies it to files/defaults.yaml.
       {{- $_ := set . "extraEnv" (append .extraEnv (dict "name" "TWINRUN_USE_PROXY" "value" "false")) -}}
     {{- end -}}
   {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Derives the vault's values from snapshots.enabled, and sets .IsVaultKeyNew. Takes the root. The operator generates the key, because
+a template would generate another one wherever Helm cannot read the cluster. A vault retains that key when snapshots are disabled.
+*/}}
+{{- define "twinrun.applySnapshots" -}}
+{{- $vault := .Values.vault -}}
+{{- if .Values.snapshots.enabled -}}
+  {{- if not $vault.enabled }}{{ $_ := set $vault.service "type" "ClusterIP" }}{{ end -}}
+  {{- $_ := set $vault "enabled" true -}}
+  {{- $site := get $vault.sites "twinrun-snapshots" | default dict -}}
+  {{- $_ := set $vault.sites "twinrun-snapshots" (set $site "restoreKeyPath" "/etc/twinrun/restore-key/key") -}}
+{{- end -}}
+{{- if and $vault.enabled (not $vault.encryptionSecret) -}}
+  {{- $exists := not (empty (lookup "v1" "Secret" .Namespace "twinrun-vault-key")) -}}
+  {{- if or .Values.snapshots.enabled $exists }}{{ $_ := set $vault "encryptionSecret" "twinrun-vault-key" }}{{ end -}}
+  {{- $_ := set . "IsVaultKeyNew" (and .Values.snapshots.enabled (not $exists)) -}}
 {{- end -}}
 {{- end -}}
 

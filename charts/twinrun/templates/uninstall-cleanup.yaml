@@ -2,15 +2,16 @@
 {{- if .Values.uninstallCleanup.enabled }}
 {{- /*
 Post-delete hook. Removes operator-created objects and the etcd volumes, which refer to deleted Service IPs. It deletes nothing
-while a ProtectedVM exists, because Argo CD runs it without the pre-delete guard.
+while a ProtectedVM exists, because Argo CD runs it without the pre-delete guard. The Secret twinrun-vault-key stays, like the
+vault's volume.
 */}}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $hook = merge $hook .Values.commonAnnotations }}
 {{- $names := dict
   "Secret" (list "twinrun-ca" "twinrun-quorum-tls" "twinrun-operator-tls" "twinrun-metrics-tls" "twinrun-vault-tls"
-    "twinrun-watchdog-tls" "twinrun-return-tls" "twinrun-restore-key"
+    "twinrun-watchdog-tls" "twinrun-return-tls" "twinrun-restore-key" "twinrun-snapshots-tls"
     "twinrun-etcd-ca" "twinrun-etcd-tls" "twinrun-etcd-client-tls" "twinrun-recovery-credentials")
-  "ConfigMap" (list "twinrun-ca")
+  "ConfigMap" (list "twinrun-ca" "twinrun-restore-key")
   "PersistentVolumeClaim" (list "data-twinrun-etcd-0-0" "data-twinrun-etcd-1-0" "data-twinrun-etcd-2-0")
   "Lease" (list "twinrun-operator") }}
 {{- $groups := dict "Secret" "" "ConfigMap" "" "PersistentVolumeClaim" "" "Lease" "coordination.k8s.io" }}

@@ -11,6 +11,7 @@
  *   Secret twinrun-vault-tls      for the vault, if enabled. Each source site also has a Secret, which an administrator
  *                                 creates empty and exports to that site, unless it joins by invitation
  *   Secret twinrun-return-tls     for local couriers, during failback through that vault
+ *   Secret twinrun-snapshots-tls  for local couriers that send to that vault, if snapshots are enabled
  *   Secret twinrun-prober-tls     for the probers, in each namespace that has guests with probes; see prober-controller.ts
  *
  * The Secrets twinrun-etcd-ca, twinrun-etcd-tls and twinrun-etcd-client-tls are the equivalents for etcd. Its CA signs
@@ -19,6 +20,7 @@
  */
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
+import { SNAPSHOT_POLICY, SNAPSHOT_TLS_SECRET } from "../../api/snapshot-vault.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
@@ -38,6 +40,7 @@ export type CertificatesOptions = {
   /** If true, cert-manager creates and renews the CAs. */
   readonly usesCertManager?: boolean | undefined;
   readonly hasVault?: boolean | undefined;
+  readonly hasSnapshots?: boolean | undefined;
   /** If true, API servers proxy guest streams to the operator and must trust it. */
   readonly servesStreams?: boolean | undefined;
   readonly hasWatchdog?: boolean | undefined;
@@ -75,6 +78,7 @@ const defaultTiming = {
 } as const;
 const vaultLeaf: LeafSecret = { secret: "twinrun-vault-tls", identity: { service: "vault", name: "twinrun" } };
 const failbackLeaf: LeafSecret = { secret: FAILBACK_SECRET, identity: { service: "site", name: FAILBACK_POLICY } };
+const snapshotLeaf: LeafSecret = { secret: SNAPSHOT_TLS_SECRET, identity: { service: "site", name: SNAPSHOT_POLICY } };
 const watchdogLeaf: LeafSecret = { secret: "twinrun-watchdog-tls", identity: { service: "watchdog", name: "twinrun" } };
 const etcdCaMs = 20 * 365 * dayMs;
 const retryAfterMs = 5_000;
@@ -117,7 +121,10 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
     const vaultLeaves =
       hasVault === true ? [vaultLeaf, failbackLeaf, ...(await listSiteLeaves(cluster, namespace))] : [];
     const watchdogLeaves = options.hasWatchdog === true ? [watchdogLeaf] : [];
-    await twinrunCa.reconcile([...listOwnLeaves(namespace), ...watchdogLeaves, ...vaultLeaves]);
+    // Snapshots need the chart's vault even where VMs are recovered from another one.
+    const snapshotLeaves = options.hasSnapshots === true ? [snapshotLeaf, vaultLeaf] : [];
+    const optionalLeaves = new Set([...watchdogLeaves, ...snapshotLeaves, ...vaultLeaves]);
+    await twinrunCa.reconcile([...listOwnLeaves(namespace), ...optionalLeaves]);
     const ca = options.servesStreams === true ? await twinrunCa.read() : undefined;
     if (ca !== undefined) {
       await publishApiBundle(cluster, encodeBundle(ca));

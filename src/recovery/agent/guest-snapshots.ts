@@ -5,7 +5,6 @@
 import { join } from "node:path";
 import { isFailbackSpec } from "../../api/failback-policy.ts";
 import { type SideSnapshots, SNAPSHOT_MESSAGE_LENGTH_MAX } from "../../api/snapshot-schemas.ts";
-import { messageOf } from "../../lib/failure.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import type { EngineReport, FoundGuest, GuestAssignment } from "../../replication/core/assignment.ts";
@@ -13,7 +12,7 @@ import type { CourierReport, RecoverySpec } from "../../replication/core/journal
 import type { RestoreJob, SnapshotProgress, SnapshotTask } from "../../replication/core/journal/snapshot-task.ts";
 import { SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
 import { volumeSetOf } from "../../replication/engine/volumes/record-files.ts";
-import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
+import { VaultReader } from "../client/vault-reader.ts";
 import { encodeSnapshotList } from "../core/node/courier-status.ts";
 import {
   applySyncReport,
@@ -28,7 +27,7 @@ import { CourierRunner } from "./courier-runner.ts";
 import type { CourierEnvironment } from "./failback-supervisor.ts";
 import { forbidRunning, watchForRun } from "./pod-hold.ts";
 import { openPodVolumes } from "./pod-volumes.ts";
-import { advanceVaultTask } from "./vault-task.ts";
+import { advanceVaultTask, describeTaskError } from "./vault-task.ts";
 
 type Options = CourierEnvironment & {
   readonly recordPath: string;
@@ -152,15 +151,12 @@ export class GuestSnapshots {
 
   async #query(spec: RecoverySpec): Promise<void> {
     const [task, { signal }] = [this.#findOpenTask(), this.#step];
+    const point = task && this.#findRequestedPoint(task);
     this.#isQuerying = true;
     this.#listDueAtMs = monotonicMs() + LIST_INTERVAL_MS;
-    const { list, progress } = await this.#callVault(spec, task).catch((error: unknown) => {
-      const isRefused = error instanceof VaultReadFailure && error.detail.code !== "Silent";
+    const { list, progress } = await this.#callVault(spec, task, point).catch((error: unknown) => {
       this.#listDueAtMs = monotonicMs() + LIST_RETRY_MS;
-      return {
-        list: this.#list,
-        progress: { state: isRefused ? "Failed" : "Working", message: messageOf(error) } as const,
-      };
+      return { list: this.#list, progress: task && describeTaskError(error, task, point) };
     });
     this.#isQuerying = false;
     if (!signal.aborted) {
@@ -170,12 +166,16 @@ export class GuestSnapshots {
     }
   }
 
+  #findRequestedPoint({ id }: SnapshotTask): string | undefined {
+    const { requestedPoint } = this.#options.readCourier() ?? {};
+    return requestedPoint?.task === id ? requestedPoint.id : undefined;
+  }
+
   async #callVault(
     spec: RecoverySpec,
     task: SnapshotTask | undefined,
+    point: string | undefined,
   ): Promise<{ readonly list: SideSnapshots; readonly progress: SnapshotProgress | undefined }> {
-    const { requestedPoint } = this.#options.readCourier() ?? {};
-    const point = requestedPoint?.task === task?.id ? requestedPoint?.id : undefined;
     const credentials = await TlsCredentials.open(spec.tls);
     const vault = await VaultReader.open({ target: spec.vault, credentials }).finally(() => credentials.close());
     try {

@@ -1,8 +1,11 @@
 /** The step `Vault` of a snapshot task. Its requests are idempotent, so both agents make them, as often as needed. */
 import { formatRestoreKeyHint } from "../../api/restore-grant.ts";
+import { messageOf } from "../../lib/failure.ts";
+import { NetFailure } from "../../platform/net/net-failure.ts";
 import type { RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import type { SnapshotProgress, SnapshotTask } from "../../replication/core/journal/snapshot-task.ts";
-import type { VaultReader } from "../client/vault-reader.ts";
+import { type VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
+import { isUndelivered } from "../courier/courier-failure.ts";
 
 type Replica = {
   readonly spec: RecoverySpec;
@@ -11,6 +14,8 @@ type Replica = {
   /** Such disks are not saved before a restore. */
   readonly isIncomplete: boolean;
 };
+
+const SENDING = "sending a recovery point to the vault";
 
 export async function advanceVaultTask(
   vault: VaultReader,
@@ -34,6 +39,23 @@ export async function advanceVaultTask(
   }
 }
 
+/** Undefined while the node cannot begin, so that the operator starts no pod for a stopped VM yet. */
+export function describeTaskError(
+  error: unknown,
+  { action }: SnapshotTask,
+  point: Replica["point"],
+): SnapshotProgress | undefined {
+  if (error instanceof NetFailure && isUndelivered(error)) {
+    return undefined;
+  }
+  const code = error instanceof VaultReadFailure ? error.detail.code : "Silent";
+  // A vault learns of a VM only when a courier connects.
+  if (code === "NotFound" && action === "Take" && point === undefined) {
+    return { state: "Working", message: SENDING };
+  }
+  return { state: code === "Silent" ? "Working" : "Failed", message: messageOf(error) };
+}
+
 async function take(
   vault: VaultReader,
   { id, target: name }: SnapshotTask,
@@ -42,7 +64,7 @@ async function take(
   const { snapshots, mayRestore } = await vault.requestSnapshots(spec.guest, { tag: "add", name, task: id, point });
   const taken = snapshots.find(({ task }) => task === id);
   if (taken === undefined) {
-    return { state: "Working", message: "sending a recovery point to the vault" };
+    return { state: "Working", message: SENDING };
   }
   const isUnfrozen = spec.consistency === "Application" && taken.kind === "Crash";
   const parts = [

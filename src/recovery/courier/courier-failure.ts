@@ -32,7 +32,7 @@ export function parseCourierFailure(error: unknown): CourierFailure {
 }
 
 /** The kubelet updates the files of a Secret only about once a minute. */
-const isUndelivered = ({ detail, cause }: NetFailure): boolean =>
+export const isUndelivered = ({ detail, cause }: NetFailure): boolean =>
   detail.code === "CertificateUnusable" &&
   detail.path.startsWith(`${RECOVERY_CREDENTIALS_DIRECTORY}/`) &&
   (cause as NodeJS.ErrnoException | undefined)?.code === "ENOENT";

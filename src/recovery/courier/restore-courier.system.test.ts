@@ -79,11 +79,12 @@ async function perform(
   task: Pick<SnapshotTask, "action" | "target" | "savedAs" | "isLastResort">,
   disks: readonly string[],
   pid: number,
+  guest = buildRecoveryOrder().guest,
 ): Promise<SnapshotProgress> {
   const id = randomUUID();
   const recordPath = pathOf("record.json");
   const courier = new CourierChild({
-    order: buildRecoveryOrder({ vault: target(), tls: await issueShared("here", "site") }),
+    order: buildRecoveryOrder({ guest, vault: target(), tls: await issueShared("here", "site") }),
     node: "a",
     sourceSocket: pathOf("source.sock"),
     restoring: {
@@ -154,6 +155,16 @@ test(
     } finally {
       qemu.kill();
     }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "takes the snapshot of a VM that the vault does not know yet",
+  async () => {
+    writeFileSync(pathOf("fresh"), randomBytes(MIB));
+    const result = await perform({ action: "Take", target: "first" }, ["fresh"], process.pid, guestOf("fresh"));
+    expect(result).toMatchObject({ state: "Done", point: 1 });
   },
   TIMEOUT_MS,
 );

@@ -22,10 +22,10 @@ import type { RestoreJob, SnapshotProgress } from "../../replication/core/journa
 import type { LoggedDisk } from "../../replication/core/journal/source-port.ts";
 import { captureFirmwareDisk } from "../../replication/engine/journal/firmware-disk.ts";
 import { downloadFirmwareImage } from "../client/firmware-download.ts";
-import { VaultReader } from "../client/vault-reader.ts";
+import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
 import { findTaskResult, isRestoreIncomplete, recordTaskResult } from "../core/node/restore-state.ts";
 import { matchPointDisks, RestoreRefusal } from "../core/node/restored-disks.ts";
-import type { RestorePoint } from "../core/wire/vault-wire.ts";
+import type { RestorePoint, VaultSnapshots } from "../core/wire/vault-wire.ts";
 import { decideRetryMs } from "./courier-failure.ts";
 import { DiskFailback } from "./disk-failback.ts";
 import { roundUpToSectors } from "./disk-shipping.ts";
@@ -152,7 +152,7 @@ export class RestoreCourier {
   async #save({ vault, credentials, disks }: Attempt, name: string): Promise<number | undefined> {
     const { config, job } = this.#options;
     const { guest, vault: target } = config.order;
-    let list = await vault.requestSnapshots(guest);
+    let list = await vault.requestSnapshots(guest).catch(ignoreNewGuest);
     if (!this.#isIncomplete) {
       const allBytes = disks.reduce((sum, { bytes }) => sum + bytes, 0);
       let doneBytes = 0;
@@ -221,6 +221,14 @@ export class RestoreCourier {
     }
     return image;
   }
+}
+
+/** A vault learns of a VM from its first point, which may be this one. */
+function ignoreNewGuest(error: unknown): Pick<VaultSnapshots, "snapshots" | "disks"> {
+  if (error instanceof VaultReadFailure && error.detail.code === "NotFound") {
+    return { snapshots: [], disks: [] };
+  }
+  throw error;
 }
 
 /** Undefined for a VM without firmware state. */

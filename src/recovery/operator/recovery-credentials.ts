@@ -6,6 +6,7 @@ import { CREDENTIAL_ENTRIES, credentialFileName, RECOVERY_CREDENTIALS_SECRET } f
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
 import type { DrPolicy } from "../../api/dr-policy.ts";
+import { SNAPSHOT_POLICY } from "../../api/snapshot-vault.ts";
 import type { PolicyCredentials } from "../core/plan/dr-policy-status.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
@@ -13,6 +14,7 @@ import { encodeData, MANAGED_LABELS, readSecretText, type SecretObject } from ".
 import { cachedKinds } from "../../cluster/informers/object-caches.ts";
 import type { RestoreKey } from "./restore-key.ts";
 import { validateSiteCredentials } from "./site-secret.ts";
+import type { SnapshotVault } from "./snapshot-vault.ts";
 import { OPERATOR_FIELD_MANAGER } from "../../api/custom-resource.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
@@ -23,6 +25,7 @@ export type RecoveryCredentialsOptions = {
   /** Whether this site has a vault for failbacks. Their certificate is handled like a DRPolicy's. */
   readonly hasVault?: boolean | undefined;
   readonly restoreKey?: Pick<RestoreKey, "reconcile"> | undefined;
+  readonly snapshotVault?: Pick<SnapshotVault, "keyProblem"> | undefined;
   /** Whether this process certainly leads at this moment. */
   readonly isLeader: () => boolean;
   readonly nowMs: () => number;
@@ -82,10 +85,18 @@ export class RecoveryCredentials {
     await this.#write(Object.fromEntries(usable));
     const restoreKey = policies.length === 0 ? undefined : await this.#options.restoreKey?.reconcile();
     const found = new Map(
-      read.slice(0, policyRefs.length).map(({ policy, credentials }) => [policy, { ...credentials, restoreKey }]),
+      read
+        .slice(0, policyRefs.length)
+        .map(({ policy, credentials }) => [policy, this.#findMissingKey(policy) ?? { ...credentials, restoreKey }]),
     );
     this.#last = { desired, atMs, found };
     return found;
+  }
+
+  /** The nodes retain their certificate meanwhile, because a vault that is running still has the key. */
+  #findMissingKey(policy: string): PolicyCredentials | undefined {
+    const message = policy === SNAPSHOT_POLICY ? this.#options.snapshotVault?.keyProblem : undefined;
+    return message === undefined ? undefined : { tag: "unusable", reason: "SecretNotFound", message };
   }
 
   #read(name: string): Promise<SecretObject | undefined> {

@@ -50,7 +50,7 @@ test("a site's restore key is read from its file, and again when that changes", 
   const [first, second] = [`ed25519-${"1".repeat(64)}`, `ed25519-${"2".repeat(64)}`];
   const keyPath = join(directory, "restore-key");
   writeFileSync(path, sample.replace("restoreKeys: []", `restoreKeyPath: ${keyPath}`));
-  expect(() => ConfigFile.open(path)).toThrow(/restoreKeyPath: .*restore-key must contain/);
+  expect(() => ConfigFile.open(path)).toThrow(failureWith("ConfigUnreadable", "restoreKeyPath", "restore-key"));
   const listKeys = ({ sites }: VaultConfig): unknown => Object.values(sites).flatMap((site) => site.restoreKeys ?? []);
   writeFileSync(keyPath, `${first}\n`);
   const opened = (file = ConfigFile.open(path));

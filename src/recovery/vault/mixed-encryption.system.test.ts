@@ -25,7 +25,10 @@ afterEach(() => bench.remove());
 
 async function restart(key?: string): Promise<Vault> {
   await bench.stop();
-  return bench.start({ sites: { here: {} }, encryptionKeyPath: key && join(bench.directory, key) });
+  return bench.start({
+    sites: { here: {} },
+    encryptionKeyPath: key === undefined ? undefined : join(bench.directory, key),
+  });
 }
 
 async function sendPoint(name: string, text: string): Promise<void> {

@@ -34,7 +34,12 @@ export function offerSnapshot(vm: ProtectedVmView, name: string, id: string): Sn
   const duplicate = findSnapshot(vm, name) && `snapshot ${name} already exists: delete it, or choose another name`;
   const problem = isSnapshotName(name) ? duplicate : `the name of a snapshot must have ${SNAPSHOT_NAME_HINT}`;
   return offer(vm, { id, action: "Take", target: name }, problem, {
-    explains: ["The vault stores the disks as they are now, until you delete the snapshot. The VM is not restarted."],
+    explains: [
+      "The vault stores the disks as they are now, until you delete the snapshot. The VM is not restarted.",
+      ...(vm.spec?.disasterRecovery === undefined
+        ? ["The first snapshot copies all disks. From then on the VM sends its changes to the vault."]
+        : []),
+    ],
     asks: `Take a snapshot of ${vm.metadata.name}?`,
   });
 }
@@ -74,8 +79,9 @@ function offer(
   const request = { ...fields, basis: encodeRequestBasis(metadata.uid, status) };
   return {
     refused:
-      spec?.disasterRecovery === undefined
-        ? `${metadata.name} has no vault to store snapshots: name a DRPolicy in spec.disasterRecovery.policyRef`
+      // The operator gives a VM a DRPolicy for its first snapshot.
+      spec?.disasterRecovery === undefined && request.action !== "Take"
+        ? `${metadata.name} has no snapshots or recovery points, because it has no DRPolicy in spec.disasterRecovery`
         : (findRequestConflict(status, request.action) ?? problem),
     confirmation,
     patchBy: (who) => {

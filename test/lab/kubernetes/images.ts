@@ -80,7 +80,7 @@ const images: readonly Image[] = [
 ];
 
 /** Returns the archives of all images, rebuilding those whose inputs have changed. */
-export async function provideTwinrunImages(log: LogLine): Promise<readonly string[]> {
+export async function provideTwinrunImages(log: LogLine, hasVault = false): Promise<readonly string[]> {
   const cacheDirectory = join(cachePath(), "kubernetes/twinrun-images");
   mkdirSync(cacheDirectory, { recursive: true });
   const unlock = await lockFile(join(cacheDirectory, "lock"), log);
@@ -89,6 +89,13 @@ export async function provideTwinrunImages(log: LogLine): Promise<readonly strin
     const modules = provideLayer(cacheDirectory, "modules", hashOf([join(checkout, "package-lock.json")]), fillModules);
     const source = await provideSource(cacheDirectory, [base, modules], await provideImageShim(log));
     const etcd = provideLayer(cacheDirectory, "etcd", hashOf(listRuntimeFiles(findEtcd())), fillEtcd);
+    const provideVault = (): string => {
+      const tools = provideLayer(cacheDirectory, "disk-tools", hashOf(listDiskTools()), (root) => {
+        listDiskTools().forEach((path) => copyInto(root, path));
+      });
+      const [vaultImages, layers] = [[{ name: vaultImage, config: nodeConfig }], [base, modules, source, tools]];
+      return provideArchive(cacheDirectory, { name: "vault", images: vaultImages, layers, log });
+    };
     const etcdConfig = { Entrypoint: ["etcd"], Env: [searchPath], User: "65532:65532" };
     return [
       provideArchive(cacheDirectory, { name: "twinrun", images, layers: [base, modules, source], log }),
@@ -98,6 +105,7 @@ export async function provideTwinrunImages(log: LogLine): Promise<readonly strin
         layers: [etcd],
         log,
       }),
+      ...(hasVault ? [provideVault()] : []),
     ];
   } finally {
     await unlock();
@@ -134,6 +142,9 @@ function listRuntimeFiles(binary: string): string[] {
 
 const findNode = (): string => realpathSync(join(checkout, "node_modules/.bin/node"));
 const findEtcd = (): string => present(requirePrograms(["etcd"]).get("etcd"), "etcd");
+const listDiskTools = (): string[] => [
+  ...new Set(["/usr/bin/qemu-img", "/usr/bin/qemu-storage-daemon"].flatMap(listRuntimeFiles)),
+];
 const opensslConfig = "/etc/ssl/openssl.cnf";
 
 function listBaseFiles(): string[] {

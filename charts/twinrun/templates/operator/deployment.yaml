@@ -115,6 +115,9 @@ spec:
             - --pull-secrets={{ join "," . }}
             {{- end }}
             {{- end }}
+            {{- if .Values.snapshots.enabled }}
+            - --snapshot-key-secret={{ .Values.vault.encryptionSecret }}
+            {{- end }}
             {{- with include "twinrun.watchdogFlags" . }}
             {{- . | nindent 12 }}
             {{- end }}

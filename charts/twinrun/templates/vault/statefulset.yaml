@@ -127,6 +127,9 @@ spec:
             {{- if $vault.previousEncryptionSecret }}
             - { name: previous-encryption, mountPath: /etc/twinrun/previous-encryption, readOnly: true }
             {{- end }}
+            {{- if .Values.snapshots.enabled }}
+            - { name: restore-key, mountPath: /etc/twinrun/restore-key, readOnly: true }
+            {{- end }}
             {{- if $vault.copiesSecret }}
             - { name: copies, mountPath: /etc/twinrun/copies, readOnly: true }
             {{- end }}
@@ -150,6 +153,10 @@ spec:
         {{- with $vault.previousEncryptionSecret }}
         - name: previous-encryption
           secret: { secretName: {{ quote . }}, defaultMode: 0440 }
+        {{- end }}
+        {{- if .Values.snapshots.enabled }}
+        - name: restore-key
+          configMap: { name: twinrun-restore-key }
         {{- end }}
         {{- if $vault.copiesSecret }}
         - name: copies

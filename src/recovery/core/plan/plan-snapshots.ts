@@ -25,7 +25,7 @@ import {
   snapshotRequestSchema,
   type SnapshotsStatus,
 } from "../../../api/snapshot-schemas.ts";
-import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
+import { type Courier, findCourier, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
@@ -41,6 +41,7 @@ import {
 } from "../../../cluster/core/guest/power-view.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT } from "../../../lib/snapshot-names.ts";
+import { findVaultBlocker, planRequestRemoval } from "./snapshot-policy.ts";
 
 type Context = { readonly observed: Observed; readonly view: PairView; readonly operation: SnapshotOperation };
 type Change = Partial<SnapshotOperation>;
@@ -64,10 +65,7 @@ export function addSnapshotPlan(plan: Plan, observed: Observed, view: PairView |
   });
   return {
     // The status is written before any action, so the request is never lost.
-    actions:
-      text === undefined
-        ? plan.actions
-        : [{ tag: "clearRequest", annotation: SNAPSHOT_REQUEST_ANNOTATION }, ...plan.actions],
+    actions: text === undefined ? plan.actions : [planRequestRemoval(observed, request), ...plan.actions],
     status: Object.keys(snapshots).length === 0 ? plan.status : { ...plan.status, snapshots },
     events: [...plan.events, ...events],
     changes: [...plan.changes, ...listEvents(before.request, request)],
@@ -115,7 +113,7 @@ function begin(observed: Observed, view: PairView | undefined, request: Snapshot
   const { id, action, target, who } = request;
   const point = action === "Take" ? undefined : findTargetPoint(observed, view, target);
   const error =
-    findVaultBlocker(view) ??
+    findVaultBlocker(observed, view, action) ??
     findTargetError(request, point) ??
     findOtherOperation(observed, view, request) ??
     findRestoreBlocker(observed, view, request);
@@ -152,11 +150,6 @@ const createTask = (
   task: `${id}/${nowMs}`,
   ...(action === "Restore" ? { savedAs: formatSnapshotName("before-restore", nowMs) } : {}),
 });
-
-const findVaultBlocker = (view: PairView | undefined): string | undefined =>
-  view?.pair.spec.recovery === undefined || view.isNew || findFailbackSpec(view.pair) !== undefined
-    ? "the VM sends no recovery points: set spec.disasterRecovery, and wait for the condition RecoveryPointFresh"
-    : undefined;
 
 function findOtherOperation(
   observed: Observed,
@@ -243,20 +236,49 @@ function stepPending(context: Context): Change {
       ? { ...STOP, point: operation.point ?? done.point }
       : { phase: "Succeeded", message: done.message, point: done.point };
   }
-  const error = failed?.message ?? findVaultBlocker(view);
-  return error === undefined ? awaitVault(context, reports[0]) : fail(error);
+  const error = failed?.message ?? findVaultBlocker(context.observed, view, operation.action);
+  return error === undefined ? (awaitFirstCopy(context) ?? awaitVault(context, reports[0])) : fail(error);
+}
+
+/** The first copy of a running VM takes as long as its disks need. A vault that refuses the VM tells only its courier. */
+function awaitFirstCopy({ observed, view, operation }: Context): Change | undefined {
+  const courier = findCourier(view);
+  if (operation.action !== "Take" || courier?.points.length !== 0 || hasStoredPoint(observed) || isPoweredOff(view)) {
+    return undefined;
+  }
+  const { trouble, state } = courier;
+  if (trouble?.reason === "Refused") {
+    return fail(trouble.message);
+  }
+  return state === "connecting" ? undefined : { message: describeFirstCopy(courier) };
+}
+
+const hasStoredPoint = ({ previous }: Observed): boolean => previous?.disasterRecovery?.newestPoint !== undefined;
+
+const describeFirstCopy = ({ trouble }: Courier): string =>
+  trouble?.message ?? "copying all disks to the vault, as only the first snapshot does";
+
+/** The timeout of a first snapshot begins with the end of that copy. */
+function findWaitStart({ view, operation: { since } }: Context): string {
+  const first = findCourier(view)?.points.at(-1)?.at ?? since;
+  return Date.parse(first) > Date.parse(since) ? first : since;
 }
 
 /** Half-restored disks need their restore, however long the vault is away. */
-const hasTimedOut = ({ observed, view, operation: { action, since } }: Context): boolean =>
-  hasLasted(since, TIMEOUT_SECONDS[action], observed) && !(action === "Restore" && hasIncompleteOwner(view));
+function hasTimedOut(context: Context): boolean {
+  const { observed, view, operation } = context;
+  const isNeeded = operation.action === "Restore" && hasIncompleteOwner(view);
+  return hasLasted(findWaitStart(context), TIMEOUT_SECONDS[operation.action], observed) && !isNeeded;
+}
+
+const WAITING = "waiting for the VM's agents, which must be running and of the operator's version";
 
 function awaitVault(context: Context, report: TaskReport | undefined): Change {
   const {
     view,
     operation: { action },
   } = context;
-  const message = report?.message ?? "waiting for the VM's agents, which must be running and of the operator's version";
+  const message = report?.message ?? findCourier(view)?.trouble?.message ?? WAITING;
   if (hasTimedOut(context)) {
     return fail(`not done after ${TIMEOUT_SECONDS[action] / 60} minutes: ${message}`);
   }

@@ -8,6 +8,7 @@ import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
 import { updateRpoHistory } from "./rpo-history.ts";
+import { describeMissingPolicy } from "./snapshot-policy.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
 import { allowsNamespace, type DrPolicy } from "../../../api/dr-policy.ts";
@@ -141,8 +142,7 @@ function evaluatePolicy(
   { policy }: ReportContext,
 ): RecoveryVerdict | undefined {
   if (drPolicy === undefined) {
-    const message = `there is no DRPolicy ${policy}: create it, or name another in spec.disasterRecovery.policyRef`;
-    return { status: "False", reason: "PolicyNotFound", message };
+    return { status: "False", reason: "PolicyNotFound", message: describeMissingPolicy(policy) };
   }
   return pair?.spec.recovery?.policy === policy
     ? undefined

@@ -157,7 +157,7 @@ describeWithS3(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s
       });
       return data.equals(await readFile(join(target, "root.raw")));
     };
-    await expect(restore("new")).rejects.toThrow("the copies are encrypted");
+    await expect(restore("new")).rejects.toThrow(failureWith("Local", "encryptionKeyPath"));
     expect([await restore("old"), await restore("new", encryptionKeyPath)]).toEqual([true, true]);
   }, 300_000);
 });
