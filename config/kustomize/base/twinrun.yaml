@@ -8922,27 +8922,32 @@ spec:
         && variables.after.?domain.?firmware.?bootloader == variables.before.?domain.?firmware.?bootloader
       message: >-
         the instance type, preference, TPM and bootloader cannot be changed while Twinrun protects the VM, because both replicas must
-        match: for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
+        match: for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
+        ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
         volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
+        ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.cardsAfter == variables.cardsBefore
       message: >-
         network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
+        ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.sizeAfter == variables.sizeBefore
       message: >-
         CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
+        ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.isStopped || variables.changed == []
       messageExpression: >-
         variables.changed.join(', ') + ' cannot be changed while the protected VM runs, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
+        ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-marks.yaml
@@ -9268,7 +9273,8 @@ spec:
     - expression: variables.isDown || variables.after == variables.before
       message: >-
         spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again
+        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
+        ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/machine-deletion.yaml

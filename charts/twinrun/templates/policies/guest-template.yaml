@@ -52,7 +52,7 @@ spec:
     - expression: variables.isDown || variables.after == variables.before
       message: >-
         spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match:
-        {{ include "twinrun.remedy.stoppedChange" . }}
+        {{ include "twinrun.remedy.stoppedChange" . | wrap 110 | indent 8 | trim }}
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
