@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Platform, systemNamespace } from "./platform.ts";
+import { log } from "./witness.ts";
 
 export type TwinrunPod = KubeObject & {
   readonly spec: { readonly containers: readonly { readonly image: string; readonly resources?: unknown }[] };
@@ -38,7 +39,11 @@ export function watchReadiness(platform: Platform): {
     while (!stopping.signal.aborted) {
       const { items } = await platform.cluster.list<TwinrunPod>(pods, { namespace: systemNamespace });
       for (const name of componentNames) {
-        const ready = items.filter((pod) => componentOf(pod) === name && isReadyPod(pod)).length;
+        const own = items.filter((pod) => componentOf(pod) === name);
+        const ready = own.filter(isReadyPod).length;
+        if (ready < Math.min(components[name].readyMin, least[name] ?? Infinity)) {
+          log(`too few are ready: ${JSON.stringify(own.map(({ metadata, status }) => [metadata.name, status]))}`);
+        }
         least[name] = Math.min(ready, least[name] ?? Infinity);
       }
       await sleep(200);
