@@ -18,8 +18,8 @@ const PAGE = "snapshots.md";
 const db = { ...guestOptions, name: "db", order: 1, graceSeconds: 30 } as const;
 const shop = { ...guestOptions, name: "shop", address: "10.77.0.81", mode: "HighAvailability" } as const;
 
-/** Numbers, nodes and column widths differ from run to run. */
-const mask = (output: string): string => output.replaceAll(/\d+|(?<=node-)[ab]/g, "#").replaceAll(/ +/g, " ");
+/** Numbers, nodes, column widths and line breaks differ from run to run. */
+const mask = (output: string): string => output.replaceAll(/\d+|(?<=node-)[ab]/g, "#").replaceAll(/\s+/g, " ");
 
 describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
   let platform: Platform;

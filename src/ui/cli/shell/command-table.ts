@@ -397,8 +397,10 @@ const commandTable = {
     outputs: ["table", "json", "yaml"],
     waits: { isDefault: true, until: "the vault has confirmed it", timeoutMs: 30 * MINUTE_MS },
     details: [
-      "A snapshot is a recovery point of the VM's disks that the vault retains until you delete it. The VM needs a " +
-        "DRPolicy. It keeps running and stays protected. The default name contains the current time.",
+      "A snapshot is a recovery point of the VM's disks that the vault retains until you delete it. The VM keeps " +
+        "running and stays protected. The default name contains the current time.",
+      "A VM without a DRPolicy needs the chart value snapshots.enabled. Its first snapshot copies all disks, and sets " +
+        "spec.disasterRecovery.",
     ],
     examples: [
       { line: "snapshot web before-patch", summary: "returns when the vault has stored it" },
@@ -414,7 +416,7 @@ const commandTable = {
     waits: { isDefault: true, until: "the VM is restored", timeoutMs: 120 * MINUTE_MS },
     details: [
       "The VM is shut down, and its present disks are saved as a snapshot. Then the blocks that differ are copied from " +
-        "the vault, and the VM boots. A stopped VM stays stopped. The vault must allow restores for this site.",
+        "the vault, and the VM boots. A stopped VM stays stopped. A vault at another site must allow restores.",
     ],
     examples: [
       { line: "restore web before-patch", summary: "asks you to type the VM's name first" },
