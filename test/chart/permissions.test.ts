@@ -240,6 +240,7 @@ async function waitForPolicies(): Promise<void> {
       "guest-records",
       "guest-template",
       "owner-overrides",
+      "primary-deletion",
       "prober-pods",
       "prober-secrets",
       "recovery-consent",

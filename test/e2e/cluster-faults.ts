@@ -60,6 +60,10 @@ const isReadyAgent = ({ status }: Agent): boolean =>
 async function deleteVmi({ platform, guest }: FaultContext, side: "primary" | "standby"): Promise<void> {
   const vm = await platform.readProtectedVm(guest);
   const { vmi } = present(vm?.status?.[side], `a ${side}`);
+  await platform.cluster.patch(
+    { kind: vmis, ...vmi },
+    { metadata: { labels: { "twinrun.dev/allow-delete": "true" } } },
+  );
   await platform.cluster.remove({ kind: vmis, ...vmi });
 }
 

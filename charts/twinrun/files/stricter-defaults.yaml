@@ -99,3 +99,9 @@ confirmDecreases:
   default: true
   earlier: false
   effect: a script can reduce a VM's CPUs or memory with resize, without --yes
+admissionPolicies.denyPrimaryDeletion:
+  since: 0.3.0
+  default: true
+  earlier: false
+  effect: kubectl delete vmi --all stops both replicas of a VM
+  when: [admissionPolicies.enabled]

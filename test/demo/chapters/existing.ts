@@ -91,7 +91,7 @@ const faults: readonly Fault[] = [
       const vmi = vmiOf(vm, "primary");
       const { metadata } = readJson("get", "vmi", vmi.name, "--namespace", vmi.namespace) as KubeObject;
       const selector = `kubevirt.io/created-by=${metadata.uid ?? ""}`;
-      return `kubectl delete pod --namespace ${vmi.namespace} --selector ${selector} --force --grace-period 0`;
+      return `${formatPrimaryDeletion(`pod --namespace ${vmi.namespace} --selector ${selector}`)} --force --grace-period 0`;
     },
   },
   {
@@ -102,7 +102,8 @@ const faults: readonly Fault[] = [
   {
     description: "Delete the primary's VMI",
     changesPrimary: true,
-    command: (vm) => `kubectl delete vmi --namespace ${vmiOf(vm, "primary").namespace} ${vmiOf(vm, "primary").name}`,
+    command: (vm) =>
+      formatPrimaryDeletion(`vmi --namespace ${vmiOf(vm, "primary").namespace} ${vmiOf(vm, "primary").name}`),
   },
   {
     description: "Request a failover",
@@ -120,6 +121,11 @@ const faults: readonly Fault[] = [
     command: () => `kubectl delete pod ${component("quorum")} --grace-period 0 --force`,
   },
 ];
+
+/** An admission policy denies the deletion without this label. */
+function formatPrimaryDeletion(target: string): string {
+  return `kubectl label ${target} twinrun.dev/allow-delete=true && kubectl delete ${target}`;
+}
 
 /** Puts the plugin on the PATH for kubectl. */
 async function linkPlugin(): Promise<void> {

@@ -147,6 +147,7 @@ describeOnCluster(import.meta.filename)("power", () => {
     async () => {
       const client = await ClusterWitness.watch(platform, guest, { firstConnection: 4 });
       const pods = ["--selector=twinrun.dev/guest", "--field-selector=spec.nodeName=node-a"];
+      await kubectl(platform, "label", "pod", "-n", tenantNamespace, ...pods, "twinrun.dev/allow-delete=true");
       await kubectl(platform, "delete", "pod", "-n", tenantNamespace, ...pods, "--wait=false");
       await waitFor((vm) => isReady(vm) && vm.status?.primary?.node === "node-b");
       await client.expectNothingLost();

@@ -346,7 +346,9 @@ describeOnCluster(import.meta.filename)("users", () => {
       async () => {
         const { primary, standby } = await readSides(guest);
         await expectAgent(primary);
-        await platform.cluster.remove(refOf(kinds.vmi, primary.vmi.name, primary.vmi.namespace));
+        const vmi = refOf(kinds.vmi, primary.vmi.name, primary.vmi.namespace);
+        await platform.cluster.patch(vmi, { metadata: { labels: { "twinrun.dev/allow-delete": "true" } } });
+        await platform.cluster.remove(vmi);
         await platform.waitForProtectedVm(guest, ({ status }) => status?.primary?.node === standby.node);
         await client.waitForReplies();
         await platform.waitUntilReady(guest, faultMsMax / 3);
