@@ -9839,13 +9839,16 @@ spec:
       expression: >-
         params.spec.?recoverFrom.?use.orValue('') == 'Takeover' ? params.metadata.name
         : params.spec.?virtualMachineRef.?name.orValue('')
+    # The API server's type check knows no params in a message.
+    - name: owner
+      expression: string(params.metadata.name)
   validations:
     - expression: >-
         !(variables.kind == 'PersistentVolumeClaim' && variables.name in variables.stale)
         && !(variables.kind == 'VirtualMachine' && variables.name == variables.protected && variables.stale.size() > 0)
       messageExpression: >-
-        variables.kind + ' ' + variables.name + ' may lack the latest data of ProtectedVM ' + params.metadata.name
-        + ' (status.staleClaims): wait until its replicas are in sync, or use kubectl twinrun export ' + params.metadata.name
+        variables.kind + ' ' + variables.name + ' may lack the latest data of ProtectedVM ' + variables.owner
+        + ' (status.staleClaims): wait until its replicas are in sync, or use kubectl twinrun export ' + variables.owner
         + '; to copy it anyway, label the copy twinrun.dev/allow-stale=true'
       reason: Forbidden
 ---
