@@ -13,7 +13,7 @@ import type {
   VerifiedGuest,
 } from "./cli/control-messages.ts";
 import type { PlannedMove, TestEvent } from "./guests/guest-history.ts";
-import type { GuestRunRecord } from "./guests/guest-record.ts";
+import { type GuestRunRecord, isStartUnconfirmed, withStartConfirmation } from "./guests/guest-record.ts";
 import { socketsOf } from "./guests/guest-starts.ts";
 import { effectiveRpoSeconds } from "./guests/machine-plan.ts";
 import { dayOf, sumDays } from "./guests/rpo-days.ts";
@@ -31,12 +31,7 @@ import { listUnencrypted } from "./guests/key-check.ts";
 import { listStandingAccess } from "./guests/restore-access.ts";
 import { assertGuestUnused, listRemovalHolds } from "./guests/guest-removal.ts";
 import { listMemoryWarnings, measureVaultMemory } from "./guests/memory-monitor.ts";
-import {
-  assertStartNotPending,
-  explainPendingStart,
-  isStartUnconfirmed,
-  withStartConfirmation,
-} from "./guests/start-confirmation.ts";
+import { assertStartNotPending, explainPendingStart } from "./guests/start-confirmation.ts";
 import { listPointNames } from "./guests/snapshot-records.ts";
 
 export type ControlCall = {

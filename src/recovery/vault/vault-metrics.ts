@@ -4,7 +4,7 @@ import { type Counter, MetricsRegistry } from "../../platform/telemetry/metrics.
 import { evaluatePointFreshness } from "./guests/rpo-monitor.ts";
 import { effectiveRpoSeconds } from "./guests/machine-plan.ts";
 import { measureVaultMemory } from "./guests/memory-monitor.ts";
-import { isStartUnconfirmed } from "./guests/start-confirmation.ts";
+import { isStartUnconfirmed } from "./guests/guest-record.ts";
 import { sumDays } from "./guests/rpo-days.ts";
 import type { GuestCopyState } from "./guests/vault-copies.ts";
 import type { VaultGuest } from "./guests/vault-guest.ts";

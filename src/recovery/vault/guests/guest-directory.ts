@@ -2,14 +2,19 @@
 import { mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { GuestHistory } from "./guest-history.ts";
-import { type GuestRecord, isGuestRecordCopied, readGuestRecord, writeGuestRecord } from "./guest-record.ts";
+import {
+  type GuestRecord,
+  isGuestRecordCopied,
+  readGuestRecord,
+  withStartConfirmation,
+  writeGuestRecord,
+} from "./guest-record.ts";
 import { memoryStoreOf } from "./memory-store.ts";
 import { GuestStore } from "../store/guest-store.ts";
 import { readStoreEncryption } from "../store/store-record.ts";
 import type { StoredPoint } from "../store/stored-point.ts";
 import type { Hello } from "./point-sink.ts";
 import { copiesDirectory } from "../s3/copy-record.ts";
-import { withStartConfirmation } from "./start-confirmation.ts";
 import { relocateRuns } from "./guest-runs.ts";
 
 export type VaultGuestDirectory = {

@@ -214,6 +214,13 @@ export async function isGuestRecordCopied(directory: string, { file }: GuestReco
 export const hasFailbackStarted = ({ start }: GuestRecord): boolean =>
   start?.returning !== undefined || start?.wasReturning === true;
 
+export const isStartUnconfirmed = ({ start }: GuestRecord): boolean => start?.confirmation === "Pending";
+
+export const withStartConfirmation = (record: GuestRecord, confirmation: GuestStart["confirmation"]): GuestRecord => ({
+  ...record,
+  start: record.start && { ...record.start, confirmation },
+});
+
 /** The guest's machine description at the time of that point. */
 export function machineAt({ machines, guest }: GuestRecord, point: number): RecoveredMachine {
   return machines.findLast(({ fromPoint }) => fromPoint <= point)?.machine ?? guest.machine;

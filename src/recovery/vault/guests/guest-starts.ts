@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { GuestNetwork, VaultConfig } from "../../api/vault-config.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
-import { type GuestRecord, type GuestRunRecord, hasFailbackStarted } from "./guest-record.ts";
+import { type GuestRecord, type GuestRunRecord, hasFailbackStarted, isStartUnconfirmed } from "./guest-record.ts";
 import { type ResumeOptions, type ResumeResult, resumeFromMemory } from "./memory-resume.ts";
 import { configOf, planMachine, workDirectoryOf } from "./machine-plan.ts";
 import { GuestRun, type GuestRunState } from "../machine/guest-run.ts";
@@ -18,7 +18,6 @@ import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { runDirectoryOf } from "./guest-runs.ts";
 import { checkPoint } from "./point-check.ts";
-import { isStartUnconfirmed } from "./start-confirmation.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 

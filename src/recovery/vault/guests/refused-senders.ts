@@ -1,6 +1,6 @@
 /** Recent refusals of a guest's points, for `vault status`. Couriers retry within a minute, so nothing is stored. */
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
-import { isStartUnconfirmed } from "./start-confirmation.ts";
+import { isStartUnconfirmed } from "./guest-record.ts";
 import type { VaultGuest } from "./vault-guest.ts";
 import type { VaultRefusal } from "./vault-refusal.ts";
 

@@ -7,18 +7,11 @@
  * second one also reveals a volume snapshot, which preserves the identity of files.
  */
 import type { StartRef } from "../../../replication/core/journal/recovery-spec.ts";
-import type { GuestRecord, GuestStart } from "./guest-record.ts";
+import { type GuestRecord, isStartUnconfirmed, withStartConfirmation } from "./guest-record.ts";
 import type { VaultGuest } from "./vault-guest.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
 type Guest = Pick<VaultGuest, "label" | "record">;
-
-export const isStartUnconfirmed = ({ start }: GuestRecord): boolean => start?.confirmation === "Pending";
-
-export const withStartConfirmation = (record: GuestRecord, confirmation: GuestStart["confirmation"]): GuestRecord => ({
-  ...record,
-  start: record.start && { ...record.start, confirmation },
-});
 
 /** Undefined unless the start is pending. */
 export function explainPendingStart({ label, record }: Guest): string | undefined {

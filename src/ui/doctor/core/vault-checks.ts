@@ -3,12 +3,12 @@ import type { Known } from "../../../lib/known.ts";
 import { findVaultMemoryRemedy, formatVaultMemory, type VaultMemory } from "../../../recovery/api/vault-memory.ts";
 import { failure, type Finding, ok, unknownFinding, warning } from "./findings.ts";
 
-type VaultStatus = {
+export type VaultStatusFacts = {
   readonly memory: VaultMemory;
   readonly guests: readonly { readonly guest: string; readonly isUnconfirmed?: boolean | undefined }[];
 };
 
-export function checkVaultStatus(status: Known<VaultStatus>): readonly Finding[] {
+export function checkVaultStatus(status: Known<VaultStatusFacts>): readonly Finding[] {
   if (status.tag !== "known") {
     return [unknownFinding("VaultMemory", status, "the vault's status")];
   }
