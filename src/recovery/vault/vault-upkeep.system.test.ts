@@ -19,7 +19,7 @@ let vault: Vault;
 let guest: VaultGuest;
 
 beforeEach(async () => {
-  bench = await VaultBench.create([]);
+  bench = await VaultBench.create([{ service: "site", name: "here" }]);
   vault = await bench.start(config);
   guest = await vault.admit("here", helloOf("web", MIB));
 });
@@ -86,6 +86,28 @@ test("no flag removes a VM whose points are being read, and waiting work does no
     failureWith("NoSuchPoint", "was removed"),
   );
   expect([vault.guests, existsSync(guest.directory)]).toEqual([[], false]);
+});
+
+test("the paused copy that a failback has left in a cluster does not count as the VM's site", async () => {
+  const left = { generation: 1, by: "ann", reason: "it is failing back", at: new Date().toISOString() };
+  const counts = { afterPoint: 0, roundsCount: 0, readBytes: 0 };
+  const failback = {
+    ...left,
+    ...counts,
+    uid: "copy",
+    site: "here",
+    disks: [],
+    heldPoints: [],
+    left,
+    end: "Returned",
+  } as const;
+  await guest.updateRecord((record) => ({ ...record, clusterReturns: [failback] }));
+  const courier = await bench.connect("site", "here");
+  advanceClock(61_000);
+  await courier.ask(helloOf("copy", MIB), "superseded");
+  courier.close();
+  await execute({ tag: "remove", guest: "web", by: "ann", isForced: false, isDryRun: false });
+  expect(vault.guests).toEqual([]);
 });
 
 test("a removal that a crash has interrupted is completed at the next start", async () => {

@@ -104,7 +104,10 @@ export class CourierSession {
     assertStartNotPending(guest);
     const supersession = guest.findSupersession(uid);
     if (supersession !== null) {
-      guest.recordContact();
+      // The paused copy that a failback has left in a cluster keeps connecting, but is no sign of the guest's site.
+      if (uid === guest.record.guest.uid) {
+        guest.recordContact();
+      }
       send(encodeSuperseded(supersession));
       return undefined;
     }
