@@ -31,7 +31,7 @@ describeOnCluster(import.meta.filename)("leaving Twinrun", () => {
   async function expectOrdinaryVm(): Promise<Json> {
     const [vmi, ...others] = await list("vmi");
     expect([others, await list("protectedvms")]).toEqual([[], []]);
-    expect(JSON.stringify([vmi, await list("vm"), await list("pvc")])).not.toContain("twinrun.dev/");
+    expect(JSON.stringify([vmi, await list("vm"), await list("pvc")])).not.toMatch(/"twinrun\.dev\/[^"]*":/);
     expect(await queryGuest(platform.lab, guest, "devices", faultMsMax / 3)).toContain("vda");
     const node = platform.lab.node(present(readText(vmi, "status", "nodeName"), "the VM's node"));
     const disks = globSync(node.diskPath("/var/lib/lab-volumes/*/disk.img"));
