@@ -114,6 +114,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   maxReplicasPerNode = 100;
   allowedSidecarImages: readonly string[] = [];
   followsRunStrategy = false;
+  guardsGiveBack = true;
   findAttachment: Observed["findAttachment"];
   hasDataVolumes = true;
   /** If set, new pods fail to start with this kubelet message. */
@@ -370,6 +371,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         maxReplicasPerNode: this.maxReplicasPerNode,
         allowedSidecarImages: this.allowedSidecarImages,
         followsRunStrategy: this.followsRunStrategy,
+        guardsGiveBack: this.guardsGiveBack,
         hardwarePolicy: this.hardwarePolicy,
       },
       virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),

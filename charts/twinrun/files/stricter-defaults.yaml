@@ -105,3 +105,8 @@ admissionPolicies.denyPrimaryDeletion:
   earlier: false
   effect: kubectl delete vmi --all stops both replicas of a VM
   when: [admissionPolicies.enabled]
+vault.guardGiveBack:
+  since: 0.3.0
+  default: true
+  earlier: false
+  effect: removing a VM's DRPolicy, or a vault's stop --give-back, resumes the VM even if another cluster runs it

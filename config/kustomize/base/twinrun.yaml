@@ -291,6 +291,7 @@ data:
     guests.shareNewReplicas
     hook.allowedSidecarImages
     useProxy
+    vault.guardGiveBack
     vault.limitNamespaces
     vault.lockExtendsRetention
     vault.requireConsent
@@ -312,6 +313,7 @@ data:
       "guests.shareNewReplicas": false,
       "hook.allowedSidecarImages": [],
       "useProxy": true,
+      "vault.guardGiveBack": true,
       "vault.limitNamespaces": true,
       "vault.lockExtendsRetention": true,
       "vault.requireConsent": true
@@ -7841,6 +7843,7 @@ spec:
           guests.shareNewReplicas
           hook.allowedSidecarImages
           useProxy
+          vault.guardGiveBack
           vault.limitNamespaces
           vault.lockExtendsRetention
           vault.requireConsent
@@ -7879,6 +7882,7 @@ spec:
             - --assumed=guests.shareNewReplicas@0.2.0
             - --assumed=hook.allowedSidecarImages@0.2.0
             - --assumed=useProxy@0.2.0
+            - --assumed=vault.guardGiveBack@0.3.0
             - --assumed=vault.requireConsent@0.2.0
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
@@ -7917,6 +7921,8 @@ spec:
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: TWINRUN_FOLLOW_RUN_STRATEGY
+              value: "true"
+            - name: TWINRUN_GUARD_GIVE_BACK
               value: "true"
             - name: TWINRUN_PROBING
               value: >-

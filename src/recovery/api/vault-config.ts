@@ -294,6 +294,12 @@ export const vaultConfig = object("an object", {
       "Limit a namespace to half of its site's `guestsMax`, but at least 10 VMs. Default: only at sites with VMs of several " +
         "namespaces; an upgraded vault retains what it did.",
     ),
+  guardGiveBack: z
+    .boolean("true or false")
+    .optional()
+    .describe(
+      "Give back a VM that a cluster has started only with `--force-owner`. Default: true, but false after an upgrade from before 0.3.0.",
+    ),
   operators: z
     .array(peerName("the name in an operator's certificate"), "a list of names")
     .max(100, "a list of up to 100 names")

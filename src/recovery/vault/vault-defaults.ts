@@ -10,18 +10,20 @@ import type { VaultConfig } from "../api/vault-config.ts";
 import { readGuestRecord } from "./guests/guest-record.ts";
 import { writeDurably } from "./store/durable-files.ts";
 
-export type VaultDefaults = Pick<VaultConfig, "limitNamespaces" | "lockExtendsRetention">;
+const FIELDS = ["limitNamespaces", "lockExtendsRetention", "guardGiveBack"] as const;
+
+export type VaultDefaults = Pick<VaultConfig, (typeof FIELDS)[number]>;
 
 const VERSION_FILE = "compatibility-version";
 const CURRENT_VERSION = "0.3.0";
 const EARLIER_DEFAULTS = new Map<string, VaultDefaults>([
-  ["0.1.0", { limitNamespaces: false, lockExtendsRetention: false }],
-  ["0.2.0", { limitNamespaces: true }],
+  ["0.1.0", { limitNamespaces: false, lockExtendsRetention: false, guardGiveBack: false }],
+  ["0.2.0", { limitNamespaces: true, guardGiveBack: false }],
 ]);
 
 export const applyVaultDefaults = (config: VaultConfig, defaults: VaultDefaults): VaultConfig => {
-  const { limitNamespaces, lockExtendsRetention } = config;
-  return { ...config, ...defaults, ...omitUndefined({ limitNamespaces, lockExtendsRetention }) };
+  const { limitNamespaces, lockExtendsRetention, guardGiveBack } = config;
+  return { ...config, ...defaults, ...omitUndefined({ limitNamespaces, lockExtendsRetention, guardGiveBack }) };
 };
 
 /** `guests` are the subdirectories of the vault's VMs, before this release has written to them. */
@@ -38,11 +40,9 @@ export async function openVaultDefaults(
     await writeDurably(path, `${version}\n`).catch((error: unknown) => log.error({ error }, `cannot write ${path}`));
   }
   const defaults = EARLIER_DEFAULTS.get(version) ?? {};
-  const retained = (["limitNamespaces", "lockExtendsRetention"] as const).filter(
-    (field) => defaults[field] === false && config[field] === undefined,
-  );
+  const retained = FIELDS.filter((field) => defaults[field] === false && config[field] === undefined);
   if (retained.length > 0) {
-    log.warn({ version }, `${retained.join(" and ")}: false, as before the upgrade; decide in the configuration`);
+    log.warn({ version }, `${retained.join(", ")}: false, as before the upgrade; decide in the configuration`);
   }
   return defaults;
 }

@@ -143,6 +143,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: TWINRUN_FOLLOW_RUN_STRATEGY
               value: {{ .Values.guests.followRunStrategy | quote }}
+            - name: TWINRUN_GUARD_GIVE_BACK
+              value: {{ .Values.vault.guardGiveBack | quote }}
             {{- with include "twinrun.probing" . }}
             - name: TWINRUN_PROBING
               value: >-

@@ -24,6 +24,7 @@ data:
     sites:
       {{- toYaml $vault.sites | nindent 6 }}
     limitNamespaces: {{ $vault.limitNamespaces }}
+    guardGiveBack: {{ $vault.guardGiveBack }}
     lockExtendsRetention: {{ $vault.lockExtendsRetention }}
     retention:
       {{- toYaml $vault.retention | nindent 6 }}

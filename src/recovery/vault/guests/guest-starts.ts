@@ -261,9 +261,10 @@ export class GuestStarts {
   /** Throws a {@link VaultRefusal} when the guest does not shut down in time. */
   async stop(guest: VaultGuest, request: StopRequest): Promise<void> {
     const { by, isForced, patienceMs: timeoutMs, givesBack } = request;
+    const forcesOwner = request.forcesOwner === true || this.#config().guardGiveBack === false;
     const run = this.#runs.get(guest);
     if (givesBack) {
-      assertCanGiveBack(guest, request);
+      assertCanGiveBack(guest, forcesOwner);
     } else if (run === undefined) {
       throw new VaultRefusal("NotFound", `${guest.name} is not running here`);
     }
@@ -279,7 +280,7 @@ export class GuestStarts {
     }
     if (givesBack && guest.record.start !== null) {
       await guest.updateRecord((record) => {
-        assertCanGiveBack({ name: guest.name, record }, request); // A failback may have begun while the guest shut down.
+        assertCanGiveBack({ name: guest.name, record }, forcesOwner); // A failback may have begun while the guest shut down.
         return { ...record, start: null };
       });
       await guest.history.add({ tag: "givenBack", at: new Date().toISOString(), by });
@@ -398,7 +399,7 @@ function withdrawFailbackOffer(record: GuestRecord): GuestRecord {
 }
 
 /** After `--give-back`, the site would boot the guest from partly overwritten disks, or while a cluster still runs it. */
-function assertCanGiveBack({ name, record }: Pick<VaultGuest, "name" | "record">, { forcesOwner }: StopRequest): void {
+function assertCanGiveBack({ name, record }: Pick<VaultGuest, "name" | "record">, forcesOwner: boolean): void {
   if (isStartUnconfirmed(record)) {
     return; // The record may be outdated. The site's own marker still prevents a boot from partly overwritten disks.
   }
@@ -409,7 +410,7 @@ function assertCanGiveBack({ name, record }: Pick<VaultGuest, "name" | "record">
     throw new VaultRefusal("NotAllowed", message).withSubcode("ReturnInProgress");
   }
   const { start } = record;
-  if (start?.run === null && forcesOwner !== true) {
+  if (start?.run === null && !forcesOwner) {
     const message =
       `${start.by} started ${name} in a cluster at ${start.at}, so it would run twice: fail it back, or stop it there and add ` +
       "--force-owner (with kubectl twinrun, --force)";
