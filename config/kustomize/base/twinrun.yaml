@@ -12,8 +12,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 value: 0
 preemptionPolicy: Never
 ---
@@ -30,8 +30,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -56,8 +56,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -80,8 +80,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -126,8 +126,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   hard: { pods: 1G }
   scopeSelector:
@@ -146,8 +146,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   maxUnavailable: 1
   selector:
@@ -167,8 +167,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   maxUnavailable: 1
   selector:
@@ -188,8 +188,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   maxUnavailable: 1
   # An unready member must not block its own replacement.
@@ -211,8 +211,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: v1
@@ -226,8 +226,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -241,8 +241,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -256,8 +256,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 ---
 # Source: twinrun/templates/defaults-record.yaml
 # Which stricter defaults this installation has. The next upgrade, the CLI and the console read it.
@@ -271,8 +271,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 data:
   settled: |-
     admissionPolicies.denyHarvesterBackups
@@ -332,8 +332,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
     grafana_dashboard: "1"
   annotations:
     kustomize.toolkit.fluxcd.io/substitute: disabled
@@ -961,8 +961,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
   annotations:
     helm.sh/resource-policy: keep
   name: drpolicies.twinrun.dev
@@ -1288,8 +1288,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
   annotations:
     helm.sh/resource-policy: keep
   name: guestpairs.twinrun.dev
@@ -3359,8 +3359,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
   annotations:
     helm.sh/resource-policy: keep
   name: protectedvms.twinrun.dev
@@ -6546,8 +6546,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
   annotations:
     helm.sh/resource-policy: keep
   name: splitsitepairs.twinrun.dev
@@ -6866,8 +6866,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
   annotations:
     helm.sh/resource-policy: keep
   name: usagehistories.twinrun.dev
@@ -6978,8 +6978,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   # The agent requests its certificate; the operator approves and signs it.
   - apiGroups: [certificates.k8s.io]
@@ -6996,8 +6996,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7019,8 +7019,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -7055,8 +7055,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7091,8 +7091,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -7126,8 +7126,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7239,8 +7239,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   # The labels and the readiness gate of replicas' pods.
   - apiGroups: [""]
@@ -7262,8 +7262,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7280,8 +7280,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7300,8 +7300,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7320,8 +7320,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7340,8 +7340,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7362,8 +7362,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7394,8 +7394,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -7420,8 +7420,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7477,8 +7477,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7498,8 +7498,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7519,8 +7519,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7541,8 +7541,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   selector:
     app.kubernetes.io/name: twinrun
@@ -7562,8 +7562,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   # Agents read the EndpointSlices and contact the pods directly.
   clusterIP: None
@@ -7585,8 +7585,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7612,8 +7612,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7639,8 +7639,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7666,8 +7666,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   selector:
     matchLabels:
@@ -7686,8 +7686,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: twinrun-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: twinrun-0.3.0
     spec:
       serviceAccountName: twinrun-agent
       priorityClassName: "system-node-critical"
@@ -7700,7 +7700,7 @@ spec:
       initContainers:
         # Probes the node's capabilities. Doctor and placement read the result from the termination message.
         - name: node-probe
-          image: "docker.io/twinrun/twinrun:0.2.0"
+          image: "docker.io/twinrun/twinrun:0.3.0"
           imagePullPolicy: IfNotPresent
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
@@ -7723,7 +7723,7 @@ spec:
             capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
-          image: "docker.io/twinrun/twinrun:0.2.0"
+          image: "docker.io/twinrun/twinrun:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/agent.ts
@@ -7807,8 +7807,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   replicas: 2
   selector:
@@ -7823,8 +7823,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: twinrun-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: twinrun-0.3.0
       annotations:
         twinrun.dev/settled-defaults: |-
           admissionPolicies.denyHarvesterBackups
@@ -7860,7 +7860,7 @@ spec:
       # Without Helm there is no upgrade guard. This one leaves an older installation's operator running, and stops the rollout.
       initContainers:
         - name: check-defaults
-          image: "docker.io/twinrun/twinrun:0.2.0"
+          image: "docker.io/twinrun/twinrun:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/preflight.ts
@@ -7897,7 +7897,7 @@ spec:
             capabilities: { drop: [ALL] }
       containers:
         - name: operator
-          image: "docker.io/twinrun/twinrun:0.2.0"
+          image: "docker.io/twinrun/twinrun:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             # The operator's heap is mostly long-lived, so a small young generation is enough.
@@ -7906,7 +7906,7 @@ spec:
             - --namespace=$(POD_NAMESPACE)
             - --identity=$(POD_NAME)
             - --guests-namespace=
-            - --hook-image=docker.io/twinrun/twinrun-hook:0.2.0
+            - --hook-image=docker.io/twinrun/twinrun-hook:0.3.0
             - --hook-mode=Sidecar
             - --ports=7100-8099
             - --quorum-service=twinrun-quorum
@@ -7928,7 +7928,7 @@ spec:
               value: >-
                 {
                   "agentPort": 9443,
-                  "image": "docker.io/twinrun/twinrun:0.2.0",
+                  "image": "docker.io/twinrun/twinrun:0.3.0",
                   "pullPolicy": "IfNotPresent",
                   "pullSecrets": [],
                   "resources": {
@@ -8014,8 +8014,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   replicas: 3
   selector:
@@ -8034,8 +8034,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: twinrun-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: twinrun-0.3.0
     spec:
       serviceAccountName: twinrun-quorum
       automountServiceAccountToken: false
@@ -8049,7 +8049,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: quorum
-          image: "docker.io/twinrun/twinrun:0.2.0"
+          image: "docker.io/twinrun/twinrun:0.3.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/quorum.ts
@@ -8128,8 +8128,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
     twinrun.dev/etcd-member: "0"
 spec:
   replicas: 1
@@ -8149,8 +8149,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: twinrun-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: twinrun-0.3.0
         twinrun.dev/etcd-member: "0"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8264,8 +8264,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
     twinrun.dev/etcd-member: "1"
 spec:
   replicas: 1
@@ -8285,8 +8285,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: twinrun-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: twinrun-0.3.0
         twinrun.dev/etcd-member: "1"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8400,8 +8400,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
     twinrun.dev/etcd-member: "2"
 spec:
   replicas: 1
@@ -8421,8 +8421,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: twinrun-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: twinrun-0.3.0
         twinrun.dev/etcd-member: "2"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8536,8 +8536,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   group: subresources.twinrun.dev
   version: v1alpha1
@@ -8561,8 +8561,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
   annotations:
     twinrun.dev/agent-memory: 256Mi
 template:
@@ -8590,7 +8590,7 @@ template:
       seccompProfile: { type: RuntimeDefault }
     containers:
       - name: placeholder
-        image: "docker.io/twinrun/twinrun:0.2.0"
+        image: "docker.io/twinrun/twinrun:0.3.0"
         imagePullPolicy: IfNotPresent
         command: [sleep, infinity]
         # For four engines.
@@ -8613,8 +8613,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8643,14 +8643,14 @@ spec:
     - expression: >-
         request.operation == 'DELETE' || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
         && variables.container.?command.orValue([]) == ['sleep', 'infinity']
-        && variables.container.image == 'docker.io/twinrun/twinrun:0.2.0'
+        && variables.container.image == 'docker.io/twinrun/twinrun:0.3.0'
         && !has(variables.container.lifecycle) && !has(variables.container.livenessProbe)
         && !has(variables.container.readinessProbe) && !has(variables.container.startupProbe) && !has(variables.container.ports)
         && !variables.pod.spec.?automountServiceAccountToken.orValue(true) && !has(variables.pod.spec.volumes)
         && !variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
         && !variables.container.?securityContext.?privileged.orValue(false))
       message: >-
-        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.2.0, without a token, volumes or host access;
+        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.3.0, without a token, volumes or host access;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
 ---
@@ -8666,8 +8666,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8713,8 +8713,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -8753,8 +8753,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8974,8 +8974,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9070,8 +9070,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9102,8 +9102,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -9160,8 +9160,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9203,8 +9203,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9238,8 +9238,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9299,8 +9299,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9327,8 +9327,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   # A convenience only.
   failurePolicy: Ignore
@@ -9364,8 +9364,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9415,8 +9415,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9495,8 +9495,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9524,9 +9524,9 @@ spec:
         && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
       message: Twinrun's operator may create and delete only prober pods
       reason: Forbidden
-    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.2.0'
+    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.3.0'
       message: >-
-        a prober must run the image docker.io/twinrun/twinrun:0.2.0;
+        a prober must run the image docker.io/twinrun/twinrun:0.3.0;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
     - expression: >-
@@ -9569,8 +9569,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9599,8 +9599,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9630,8 +9630,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9672,8 +9672,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9705,8 +9705,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9742,8 +9742,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9787,8 +9787,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -9871,8 +9871,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance }
@@ -9900,8 +9900,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-reservation-pods
   validationActions: [Deny]
@@ -9916,8 +9916,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-agent-reports
   validationActions: [Deny]
@@ -9932,8 +9932,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-crd-deletion
   paramRef:
@@ -9952,8 +9952,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-guest-devices
   validationActions: [Deny]
@@ -9968,8 +9968,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-guest-marks
   validationActions: [Deny]
@@ -9984,8 +9984,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-guest-migrations
   paramRef:
@@ -10004,8 +10004,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-guest-snapshots
   # Looked up in the request's namespace.
@@ -10024,8 +10024,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-guest-starts
   paramRef:
@@ -10044,8 +10044,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-guest-stops
   validationActions: [Deny]
@@ -10060,8 +10060,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-guest-template
   validationActions: [Deny]
@@ -10076,8 +10076,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-machine-deletion
   validationActions: [Warn]
@@ -10092,8 +10092,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-one-protection
   # Looked up in the request's namespace.
@@ -10112,8 +10112,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-owner-overrides
   validationActions: [Deny]
@@ -10128,8 +10128,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-primary-deletion
   paramRef:
@@ -10148,8 +10148,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-prober-pods
   validationActions: [Deny]
@@ -10164,8 +10164,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-prober-secrets
   validationActions: [Deny]
@@ -10180,8 +10180,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-recovery-consent
   validationActions: [Deny]
@@ -10196,8 +10196,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-recovery-starts
   validationActions: [Deny]
@@ -10212,8 +10212,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-replica-pods
   validationActions: [Deny]
@@ -10228,8 +10228,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-vm-services
   validationActions: [Deny]
@@ -10244,8 +10244,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-snapshot-requests
   validationActions: [Deny]
@@ -10260,8 +10260,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-stale-claims
   # Looked up in the request's namespace.
@@ -10280,8 +10280,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: twinrun-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: twinrun-0.3.0
 spec:
   policyName: twinrun-unprotected-migrations
   # Without a namespace, these are the instances in the migration's namespace.
