@@ -1,4 +1,5 @@
 /** What the deletion of a ProtectedVM leaves behind. The annotations are persistent, and have no effect before the deletion. */
+import { z } from "zod";
 import { objectName } from "./fields.ts";
 
 /** On a ProtectedVM with a template: "true" turns the VM into a VirtualMachine with its disks. A running VM is restarted. */
@@ -11,3 +12,14 @@ export const RESTART_ON_RELEASE_ANNOTATION = "twinrun.dev/restart-on-release";
 export const convertsTo = objectName().describe(
   `The VirtualMachine that takes over the VM's disks when the ProtectedVM is deleted. Present only with the annotation ${CONVERT_ANNOTATION}.`,
 );
+
+/** What the operator stores on that VirtualMachine until the conversion is complete. */
+export const conversionRecord = z.object({
+  guest: z.string(),
+  /** The VMI of the kept side. */
+  vmi: z.string().optional(),
+  claims: z.array(z.string()),
+  runStrategy: z.enum(["Halted", "Always", "RerunOnFailure"]),
+});
+
+export type ConversionRecord = z.output<typeof conversionRecord>;

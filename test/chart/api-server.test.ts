@@ -122,9 +122,10 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
         const before = findImage(readManifest());
         // This flag also keeps the defaults that have changed since, as the release notes explain.
         const vault = { lockedFor: "10d", tests: { patienceSeconds: 300 } };
+        const watchdog = { runbookUrl: "https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md" };
         // A vault that is added after the upgrade is new.
         const defaults = { compatibilityVersion: version, vault: { limitNamespaces: true } };
-        const reused = flag === "--reuse-values" && commit.startsWith("377fd027") ? { vault } : {};
+        const reused = flag === "--reuse-values" && commit.startsWith("377fd027") ? { vault, watchdog } : {};
         for (const values of [{}, added]) {
           helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
           const upgraded = readManifest();

@@ -931,7 +931,7 @@ async function waitForPolicies(): Promise<void> {
         const body = { apiVersion, kind, metadata: { name: "one" }, spec: { [field]: subject } };
         return send(administrator, "POST", path, { body });
       };
-      const message = /twinrun-guest-snapshots.*books.*kubectl twinrun export shelf --live/;
+      const message = /twinrun-guest-snapshots.*books.*shelf.*kubectl twinrun snapshot/;
       // The policy sees a new ProtectedVM a moment later.
       let response = await offer("books");
       while (response.status < 300) {

@@ -35,7 +35,7 @@ import {
 } from "../../cluster/core/sides/adoption.ts";
 import { planObjectCleanup } from "../../cluster/core/sides/object-cleanup.ts";
 import { planUnstartedTeardown } from "../../cluster/core/sides/rebound-volume.ts";
-import { readRunStrategy, restartsAutomatically } from "../../cluster/core/sides/run-strategy.ts";
+import { readRunStrategy, restartsAutomatically } from "../../cluster/core/guest/run-strategy.ts";
 import { readObject } from "../../lib/json-merge.ts";
 import type { PartialPlan } from "./creation.ts";
 

@@ -30,7 +30,7 @@ import {
   isOriginRetired,
 } from "../../cluster/core/sides/override-loser.ts";
 import { listWritableClaims } from "../../cluster/core/sides/owner-volumes.ts";
-import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
+import { readRunStrategy } from "../../cluster/core/guest/run-strategy.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
 import { chooseSideSuffix } from "../../cluster/core/sides/side-suffix.ts";
 import { listSideVolumes, planVolumes } from "../../cluster/core/sides/volumes.ts";

@@ -60,7 +60,7 @@ import {
 } from "./side-replacement.ts";
 import { planVmUpkeep } from "../../cluster/core/power/adopted-vm.ts";
 import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.ts";
-import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
+import { readRunStrategy } from "../../cluster/core/guest/run-strategy.ts";
 import { findBlockedStart, planColdStart } from "../../cluster/core/sides/cold-start-plan.ts";
 import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
 import { planRestart } from "./adoption-restart.ts";

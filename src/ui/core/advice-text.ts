@@ -19,11 +19,14 @@ export function adviseVm(vm: ProtectedVmView, nowMs: number): Advice {
       standby: status.standby?.node,
       movedAtMs: findMoveTime(status),
       holdMs: status.checkpoint?.addedLatency.p50Ms,
-      isNearCeiling: status.conditions?.some(({ reason }) => reason === "NearCeiling") === true,
+      isNearCeiling: isNearCeiling(status),
     },
     nowMs,
   );
 }
+
+const isNearCeiling = ({ conditions = [] }: NonNullable<ProtectedVmView["status"]>): boolean =>
+  conditions.some(({ reason }) => reason === "NearCeiling");
 
 /** The history is sorted newest first. */
 function findMoveTime({ history = [], primary }: NonNullable<ProtectedVmView["status"]>): number | undefined {

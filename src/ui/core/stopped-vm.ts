@@ -1,5 +1,5 @@
 /** Protection of a stopped VirtualMachine, shared by `protect`, its checks and the console. */
-import { readRunStrategy } from "../../cluster/core/sides/run-strategy.ts";
+import { readRunStrategy } from "../../cluster/core/guest/run-strategy.ts";
 import type { Json } from "../../lib/json-merge.ts";
 
 type VmState = { readonly spec?: Json | undefined; readonly status?: Json | undefined };

@@ -4,7 +4,7 @@ import { CONVERT_ANNOTATION, RESTART_ON_RELEASE_ANNOTATION } from "../../api/unp
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { findVmCondition, isAdopted, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { restartsAutomatically } from "../../cluster/core/sides/run-strategy.ts";
+import { restartsAutomatically } from "../../cluster/core/guest/run-strategy.ts";
 import { type Json, mergeJson, readObjects, readText } from "../../lib/json-merge.ts";
 import type { WaitStep } from "./requests.ts";
 

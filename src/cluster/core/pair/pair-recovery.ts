@@ -5,7 +5,7 @@
 import { isTrue } from "../../../api/conditions.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
-import { readRunStrategy } from "../sides/run-strategy.ts";
+import { readRunStrategy } from "../guest/run-strategy.ts";
 import { FAILBACK_POLICY } from "../../../api/failback-policy.ts";
 import { present } from "../../../lib/assert.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";

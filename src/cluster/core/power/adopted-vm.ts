@@ -5,7 +5,7 @@ import type { PairView } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { patchAnyVersion, planManualStrategy } from "../sides/adoption.ts";
-import { decideIdleStrategy, restartsAutomatically } from "../sides/run-strategy.ts";
+import { decideIdleStrategy, restartsAutomatically } from "../guest/run-strategy.ts";
 import { findAdoptedVm } from "./kubevirt-requests.ts";
 import { findRunningSide } from "../guest/power-view.ts";
 

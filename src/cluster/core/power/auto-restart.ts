@@ -9,7 +9,7 @@ import type { Observed, PlannedEvent } from "../guest/plan-types.ts";
 import { findOwnerSide, readPower } from "../guest/power-view.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
-import { readRunStrategy } from "../sides/run-strategy.ts";
+import { readRunStrategy } from "../guest/run-strategy.ts";
 import { findAdoptedVm } from "./kubevirt-requests.ts";
 import { hasLasted, type PendingRestart } from "./power-state.ts";
 

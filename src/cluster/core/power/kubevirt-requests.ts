@@ -17,7 +17,7 @@ import { type Action, deleteInstance, type Observed } from "../guest/plan-types.
 import { isVmReplaced } from "../guest/replaced-vm.ts";
 import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
 import { isUnmanagedVmi } from "../sides/adoption.ts";
-import { readRunStrategy, restartsAutomatically } from "../sides/run-strategy.ts";
+import { readRunStrategy, restartsAutomatically } from "../guest/run-strategy.ts";
 import { hasLiveInstance, isStopRequested, readPower } from "../guest/power-view.ts";
 
 export type KubevirtRequest = {

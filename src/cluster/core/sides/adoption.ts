@@ -22,7 +22,7 @@ import { type Action, deleteInstance, type Observed } from "../guest/plan-types.
 import { findOwnerSide } from "../guest/power-view.ts";
 import { buildReplicaTemplate, buildReplicaOptions, type SidePlan, type StalledProblem } from "./side-template.ts";
 import { encodeInstance } from "../guest/replica-template.ts";
-import { decideIdleStrategy, restartsAutomatically } from "./run-strategy.ts";
+import { decideIdleStrategy, restartsAutomatically } from "../guest/run-strategy.ts";
 import { collapseSpec } from "../objects/spec-expansion.ts";
 import { RESIZED_ANNOTATION } from "../guest/resized-spec.ts";
 

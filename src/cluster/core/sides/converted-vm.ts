@@ -7,8 +7,7 @@
  *
  * Only the pair knows which volumes are current, so they are recorded on the VirtualMachine before the pair is deleted.
  */
-import { z } from "zod";
-import { CONVERT_ANNOTATION } from "../../../api/unprotect-options.ts";
+import { type ConversionRecord, conversionRecord, CONVERT_ANNOTATION } from "../../../api/unprotect-options.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { diffJson, isSameJson, type Json, readPath } from "../../../lib/json-merge.ts";
 import { findAnySource, type GuestSource } from "../guest/guest-source.ts";
@@ -27,14 +26,6 @@ import { listOwnedVolumes } from "./volumes.ts";
 /** Until the conversion is complete. The chart's policy guest-marks denies the start of a VirtualMachine that has it. */
 const RECORD_ANNOTATION = "twinrun.dev/conversion";
 
-const conversionRecord = z.object({
-  guest: z.string(),
-  /** The VMI of the kept side. */
-  vmi: z.string().optional(),
-  claims: z.array(z.string()),
-  runStrategy: z.enum(["Halted", "Always", "RerunOnFailure"]),
-});
-type ConversionRecord = z.output<typeof conversionRecord>;
 type PendingVm = { readonly virtualMachine: VirtualMachine; readonly record: ConversionRecord };
 
 const namespaceOf = ({ protectedVm }: Observed): string => protectedVm.metadata.namespace ?? "";

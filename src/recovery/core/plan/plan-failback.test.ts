@@ -49,6 +49,7 @@ function plan({ request, phase, ordered, response, isDeleted, view, hasPolicy, i
     previous: { recovery },
     pair: { spec: { recovery: ordered === undefined ? undefined : order } },
     recovery: { failbackResult: response },
+    settings: {},
     nowMs,
   };
   const planned = planFailback(observed as unknown as Observed, view as PairView | undefined);

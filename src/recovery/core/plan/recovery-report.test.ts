@@ -50,6 +50,7 @@ function report(scenario: Scenario = {}): RecoveryReport | undefined {
     previous,
     nodes: ["node-a", "node-b"].map((name) => ({ metadata: { name }, status: { conditions: [] } })),
     agents: [],
+    settings: {},
     findVmi: () => undefined,
     nowMs: nowMs + afterMs,
   } as unknown as Observed;

@@ -3,7 +3,7 @@ import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import type { VirtualMachineView } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
-import { readRunStrategy, restartsAutomatically } from "../../../cluster/core/sides/run-strategy.ts";
+import { readRunStrategy, restartsAutomatically } from "../../../cluster/core/guest/run-strategy.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { isStoppedVm } from "../../core/stopped-vm.ts";

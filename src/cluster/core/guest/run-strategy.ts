@@ -1,7 +1,7 @@
 /** The runStrategy of an adopted VirtualMachine, which its owner's GitOps tool may set back at any time. */
 import { type Json, readText } from "../../../lib/json-merge.ts";
-import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
-import type { PairView } from "../guest/pair-view.ts";
+import { ORIGINAL_ANNOTATION, parseOriginal } from "./original-spec.ts";
+import type { PairView } from "./pair-view.ts";
 import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
 
 export const readRunStrategy = (spec: Json | undefined): string =>
