@@ -4,7 +4,7 @@ import { Failure } from "../../src/lib/failure.ts";
 
 export class LabCommandFailure extends Failure<{ readonly code: "LabCommandFailed"; readonly command: string }> {}
 
-/** Returns stdout, or throws a {@link LabCommandFailure} with stderr. `where` names the host in the message. */
+/** Returns stdout, or throws a {@link LabCommandFailure} with all output. `where` names the host in the message. */
 export function collectOutput(child: ChildProcess, command: readonly string[], where: string): Promise<string> {
   let output = "";
   let stderr = "";
@@ -16,7 +16,7 @@ export function collectOutput(child: ChildProcess, command: readonly string[], w
         resolve(output);
       } else {
         const line = command.join(" ");
-        const message = `${line} on ${where} ended with ${signal ?? String(status)}: ${stderr.trim()}`;
+        const message = `${line} on ${where} ended with ${signal ?? String(status)}: ${`${stderr}\n${output.slice(-20_000)}`.trim()}`;
         reject(new LabCommandFailure({ code: "LabCommandFailed", command: line }, message));
       }
     });

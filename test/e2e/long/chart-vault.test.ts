@@ -83,6 +83,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
 
       expect(await runVaultCli("verify")).toContain("all points are intact");
       const report = await twinrun(platform, "doctor", "-o", "wide").catch(String);
+      log(report);
       expect(report).toMatch(/ok +VaultMemory: the vault needs up to /);
     },
     faultMsMax,
@@ -135,7 +136,10 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
         output = await remove();
       }
       expect(output).toContain("was removed");
-      expect(await runVaultCli("status")).toContain("no source site has sent a VM yet");
+      // The status may fail, because the vault now refuses the copy that the failback has left in the cluster.
+      const status = await runVaultCli("status").catch(String);
+      log(status);
+      expect(status).toContain("no source site has sent a VM yet");
     },
     faultMsMax,
   );
