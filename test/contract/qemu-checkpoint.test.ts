@@ -3,13 +3,13 @@
  */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Checkpointer, readLastSection } from "../../src/platform/qemu/device-state.ts";
 import { watchGuest } from "../../src/platform/qemu/guest-events.ts";
-import { releaseWriter } from "../../src/platform/qemu/blocking-pipe.ts";
+import { releaseWriterUntil } from "../../src/platform/qemu/blocking-pipe.ts";
 import { formatDeviceChange, readDevices } from "../../src/platform/qemu/machine.ts";
 import { announceGuest, readMachineType, Standby } from "../../src/platform/qemu/standby.ts";
 import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
@@ -238,11 +238,8 @@ describe.each(builds)("$name", (build) => {
     if (when === "beforeOpen") {
       guest.process.kill("SIGCONT");
       await sleep(300);
-      expect(existsSync(fifo)).toBe(true);
     }
-    releaseWriter(fifo);
-    expect(existsSync(fifo)).toBe(false);
-    const next = await connectWithRetry(join(guest.directory, "qmp"), { withinMs: 60_000 });
+    const next = await releaseWriterUntil(fifo, connectWithRetry(join(guest.directory, "qmp"), { withinMs: 60_000 }));
     expect((await next.execute("query-status", {})).running).toBe(true);
     await guest.waitForTick(guest.lastTick() + 5);
     next.close();

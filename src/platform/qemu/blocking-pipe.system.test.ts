@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, unlinkSync,
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BlockingPipe, releaseWriter } from "./blocking-pipe.ts";
+import { BlockingPipe, releaseWriterUntil } from "./blocking-pipe.ts";
 
 let directory: string;
 let path: string;
@@ -112,10 +112,9 @@ test("a writer left waiting by a dead process is released", async () => {
   }
   await sleep(20);
   expect(writer.exitCode).toBeNull();
-  releaseWriter(path);
-  expect(await ended).not.toBe(0); // Its reader is gone again: the write fails.
-  expect(existsSync(path)).toBe(false);
-  releaseWriter(path); // Nothing there: nothing happens.
+  expect(await releaseWriterUntil(path, ended)).not.toBe(0); // Its reader is gone again: the write fails.
+  expect(await releaseWriterUntil(path, write(200_000).ended)).not.toBe(0); // This one opens after the first attempt.
+  expect(await releaseWriterUntil(join(directory, "missing"), Promise.resolve("answer"))).toBe("answer");
   pipe = await BlockingPipe.create(path, 0o600);
 });
 

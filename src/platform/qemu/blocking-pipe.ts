@@ -19,6 +19,7 @@ import { Failure, hasErrorCode } from "../../lib/failure.ts";
 import { removeEntry } from "../linux/pinned-files.ts";
 import { pinEntry } from "../linux/pinned-path.ts";
 import { check, resizePipe, waitUntilReadable } from "../memory/libc.ts";
+import { firstWithin } from "../telemetry/sleep.ts";
 
 export type BlockingPipeFailureDetail =
   | { readonly code: "FifoUnusable"; readonly path: string }
@@ -54,7 +55,7 @@ export class BlockingPipe {
 
   /** Creates a new FIFO. A `mode` such as 0o660 allows a writer that runs as another user. */
   static async create(path: string, mode: number): Promise<BlockingPipe> {
-    releaseWriter(path);
+    removeEntry(path);
     try {
       const readerFd = await pinEntry(path).useUntilSettled((entry) => createFifo(entry, mode));
       return new BlockingPipe(path, readerFd);
@@ -158,19 +159,23 @@ export class BlockingPipe {
 }
 
 /**
- * Unblocks a writer that waits on a dead process's FIFO, and removes the FIFO if it exists. The writer's open returns
- * and its writes fail.
+ * Unblocks a writer that opens a dead process's FIFO, until `answer` shows that the writer is past its open. The open
+ * returns and the writes fail. The FIFO stays in place: nothing could unblock a writer that opens it during its removal.
  */
-export function releaseWriter(path: string): void {
+export async function releaseWriterUntil<Answer>(path: string, answer: Promise<Answer>): Promise<Answer> {
+  const settled = Promise.allSettled([answer]);
+  do {
+    openBriefly(path);
+  } while ((await firstWithin(WAKE_RETRY_MS, [settled])) === undefined);
+  return answer;
+}
+
+function openBriefly(path: string): void {
   try {
     closeSync(pinEntry(path).use((entry) => openSync(entry, READ_FLAGS)));
-  } catch (error) {
-    // ELOOP: a link has the name, and is removed like a FIFO.
-    if (!hasErrorCode(error, "ENOENT") && !hasErrorCode(error, "ELOOP")) {
-      throw error;
-    }
+  } catch {
+    // Usually there is no FIFO. Otherwise the missing answer reports the blocked writer.
   }
-  removeEntry(path);
 }
 
 /** Returns a reader of the new FIFO. */

@@ -17,8 +17,8 @@
  * - A guest that was not running before (paused, I/O error) is captured as it is and stays stopped; one that sleeps stays asleep
  *   (guest-sleep.ts).
  * - When this process dies QEMU's write fails, the command fails, and the guest resumes. Only if it dies after sending the
- *   command and before QEMU's open does QEMU wait for a reader: the next process calls `releaseWriter` with the same path
- *   before it connects to the monitor (`Checkpointer.open` is too late: the monitor would not answer).
+ *   command and before QEMU's open does QEMU wait for a reader: the next process calls `releaseWriterUntil` with the same
+ *   path while it connects to the monitor (`Checkpointer.open` is too late: the monitor would not answer).
  *
  * The pipe's capacity lets QEMU gather its state in parallel with `whileStopped`. It is one page for the first
  * capture, and then as large as possible below the fewest bytes that QEMU has written (sparse-state.ts). That QEMU had to write
