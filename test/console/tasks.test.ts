@@ -12,7 +12,7 @@ import { FAILED_REQUEST_LOG, awaitNoDialog, waitForCondition } from "./console-b
 import { chooseMachine, fill, fillNewMachine, openMore, openPower, openState, press } from "./page-states.ts";
 import { describePages, see } from "./page-suite.ts";
 import { changeSample, findSample } from "./sample-clusters.ts";
-import { ago, fakeWatchdog } from "./sample-installation.ts";
+import { ago, condition, fakeWatchdog } from "./sample-installation.ts";
 
 /** Presses the button, and the one of its dialog. */
 async function confirm(page: Page, name: string): Promise<void> {
@@ -229,6 +229,23 @@ describePages("tasks in the console", (browser) => {
         recoverFrom: { guest: "plant/historian", use: "Takeover", source: "Running", reason: "hamburg is back" },
       },
     });
+    expect(errors).toEqual([]);
+  });
+
+  test("a superseded VM's policy can be removed only if the installation retains that default", async () => {
+    const { api } = browser();
+    const { page, errors } = await openState(browser(), "points");
+    const superseded = condition("RecoveryPointFresh", "False", ago(Date.now(), 1), "Superseded", "it runs elsewhere");
+    changeSample(api, "ProtectedVM", "web", { status: { conditions: [superseded] } });
+    await page.getByRole("button", { name: "Stop sending points", disabled: true }).waitFor();
+    const metadata = { namespace: "twinrun", name: "twinrun-defaults" };
+    const record = { apiVersion: "v1", kind: "ConfigMap", metadata, data: { values: '{"vault.guardGiveBack":false}' } };
+    api.put(record);
+    await page.getByRole("button", { name: "Stop sending points", disabled: false }).click();
+    await fill(page, "Type web to confirm", "web");
+    await page.keyboard.press("Enter");
+    await awaitNoDialog(page);
+    expect(findSample(api, "ProtectedVM", "web")).not.toHaveProperty("spec.disasterRecovery");
     expect(errors).toEqual([]);
   });
 

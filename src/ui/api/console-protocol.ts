@@ -13,6 +13,8 @@
  *
  * An error response is a ConsoleError. The frontend specifies kinds and object names, never a URL or a path.
  */
+import type { OperatorHealth } from "../../cluster/core/objects/operator-outage.ts";
+import type { Json } from "../../lib/json-merge.ts";
 import { z } from "zod";
 import type { ObjectMeta } from "../../api/object-meta.ts";
 import { SITE_NAME, SITE_NAME_RULE } from "../../api/site-credentials.ts";
@@ -33,10 +35,10 @@ export const CONSOLE_HEARTBEAT_MS = 1_000;
 /** The OIDC redirect path. It is not a valid cluster name, so it cannot collide with one. */
 export const SIGNED_IN_PATH = "/_signed-in";
 
-/**
- * An AgentPod is a pod of an agent. OperatorHealth is one
- * object, whose field `health` the server derives from the operator's Lease in the given namespace.
- */
+/** From the operator's Lease, and from the chart's record of stricter defaults, by their dotted names. */
+export type OperatorState = { readonly health: OperatorHealth; readonly defaults: Json };
+
+/** An AgentPod is a pod of an agent. OperatorHealth is one object with the OperatorState of the given namespace. */
 export const WATCHED_KINDS = [
   "ProtectedVM",
   "GuestPair",

@@ -1,12 +1,15 @@
-/** Sends a page the operator's health whenever it changes. The Lease is polled: it changes every second, and expires silently. */
+/**
+ * Sends a page the operator's health and the installation's defaults whenever they change. The Lease is polled: it changes every
+ * second, and expires silently.
+ */
 import { API_VERSION, OPERATOR_LEASE } from "../../api/custom-resource.ts";
-import type { OperatorHealth } from "../../cluster/core/objects/operator-outage.ts";
+import { readDefaultsRecord } from "../../cluster/informers/defaults-record.ts";
 import { OPERATOR_CHECK_MS, readOperatorHealth } from "../../cluster/informers/operator-health.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
-import type { FeedMessage } from "../api/console-protocol.ts";
+import type { FeedMessage, OperatorState } from "../api/console-protocol.ts";
 
 type OperatorFeed = {
   readonly cluster: Cluster;
@@ -17,14 +20,24 @@ type OperatorFeed = {
 };
 
 export async function feedOperatorHealth({ cluster, namespace, id, signal, send }: OperatorFeed): Promise<void> {
-  let sent: OperatorHealth | undefined;
+  const reader = { cluster, call: { signal }, systemNamespace: namespace };
+  let sent: OperatorState | undefined;
   try {
     while (!signal.aborted) {
-      const health = await readOperatorHealth({ cluster, call: { signal } }, namespace);
-      if (!isSameJson(health, sent)) {
-        const object = { apiVersion: API_VERSION, kind: "OperatorHealth", metadata: { name: OPERATOR_LEASE }, health };
+      const [health, { values }] = await Promise.all([
+        readOperatorHealth(reader, namespace),
+        readDefaultsRecord(reader),
+      ]);
+      const state = { health, defaults: values };
+      if (!isSameJson(state, sent)) {
+        const object = {
+          apiVersion: API_VERSION,
+          kind: "OperatorHealth",
+          metadata: { name: OPERATOR_LEASE },
+          ...state,
+        };
         send({ tag: "listed", id, objects: [object], isLast: true });
-        sent = health;
+        sent = state;
       }
       await sleep(OPERATOR_CHECK_MS, signal);
     }

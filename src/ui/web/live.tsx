@@ -10,7 +10,7 @@ import {
   useState,
   useSyncExternalStore,
 } from "react";
-import type { ConsoleClusters, WatchedKind } from "../api/console-protocol.ts";
+import type { ConsoleClusters, OperatorState, WatchedKind } from "../api/console-protocol.ts";
 import { type SummarizedVm, summarizeProtection } from "../core/protection-summary.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { present } from "../../lib/assert.ts";
@@ -121,17 +121,21 @@ export function useFeedName(kind: WatchedKind): FeedName {
   return { cluster, kind, namespace: isClusterScoped(kind) ? undefined : kindNamespace };
 }
 
+function useOperatorFeed(cluster: string, vms: readonly ProtectedVmView[]): Feed<OperatorState> {
+  const { systemNamespace } = useConsole().clusters;
+  return useNamedFeed({ cluster, kind: "OperatorHealth", namespace: findOperatorNamespace(vms) ?? systemNamespace });
+}
+
+/** The values in effect for defaults that a release made stricter. Empty if unknown, so that the current defaults apply. */
+export function useDefaults(vm: ProtectedVmView): OperatorState["defaults"] {
+  return useOperatorFeed(useConsole().cluster, [vm]).objects[0]?.defaults ?? {};
+}
+
 type OperatorCheck = { readonly isPending: boolean; readonly outage: OperatorOutage | undefined };
 
 function useOperatorCheck(vmFeed: FeedName): OperatorCheck {
-  const { systemNamespace } = useConsole().clusters;
   const { objects: vms, phase } = useNamedFeed<ProtectedVmView>(vmFeed);
-  const namespace = findOperatorNamespace(vms) ?? systemNamespace;
-  const feed = useNamedFeed<{ readonly health: OperatorHealth }>({
-    cluster: vmFeed.cluster,
-    kind: "OperatorHealth",
-    namespace,
-  });
+  const feed = useOperatorFeed(vmFeed.cluster, vms);
   return useMemo(() => {
     const health: OperatorHealth = feed.objects[0]?.health ?? { tag: "unreadable", why: feed.message };
     // A page that has lost the API server reports that separately, and shows the last state with its age.
