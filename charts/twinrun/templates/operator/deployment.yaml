@@ -167,6 +167,7 @@ spec:
           readinessProbe:
             httpGet: { path: /readyz, port: health }
             periodSeconds: 5
+            timeoutSeconds: 4
           livenessProbe:
             httpGet: { path: /healthz, port: health }
             periodSeconds: 20
