@@ -12,8 +12,9 @@ cd "$(dirname "$0")/../../.."
 storage=${TWINRUN_CACHE:-${HOME:-/root}/.cache/twinrun}/kubernetes/buildah
 base=localhost/debian:trixie
 
+# In its own mount namespace, so that an interrupted build leaves no mounts.
 run_buildah() {
-  buildah --root "$storage" --runroot "$storage/run" --storage-driver overlay "$@"
+  unshare --mount buildah --root "$storage" --runroot "$storage/run" --storage-driver overlay "$@"
 }
 
 # What this machine needs to reach package registries, it also needs while it builds: names of hosts, a proxy, a certificate.
