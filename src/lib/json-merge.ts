@@ -8,6 +8,16 @@ export function isJson(value: unknown): value is Json {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
+/** Empty unless the text is a JSON object. For annotations and other text that someone may have edited. */
+export function parseJsonObject(text = ""): Json {
+  try {
+    const parsed: unknown = JSON.parse(text || "{}");
+    return isJson(parsed) ? parsed : {};
+  } catch {
+    return {};
+  }
+}
+
 /** The value at the end of the path; undefined if the path does not exist. */
 export function readPath(value: unknown, ...path: readonly string[]): unknown {
   return path.reduce<unknown>((at, name) => (isJson(at) && Object.hasOwn(at, name) ? at[name] : undefined), value);

@@ -3,7 +3,7 @@
  * stderr is shown, and they may prompt on the terminal.
  */
 import { spawn } from "node:child_process";
-import { isJson, type Json, readObjects, readText } from "../../lib/json-merge.ts";
+import { type Json, readObjects, readText, parseJsonObject } from "../../lib/json-merge.ts";
 import { accessUnusable } from "./kube-failure.ts";
 
 export type Credential = {
@@ -98,7 +98,7 @@ function runPlugin(exec: Json, command: string, { interactive, env }: Run): Prom
 }
 
 function parseCredential(text: string, command: string, apiVersion: string): Omit<CachedCredential, "key"> {
-  const response = parseJson(text);
+  const response = parseJsonObject(text);
   const [token, cert, key] = ["token", "clientCertificateData", "clientKeyData"].map((name) =>
     readText(response, "status", name),
   );
@@ -114,13 +114,4 @@ function parseCredential(text: string, command: string, apiVersion: string): Omi
     credential: { token, certificate: cert === undefined || key === undefined ? undefined : { cert, key } },
     expiresAtMs: Number.isNaN(expires) ? Infinity : expires,
   };
-}
-
-function parseJson(text: string): Json {
-  try {
-    const parsed: unknown = JSON.parse(text);
-    return isJson(parsed) ? parsed : {};
-  } catch {
-    return {};
-  }
 }

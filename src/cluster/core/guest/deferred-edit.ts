@@ -3,10 +3,9 @@
  * one (pinned-context.ts) until the VMI exists. Meanwhile an annotation holds the owner's edit. At all other times the edit is in
  * the spec, where its owner can see and revert it.
  */
-import { diffJson, isSameJson, type Json, mergeJson, readObject } from "../../../lib/json-merge.ts";
+import { diffJson, isSameJson, type Json, mergeJson, readObject, parseJsonObject } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { expandSpec, type SpecExpansion } from "../objects/spec-expansion.ts";
-import { parseOriginal } from "./original-spec.ts";
 
 /** On the VirtualMachine: the merge patch for its spec that restores the edit. */
 export const DEFERRED_ANNOTATION = "twinrun.dev/deferred-edit";
@@ -15,7 +14,7 @@ export const DEFERRED_MARK = "twinrun.dev/without-edit";
 
 /** The spec with its owner's edits. */
 export const readEditedSpec = ({ spec = {}, metadata }: VirtualMachine): Json =>
-  mergeJson(spec, parseOriginal(metadata.annotations?.[DEFERRED_ANNOTATION]));
+  mergeJson(spec, parseJsonObject(metadata.annotations?.[DEFERRED_ANNOTATION]));
 
 /** The spec of a VirtualMachine, and the VMI spec that KubeVirt has to make of it. */
 export type AdoptedSpec = { readonly spec: Json; readonly instance: Json };

@@ -3,19 +3,27 @@
  * because KubeVirt starts its VMI and it keeps the hardware when protection ends; an annotation records how to undo that.
  */
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
-import { diffJson, isSameJson, type Json, mergeJson, readObject, readObjects } from "../../../lib/json-merge.ts";
+import {
+  diffJson,
+  isSameJson,
+  type Json,
+  mergeJson,
+  readObject,
+  readObjects,
+  parseJsonObject,
+} from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import { overrideHardware } from "../objects/hardware-overrides.ts";
 import { readInstanceSpec } from "../objects/vm-hardware.ts";
 import { DEFERRED_ANNOTATION } from "./deferred-edit.ts";
-import { ORIGINAL_ANNOTATION, parseOriginal, readOriginalSpec } from "./original-spec.ts";
+import { ORIGINAL_ANNOTATION, readOriginalSpec } from "./original-spec.ts";
 import type { Action, Observed } from "./plan-types.ts";
 
 /** On a VirtualMachine, as JSON: its `overrides`, the patch `undo` of its original spec, and the `macs` of its interfaces. */
 export const RESIZED_ANNOTATION = "twinrun.dev/resized";
 
-const readRecord = ({ metadata }: VirtualMachine): Json => parseOriginal(metadata.annotations?.[RESIZED_ANNOTATION]);
+const readRecord = ({ metadata }: VirtualMachine): Json => parseJsonObject(metadata.annotations?.[RESIZED_ANNOTATION]);
 
 /** A new VM from a template starts with its overrides. A VirtualMachine may be running already. */
 export function readAppliedOverrides({ pair, protectedVm: { spec } }: Observed): HardwareSpec | undefined {
@@ -63,7 +71,7 @@ export function planVmRewrite(observed: Observed, overrides: HardwareSpec = {}):
   });
   const template = { ...readObject(spec, "template"), spec: instance };
   const adopted = { ...original, template, running: spec["running"], runStrategy: spec["runStrategy"] };
-  const { runStrategy } = parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]);
+  const { runStrategy } = parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]);
   const annotations = {
     [ORIGINAL_ANNOTATION]: JSON.stringify({ ...diffJson(adopted, original), runStrategy }),
     // The original spec has the edit.

@@ -3,10 +3,9 @@
  * depend on them. The notes store them, because a reapplied manifest removes them from the template.
  */
 import { macOf } from "../../../api/guest-names.ts";
-import { type Json, mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
+import { type Json, mergeJson, readObjects, readText, parseJsonObject } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { type GuestNotes, parseNotes } from "../objects/guest-notes.ts";
-import { parseOriginal } from "./original-spec.ts";
 import type { Observed } from "./plan-types.ts";
 
 type Source = { readonly spec: Json; readonly virtualMachine: VirtualMachine | undefined };
@@ -34,7 +33,7 @@ export function retainMacs(observed: Observed, { spec, virtualMachine }: Source)
 function listKnownMacs({ pair, findVmi }: Observed, { metadata }: VirtualMachine): readonly (Json | undefined)[] {
   const { namespace = "", name, annotations } = metadata;
   return pair === undefined
-    ? [findVmi({ namespace, name })?.outline?.macs, parseOriginal(annotations?.[HARVESTER_ANNOTATION])]
+    ? [findVmi({ namespace, name })?.outline?.macs, parseJsonObject(annotations?.[HARVESTER_ANNOTATION])]
     : [parseNotes(pair)?.macs];
 }
 

@@ -1,6 +1,6 @@
 /** The runStrategy of an adopted VirtualMachine, which its owner's GitOps tool may set back at any time. */
-import { type Json, readText } from "../../../lib/json-merge.ts";
-import { ORIGINAL_ANNOTATION, parseOriginal } from "./original-spec.ts";
+import { type Json, readText, parseJsonObject } from "../../../lib/json-merge.ts";
+import { ORIGINAL_ANNOTATION } from "./original-spec.ts";
 import type { PairView } from "./pair-view.ts";
 import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.ts";
 
@@ -15,7 +15,7 @@ export const restartsAutomatically = (spec: Json | undefined): boolean =>
  * reapplied one stays until a replica ends. A VMI that KubeVirt creates in that moment has the hook, and waits for an engine.
  */
 export function decideIdleStrategy({ spec, metadata }: VirtualMachine, { sides, isInSync, pair }: PairView): string {
-  const original = readText(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION]), "runStrategy");
+  const original = readText(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION]), "runStrategy");
   if (!restartsAutomatically(spec) || original !== readRunStrategy(spec)) {
     return "Manual";
   }

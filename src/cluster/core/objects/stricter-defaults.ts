@@ -1,7 +1,7 @@
 /** The chart's record of the defaults that later releases made stricter; see charts/twinrun/files/stricter-defaults.yaml. */
 import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-blockers.ts";
 import type { ObjectMeta } from "../../../api/object-meta.ts";
-import { isJson, type Json } from "../../../lib/json-merge.ts";
+import { type Json, parseJsonObject } from "../../../lib/json-merge.ts";
 
 export type DefaultsRecord = {
   /** The chart values in effect, by their dotted names. */
@@ -21,18 +21,9 @@ const FIRST_RELEASE = "0.1.0";
 
 /** Empty for releases before 0.3.0. */
 export const parseDefaultsRecord = (data: Readonly<Record<string, string>> = {}): DefaultsRecord => ({
-  values: parseEntry(data["values"]),
-  retained: parseEntry(data["retained"]),
+  values: parseJsonObject(data["values"]),
+  retained: parseJsonObject(data["retained"]),
 });
-
-function parseEntry(text = ""): Json {
-  try {
-    const parsed: unknown = JSON.parse(text);
-    return isJson(parsed) ? parsed : {};
-  } catch {
-    return {};
-  }
-}
 
 /** The VM as the operator treats it, for checks before it is created. */
 export function applyNetworkDefault<T extends WithMetadata>(vm: T, { values }: DefaultsRecord): T {

@@ -10,8 +10,9 @@
  * guest-stops.yaml leaves that deletion to the operator. A Start is removed within milliseconds, so it is also recognized
  * by the VMI that it creates.
  */
+import { parseJsonObject } from "../../../lib/json-merge.ts";
 import type { PairPower } from "../../../api/power.ts";
-import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
+import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { isVmReplaced } from "../guest/replaced-vm.ts";
@@ -84,7 +85,7 @@ const isNewlyHalted = ({ spec, metadata }: VirtualMachine, before: PairPower): b
   readRunStrategy(spec) === "Halted" &&
   before.virtualMachine !== "Halted" &&
   ((before.state === "Running" && before.since !== undefined) ||
-    restartsAutomatically(parseOriginal(metadata.annotations?.[ORIGINAL_ANNOTATION])));
+    restartsAutomatically(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION])));
 
 /** A change from Manual to Always is a reapplied manifest, and starts nothing. */
 function isStarted(vm: VirtualMachine, own: PairSide, { virtualMachine: before }: PairPower): boolean {

@@ -11,11 +11,20 @@
  */
 import { ALLOW_RESTART_ANNOTATION, locationAnnotations } from "../../../api/requests.ts";
 import { vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
-import { diffJson, isJson, isSameJson, type Json, mergeJson, readObject, readText } from "../../../lib/json-merge.ts";
+import {
+  diffJson,
+  isJson,
+  isSameJson,
+  type Json,
+  mergeJson,
+  readObject,
+  readText,
+  parseJsonObject,
+} from "../../../lib/json-merge.ts";
 import { isFinal, isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
 import { type AdoptedSpec, DEFERRED_ANNOTATION, deferEdit, readEditedSpec } from "../guest/deferred-edit.ts";
 import type { GuestSource } from "../guest/guest-source.ts";
-import { ORIGINAL_ANNOTATION, parseOriginal } from "../guest/original-spec.ts";
+import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
@@ -218,7 +227,7 @@ function planPatch(
 
 /** The patch that undoes the adoption. A later change may touch more fields than the first one; `known` undoes the first one. */
 function encodeOriginal(spec: Json, desired: Json, known: string | undefined): Json {
-  const undo = known === undefined ? undefined : parseOriginal(known);
+  const undo = known === undefined ? undefined : parseJsonObject(known);
   const before =
     undo === undefined
       ? avoidHalt(spec)
@@ -264,7 +273,7 @@ export function planNoRestart(virtualMachine: VirtualMachine): Action | undefine
 
 /** Makes the undo patch of a stopped VM end in Halted, because its original strategy would boot it. Undefined once done. */
 export function planStoppedRelease(virtualMachine: VirtualMachine): Action | undefined {
-  const original = parseOriginal(virtualMachine.metadata.annotations?.[ORIGINAL_ANNOTATION]);
+  const original = parseJsonObject(virtualMachine.metadata.annotations?.[ORIGINAL_ANNOTATION]);
   const annotations = { [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(original), runStrategy: "Halted" }) };
   return restartsAutomatically(original)
     ? patchVirtualMachine(virtualMachine, { metadata: { annotations } })
@@ -287,7 +296,7 @@ export function planHalt(observed: Observed, reason: string): readonly Action[] 
   }
   const halted = { runStrategy: "Halted" };
   const annotations = {
-    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(parseOriginal(original)), ...halted }),
+    [ORIGINAL_ANNOTATION]: JSON.stringify({ ...omitRunning(parseJsonObject(original)), ...halted }),
     [HALTED_ANNOTATION]: "true",
   };
   const { namespace = "", name } = virtualMachine.metadata;
@@ -307,7 +316,7 @@ export function planVmRestore({ virtualMachine, vmis }: Observed, guest: string)
   }
   const { metadata } = virtualMachine;
   const original = metadata.annotations?.[ORIGINAL_ANNOTATION];
-  const spec = dropTwinrunKeys(parseOriginal(original));
+  const spec = dropTwinrunKeys(parseJsonObject(original));
   const own: readonly Action[] =
     original === undefined
       ? []

@@ -9,9 +9,8 @@
  */
 import { type ConversionRecord, conversionRecord, CONVERT_ANNOTATION } from "../../../api/unprotect-options.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { diffJson, isSameJson, type Json, readPath } from "../../../lib/json-merge.ts";
+import { diffJson, isSameJson, type Json, readPath, parseJsonObject } from "../../../lib/json-merge.ts";
 import { findAnySource, type GuestSource } from "../guest/guest-source.ts";
-import { parseOriginal } from "../guest/original-spec.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
@@ -35,7 +34,7 @@ function findPendingVm(observed: Observed): PendingVm | undefined {
   const virtualMachine =
     name === undefined ? undefined : observed.findVirtualMachine({ namespace: namespaceOf(observed), name });
   const record = conversionRecord.safeParse(
-    parseOriginal(virtualMachine?.metadata.annotations?.[RECORD_ANNOTATION]),
+    parseJsonObject(virtualMachine?.metadata.annotations?.[RECORD_ANNOTATION]),
   ).data;
   return virtualMachine === undefined || isTerminating(virtualMachine) || record?.guest !== observed.guest
     ? undefined

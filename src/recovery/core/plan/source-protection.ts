@@ -6,7 +6,7 @@ import { listProbeSecrets, monitoring, type MonitoringSpec, type ProbeSpec } fro
 import { runStrategy } from "../../../api/power.ts";
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { SOURCE_PROTECTION_ANNOTATION, type VaultVm } from "../../../api/vault-vms.ts";
-import { isJson, type Json, readText } from "../../../lib/json-merge.ts";
+import { type Json, readText, parseJsonObject } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
 /**
@@ -70,13 +70,4 @@ function restoreMonitoring(
 }
 
 const parseSourceProtection = (manifest: string | undefined): Json =>
-  parseObject(readText(parseObject(manifest), "metadata", "annotations", SOURCE_PROTECTION_ANNOTATION));
-
-function parseObject(text = "{}"): Json {
-  try {
-    const value: unknown = JSON.parse(text);
-    return isJson(value) ? value : {};
-  } catch {
-    return {};
-  }
-}
+  parseJsonObject(readText(parseJsonObject(manifest), "metadata", "annotations", SOURCE_PROTECTION_ANNOTATION));
