@@ -69,7 +69,8 @@ export async function requestVolumeRelease(runDirectory: string, guest: string):
 function sendRequest(runDirectory: string, method: string, path: string): Promise<AgentResponse | undefined> {
   return new Promise((resolve) => {
     const outgoing = request(
-      { socketPath: join(runDirectory, "agent.sock"), method, path, timeout: 3000 },
+      // A pooled connection may have been closed by the agent while the test blocked the event loop.
+      { socketPath: join(runDirectory, "agent.sock"), method, path, timeout: 3000, agent: false },
       (response) => {
         let body = "";
         response.setEncoding("utf8").on("data", (text: string) => (body += text));
