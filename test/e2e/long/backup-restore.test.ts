@@ -47,10 +47,13 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
       TIMEOUT_MS,
     );
 
+  const setReprotect = (name: string, reprotect: "Automatic" | "Manual"): Promise<string> =>
+    inTenant("patch", "pvm", name, "--type=merge", `--patch=${JSON.stringify({ spec: { failover: { reprotect } } })}`);
+
   /** Leaves the first replica stale. Returns the guest's name. */
   async function runAloneOnB(name: string): Promise<string> {
     const guest = (await platform.waitUntilReady(name, TIMEOUT_MS)).status?.guest ?? "";
-    await inTenant("patch", "pvm", name, "--type=merge", '--patch={"spec":{"failover":{"reprotect":"Manual"}}}');
+    await setReprotect(name, "Manual");
     await platform.waitUntilReady(name, TIMEOUT_MS);
     process.kill(qemuOf(guest, "node-a"), "SIGKILL");
     const isAlone = ({ status }: ProtectedVm): boolean =>
@@ -119,6 +122,7 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
         log(`confirming ${vm.name}`);
         const flags = ["--force-owner", "node-b", "--reason", "restore", "--i-know-the-other-side-is-down", "--yes"];
         await twinrun(platform, "failover", vm.name, "-n", tenantNamespace, ...flags);
+        await setReprotect(vm.name, "Automatic");
         const { status } = await platform.waitUntilReady(vm.name, TIMEOUT_MS);
         expect(status).toMatchObject({ guest: guests[index], primary: { node: "node-b" } });
         for (const node of placement.nodes) {
