@@ -24,6 +24,7 @@ import { type NetworkName, networkNames } from "./network.ts";
 import { requirePrograms } from "./programs.ts";
 import { witnessHostName, type WitnessHost } from "./witness-host.ts";
 import { windowsImageName } from "../../e2e/windows-machine.ts";
+import { provideTwinrunImages } from "./images.ts";
 
 const checkout = join(import.meta.dirname, "../../..");
 const inDirectory = (name: string): string => join(labDirectory, name);
@@ -303,9 +304,9 @@ async function serve(): Promise<void> {
     witness = await installWithWitness(platform, log);
   };
   const topology = layout === "two-servers" ? { topology: twoServers, installChart } : {};
-  const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", log).then(() =>
-    startPlatform({ store, kinds: ["busybox", "debian"], webImages, log, ...topology }),
-  );
+  const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", log)
+    .then(() => provideTwinrunImages(log, true)) // With the vault's image, so that snapshots can be enabled.
+    .then((images) => startPlatform({ store, kinds: ["busybox", "debian"], images, webImages, log, ...topology }));
   const shutDown = (status: number): void => {
     const stopped = starting.then((platform) => platform.stop()).catch(() => undefined);
     void stopped.finally(() => {
