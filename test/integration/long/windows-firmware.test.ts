@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import { tpmDirectoryOf } from "../../lab/guests.ts";
 import { type PairHost, pairHosts } from "../../lab/placement.ts";
-import { forceOwnerOnHost } from "../../lab/quorum-store.ts";
+import { forceOwnerOnHost, releaseOnHost } from "../../lab/quorum-store.ts";
 import { requestWindowsGuest } from "../../lab/windows-guest.ts";
 import { countBoots, waitForBoots, waitTimeoutMs } from "../guest-scenario.ts";
 import { type Pair, sharePair } from "../shared-pair.ts";
@@ -76,6 +76,9 @@ test.each(["HighAvailability", "FaultTolerant"] as const)(
         await bootOnStandbyAlone(pair);
         await expectSecret(pair, `key-of-${mode}`);
         expectNotLogged(pair, `key-of-${mode}`);
+        // The override has retired the former primary, which the next test needs as a standby.
+        pair.cluster.powerOn(pair.primary);
+        await releaseOnHost(pair.cluster, pair.primary, pair.guest.name, waitTimeoutMs);
       },
       { mode },
     ),
