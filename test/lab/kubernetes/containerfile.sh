@@ -43,6 +43,8 @@ mkdir -p "$storage"
 run_buildah inspect --type image "$base" >/dev/null 2>&1 || make_base
 if [ "$1" = --base ]; then
   printf '[storage]\ndriver = "overlay"\ngraphroot = "%s"\nrunroot = "%s/run"\n' "$storage" "$storage" >"$out/storage.conf"
+  # Otherwise buildah leaves a bind mount on its storage directory.
+  printf '[storage.options.overlay]\nskip_mount_home = "true"\n' >>"$out/storage.conf"
   run_buildah push --tls-verify=false "$base" "docker://$2"
   exit
 fi
