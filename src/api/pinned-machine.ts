@@ -1,6 +1,6 @@
 /** Schemas for machine pinning: what an agent reports of its QEMU's hardware, and what the operator stores in the GuestPair. */
 import type { z } from "zod";
-import { isJson, type Json, readPath, readText } from "../lib/json-merge.ts";
+import { isJson, type Json, parseJsonObject, readPath, readText } from "../lib/json-merge.ts";
 import { struct, text } from "./fields.ts";
 import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
@@ -31,17 +31,13 @@ export type MachinePin = {
 
 /** Empty if the annotation is missing or corrupt. */
 export function parsePin(annotations: Readonly<Record<string, string>> | undefined): MachinePin {
-  try {
-    const parsed: unknown = JSON.parse(annotations?.[PIN_ANNOTATION] ?? "{}");
-    const template = readPath(parsed, "template");
-    return {
-      template: isJson(template) ? template : undefined,
-      isAssumed: readPath(parsed, "isAssumed") === true || undefined,
-      hasRun: readPath(parsed, "hasRun") === true || undefined,
-      digest: readText(parsed, "digest"),
-      description: readText(parsed, "description"),
-    };
-  } catch {
-    return {};
-  }
+  const parsed = parseJsonObject(annotations?.[PIN_ANNOTATION]);
+  const template = readPath(parsed, "template");
+  return {
+    template: isJson(template) ? template : undefined,
+    isAssumed: readPath(parsed, "isAssumed") === true || undefined,
+    hasRun: readPath(parsed, "hasRun") === true || undefined,
+    digest: readText(parsed, "digest"),
+    description: readText(parsed, "description"),
+  };
 }
