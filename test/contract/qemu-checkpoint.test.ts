@@ -3,7 +3,7 @@
  */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -238,6 +238,7 @@ describe.each(builds)("$name", (build) => {
     if (when === "beforeOpen") {
       guest.process.kill("SIGCONT");
       await sleep(300);
+      expect(existsSync(fifo)).toBe(true);
     }
     const next = await releaseWriterUntil(fifo, connectWithRetry(join(guest.directory, "qmp"), { withinMs: 60_000 }));
     expect((await next.execute("query-status", {})).running).toBe(true);
