@@ -28,7 +28,7 @@ export function measurePairStore(bench: Bench): Promise<BenchResult[]> {
 }
 
 function withServingGuest<T>(bench: Bench, store: "file" | "pair", body: (cluster: Cluster) => Promise<T>): Promise<T> {
-  return withLab({ log: bench.log, idSuffix: store }, async (lab) => {
+  return withLab({ log: bench.log, idSuffix: `_${store}` }, async (lab) => {
     const guest = bench.place(lab, "busybox", takeoverGuestName);
     const cluster = await bench.protect(lab, [guest], { store });
     const clients = startWitnesses(lab, guest, { connectionsCount: 1, thinkMs: 200, stallMs: 60_000 });

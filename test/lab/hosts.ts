@@ -101,7 +101,7 @@ export type LabOptions = {
   /** Paths of the cgroups that the run will create. They are removed with the lab. */
   readonly controlGroups?: readonly string[];
   /** Distinguishes labs that one process has at the same time. */
-  readonly idSuffix?: string;
+  readonly idSuffix?: `_${string}`;
 };
 
 export type SpawnOptions = {

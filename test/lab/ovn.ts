@@ -56,7 +56,7 @@ export class Ovn {
 
   /** Call {@link start}, and in any case {@link stop}. */
   constructor(topology: OvnTopology) {
-    const id = `tr${process.pid.toString(36)}ovn`;
+    const id = `tr${process.pid.toString(36)}_ovn`;
     const places = ["fabric", "client-far", ...nodes.flatMap((node) => [node, `client-${node}`, `pod-${node}`])];
     this.#topology = topology;
     this.#zones = topology === "kube-ovn" ? ["fabric"] : nodes;

@@ -38,7 +38,7 @@ export async function withTranslatedPod<T>(
   translation: MacTranslation,
   body: (pod: TranslatedPod) => Promise<T>,
 ): Promise<T> {
-  const id = `tr${process.pid.toString(36)}mac`;
+  const id = `tr${process.pid.toString(36)}_mac`;
   const netnsOf = (place: Place): string => `${id}-${place}`;
   const record = writeLabRecord(id, {
     namespaces: (["client", "pod", "guest"] as const).map(netnsOf),

@@ -65,7 +65,7 @@ const listPids = (matches: (environment: readonly string[]) => boolean): readonl
 function listNamespaces(): string[] {
   const names = existsSync("/run/netns") ? readdirSync("/run/netns") : [];
   return names.flatMap((name) => {
-    const creatorPid = /^tr([0-9a-z]+)-(a|b|q|c|switch|plane|l[0-9]+-.+)$/.exec(name)?.[1];
+    const creatorPid = /^tr([0-9a-z]+)(_[^-]+)?-(a|b|q|c|switch|plane|l[0-9]+-.+)$/.exec(name)?.[1];
     const isLeftover = creatorPid !== undefined && !existsSync(`/proc/${Number.parseInt(creatorPid, 36)}`);
     return isLeftover ? [`network namespace ${name}`] : [];
   });
