@@ -22,6 +22,7 @@ work=$(mktemp -d "${TMPDIR:-/tmp}/twinrun-kvm-XXXXXX")
 trap 'rm -rf "$work"' EXIT
 console=${CONSOLE:-$work/console}
 summary=
+silent_seconds_max=90
 inside=/project/twinrun
 preloaded=$inside/build/stripped/test/kvm/machine
 jest=(node_modules/.bin/node --disable-warning=ExperimentalWarning --experimental-vm-modules node_modules/jest/bin/jest.js
@@ -51,6 +52,8 @@ write_job() {
     esac
   done
   echo "date -s @$(date +%s) >/dev/null"
+  # The heartbeat for end_if_hung. Its priority is above that of the engines.
+  echo "nice -n -20 bash -c 'while sleep 10; do printf .; done' >/dev/ttyS0 &"
   # Under emulation, halt polling costs as much CPU time as real work.
   echo "echo 0 >/sys/module/kvm/parameters/halt_poll_ns"
   # The QEMU of a pod is not root. KubeVirt gives it these two devices.
@@ -121,16 +124,43 @@ order_state() {
   echo quit
 }
 
+# The emulator can also hang later, until the timeout: its CPU spins and takes no more interrupts.
+end_if_hung() {
+  while sleep 1 && kill -0 $$ 2>/dev/null && [ ! -e "$work/ended" ]; do
+    if [ -s "$work/pid" ] && (($(date +%s) - $(stat -c %Y "$console") > silent_seconds_max)); then
+      touch "$work/hung"
+      kill -KILL "$(cat "$work/pid")"
+      return
+    fi
+  done
+}
+
+# Runs the job on new disks.
+run_job() {
+  local watcher
+  rm -f "$work"/{checkout.ext4,results.tar,pid,ended,hung}
+  make_checkout "$@"
+  truncate -s 16M "$work/results.tar"
+  : >"$console"
+  end_if_hung &
+  watcher=$!
+  run_machine "$work/checkout.ext4" "$work/results.tar" -serial stdio -incoming "file:$state" -pidfile "$work/pid" ||
+    say "timed out after ${MINUTES:-120} minutes, or its QEMU failed"
+  touch "$work/ended"
+  wait "$watcher"
+}
+
 # In braces, so that the script may change while it runs.
 {
   mapfile -t made < <(bash "$here/disk.sh")
   disk=${made[0]} modules=${made[1]} kernel=${made[0]}/${KERNEL:-trixie}
   state=$kernel/state-$(sha256sum <<<"${machine[*]}" | cut -c1-16)
   [ -e "$state" ] || boot_once
-  make_checkout "$@"
-  truncate -s 16M "$work/results.tar"
-  run_machine "$work/checkout.ext4" "$work/results.tar" -serial stdio -incoming "file:$state" ||
-    say "timed out after ${MINUTES:-120} minutes, or its QEMU failed"
+  for try in 1 2 3; do
+    run_job "$@"
+    [ -e "$work/hung" ] || break
+    say "the emulated machine showed no heartbeat for $silent_seconds_max s, try $try of 3"
+  done
   if ! status=$(tar xOf "$work/results.tar" ./status 2>/dev/null); then
     say "the machine did not finish; last kernel messages:"
     tail -n 20 "$console" >&2
