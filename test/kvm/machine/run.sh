@@ -145,7 +145,7 @@ run_job() {
   end_if_hung &
   watcher=$!
   run_machine "$work/checkout.ext4" "$work/results.tar" -serial stdio -incoming "file:$state" -pidfile "$work/pid" ||
-    say "timed out after ${MINUTES:-120} minutes, or its QEMU failed"
+    [ -e "$work/hung" ] || say "timed out after ${MINUTES:-120} minutes, or its QEMU failed"
   touch "$work/ended"
   wait "$watcher"
 }
