@@ -83,7 +83,8 @@ class DyingOperator {
       const args = [
         ...["--disable-warning=ExperimentalWarning", join(root, "src/main/operator.ts")],
         ...[`--namespace=${systemNamespace}`, `--identity=dying-${life}`, `--hook-image=${hookImage}`],
-        ...[`--kubeconfig=${kubeconfig}`],
+        // A new installation has no shared namespace, and its service account has no access to one.
+        ...[`--kubeconfig=${kubeconfig}`, "--guests-namespace="],
       ];
       const environment = { TWINRUN_FAIL_POINTS: "1", TWINRUN_FAIL_POINT_FILE: failPoint, TMPDIR: this.#directory };
       const child = spawn(process.execPath, args, {
