@@ -22,7 +22,7 @@ work=$(mktemp -d "${TMPDIR:-/tmp}/twinrun-kvm-XXXXXX")
 trap 'rm -rf "$work"' EXIT
 console=${CONSOLE:-$work/console}
 summary=
-silent_seconds_max=90
+silent_seconds_max=240
 inside=/project/twinrun
 preloaded=$inside/build/stripped/test/kvm/machine
 jest=(node_modules/.bin/node --disable-warning=ExperimentalWarning --experimental-vm-modules node_modules/jest/bin/jest.js
@@ -52,8 +52,8 @@ write_job() {
     esac
   done
   echo "date -s @$(date +%s) >/dev/null"
-  # The heartbeat for end_if_hung. Its priority is above that of the engines.
-  echo "nice -n -20 bash -c 'while sleep 10; do printf .; done' >/dev/ttyS0 &"
+  # The heartbeat for end_if_hung. It has real-time priority, because a resync can starve an ordinary process for a minute.
+  echo "chrt --fifo 50 bash -c 'while sleep 10; do printf .; done' >/dev/ttyS0 &"
   # Under emulation, halt polling costs as much CPU time as real work.
   echo "echo 0 >/sys/module/kvm/parameters/halt_poll_ns"
   # The QEMU of a pod is not root. KubeVirt gives it these two devices.
