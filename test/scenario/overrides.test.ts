@@ -109,6 +109,18 @@ class Site {
 }
 
 describe("an override", () => {
+  test.each([
+    ["stays off", "wait 1", "node-b", undefined],
+    ["returns", "power node-a on", "node-a", expect.stringContaining("node-a may still run the VM")],
+  ])("waits for the agent of a node that has only just failed, and that %s", async (_, next, owner, refusal) => {
+    const site = await Site.start("template");
+    await site.run(`${OWNER_LOST}; wait 4; force db node-b; wait 2`);
+    expect([site.refusal, site.record?.owner]).toEqual([undefined, "node-a"]);
+    await site.run(next);
+    await site.until(() => site.refusal !== undefined || site.record?.owner === "node-b");
+    expect([site.refusal, site.record?.owner]).toEqual([refusal, owner]);
+  });
+
   test("is refused for the empty successor of a standby, and boots the previous standby instead", async () => {
     const site = await Site.start("template", { hasSpare: true, operatorDies: true });
     const disk = site.diskOn("node-b");

@@ -9,7 +9,7 @@ import { type PairSide, type PairView, peerOf } from "../../cluster/core/guest/p
 import type { Action } from "../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, hasLiveInstance } from "../../cluster/core/guest/power-view.ts";
 import {
-  findLiveSideBlocker,
+  planForLiveSides,
   planRoles,
   refuseOverride,
   retainRoles,
@@ -103,9 +103,14 @@ function planReinstatement(
   former: PairSide,
 ): OverridePlan {
   const displaced = chooseDisplacedSide(view, former);
-  const blocker = findReinstatementBlocker(view, request, { former, displaced });
+  const blocker = findReinstatementBlocker(view, former);
   if (blocker !== undefined) {
     return refuse(view, blocker);
+  }
+  const others = [peerOf(view, displaced), findOwnerSide(view)].filter(({ node }) => node !== former.node);
+  const blocked = planForLiveSides(view, request, others);
+  if (blocked !== undefined) {
+    return { rolePlan: blocked };
   }
   const message = `the retired replica on ${former.node} takes the place of the one on ${displaced.node}, as requested by ${request.who}`;
   const rolePlan = { ...retainRoles(view), message };
@@ -128,21 +133,13 @@ function chooseDisplacedSide(view: PairView, { node }: PairSide): PairSide {
   return view.sides.find((side) => side.node === node) ?? (isBoundToNode(view, other) ? owner : other);
 }
 
-function findReinstatementBlocker(
-  view: PairView,
-  request: OverrideRequest,
-  { former, displaced }: Exchange,
-): string | undefined {
+function findReinstatementBlocker(view: PairView, former: PairSide): string | undefined {
   if (former.state.blocker !== undefined) {
     return `${former.node} cannot run the VM: ${former.state.blocker}`;
   }
-  if (findRunningSide(view)?.node === former.node) {
-    return `the VM runs on ${former.node}: switch it over to the other node first`;
-  }
-  return [peerOf(view, displaced), findOwnerSide(view)]
-    .filter(({ node }) => node !== former.node)
-    .map((side) => findLiveSideBlocker(side, request))
-    .find((blocker) => blocker !== undefined);
+  return findRunningSide(view)?.node === former.node
+    ? `the VM runs on ${former.node}: switch it over to the other node first`
+    : undefined;
 }
 
 /** Only the two nodes in the quorum's record may change it, so it is deleted. Without a record no replica boots or fails over. */

@@ -17,6 +17,7 @@ import {
   requestAnnotations,
 } from "../../../api/requests.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
+import { isNodeReady } from "../objects/node-eligibility.ts";
 import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
 import {
   findSwitchoverBlocker,
@@ -207,32 +208,46 @@ function planOverride(observed: Observed, view: PairView, override: OverrideRequ
     view.pair.metadata.annotations?.[requestAnnotations.forceOwner] === encodeOverrideRequest(override);
   const rolesAt = isRequested ? view.notes.rolesAt : new Date(observed.nowMs).toISOString();
   const blocker = findOverrideBlocker(view, override, isRequested && isExpired(view, observed.nowMs));
-  return blocker === undefined
-    ? { ...retainRoles(view), rolesAt, override, message: `making ${node} the owner of the VM, as requested by ${who}` }
-    : refuseOverride(view, blocker);
+  if (blocker !== undefined) {
+    return refuseOverride(view, blocker);
+  }
+  const others = view.sides.filter((side) => side.node !== node);
+  const message = `making ${node} the owner of the VM, as requested by ${who}`;
+  return planForLiveSides(view, override, others) ?? { ...retainRoles(view), rolesAt, override, message };
 }
 
 export const refuseOverride = (view: PairView, message: string): RolePlan =>
   closeRequest(view, "forceOwner", refused("OverrideRefused", message));
 
 function findOverrideBlocker({ sides }: PairView, override: OverrideRequest, isTimedOut: boolean): string | undefined {
-  const side = sides.find(({ node }) => node === override.node);
-  const other = sides.find(({ node }) => node !== override.node);
-  if (side === undefined || other === undefined) {
+  if (!sides.some(({ node }) => node === override.node)) {
     return `${override.node} has no replica of the VM; its replicas are on ${sides.map(({ node }) => node).join(" and ")}`;
   }
-  if (isTimedOut) {
-    return `${override.node} did not apply the override within ${REQUEST_TIMEOUT_MS / 1000} s; check its agent's log and retry`;
-  }
-  return findLiveSideBlocker(other, override);
-}
-
-export function findLiveSideBlocker(other: PairSide, override: OverrideRequest): string | undefined {
-  const isAlive = other.state.unavailableSinceMs === undefined || !other.isUnresponsive;
-  return isAlive && !override.isCertain
-    ? `${other.node} may still run the VM, because its node or agent is up: power it off first, or confirm that it is down`
+  return isTimedOut
+    ? `${override.node} did not apply the override within ${REQUEST_TIMEOUT_MS / 1000} s; check its agent's log and retry`
     : undefined;
 }
+
+/** Refuses or delays an override while one of `others` may run the VM. Undefined if the override can proceed. */
+export function planForLiveSides(
+  view: PairView,
+  override: OverrideRequest,
+  others: readonly PairSide[],
+): RolePlan | undefined {
+  const live = others.filter(({ isUnresponsive }) => !isUnresponsive && !override.isCertain);
+  const up = live.find((side) => !isSilentSinceNodeFailure(side));
+  if (up !== undefined) {
+    const remedy = "power it off first, or confirm that it is down";
+    return refuseOverride(view, `${up.node} may still run the VM, because its node or agent is up: ${remedy}`);
+  }
+  return (
+    live[0] && { ...retainRoles(view), message: `waiting to see whether the agent on ${live[0].node} reports again` }
+  );
+}
+
+/** Such a side soon reports again or counts as unresponsive, so a request can wait for that. */
+const isSilentSinceNodeFailure = ({ state: { node, unavailableSinceMs = 0 }, report }: PairSide): boolean =>
+  !isNodeReady(node) && report !== undefined && Date.parse(report.reportedAt) <= unavailableSinceMs;
 
 const refused = (
   reason: "SwitchoverRefused" | "FailoverRefused" | "OverrideRefused",
