@@ -210,7 +210,9 @@ function exitWithError(error: unknown, log: ProcessLog): never {
 }
 
 const flags = parseFlagsOrExit(OPERATOR_PROGRAM, (args) => parseOperatorFlags(args, process.env));
-const log = createLog({ level: flags.logLevel, role: "operator" });
+// A fail point kills the process, and the test reads its last action from the log.
+const synchronous = process.env["TWINRUN_FAIL_POINTS"] === "1";
+const log = createLog({ level: flags.logLevel, role: "operator", synchronous });
 process.on("uncaughtException", (error) => exitWithError(error, log));
 try {
   const status = await runOperator(flags, log);
