@@ -1,6 +1,6 @@
 /**
- * Staleness check for the primary's last report. This affects only the status: the operator waits longer before it acts,
- * see `isUnresponsive` in pair-view.ts.
+ * Staleness check for the primary's last report. The operator waits longer before it acts, see `isUnresponsive` in
+ * pair-view.ts.
  */
 import { isNodeReady, type NodeState } from "../objects/node-eligibility.ts";
 import { isUnavailableFor, type PairSide, type PairView, peerOf } from "./pair-view.ts";
@@ -15,8 +15,11 @@ export const PRIMARY_REPORT_AGE_MAX_MS = 300_000;
 const SETTLING_MS = 30_000;
 
 /** A report that is newer than the node's failure proves that only the kubelet has failed. */
-const hasFailedSince = ({ node, unavailableSinceMs = 0 }: NodeState, reportedMs: number, leadingSinceMs = 0): boolean =>
-  !isNodeReady(node) && unavailableSinceMs >= Math.max(reportedMs, leadingSinceMs + SETTLING_MS);
+export const hasFailedSince = (
+  { node, unavailableSinceMs = 0 }: NodeState,
+  reportedMs: number,
+  leadingSinceMs = 0,
+): boolean => !isNodeReady(node) && unavailableSinceMs >= Math.max(reportedMs, leadingSinceMs + SETTLING_MS);
 
 /** An engine ends with its agent. A later report of either side proves that the standby has survived. */
 function isStandbyLost(

@@ -17,7 +17,6 @@ import {
   requestAnnotations,
 } from "../../../api/requests.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
-import { isNodeReady } from "../objects/node-eligibility.ts";
 import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
 import {
   findSwitchoverBlocker,
@@ -28,6 +27,7 @@ import {
   peerOf,
 } from "../guest/pair-view.ts";
 import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
+import { hasFailedSince } from "../guest/stale-report.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { SWITCHOVER_CAUSE } from "../faults/takeover-tracker.ts";
 import {
@@ -246,8 +246,8 @@ export function planForLiveSides(
 }
 
 /** Such a side soon reports again or counts as unresponsive, so a request can wait for that. */
-const isSilentSinceNodeFailure = ({ state: { node, unavailableSinceMs = 0 }, report }: PairSide): boolean =>
-  !isNodeReady(node) && report !== undefined && Date.parse(report.reportedAt) <= unavailableSinceMs;
+const isSilentSinceNodeFailure = ({ state, report }: PairSide): boolean =>
+  report !== undefined && hasFailedSince(state, Date.parse(report.reportedAt));
 
 const refused = (
   reason: "SwitchoverRefused" | "FailoverRefused" | "OverrideRefused",
