@@ -31,5 +31,12 @@ jobs:
           retention-days: 14
           overwrite: true
   kvm:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [hosts, hosts-extended]
     uses: ./.github/workflows/make.yml
-    with: { target: shard, shard: hosts, accelerator: kvm }
+    with:
+      target: shard
+      shard: ${{ matrix.shard }}
+      accelerator: kvm
