@@ -6,7 +6,7 @@ import { shardGroups, shards } from "../shards.ts";
 
 type Job = {
   readonly with?: { readonly target: string; readonly shard?: string };
-  readonly strategy?: { readonly matrix: { readonly shard?: unknown } };
+  readonly strategy?: { readonly matrix: { readonly shard?: string | readonly string[] } };
   readonly steps?: readonly { readonly run?: string }[];
 };
 type Workflow = { readonly on: Record<string, unknown>; readonly jobs: Record<string, Job> };
@@ -29,7 +29,9 @@ test("workflows only call make targets that exist", () => {
 });
 
 test("workflows only name shards that exist", () => {
-  const named = jobs.flatMap((job) => job.with?.shard ?? []).filter((name) => !name.startsWith("${{"));
+  const named = jobs
+    .flatMap((job) => job.strategy?.matrix.shard ?? job.with?.shard ?? [])
+    .filter((name) => !name.startsWith("${{"));
   expect(named).toContain("hosts");
   expectNone(named.filter((name) => !shards.some((shard) => shard.name === name)));
 });
