@@ -215,7 +215,11 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       // operator has replaced the next agent without waiting for the copy.
       const counts = runningVms.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
       // A new hook adds two: the standby is renewed or moves into the VM's namespace, and the VM switches over.
-      expect(counts).toEqual(runningVms.map(() => (what === "upgrade" ? 4 : 2)));
+      // An agent of ffce80a switches its primaries over when it exits, and their new pods have the new hook, which may save one.
+      const upgradeCounts = from === "ffce80a" ? [3, 4] : [4];
+      for (const count of counts) {
+        expect(what === "upgrade" ? upgradeCounts : [2]).toContain(count);
+      }
     }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));
