@@ -8,6 +8,8 @@ export type ReleasedVersion = { readonly version: string; readonly ref: string }
 const UNTAGGED: readonly ReleasedVersion[] = [
   { version: "0.1.0", ref: "ffce80a" },
   { version: "0.1.0", ref: "377fd027" },
+  { version: "0.2.0", ref: "e31a8035" },
+  { version: "0.3.0", ref: "c0a902cc" },
 ];
 
 const git = (cwd: string, ...args: string[]): string[] =>

@@ -124,10 +124,10 @@ function replaceIn(path: string, before: string, after: string): void {
   writeFileSync(path, text.replace(before, after));
 }
 
-/** Reuses this checkout's packages if the release has the same lock file. */
+/** Reuses this checkout's packages if the release has the same lock file, apart from its own version. */
 function provideModules(tree: string): void {
   const [checkoutLock, releaseLock] = [checkout, tree].map((root) =>
-    readFileSync(join(root, "package-lock.json"), "utf8"),
+    readFileSync(join(root, "package-lock.json"), "utf8").replaceAll(/"name": "twinrun",\s+"version": ".*"/g, ""),
   );
   if (checkoutLock === releaseLock) {
     symlinkSync(join(checkout, "node_modules"), join(tree, "node_modules"));

@@ -1,12 +1,12 @@
 /** One version names one release. */
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readNotes } from "../../config/release/notes.ts";
 import { isLoopback, parseRegistry } from "../../config/release/registry.ts";
 import { listChartChanges, listEarlierReleases, recordRelease, validateCheckout } from "../../config/release/tags.ts";
-import { listOutdatedCopies, readVersion } from "../../config/release/version.ts";
+import { checkout, listOutdatedCopies, readVersion, VERSION_PATTERN } from "../../config/release/version.ts";
 import { commitAll } from "./scratch-repository.ts";
 
 const failure = (code: string): unknown => expect.objectContaining({ detail: { code } });
@@ -24,6 +24,14 @@ describe("this checkout", () => {
     const chart = listOutdatedCopies("99.0.0-rc.1").find(({ path }) => path.endsWith("Chart.yaml"));
     expect(chart?.text).toContain("\nversion: 99.0.0-rc.1\nappVersion: 99.0.0-rc.1\n");
     expect(chart?.text).not.toContain(readVersion());
+  });
+
+  test("every earlier version in the changelog is one to upgrade from (fix: git fetch --tags)", () => {
+    const changelog = readFileSync(join(checkout, "CHANGELOG.md"), "utf8");
+    const described = changelog.match(new RegExp(`(?<=^## )${VERSION_PATTERN}$`, "gm")) ?? [];
+    const known = [readVersion(), ...listEarlierReleases().map(({ version }) => version)];
+    expect(described).toContain("0.2.0");
+    expect(described.filter((version) => !known.includes(version))).toEqual([]);
   });
 
   test("the version has release notes", () => {
@@ -84,10 +92,10 @@ describe("the record of releases", () => {
 
   test("once the version is raised, the release is one to upgrade from", () => {
     recordRelease(commit, root);
-    expect(listEarlierRefs()).toEqual(["ffce80a", "377fd027"]);
+    expect(listEarlierRefs()).toEqual(["ffce80a", "377fd027", "e31a8035", "c0a902cc"]);
     write("package.json", '{ "version": "1.1.0" }');
     expect(commitAll(root)).toBe(validateCheckout(root));
-    expect(listEarlierRefs()).toEqual(["ffce80a", "377fd027", "v1.0.0"]);
+    expect(listEarlierRefs()).toEqual(["ffce80a", "377fd027", "e31a8035", "c0a902cc", "v1.0.0"]);
   });
 });
 

@@ -12,8 +12,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 value: 0
 preemptionPolicy: Never
 ---
@@ -30,8 +30,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -56,8 +56,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -80,8 +80,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   podSelector:
     matchLabels:
@@ -126,8 +126,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   hard: { pods: 1G }
   scopeSelector:
@@ -146,8 +146,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   maxUnavailable: 1
   selector:
@@ -167,8 +167,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   maxUnavailable: 1
   selector:
@@ -188,8 +188,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   maxUnavailable: 1
   # An unready member must not block its own replacement.
@@ -211,8 +211,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: v1
@@ -226,8 +226,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -241,8 +241,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -256,8 +256,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 ---
 # Source: twinrun/templates/defaults-record.yaml
 # Which stricter defaults this installation has. The next upgrade, the CLI and the console read it.
@@ -271,8 +271,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 data:
   settled: |-
     admissionPolicies.denyHarvesterBackups
@@ -332,8 +332,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
     grafana_dashboard: "1"
   annotations:
     kustomize.toolkit.fluxcd.io/substitute: disabled
@@ -961,8 +961,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
   annotations:
     helm.sh/resource-policy: keep
   name: drpolicies.twinrun.dev
@@ -1288,8 +1288,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
   annotations:
     helm.sh/resource-policy: keep
   name: guestpairs.twinrun.dev
@@ -3359,8 +3359,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
   annotations:
     helm.sh/resource-policy: keep
   name: protectedvms.twinrun.dev
@@ -6546,8 +6546,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
   annotations:
     helm.sh/resource-policy: keep
   name: splitsitepairs.twinrun.dev
@@ -6866,8 +6866,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
   annotations:
     helm.sh/resource-policy: keep
   name: usagehistories.twinrun.dev
@@ -6978,8 +6978,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   # The agent requests its certificate; the operator approves and signs it.
   - apiGroups: [certificates.k8s.io]
@@ -6996,8 +6996,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7019,8 +7019,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -7055,8 +7055,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7091,8 +7091,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -7126,8 +7126,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7239,8 +7239,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   # The labels and the readiness gate of replicas' pods.
   - apiGroups: [""]
@@ -7262,8 +7262,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7280,8 +7280,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7300,8 +7300,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7320,8 +7320,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7340,8 +7340,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7362,8 +7362,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7394,8 +7394,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -7420,8 +7420,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7477,8 +7477,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7498,8 +7498,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7519,8 +7519,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7541,8 +7541,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   selector:
     app.kubernetes.io/name: twinrun
@@ -7562,8 +7562,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   # Agents read the EndpointSlices and contact the pods directly.
   clusterIP: None
@@ -7585,8 +7585,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7612,8 +7612,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7639,8 +7639,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7666,8 +7666,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   selector:
     matchLabels:
@@ -7686,8 +7686,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: twinrun-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: twinrun-0.4.0
     spec:
       serviceAccountName: twinrun-agent
       priorityClassName: "system-node-critical"
@@ -7700,7 +7700,7 @@ spec:
       initContainers:
         # Probes the node's capabilities. Doctor and placement read the result from the termination message.
         - name: node-probe
-          image: "docker.io/twinrun/twinrun:0.3.0"
+          image: "docker.io/twinrun/twinrun:0.4.0"
           imagePullPolicy: IfNotPresent
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
@@ -7723,7 +7723,7 @@ spec:
             capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
-          image: "docker.io/twinrun/twinrun:0.3.0"
+          image: "docker.io/twinrun/twinrun:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/agent.ts
@@ -7807,8 +7807,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   replicas: 2
   selector:
@@ -7823,8 +7823,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: twinrun-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: twinrun-0.4.0
       annotations:
         twinrun.dev/settled-defaults: |-
           admissionPolicies.denyHarvesterBackups
@@ -7860,7 +7860,7 @@ spec:
       # Without Helm there is no upgrade guard. This one leaves an older installation's operator running, and stops the rollout.
       initContainers:
         - name: check-defaults
-          image: "docker.io/twinrun/twinrun:0.3.0"
+          image: "docker.io/twinrun/twinrun:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/preflight.ts
@@ -7897,7 +7897,7 @@ spec:
             capabilities: { drop: [ALL] }
       containers:
         - name: operator
-          image: "docker.io/twinrun/twinrun:0.3.0"
+          image: "docker.io/twinrun/twinrun:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             # The operator's heap is mostly long-lived, so a small young generation is enough.
@@ -7906,7 +7906,7 @@ spec:
             - --namespace=$(POD_NAMESPACE)
             - --identity=$(POD_NAME)
             - --guests-namespace=
-            - --hook-image=docker.io/twinrun/twinrun-hook:0.3.0
+            - --hook-image=docker.io/twinrun/twinrun-hook:0.4.0
             - --hook-mode=Sidecar
             - --ports=7100-8099
             - --quorum-service=twinrun-quorum
@@ -7928,7 +7928,7 @@ spec:
               value: >-
                 {
                   "agentPort": 9443,
-                  "image": "docker.io/twinrun/twinrun:0.3.0",
+                  "image": "docker.io/twinrun/twinrun:0.4.0",
                   "pullPolicy": "IfNotPresent",
                   "pullSecrets": [],
                   "resources": {
@@ -8015,8 +8015,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   replicas: 3
   selector:
@@ -8035,8 +8035,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: twinrun-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: twinrun-0.4.0
     spec:
       serviceAccountName: twinrun-quorum
       automountServiceAccountToken: false
@@ -8050,7 +8050,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: quorum
-          image: "docker.io/twinrun/twinrun:0.3.0"
+          image: "docker.io/twinrun/twinrun:0.4.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/quorum.ts
@@ -8129,8 +8129,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
     twinrun.dev/etcd-member: "0"
 spec:
   replicas: 1
@@ -8150,8 +8150,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: twinrun-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: twinrun-0.4.0
         twinrun.dev/etcd-member: "0"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8265,8 +8265,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
     twinrun.dev/etcd-member: "1"
 spec:
   replicas: 1
@@ -8286,8 +8286,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: twinrun-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: twinrun-0.4.0
         twinrun.dev/etcd-member: "1"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8401,8 +8401,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
     twinrun.dev/etcd-member: "2"
 spec:
   replicas: 1
@@ -8422,8 +8422,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.3.0
-        helm.sh/chart: twinrun-0.3.0
+        app.kubernetes.io/version: 0.4.0
+        helm.sh/chart: twinrun-0.4.0
         twinrun.dev/etcd-member: "2"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8537,8 +8537,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   group: subresources.twinrun.dev
   version: v1alpha1
@@ -8562,8 +8562,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
   annotations:
     twinrun.dev/agent-memory: 256Mi
 template:
@@ -8591,7 +8591,7 @@ template:
       seccompProfile: { type: RuntimeDefault }
     containers:
       - name: placeholder
-        image: "docker.io/twinrun/twinrun:0.3.0"
+        image: "docker.io/twinrun/twinrun:0.4.0"
         imagePullPolicy: IfNotPresent
         command: [sleep, infinity]
         # For four engines.
@@ -8614,8 +8614,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8644,14 +8644,14 @@ spec:
     - expression: >-
         request.operation == 'DELETE' || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
         && variables.container.?command.orValue([]) == ['sleep', 'infinity']
-        && variables.container.image == 'docker.io/twinrun/twinrun:0.3.0'
+        && variables.container.image == 'docker.io/twinrun/twinrun:0.4.0'
         && !has(variables.container.lifecycle) && !has(variables.container.livenessProbe)
         && !has(variables.container.readinessProbe) && !has(variables.container.startupProbe) && !has(variables.container.ports)
         && !variables.pod.spec.?automountServiceAccountToken.orValue(true) && !has(variables.pod.spec.volumes)
         && !variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
         && !variables.container.?securityContext.?privileged.orValue(false))
       message: >-
-        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.3.0, without a token, volumes or host access;
+        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.4.0, without a token, volumes or host access;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
 ---
@@ -8667,8 +8667,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8714,8 +8714,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -8754,8 +8754,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8975,8 +8975,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9071,8 +9071,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9103,8 +9103,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -9161,8 +9161,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9204,8 +9204,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9239,8 +9239,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9300,8 +9300,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9328,8 +9328,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   # A convenience only.
   failurePolicy: Ignore
@@ -9365,8 +9365,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9416,8 +9416,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9496,8 +9496,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9525,9 +9525,9 @@ spec:
         && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
       message: Twinrun's operator may create and delete only prober pods
       reason: Forbidden
-    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.3.0'
+    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.4.0'
       message: >-
-        a prober must run the image docker.io/twinrun/twinrun:0.3.0;
+        a prober must run the image docker.io/twinrun/twinrun:0.4.0;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
     - expression: >-
@@ -9570,8 +9570,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9600,8 +9600,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9631,8 +9631,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9673,8 +9673,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9706,8 +9706,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9743,8 +9743,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9788,8 +9788,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -9872,8 +9872,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance }
@@ -9901,8 +9901,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-reservation-pods
   validationActions: [Deny]
@@ -9917,8 +9917,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-agent-reports
   validationActions: [Deny]
@@ -9933,8 +9933,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-crd-deletion
   paramRef:
@@ -9953,8 +9953,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-guest-devices
   validationActions: [Deny]
@@ -9969,8 +9969,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-guest-marks
   validationActions: [Deny]
@@ -9985,8 +9985,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-guest-migrations
   paramRef:
@@ -10005,8 +10005,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-guest-snapshots
   # Looked up in the request's namespace.
@@ -10025,8 +10025,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-guest-starts
   paramRef:
@@ -10045,8 +10045,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-guest-stops
   validationActions: [Deny]
@@ -10061,8 +10061,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-guest-template
   validationActions: [Deny]
@@ -10077,8 +10077,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-machine-deletion
   validationActions: [Warn]
@@ -10093,8 +10093,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-one-protection
   # Looked up in the request's namespace.
@@ -10113,8 +10113,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-owner-overrides
   validationActions: [Deny]
@@ -10129,8 +10129,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-primary-deletion
   paramRef:
@@ -10149,8 +10149,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-prober-pods
   validationActions: [Deny]
@@ -10165,8 +10165,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-prober-secrets
   validationActions: [Deny]
@@ -10181,8 +10181,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-recovery-consent
   validationActions: [Deny]
@@ -10197,8 +10197,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-recovery-starts
   validationActions: [Deny]
@@ -10213,8 +10213,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-replica-pods
   validationActions: [Deny]
@@ -10229,8 +10229,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-vm-services
   validationActions: [Deny]
@@ -10245,8 +10245,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-snapshot-requests
   validationActions: [Deny]
@@ -10261,8 +10261,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-stale-claims
   # Looked up in the request's namespace.
@@ -10281,8 +10281,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.3.0
-    helm.sh/chart: twinrun-0.3.0
+    app.kubernetes.io/version: 0.4.0
+    helm.sh/chart: twinrun-0.4.0
 spec:
   policyName: twinrun-unprotected-migrations
   # Without a namespace, these are the instances in the migration's namespace.
