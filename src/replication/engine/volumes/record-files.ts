@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { constants, mkdirSync, writeFileSync } from "node:fs";
-import { mkdir, open, rename, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, open, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
 import { syncPath, syncPathSync, TEMPORARY_SUFFIX } from "../../../platform/linux/atomic-file.ts";
@@ -58,6 +58,15 @@ export class RecordFiles {
 
   readBeside(imagePath: string): Promise<ReplicaRecord | undefined> {
     return readRecord(imagePath + SUFFIX);
+  }
+
+  /** The node's readable records of other VMs, and of this VM's other sets of volumes. */
+  async readOthers(): Promise<readonly ReplicaRecord[]> {
+    const directory = dirname(this.#nodePath);
+    const paths = (await readdir(directory).catch(() => [])).map((name) => join(directory, name));
+    const others = paths.filter((path) => path.endsWith(SUFFIX) && path !== this.#nodePath);
+    const records = await Promise.all(others.map((path) => readRecord(path).catch(() => undefined)));
+    return records.filter((record) => record !== undefined);
   }
 
   async isRestored(): Promise<boolean> {
