@@ -101,7 +101,8 @@ export class Exchange {
       "content-length": Buffer.byteLength(body ?? ""),
     };
     const requestHeaders = {
-      accept: "application/json",
+      // KubeVirt's actions, such as pause, declare no response type, and respond with 406 unless any type is accepted.
+      accept: "application/json, */*",
       "user-agent": "twinrun",
       ...(headers as Record<string, string | string[]>),
       ...(body === undefined ? {} : bodyHeaders),

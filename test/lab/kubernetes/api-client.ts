@@ -33,7 +33,7 @@ export class ApiClient {
   ): Promise<ApiResponse> {
     const text = body === undefined ? undefined : JSON.stringify(body);
     const headers = {
-      accept: accept ?? "application/json",
+      accept: accept ?? "application/json, */*",
       "content-type": type ?? "application/json",
       ...extraHeaders,
     };

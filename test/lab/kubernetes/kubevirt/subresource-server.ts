@@ -53,7 +53,13 @@ export class SubresourceServer {
       void this.#respond(request, response);
     });
     this.#streams = new InstanceStreams(options.controller);
-    this.#server.on("upgrade", (request, socket, head) => void this.#streams.upgrade(request, socket, head));
+    this.#server.on("upgrade", (request, socket, head) => {
+      if (isAcceptable(request)) {
+        void this.#streams.upgrade(request, socket, head);
+      } else {
+        socket.on("error", () => undefined).end("HTTP/1.1 406 Not Acceptable\r\nconnection: close\r\n\r\n");
+      }
+    });
   }
 
   static async start(options: ServerOptions): Promise<SubresourceServer> {
@@ -61,6 +67,10 @@ export class SubresourceServer {
     const port = await server.#listen();
     await server.#register(port);
     return server;
+  }
+
+  get port(): number {
+    return (this.#server.address() as AddressInfo).port;
   }
 
   async stop(): Promise<void> {
@@ -72,7 +82,7 @@ export class SubresourceServer {
   #listen(): Promise<number> {
     return new Promise((resolve, reject) => {
       this.#server.on("error", reject).listen(0, this.#options.address, () => {
-        resolve((this.#server.address() as AddressInfo).port);
+        resolve(this.port);
       });
     });
   }
@@ -87,6 +97,10 @@ export class SubresourceServer {
   }
 
   async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    if (!isAcceptable(request)) {
+      response.writeHead(406).end("406: Not Acceptable");
+      return;
+    }
     let respond: ApiReply;
     try {
       respond = await this.#route(request);
@@ -219,6 +233,12 @@ export class SubresourceServer {
     await this.#options.cluster.patch(ref, { status: { evacuationNodeName: nodeName } }, { dryRun: isDryRun });
     return message;
   }
+}
+
+/** virt-api's actions and streams declare no response type, so its router matches them only if the client accepts any type. */
+function isAcceptable({ url = "", headers: { accept = "*/*" } }: IncomingMessage): boolean {
+  const isUntyped = /\/virtualmachine(instance)?s\/[^/]+\/(?!expand-spec)/.test(url);
+  return !isUntyped || accept.split(",").some((range) => range.split(";")[0]?.trim() === "*/*");
 }
 
 const accepted: ApiReply = { status: 202, body: {} };
