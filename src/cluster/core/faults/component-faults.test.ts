@@ -98,6 +98,33 @@ describe("a component", () => {
     expect(later).toMatchObject([{ state: "InService", clearedAt: at(90_001) }]);
   });
 
+  test.each(["all", "host", "node-a", "node-a/host"])(
+    "whose newest fault has no incident of its own returns to service when %s is cleared",
+    (clear) => {
+      // In a power loss, the peer's agent reports the incident before the node turns NotReady.
+      const silent = { component: "host", code: "HostSilent" } as const;
+      const down = { seen: [buildSeen({ ...silent, lastAt: at(1_200), incidents: [0, 600, 1_200].map(at) })] };
+      const noticed = merge([], { b: down, seconds: 1_200 });
+      const lost = merge(noticed, { a: { lostSinceMs: startMs + 1_240_000 }, b: down, seconds: 1_300 });
+      const b = { seen: [failedAt([0, 600, 1_200], silent)] };
+      const back = merge(lost, { b, seconds: 1_500 });
+      expect(back[0]).toMatchObject({ code: "NodeAway", state: "Isolated", incidents: [] });
+      expect(merge(back, { b, clear: "node-b", seconds: 1_600 })).toEqual(back);
+
+      const cleared = merge(back, { b, clear, seconds: 1_600 });
+      expect(cleared).toMatchObject([{ state: "InService" }, { state: "InService" }]);
+      expect(merge(cleared, { b, clear, seconds: 1_601 })).toEqual(cleared);
+      expect(merge(cleared, { b, seconds: 1_700 })).toEqual(cleared);
+    },
+  );
+
+  test("can be cleared although its agent's clock is ahead", () => {
+    const a = { seen: [failedAt([90_000, 90_100, 90_200])] };
+    const cleared = merge(merge([], { a }), { a, clear: "all" });
+    expect(cleared).toMatchObject([{ state: "InService" }]);
+    expect(merge(cleared, { a, seconds: 70 })).toEqual(cleared);
+  });
+
   test("that failed three times in more than an hour is not isolated", () => {
     expect(merge([], { a: { seen: [failedAt([0, 1_800, 3_600])] } })).toMatchObject([{ state: "InService" }]);
   });

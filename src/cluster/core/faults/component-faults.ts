@@ -144,15 +144,20 @@ export const matchesClearRequest = (
 
 /** Clearing makes earlier incidents stop counting, so a repeated request finds nothing left to do. */
 function clearRecord(record: FaultStatus, { clear, sides, previous, nowMs }: FaultsInput): FaultStatus {
-  const clearedAt = encodeTime(nowMs);
-  if (clear !== undefined && matchesClearRequest(clear, record) && isClearable(record)) {
+  const now = encodeTime(nowMs);
+  // Merging has replaced the record's state, and the incidents that isolated it may be those of the component's other faults.
+  const isIsolated = findMatching(previous, record)?.state === "Isolated";
+  const hasIncidents = listCountedIncidents(record).length > 0;
+  if (isClearRequested(clear, record) && (isIsolated || hasIncidents)) {
+    // An agent whose clock is ahead reports incidents in the future.
+    const clearedAt = record.incidents.reduce((latest, at) => (compareTimes(at, latest) > 0 ? at : latest), now);
     return { ...withoutIsolation(record), clearedAt };
   }
-  const isIsolated = findMatching(previous, record)?.state === "Isolated";
-  return !isIsolated && isPlannedOutage(record, sides) && listCountedIncidents(record).length > 0
-    ? { ...record, clearedAt }
-    : record;
+  return !isIsolated && isPlannedOutage(record, sides) && hasIncidents ? { ...record, clearedAt: now } : record;
 }
+
+const isClearRequested = (clear: string | undefined, record: FaultStatus): boolean =>
+  clear !== undefined && matchesClearRequest(clear, record);
 
 function isPlannedOutage(record: FaultStatus, sides: readonly FaultSide[]): boolean {
   const own = sides.find(({ node }) => node === record.node);
@@ -167,9 +172,6 @@ function applyMaintenance(record: FaultStatus, { sides, previous, nowMs }: Fault
 }
 
 const isNodeFault = ({ component }: FaultStatus): boolean => component === "host" || component === "agent";
-
-const isClearable = (record: FaultStatus): boolean =>
-  record.state === "Isolated" || listCountedIncidents(record).length > 0;
 
 /** Lists incidents that were neither cleared nor planned. */
 export const listCountedIncidents = ({ incidents, clearedAt }: FaultStatus): readonly string[] =>
@@ -187,13 +189,11 @@ const withoutIsolation = (record: FaultStatus): FaultStatus => ({
 function evaluateIsolation(
   record: FaultStatus,
   all: readonly FaultStatus[],
-  { previous, limit }: FaultsInput,
+  { previous, limit, clear }: FaultsInput,
 ): FaultStatus {
   const componentFaults = all.filter(({ node, component }) => node === record.node && component === record.component);
-  const before = findMatching(previous, record);
-  const wasCleared = record.clearedAt !== before?.clearedAt;
   const incidents = filterRecent(componentFaults.flatMap(listCountedIncidents));
-  const isIsolated = !wasCleared && before?.state === "Isolated";
+  const isIsolated = !isClearRequested(clear, record) && findMatching(previous, record)?.state === "Isolated";
   const isNewest = componentFaults.every(({ lastAt }) => compareTimes(lastAt, record.lastAt) <= 0);
   return isIsolated || (incidents.length >= limit && isNewest) ? { ...record, state: "Isolated" } : record;
 }
