@@ -111,6 +111,7 @@ export function planPair(
         ...(notes?.origin === node && notes.copied?.includes(id) === true ? { isOriginal: true } : {}),
       })),
       diskSizes: spec.diskSizes,
+      ...encodeClaims(notes, own.vmi.name),
       qemu: { tag: "pod", namespace: own.vmi.namespace, instance: own.vmi.name },
       launcherPods: readLauncherPods(notes, node),
       ...encodeAgentTasks(notes, node),
@@ -146,6 +147,9 @@ export function planPair(
     },
   };
 }
+
+const encodeClaims = (notes: GuestNotes | undefined, vmi: string): Pick<GuestAssignment, "claims"> =>
+  omitUndefined({ claims: notes?.blockClaims?.[vmi] });
 
 const encodePower = ({ power }: GuestPair["spec"]): Pick<GuestAssignment, "power"> =>
   power === undefined ? {} : { power: { state: power.state, cycle: power.cycle } };

@@ -23,7 +23,7 @@ import {
   type PairView,
   type PairSide,
 } from "../../cluster/core/guest/pair-view.ts";
-import { planClaimNotes } from "../../cluster/core/sides/owner-volumes.ts";
+import { planBlockClaimsNote, planClaimNotes } from "../../cluster/core/sides/owner-volumes.ts";
 import { planPairTeardown } from "../../cluster/core/sides/rebound-volume.ts";
 import {
   type Action,
@@ -240,6 +240,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     override: planOverrideNote(context, view, { moved: move.moved, replacement, otherVolumesOn }),
     work,
     claims,
+    blockClaims: planBlockClaimsNote(context, view),
     firstStart: planFirstStartNote(context, view),
     coldStart: planColdStart(context, view, goal.power),
     checkCycle: goal.checkCycle,

@@ -190,8 +190,9 @@ export class AgentRequests {
   }
 
   #reconfigure(message: Extract<AgentMessage, { tag: "retuned" }>): void {
-    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes } = message;
-    this.#parts.config = { ...this.#parts.config, mode, checkpoint, failover, fullResync, verify, recovery, diskSizes };
+    const { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims } = message;
+    const settings = { mode, checkpoint, failover, fullResync, verify, recovery, diskSizes, claims };
+    this.#parts.config = { ...this.#parts.config, ...settings };
     this.#parts.recovery.configure(recovery);
     this.#parts.sessions.replication?.setContract(checkpoint);
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));

@@ -47,6 +47,21 @@ export function planClaimNotes(
   return Object.fromEntries(entries);
 }
 
+/** Only by its claim can an engine distinguish a new device, which it may overwrite, from another disk under the old name. */
+export function planBlockClaimsNote(
+  { observed, source, identity }: GuestContext,
+  { sides }: PairView,
+): GuestNotes["blockClaims"] {
+  const entries = sides.flatMap((side) => {
+    const uids = listSideVolumes(source, side, identity.namespace).flatMap(({ volume, claim }) => {
+      const { metadata, spec } = observed.findClaim(claim) ?? {};
+      return spec?.volumeMode === "Block" && metadata?.uid !== undefined ? [[volume, metadata.uid] as const] : [];
+    });
+    return uids.length === 0 ? [] : [[side.vmiName.name, Object.fromEntries(uids)] as const];
+  });
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
 /** Undefined unless an instance runs from all of them. */
 function readUids(context: GuestContext, side: PairSide): Readonly<Record<string, string>> | undefined {
   const claims = listWritableClaims(context, side);
