@@ -14,10 +14,9 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
   readonly #process: SimProcess;
   /** The epoch and term that the quorum granted. */
   #granted: EffectOf<"activate"> | undefined;
-  #durable: Promise<void> = Promise.resolve();
   #loading: Promise<void> | undefined;
   guest: SimGuest | undefined;
-  readonly standbyDisks = [];
+  readonly standbyStorage = [];
 
   constructor(world: World, host: SimHost, process: SimProcess) {
     this.#world = world;
@@ -28,10 +27,6 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
 
   get isWaiting(): boolean {
     return this.guest?.isAlive === true && (this.guest.isIncoming || this.#loading !== undefined);
-  }
-
-  get durable(): Promise<void> {
-    return this.#durable;
   }
 
   /** Simulated clients retry, so input from before the takeover need not be retained. */
@@ -47,17 +42,17 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
     this.#granted = granted;
   }
 
-  completeDisks(isDurable: boolean): Promise<boolean> {
+  syncAhead(): Promise<void> {
     return new Promise((resolve) => {
-      this.#host.afterWrites(() => {
-        this.#process.enter(() => {
-          if (isDurable) {
-            this.#host.disk.sync();
-          }
-          resolve(true);
-        });
-      });
+      const finish = (): void => this.#process.enter(resolve);
+      const sync = (): void => (this.#host.disk.isSynced ? finish() : this.#host.syncLater(finish));
+      this.#host.afterWrites(() => this.#process.enter(sync));
     });
+  }
+
+  async completeDisks(): Promise<boolean> {
+    await this.syncAhead();
+    return true;
   }
 
   /** The next engine finds a QEMU that has loaded its state as a paused guest. */
@@ -99,13 +94,8 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
     return {};
   }
 
-  makeDurable(): Promise<void> {
-    this.#durable = new Promise((resolve) => {
-      this.#host.syncLater(() => {
-        this.#process.enter(resolve);
-      });
-    });
-    return this.#durable;
+  closeStandbyDisks(): Promise<void> {
+    return Promise.resolve();
   }
 
   becomePrimary(): Promise<void> {

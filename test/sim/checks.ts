@@ -3,8 +3,8 @@
  *
  * - At most one gate is open, and only while the record names its node and is Stale.
  * - Released output is in the history of all later output and of every guest that starts later. After the loss of both
- *   memories this still holds for completed requests, unless a lost side had acknowledged writes that were not yet on
- *   its disk. A single fault never costs a protected guest its memory.
+ *   memories this still holds for completed requests. A single fault never costs a protected guest its memory.
+ * - Ownership moves only to a replica whose disk is synced, unless by an override.
  * - The standby equals the primary at every committed epoch, and at the takeover.
  * - Terms and epochs never decrease; no term is activated twice; each term has one owner.
  * - A generation conflict is reported only after the quorum's store was lost, and then the newer replica is not overwritten.
@@ -34,8 +34,6 @@ export type Counts = {
   takeovers: number;
   switchovers: number;
   coldBoots: number;
-  /** Boots from a disk that lost pending writes when its host or engine died; possible only after a second fault. */
-  lossyBoots: number;
   epochs: number;
   releases: number;
   deltas: number;
@@ -46,7 +44,6 @@ export const zeroCounts: Readonly<Counts> = {
   takeovers: 0,
   switchovers: 0,
   coldBoots: 0,
-  lossyBoots: 0,
   epochs: 0,
   releases: 0,
   deltas: 0,
@@ -71,8 +68,6 @@ export class Checks {
   readonly #released = new Map<string, number>();
   readonly #activated = new Set<number>();
   readonly #owners = new Map<number, string>();
-  readonly #torn = new Set<NodeName>();
-  readonly #toleratedLosses = new Set<History>();
   #record: QuorumRecord | undefined;
   #firstError: unknown;
 
@@ -100,10 +95,6 @@ export class Checks {
     if (!holds) {
       this.fail(message);
     }
-  }
-
-  isToleratedLoss(entry: History): boolean {
-    return this.#toleratedLosses.has(entry);
   }
 
   recordStoreLoss(staleNode: NodeName): void {
@@ -154,6 +145,10 @@ export class Checks {
       before === undefined || isForced || record.version === before.version + 1,
       "the record skipped a version",
     );
+    if (before !== undefined && record.owner !== before.owner && !isForced) {
+      const { disk } = this.#world.hosts[record.owner as NodeName];
+      this.expect(disk.isSynced, `${record.owner} becomes the owner with writes that a power loss would erase`);
+    }
     const owner = this.#owners.get(record.term) ?? record.owner;
     this.expect(owner === record.owner, `term ${record.term} has two owners`);
     this.#owners.set(record.term, record.owner);
@@ -266,37 +261,14 @@ export class Checks {
   #checkBoot(host: SimHost, guest: SimGuest): void {
     const lastReplied = this.#lastOnDisk;
     this.#expectMemoryLost(host);
-    const isTorn = this.#torn.has(host.node);
-    this.expect(
-      isTorn || isDiskConsistent(host.disk.cells),
-      `${host.node} boots from a disk that was never consistent`,
-    );
+    this.expect(isDiskConsistent(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
     this.expect(this.#record?.peerState === "Stale", `${host.node} boots although the other side may take over`);
     this.counts.coldBoots += lastReplied === undefined ? 0 : 1;
-    const isLossless = lastReplied === undefined || hasInHistory(guest.head, lastReplied);
-    if (!isLossless) {
-      this.expect(isTorn, `${host.node} boots from a disk that lacks answered requests`);
-      this.counts.lossyBoots += 1;
-      for (
-        let at: History | undefined = lastReplied;
-        at !== undefined && !hasInHistory(guest.head, at);
-        at = at.before?.lastRequest
-      ) {
-        this.#toleratedLosses.add(at);
-      }
-      this.#world.client.forgetAfter(guest.head?.request ?? 0);
-      this.#lastReplied = guest.head?.lastRequest;
-    }
-    if (isTorn) {
-      this.#torn.delete(host.node);
-      host.disk.repair();
-    }
+    this.expect(
+      lastReplied === undefined || hasInHistory(guest.head, lastReplied),
+      `${host.node} boots from a disk that lacks answered requests`,
+    );
     this.#seen = guest.head?.before;
-  }
-
-  /** Records that power or the engine was lost while this disk had pending writes. */
-  recordTornDisk(node: NodeName): void {
-    this.#torn.add(node);
   }
 
   recordCapture({ session, epoch, ram, disk }: Snapshot): void {
@@ -339,7 +311,6 @@ export class Checks {
       committed !== undefined && isSame(host.disk.cells, committed.disk),
       "the disk changed since the epoch that is taken over",
     );
-    this.#torn.delete(host.node);
   }
 
   recordSync(ram: SyncBasis["tag"]): void {

@@ -84,7 +84,7 @@ export class SimClient {
     const known = this.#replies.get(entry.request);
     const { checks } = this.#world;
     checks.expect(
-      known === undefined || known === entry || checks.isToleratedLoss(known),
+      known === undefined || known === entry,
       `the client got two different replies to request ${entry.request}`,
     );
     this.#replies.set(entry.request, entry);
@@ -107,15 +107,5 @@ export class SimClient {
       this.#world.checks.expect(ms <= OUTAGE_MS_MAX, `one fault kept a client waiting for ${ms.toFixed(0)} ms`);
       this.#world.log(() => `the client waited ${ms.toFixed(0)} ms`);
     }
-  }
-
-  /** Rewinds after a boot from a disk that may have lost writes, so that the lost requests are sent again. */
-  forgetAfter(request: number): void {
-    for (const known of [...this.#replies.keys()]) {
-      if (known > request) {
-        this.#replies.delete(known);
-      }
-    }
-    this.repliesCount = Math.min(this.repliesCount, request);
   }
 }

@@ -157,7 +157,7 @@ export class SimEngine {
         acceptDataLoss: ignore,
         recordStandbyFaults: ignore,
       },
-      watch: { stopForDisks: () => Promise.resolve() },
+      storeBootable: () => Promise.resolve(true),
       received: () => this.#sessions.lastReception,
       flushGeneration: () => Promise.resolve(),
       onActivated: () => {

@@ -53,15 +53,6 @@ export class SimDisk {
     });
   }
 
-  /** Simulates file system recovery to the latest complete request. */
-  repair(): void {
-    let at = this.cells[0];
-    for (let count = 1; count < DISK_BLOCKS && at !== undefined; count += 1) {
-      this.write(blockOf(at), at, true);
-      at = at.before?.lastRequest;
-    }
-  }
-
   losePower(survives: () => boolean): void {
     this.cells.forEach((cell, index) => {
       const left = survives() ? cell : this.durable[index];

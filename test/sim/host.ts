@@ -155,11 +155,7 @@ export class SimHost {
     this.guest?.kill();
     this.guest = undefined;
     this.dropWrites();
-    const isTorn = !this.disk.isSynced;
     this.disk.losePower(() => this.#world.random.chance(0.5));
-    if (isTorn) {
-      this.#world.checks.recordTornDisk(this.node);
-    }
   }
 
   powerOn(): void {
@@ -273,9 +269,6 @@ export class SimHost {
 
   /** Drops the queued writes of a dead engine. */
   dropWrites(): void {
-    if (this.#writes.length > 0) {
-      this.#world.checks.recordTornDisk(this.node);
-    }
     this.#writes = [];
     this.#isWriting = false;
     this.#writeRound += 1;

@@ -136,14 +136,14 @@ function report(batches: readonly Batch[], seconds: number): number {
   }
   const slowestMs = Math.max(0, ...batches.map((batch) => batch.slowestMs));
   const outageMs = Math.max(0, ...batches.map((batch) => batch.outageMs));
-  const { seeds, faults, takeovers, switchovers, coldBoots, lossyBoots, virtualMs } = totals;
+  const { seeds, faults, takeovers, switchovers, coldBoots, virtualMs } = totals;
   const hours = (virtualMs / 3_600_000).toFixed(1);
   print(`${seeds} seeds in ${seconds.toFixed(1)} s (${(seeds / seconds).toFixed(0)}/s): ${hours} h of virtual time,`);
   print(`  ${totals.events} events, ${faults} faults, ${totals.epochs} epochs, ${totals.replies} replies`);
   print(
     `  ${takeovers} takeovers (${switchovers} planned), ${totals.deltas} delta and ${totals.fullCopies} full copies`,
   );
-  print(`  ${coldBoots} boots from disk (unprotected, or two faults); ${lossyBoots} of a disk that lagged behind`);
+  print(`  ${coldBoots} boots from disk (unprotected, or two faults)`);
   print(
     `  slowest return of protection ${inSeconds(slowestMs)}, longest wait of a client after one fault ${inSeconds(outageMs)}`,
   );

@@ -39,9 +39,9 @@ export class SimSessionEnds implements SessionEndpoints<SimReplication, SimRecep
     return () => new SimReplication({ ...this.#parts, ...this.#missing, guest, session, endpoint, events });
   }
 
-  /** Waits until the disks are durable after a takeover. Mirrors are ready immediately. */
+  /** Mirrors are ready immediately. */
   waitUntilReady(): Promise<void> {
-    return this.#attached.durable;
+    return Promise.resolve();
   }
 
   onCopyFailed(): Promise<void> {

@@ -12,7 +12,7 @@ test.each([
 ])("memory that is torn (%s) between two epochs: %s", async (isTorn, tag) => {
   const posted = Promise.withResolvers<SideEvent>();
   const done = async (): Promise<boolean> => true;
-  const attached = { completeDisks: done, activate: done, makeDurable: done, becomePrimary: done };
+  const attached = { completeDisks: done, activate: done, closeStandbyDisks: done, becomePrimary: done };
   const takeover = new GuestTakeover<Received>({
     attached: { ...attached, isWaiting: true, keepInput: done, notifyDiskSizes: done },
     disks: {},

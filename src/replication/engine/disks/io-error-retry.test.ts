@@ -35,16 +35,13 @@ function createStopped(mayRun = (): boolean => true): {
   let completed = 100;
   const faults = {
     backoffMs: 0,
-    isIncomplete: false,
     markRepaired: () => reported.push("repaired"),
   } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
-  const applyPendingWrites = (): Promise<void> => Promise.resolve();
   const stop = new IoErrorRetry({
     faults,
     log,
     mayRun,
-    applyPendingWrites,
     onRecovered: () => reported.push("resumed"),
   });
   const execute = (command: string): Promise<unknown> => {
@@ -100,40 +97,4 @@ test("nothing is reported while QEMU does not respond, and the query is retried"
   world.isMonitorResponsive = true;
   await jest.advanceTimersByTimeAsync(6_000);
   expect(world.reported).toEqual(["cont", "repaired", "resumed"]);
-});
-
-test("a guest with an incomplete disk stays paused until the missing writes are applied", async () => {
-  const reported: string[] = [];
-  const faults = {
-    backoffMs: 0,
-    isIncomplete: true,
-    markRepaired: () => reported.push("repaired"),
-  } as unknown as DiskFaults;
-  const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
-  let isFull = true;
-  const applyPendingWrites = (): Promise<void> => {
-    reported.push(isFull ? "full" : "complete");
-    return isFull ? Promise.reject(new Error("ENOSPC")) : Promise.resolve();
-  };
-  const stop = new IoErrorRetry({
-    faults,
-    log,
-    mayRun: () => true,
-    applyPendingWrites,
-    onRecovered: () => reported.push("resumed"),
-  });
-  let running = true; // It was not stopped when it should have been.
-  const execute = (command: string): Promise<unknown> => {
-    running = command === "cont" || (running && command !== "stop");
-    reported.push(...(command === "query-status" ? [] : [command]));
-    return Promise.resolve({ running, status: running ? "running" : "paused" });
-  };
-  stop.start(
-    { qmp: { execute }, pause: pauseBy(execute), readCompletedCounts: () => Promise.resolve(new Map()) },
-    undefined,
-  );
-  await jest.advanceTimersByTimeAsync(900);
-  isFull = false;
-  await jest.advanceTimersByTimeAsync(4_000);
-  expect(reported).toEqual(["stop", "full", "stop", "complete", "cont", "repaired", "resumed"]);
 });

@@ -25,7 +25,6 @@ export class IoErrorRetry {
   readonly #faults: DiskFaults;
   readonly #log: Log;
   readonly #mayRun: () => boolean;
-  readonly #applyPendingWrites: () => Promise<void>;
   readonly #onRecovered: () => void;
   #timer: NodeJS.Timeout | undefined;
   /** The disks with failed requests. Each must complete a request before the stop is over. */
@@ -38,14 +37,11 @@ export class IoErrorRetry {
     readonly log: Log;
     /** True if nothing else keeps the guest from running. */
     readonly mayRun: () => boolean;
-    /** Applies the writes left over from a takeover while the guest is paused; rejects while the disks fail. */
-    readonly applyPendingWrites: () => Promise<void>;
     readonly onRecovered: () => void;
   }) {
     this.#faults = options.faults;
     this.#log = options.log;
     this.#mayRun = options.mayRun;
-    this.#applyPendingWrites = options.applyPendingWrites;
     this.#onRecovered = options.onRecovered;
   }
 
@@ -55,12 +51,10 @@ export class IoErrorRetry {
 
   /**
    * Starts the retries after the guest was stopped, for the first time or again, and the fault was recorded. `disk` is the
-   * disk on which QEMU stopped it; undefined if the engine did, because a disk lacks writes from a takeover.
+   * disk on which QEMU stopped it.
    */
-  start(guest: StoppableGuest, disk: string | undefined): void {
-    if (disk !== undefined) {
-      this.#failed.add(disk);
-    }
+  start(guest: StoppableGuest, disk: string): void {
+    this.#failed.add(disk);
     this.#completedBefore = undefined;
     this.#scheduleRetry(guest);
   }
@@ -107,17 +101,13 @@ export class IoErrorRetry {
    * Returns whether the guest runs and its disks have completed requests. A hung disk reports no error, and QEMU may hang too.
    */
   async #tryResume({ qmp, pause, readCompletedCounts }: StoppableGuest): Promise<boolean> {
-    if (this.#faults.isIncomplete) {
-      await pause.begin();
-      await this.#applyPendingWrites();
-    }
     this.#completedBefore ??= await readCompletedCounts();
     const before = this.#completedBefore;
     const { status } = await qmp.execute("query-status", {});
     if (!this.#mayRun()) {
       return false; // The waits above can take seconds.
     }
-    if (status === "io-error" || (status === "paused" && this.#faults.isIncomplete)) {
+    if (status === "io-error") {
       await pause.end();
     }
     await new Promise((resolve) => setTimeout(resolve, STABLE_MS));

@@ -131,7 +131,7 @@ async function openLazily(): Promise<{ readonly disk: StandbyDisk; readonly sync
 }
 
 test("a disk that is slower than the links has not failed: it may take its time to sync", async () => {
-  const { disk, syncs } = await openLazily();
+  const { disk } = await openLazily();
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);
   disk.write(0, Buffer.alloc(4096, 9));
@@ -142,7 +142,6 @@ test("a disk that is slower than the links has not failed: it may take its time 
   expect(failures).toEqual([]);
   disk.checkStall(monotonicMs() + 31_000);
   expect(failures).toEqual([textWith("30000 ms")]);
-  syncs[0]?.();
   await expect(synced).rejects.toThrow(failureWith("StandbyDiskFailed"));
   await disk.close();
 });
@@ -246,30 +245,6 @@ test("a sync that waited for a failed one does not report success", async () => 
   await disk.close();
 });
 
-test("where a guest has written since, what could not be made durable is not written again", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
-  const datasync = disk.file.datasync.bind(disk.file);
-  disk.file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
-  disk.write(4000, Buffer.alloc(10_000, "a"));
-  await expect(disk.sync()).rejects.toThrow(/EIO/);
-  await disk.file.write(Buffer.alloc(4096, "b"), 0, 4096, 8192);
-  disk.file.datasync = datasync;
-  const written: number[][] = [];
-  const writev = disk.file.writev.bind(disk.file);
-  disk.file.writev = (buffers, position) => {
-    written.push([position ?? 0, buffers.reduce((sum, { byteLength }) => sum + byteLength, 0)]);
-    return writev(buffers, position);
-  };
-  await disk.retryAfterGuestRan();
-  await disk.sync();
-  expect(written).toEqual([
-    [4000, 4192],
-    [12288, 1712],
-  ]);
-  expect(disk.backlogBytes).toBe(0);
-  await disk.close();
-});
-
 /** A full thin volume: the device accepts writes, but writeback fails. */
 test("a volume that was full and has space again holds everything that the kernel had dropped", async () => {
   const pool = join(directory, "pool");
@@ -285,7 +260,7 @@ test("a volume that was full and has space again holds everything that the kerne
     await disk.settle();
     await expect(disk.sync()).rejects.toThrow(failureWith("StandbyDiskFailed", varying(/\/dev\/loop[^;]*/)));
     execFileSync("mount", ["-o", "remount,size=64m", pool]);
-    await disk.retryAfterGuestRan();
+    await disk.retry();
     await disk.sync();
     await disk.close();
     const { file: reading } = await openForReading(device);

@@ -76,25 +76,6 @@ test("no checkpoint is passed on if the last engine's disk writes failed, or fai
   await attached.closeDisks();
 });
 
-test("no session begins before what a takeover left is durable, however often that has to be tried", async () => {
-  const attached = createAttached();
-  const disk = await attachStandby(attached);
-  const datasync = disk.file.datasync.bind(disk.file);
-  disk.file.datasync = () => Promise.reject(new Error("ENOSPC: no space left on device"));
-  disk.write(0, Buffer.from("acknowledged"));
-  await expect(attached.makeDurable({ isRetry: false })).rejects.toThrow(/ENOSPC/);
-  let isReady = false;
-  const ready = attached.waitUntilReady().then(() => {
-    isReady = true;
-  });
-  await expect(attached.makeDurable({ isRetry: true })).rejects.toThrow(/ENOSPC/);
-  expect(isReady).toBe(false);
-  disk.file.datasync = datasync;
-  await attached.makeDurable({ isRetry: true });
-  await ready;
-  expect(attached.standbyDisks).toEqual([]);
-});
-
 test("mirrors that a busy disk kept from starting are restarted for the next session", async () => {
   const attached = createAttached();
   let starts = 0;
@@ -156,10 +137,10 @@ test("a takeover waits for a disk that missed acknowledged writes, and repeats t
   const writev = disk.file.writev.bind(disk.file);
   disk.file.writev = () => Promise.reject(new Error("EIO: i/o error"));
   disk.write(0, Buffer.from("acknowledged"));
-  expect(await attached.completeDisks(false)).toBe(false);
-  expect(await attached.completeDisks(false)).toBe(false);
+  expect(await attached.completeDisks()).toBe(false);
+  expect(await attached.completeDisks()).toBe(false);
   disk.file.writev = writev;
-  expect(await attached.completeDisks(true)).toBe(true);
+  expect(await attached.completeDisks()).toBe(true);
   expect(readFileSync(path).toString("latin1", 0, 12)).toBe("acknowledged");
   await attached.closeDisks();
 });
@@ -171,6 +152,6 @@ test("after a failover the next standby is sent the length that an image got fro
   const asStandby = present(attached.layout() ?? undefined, "a layout");
   const disks = [{ id: "disk0", bytes: 2 << 20 }];
   attached.listInPeersOrder(disks);
-  await attached.makeDurable({ isRetry: false });
+  await attached.closeStandbyDisks();
   expect(attached.completeLayout(asStandby).disks).toEqual(disks);
 });

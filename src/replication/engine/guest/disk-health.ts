@@ -20,8 +20,6 @@ export type DiskHealthOptions = {
   readonly faultReporter: FaultReporter;
   /** True if nothing but its disk keeps this side's guest from running. */
   readonly mayRun: () => boolean;
-  /** Applies the writes left over from a takeover while the guest is paused; rejects while the disks fail. */
-  readonly applyPendingWrites: () => Promise<void>;
   /** Called when a disk has failed, or when all faults are repaired. */
   readonly onChanged: () => void;
   /** Called when the guest runs again after a disk error. */
@@ -49,10 +47,10 @@ export class DiskHealth {
   #isDataLossAccepted = false;
 
   constructor(options: DiskHealthOptions) {
-    const { runDirectory, log, mayRun, applyPendingWrites, onResumed } = options;
+    const { runDirectory, log, mayRun, onResumed } = options;
     this.#options = options;
     this.#faults = new DiskFaults(runDirectory, log);
-    this.#retry = new IoErrorRetry({ faults: this.#faults, log, mayRun, applyPendingWrites, onRecovered: onResumed });
+    this.#retry = new IoErrorRetry({ faults: this.#faults, log, mayRun, onRecovered: onResumed });
   }
 
   /** Disks that have failed and were not repaired since. */
@@ -133,14 +131,14 @@ export class DiskHealth {
 
   /**
    * Retries a stopped guest that no standby could take over, until its disk works. `disk` is the one on which QEMU
-   * stopped it, if QEMU did.
+   * stopped it.
    */
-  startRetries(guest: Guest, disk: QemuDisk | undefined): void {
+  startRetries(guest: Guest, disk: QemuDisk): void {
     const readCompletedCounts = async (): Promise<ReadonlyMap<string, number>> => {
       const totals = await readRequestTotals(guest.qmp);
       return new Map(totals.map((each) => [diskIdOf(guest, each), each.completedCount]));
     };
-    this.#retry.start({ qmp: guest.qmp, pause: guest.pause, readCompletedCounts }, disk && diskIdOf(guest, disk));
+    this.#retry.start({ qmp: guest.qmp, pause: guest.pause, readCompletedCounts }, diskIdOf(guest, disk));
   }
 
   /** Stops the retries, because the guest is gone or continues elsewhere. */

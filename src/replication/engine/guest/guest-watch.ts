@@ -10,7 +10,6 @@ import type { DiskHealth } from "./disk-health.ts";
 import type { FaultReporter } from "./fault-reporter.ts";
 import type { Guest } from "./guest.ts";
 import type { Problems } from "./problems.ts";
-import type { StandbyDisk } from "../disks/standby-disk.ts";
 import { isTakingOver, canStandbyTakeOver, roleOf, stateName } from "./side-predicates.ts";
 import type { PowerRequest } from "../../core/assignment.ts";
 
@@ -133,19 +132,6 @@ export class GuestWatch {
     } catch (error) {
       this.#log.warn({ error, pause: action }, "QEMU refused to pause or resume the VM");
       return false;
-    }
-  }
-
-  /** Pauses the guest until its disks have all writes that were acknowledged to it. */
-  async stopForDisks(disks: readonly StandbyDisk[], why: string): Promise<void> {
-    const guest = this.#guest;
-    const stopped = this.pause("begin");
-    this.#options.disks.recordStandbyFaults(disks);
-    this.#reportPaused(why);
-    await stopped;
-    if (guest !== undefined) {
-      this.#options.disks.startRetries(guest, undefined);
-      this.#options.onProblem();
     }
   }
 

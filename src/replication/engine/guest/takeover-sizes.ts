@@ -14,7 +14,7 @@ import type { Guest } from "./guest.ts";
 /** Call it once the VM runs: only then has QEMU measured its disks again. Resolves with the ids of the limited ones. */
 export async function applyDiskSizes(guest: Guest, disks: readonly StandbyDisk[], log: Log): Promise<string[]> {
   const limited: string[] = [];
-  // The disks are closed as soon as they are durable.
+  // The disks are closed right after this call.
   disks.forEach((disk) => disk.refreshSize());
   for (const [index, resolved] of guest.disks.entries()) {
     const [disk, inQemu] = [disks[index], findMachineDisk(guest.machine, resolved)];

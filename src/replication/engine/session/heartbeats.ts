@@ -32,6 +32,8 @@ export type HeartbeatsOptions = {
   readonly onEchoed: (sinceMs: number) => void;
   /** Called once per heartbeat interval while the peer is alive. */
   readonly onPeerAlive: () => void;
+  /** Called instead while a heartbeat is overdue on every link, which is long before they time out. */
+  readonly onPeerSilent?: (() => void) | undefined;
 };
 
 /** Returns a side's limits. A primary tolerates less silence than its standby, so that it asks the quorum first. */
@@ -140,6 +142,8 @@ export class Heartbeats {
     }
     if (Object.values(this.#liveness).some(({ lastSeenAtMs }) => nowMs - lastSeenAtMs <= 1.5 * heartbeatMs)) {
       this.#options.onPeerAlive();
+    } else {
+      this.#options.onPeerSilent?.();
     }
     // Every tick is due: a timer that fires a millisecond early must not leave one out.
     this.#step(nowMs, { heartbeatMs: heartbeatMs / 2, silenceMs });

@@ -37,6 +37,8 @@ export type LinksOptions = {
   readonly onProblem: (link: string | undefined, failure: NetFailure) => void;
   /** Called once per heartbeat interval while the peer is alive. */
   readonly onPeerAlive: () => void;
+  /** Called instead while a heartbeat is overdue on every link, which is long before they time out. */
+  readonly onPeerSilent?: (() => void) | undefined;
 };
 
 /** A heartbeat overtakes the queue of this process, but not the kernel's. */
@@ -70,6 +72,7 @@ export class Links {
       },
       onEchoed: options.onEchoed,
       onPeerAlive: options.onPeerAlive,
+      onPeerSilent: options.onPeerSilent,
     });
   }
 

@@ -69,6 +69,11 @@ export class ReplicaVolumes {
     return describeContent({ record: isInDoubt ? undefined : this.#record, losses: this.#losses, generation });
   }
 
+  /** True if the next engine would find the volumes Inconsistent, whatever this one knows. */
+  get isStoredInconsistent(): boolean {
+    return (this.#stored ?? this.#record)?.state === "Inconsistent";
+  }
+
   /** The last write error, with the fix. */
   get problem(): string | undefined {
     return this.#problem;
