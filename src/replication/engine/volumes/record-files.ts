@@ -3,12 +3,13 @@
  * state directory. A pod can change its directories at any time, so no link is followed there.
  */
 import { createHash } from "node:crypto";
-import { constants, mkdirSync, writeFileSync } from "node:fs";
-import { mkdir, open, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
+import { constants, mkdirSync, type Stats, writeFileSync } from "node:fs";
+import { lstat, mkdir, open, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
 import { syncPath, syncPathSync, TEMPORARY_SUFFIX } from "../../../platform/linux/atomic-file.ts";
 import { pinEntry } from "../../../platform/linux/pinned-path.ts";
+import { replaceReservedFile } from "../../../platform/memory/reserved-file.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { EngineConfig } from "../../core/assignment.ts";
 import { aReplicaRecord, type ReplicaRecord } from "../../core/replica-record.ts";
@@ -18,6 +19,9 @@ type Image = { readonly name: string; readonly path: string };
 
 const SUFFIX = ".replica";
 const FILE_BYTES_MAX = 256 * 1024;
+/** For each volume, and once for the rest of the record. An entry with all its samples is smaller. */
+const RESERVED_BYTES = 4096;
+const ABSENT_CODES = ["ENOENT", "ENOTDIR", "ENAMETOOLONG"];
 
 class RecordFailure extends Failure<{ readonly code: "ReplicaRecordUnreadable"; readonly path: string }> {}
 
@@ -81,12 +85,12 @@ export class RecordFiles {
   }
 
   /**
-   * Resolves when at least one copy is durable, and no older one remains. The node's copy is written last, so an image with an
-   * older copy than the node's has been restored.
+   * Resolves when at least one copy is durable, and no older one takes precedence. The node's copy is written only once no older one
+   * remains beside an image, so an image with an older copy than the node's has been reverted.
    */
   async write(record: ReplicaRecord, images: readonly Image[]): Promise<void> {
     const results = await Promise.allSettled(
-      images.map(({ name, path }) => replaceOrRemove(path + SUFFIX, { ...record, image: name })),
+      images.map(({ name, path }) => replaceOrRemove(path, { ...record, image: name })),
     );
     const errors = results.map((result) => {
       if (result.status === "rejected") {
@@ -94,17 +98,52 @@ export class RecordFiles {
       }
       return result.value;
     });
-    await mkdir(dirname(this.#nodePath), { recursive: true, mode: 0o700 }).catch(() => undefined);
-    errors.push(await replaceOrRemove(this.#nodePath, record));
-    if (!errors.includes(undefined)) {
-      throw new Error(errors.join("; "));
+    try {
+      await this.#writeOnNode(record);
+    } catch (cause) {
+      if (!errors.includes(undefined)) {
+        throw new Error([...errors, `${this.#nodePath}: ${messageOf(cause)}`].join("; "), { cause });
+      }
+      // Only a record without volumes takes precedence over those beside the images.
+      const older = await this.readOnNode();
+      await (older !== undefined && older.volumes === undefined ? removeDurably(this.#nodePath) : undefined);
     }
+  }
+
+  async #writeOnNode(record: ReplicaRecord): Promise<void> {
+    const directory = dirname(this.#nodePath);
+    if ((await mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined) {
+      await syncPath(dirname(directory));
+    }
+    const reservedBytes = Math.min(FILE_BYTES_MAX, RESERVED_BYTES * (1 + (record.volumes?.length ?? 0)));
+    await replaceReservedFile(this.#nodePath, `${JSON.stringify(record)}\n`, reservedBytes);
   }
 }
 
-/** Returns why the file could not be written, as on a full volume. Rejects if an older file remains. */
-function replaceOrRemove(name: string, record: ReplicaRecord): Promise<string | undefined> {
-  return pinEntry(name).useUntilSettled(async (path) => {
+/** Undefined if the entry is absent. Rejects if that is unknown, as after an I/O error. */
+const statEntry = (path: string): Promise<Stats | undefined> =>
+  lstat(path).catch((error: unknown) => {
+    if (ABSENT_CODES.some((code) => hasErrorCode(error, code))) {
+      return undefined;
+    }
+    throw error;
+  });
+
+/** Syncs even if the file is absent, because the sync of an earlier removal may have failed. */
+async function removeDurably(path: string): Promise<void> {
+  if ((await statEntry(path)) !== undefined) {
+    await rm(path);
+  }
+  await syncPath(dirname(path));
+}
+
+/** Returns why the record beside an image could not be written, as on a full volume. Rejects if an older one may remain. */
+function replaceOrRemove(imageName: string, record: ReplicaRecord): Promise<string | undefined> {
+  return pinEntry(imageName).useUntilSettled(async (imagePath) => {
+    const path = imagePath + SUFFIX;
+    if ((await statEntry(path)) === undefined) {
+      await lstat(imagePath); // Rejects if the volume was unmounted, with the image and its older record.
+    }
     const temporary = path + TEMPORARY_SUFFIX;
     try {
       await rm(temporary, { force: true });
@@ -114,11 +153,8 @@ function replaceOrRemove(name: string, record: ReplicaRecord): Promise<string | 
       await syncPath(dirname(path));
       return undefined;
     } catch (error) {
-      if ((await stat(path).catch(() => undefined)) !== undefined) {
-        await rm(path);
-        await syncPath(dirname(path));
-      }
-      return `${name}: ${messageOf(error)}`;
+      await removeDurably(path);
+      return `${imageName}${SUFFIX}: ${messageOf(error)}`;
     }
   });
 }
@@ -127,7 +163,7 @@ async function readRecord(name: string): Promise<ReplicaRecord | undefined> {
   try {
     return parseRecord(await pinEntry(name).useUntilSettled(readRegularFile));
   } catch (error) {
-    if (["ENOENT", "ENOTDIR", "ENAMETOOLONG"].some((code) => hasErrorCode(error, code))) {
+    if (ABSENT_CODES.some((code) => hasErrorCode(error, code))) {
       return undefined;
     }
     const message = `${name} cannot be read (${messageOf(error)}): repair the volume, or remove the file`;
