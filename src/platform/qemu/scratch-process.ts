@@ -70,6 +70,11 @@ export class ScratchProcess {
       .find((line) => line !== "" && !/warning:|inconsistent with Host index|vmdescription/.test(line));
   }
 
+  /** True if a signal from outside has ended it. QEMU catches SIGTERM, SIGINT and SIGHUP, and reports them. */
+  get wasKilled(): boolean {
+    return this.child.signalCode === "SIGKILL" || this.#output.includes("terminating on signal");
+  }
+
   async kill(): Promise<void> {
     this.child.kill("SIGKILL");
     await this.ended;

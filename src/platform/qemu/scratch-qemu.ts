@@ -36,7 +36,7 @@ export type LoadCheckRequest = {
   readonly wrapper: string | undefined;
   /** A directory in memory that only root can enter, because a TPM's keys are written below it. */
   readonly runDirectory: string;
-  readonly sample: (pages: readonly BackendPage[]) => StateSample;
+  readonly sample: (pages: readonly BackendPage[]) => Promise<StateSample> | StateSample;
 };
 
 /** A start and a load take a fraction of a second on an idle host. */
@@ -92,7 +92,7 @@ class ScratchQemu {
       const cause = this.#processes.map((each) => each.error).find((each) => each !== undefined) ?? messageOf(error);
       throw this.#fail(`a scratch QEMU does not start: ${cause}`);
     });
-    const sample = this.#request.sample(pages);
+    const sample = await this.#request.sample(pages);
     for (const [index, { backend, offset }] of pages.entries()) {
       const [file, content] = [this.#memory.find((each) => each.backend === backend), sample.pages[index]];
       if (file !== undefined && content !== undefined) {
@@ -105,7 +105,7 @@ class ScratchQemu {
     }
     await qemu.ended;
     const { signalCode, exitCode } = qemu.child;
-    if (signalCode === "SIGKILL") {
+    if (this.#processes.some((each) => each.wasKilled)) {
       throw this.#fail("the scratch QEMU was killed");
     }
     return qemu.error ?? `QEMU exited with ${String(signalCode ?? exitCode)}`;

@@ -11,7 +11,7 @@ import { flock } from "../../../platform/memory/libc.ts";
 import { findFirmwareFiles } from "../../../platform/qemu/firmware-files.ts";
 import { type Machine, readMachine } from "../../../platform/qemu/machine.ts";
 import { QmpClient } from "../../../platform/qemu/qmp-client.ts";
-import { findLoadError } from "../../../platform/qemu/scratch-qemu.ts";
+import { type BackendPage, findLoadError, type StateSample } from "../../../platform/qemu/scratch-qemu.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { CandidateResult, EngineConfig, FoundGuest } from "../../core/assignment.ts";
 import { compareLayouts } from "../../core/machine-layout.ts";
@@ -19,7 +19,7 @@ import type { MachineLayout } from "../../core/messages.ts";
 import type { EffectHandlers, Side, SideEvent } from "../../core/side-state.ts";
 import type { Guest } from "../guest/guest.ts";
 import { readLayout } from "../guest/guest-layout.ts";
-import { linkOf } from "../guest/side-predicates.ts";
+import { linkOf, sessionOf } from "../guest/side-predicates.ts";
 import type { Reception } from "./reception.ts";
 
 export type LoadCheckOptions = {
@@ -36,16 +36,25 @@ export type LoadCheckOptions = {
 export const isLoadCheckSkipped = (): boolean => process.env["TWINRUN_SKIP_LOAD_CHECK"] === "1";
 
 const LOCK_EX_NB = 6;
-const LOCK_POLL_MS = 20;
+const POLL_MS = 20;
+/** The wait for a new session's first checkpoint is short, because the other engines of the node wait for their turn. */
+const SAMPLE_POLLS_MAX = 250;
 
 /** A session's ID without its count names the primary's engine, which is attached to one QEMU for life. */
 const engineOf = (session: string): string => session.slice(0, session.lastIndexOf("."));
 
+/** The standby's QEMU and the primary's engine, for which a result holds. */
+type Pairing = {
+  readonly guest: Guest | undefined;
+  readonly engine: string;
+  /** The last session that passed. */
+  passedSession?: string | undefined;
+  running?: Promise<string | null> | undefined;
+};
+
 export class LoadCheck {
   readonly #options: LoadCheckOptions;
-  /** The last session that passed, and the QEMU that it passed with. */
-  #passed: { readonly guest: Guest | undefined; readonly session: string } | undefined;
-  #pendingCount = 0;
+  #pairing: Pairing | undefined;
 
   constructor(options: LoadCheckOptions) {
     this.#options = options;
@@ -59,22 +68,29 @@ export class LoadCheck {
 
   /** True while a check is made with a primary that has not passed one yet. */
   get isPending(): boolean {
-    return this.#pendingCount > 0;
+    return this.#pairing?.running !== undefined && this.#pairing.passedSession === undefined;
   }
 
-  /** A new session with the same two QEMUs is not checked again. A second request in one session is from a verification. */
+  /**
+   * A new session with the same two QEMUs is not checked again, and joins a check that is running: on a busy host that may take
+   * longer than a session lasts. A second request in one session is from a verification.
+   */
   async #check(session: string): Promise<void> {
-    const guest = this.#options.guest();
-    const passed = this.#passed?.guest === guest ? this.#passed?.session : undefined;
-    const hasPassed = passed !== undefined && engineOf(passed) === engineOf(session);
-    this.#pendingCount += hasPassed ? 0 : 1;
-    const problem = hasPassed && passed !== session ? null : await this.#findProblem(guest);
-    this.#pendingCount -= hasPassed ? 0 : 1;
-    this.#passed = problem === null ? { guest, session } : undefined;
+    const [guest, engine] = [this.#options.guest(), engineOf(session)];
+    if (this.#pairing?.engine !== engine || this.#pairing.guest !== guest) {
+      this.#pairing = { guest, engine };
+    }
+    const pairing = this.#pairing;
+    if ((pairing.passedSession ?? session) === session) {
+      pairing.running ??= this.#findProblem(pairing).finally(() => (pairing.running = undefined));
+    }
+    const problem = pairing.running === undefined ? null : await pairing.running;
+    pairing.passedSession = problem === null ? session : undefined;
     this.#options.post({ tag: "loadChecked", session, problem });
   }
 
-  async #findProblem(guest: Guest | undefined): Promise<string | null> {
+  /** A check that cannot be made says nothing about the standby, so an earlier pass still counts. */
+  async #findProblem({ guest, passedSession }: Pairing): Promise<string | null> {
     const { log } = this.#options;
     const startedAtMs = performance.now();
     try {
@@ -88,7 +104,9 @@ export class LoadCheck {
         : `the standby's QEMU cannot load the VM's device state (${error.slice(0, 140)}): give it the same machine, or restart the VM`;
     } catch (error) {
       log.error({ error }, "cannot check whether QEMU loads the device state");
-      return `it is unknown whether the standby's QEMU loads the device state: ${messageOf(error)}`;
+      return passedSession === undefined
+        ? `it is unknown whether the standby's QEMU loads the device state: ${messageOf(error)}`
+        : null;
     }
   }
 
@@ -121,15 +139,15 @@ export class LoadCheck {
       return undefined;
     }
     const { runDirectory, qemu: origin } = this.#options.config;
-    const reception = this.#options.reception();
-    if (reception === undefined) {
+    const session = sessionOf(this.#options.side());
+    if (session === undefined) {
       throw new Error("there is no session with the primary");
     }
     const lock = openSync(dirname(runDirectory), "r");
     try {
       // SAFETY: integers only.
       while (flock(lock, LOCK_EX_NB) !== 0) {
-        await sleep(LOCK_POLL_MS);
+        await sleep(POLL_MS);
       }
       return await findLoadError({
         qemu,
@@ -137,10 +155,23 @@ export class LoadCheck {
         runDirectory,
         swtpmPid: findFirmwareFiles(qemu).swtpmPid,
         wrapper: origin.tag === "local" ? origin.binary : undefined,
-        sample: (pages) => reception.sampleState(pages),
+        sample: (pages) => this.#sample(engineOf(session), pages),
       });
     } finally {
       closeSync(lock);
     }
+  }
+
+  /** Samples the newest checkpoint from that engine, whose session may have been replaced since the check began. */
+  async #sample(engine: string, pages: readonly BackendPage[]): Promise<StateSample> {
+    const { side, reception } = this.#options;
+    for (let poll = 0; poll < SAMPLE_POLLS_MAX; poll += 1) {
+      const sample = engineOf(sessionOf(side()) ?? "") === engine ? reception()?.sampleState(pages) : undefined;
+      if (sample !== undefined) {
+        return sample;
+      }
+      await sleep(POLL_MS);
+    }
+    throw new Error("the session with the primary has ended");
   }
 }
