@@ -24,7 +24,7 @@
  *    8 diskHashes           0  u8 disk, 3 zero bytes, u32 firstGranule, u32 count, 16 bytes per granule (from the standby)
  *    9 diskHashesWanted     0  u8 disk, 3 zero bytes, u32 granuleBytes
  *   10 diskHashesEnd        0  u8 disk, 3 zero bytes                                                    (from the standby)
- *   11 bulkEnd              0  nothing; no engine sends it, and the number stays reserved
+ *   11 bulkEnd              0  nothing                                                     (revision 9)
  *   12 pageDeltas         > 0  u32 pageCount, u32 pages[pageCount], u64 masks[pageCount], 64 bytes per set bit
  *   13 stateDelta         > 0  u32 rawBytes, u32 masks[ceil(rawBytes / 2048)], 64 bytes per set bit
  *   14 verifyWanted       > 0  u32 area, u64 offset, u64 bytes                              (revision 1)
@@ -43,6 +43,10 @@
  * primary never sent. Anything not described here is an error; unknown data is never skipped.
  *
  * A diskWrite to disk 254 replaces the UEFI variables, and one to disk 255 the permanent state of the TPM (revision 7).
+ *
+ * bulkEnd: the disks are copied. All later disk frames of epoch 0 are the guest's writes and firmware changes in their order, so
+ * the standby's volumes can boot wherever the stream ends. It is repeated after the memory. The standby returns each one when it
+ * has applied everything before it.
  *
  * verifyWanted requests hashes of the standby's state at that epoch, and is not part of it. Area 0 is all memory pages, in
  * units of a page; area n is disk n - 1, in units of 64 KiB. The response starts at the same offset, with as many hashes as there
@@ -353,6 +357,8 @@ export function encodeDiskHashesEnd(disk: number): FrameParts {
   writeDisk(viewOf(head), disk);
   return [head];
 }
+
+export const encodeBulkEnd = (): FrameParts => [encodeHead({ tag: "bulkEnd", epoch: 0, bodyBytes: 0 })];
 
 export function encodeVerifyRequest(epoch: number, { area, offset, bytes }: VerifiedPart): FrameParts {
   const unitBytes = verifiedUnitBytes(area);

@@ -24,6 +24,8 @@ export type Timing = {
   readonly heartbeatMs: number;
   readonly primarySilenceMs: number;
   readonly standbySilenceMs: number;
+  /** The silence of all links that ends a resync. No failover depends on it, and an interrupted memory copy starts over. */
+  readonly resyncSilenceMs: number;
   readonly graceSilentMs: number;
   /** All links were closed by the peer: either its process died, or it contacts the quorum within a few milliseconds. */
   readonly graceClosedMs: number;
@@ -58,6 +60,7 @@ export function planTiming(detectionTimeoutMs: number = DETECTION_TIMEOUT_MS): T
     heartbeatMs: Math.max(10, Math.round(detectionTimeoutMs / 7)),
     primarySilenceMs: Math.round(detectionTimeoutMs * 0.65),
     standbySilenceMs: Math.round(detectionTimeoutMs * 0.83),
+    resyncSilenceMs: Math.max(5_000, detectionTimeoutMs),
     graceSilentMs: Math.round(detectionTimeoutMs * 0.17),
     graceClosedMs: 15,
     graceSilentImpairedMs: Math.round(detectionTimeoutMs * 0.5) + 300,

@@ -5,6 +5,9 @@
  * Memory is sent in rounds (ram-copy.ts) and disks by granule (disk-copy.ts), both as frames of epoch 0. Concurrent
  * changes go into a later round or, for disks, into the write stream. The remainder is left in `missingPages` for the first
  * epoch.
+ *
+ * The copy ends only when the standby has applied it. Clients wait for the first epoch, so its acknowledgement has a short
+ * timeout, which a standby with a backlog or a slow disk would miss in every attempt.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { PageRuns, type PageSet, subtract } from "../../../platform/memory/page-runs.ts";
@@ -12,6 +15,7 @@ import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type Steps, runCooperatively } from "../../../platform/memory/cooperative-yield.ts";
 import type { CheckpointLimits } from "../../core/assignment.ts";
 import {
+  encodeBulkEnd,
   encodeDiskHashesRequest,
   encodeDiskWrite,
   encodeDiskZero,
@@ -56,6 +60,8 @@ export type FirstCopyOptions = {
   readonly missingPages: PageSet;
   /** Resolves with the standby's own changes on the disks for which it knows them. Undefined if its release tracks none. */
   readonly queryChanges?: (() => Promise<ReadonlyMap<number, DirtyMap>>) | undefined;
+  /** Called before the standby is notified that its disks are complete. Undefined if its release takes no such notification. */
+  readonly onDisksCopied?: (() => void) | undefined;
   readonly contract: () => CheckpointLimits;
   readonly throttle: CopiedGuest;
   readonly stats: CheckpointMeter;
@@ -73,6 +79,8 @@ export class FirstCopy implements PageStream, DiskCopies {
   #memoryDone: Promise<unknown> = Promise.resolve();
   /** By disk: called when all hashes of the standby's disk are here. */
   readonly #hashWaiters = new Map<number, () => void>();
+  /** One for each bulkEnd that the standby has not returned, oldest first. */
+  readonly #bulkEndWaiters: (() => void)[] = [];
   #comparing: Promise<void> = Promise.resolve();
   readonly #end = Promise.withResolvers<undefined>();
   #pace = initialResyncPace;
@@ -97,12 +105,15 @@ export class FirstCopy implements PageStream, DiskCopies {
     let disksAreCopied = false;
     const disksDone = this.#copyDisks(basis, mustCompare).then((compared) => {
       disksAreCopied = true;
+      this.#options.onDisksCopied?.();
+      void this.#sendBulkEnd();
       return compared;
     });
     if (ram.tag !== "firmware") {
       this.#memoryDone = this.#copyRam(ram.tag !== "delta", () => disksAreCopied || this.#ended);
     }
     const [, compared] = await Promise.all([this.#memoryDone, disksDone]);
+    await this.#sendBulkEnd();
     if (!this.#ended) {
       const seconds = Math.round(monotonicMs() - startedAtMs) / 1000;
       const method = basis === "hashes" && compared.length < this.#options.disks.sizes.length ? "changes" : basis;
@@ -111,6 +122,17 @@ export class FirstCopy implements PageStream, DiskCopies {
         "copied the missing data to the standby",
       );
       onCopied();
+    }
+  }
+
+  /** Resolves when the standby has applied all that was sent so far, or the session has ended. */
+  async #sendBulkEnd(): Promise<void> {
+    const { sender, onDisksCopied } = this.#options;
+    if (onDisksCopied !== undefined && !this.#ended) {
+      await new Promise<void>((resolve) => {
+        this.#bulkEndWaiters.push(resolve);
+        sender.send(0, encodeBulkEnd());
+      });
     }
   }
 
@@ -161,7 +183,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     return this.#ramCopy?.load;
   }
 
-  /** Receives the standby's frames with disk hashes, and ignores others. */
+  /** Receives the standby's responses to the copy, and ignores other frames. */
   receive(frame: Frame): void {
     if (frame.tag === "diskHashes") {
       const { disk, firstGranule, hashes } = frame;
@@ -172,6 +194,8 @@ export class FirstCopy implements PageStream, DiskCopies {
     } else if (frame.tag === "diskHashesEnd") {
       this.#hashWaiters.get(frame.disk)?.();
       this.#hashWaiters.delete(frame.disk);
+    } else if (frame.tag === "bulkEnd") {
+      this.#bulkEndWaiters.shift()?.();
     }
   }
 
@@ -189,7 +213,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     this.#ended = true;
     this.#end.resolve(undefined);
     this.#ramCopy?.stop();
-    for (const resolve of this.#hashWaiters.values()) {
+    for (const resolve of [...this.#hashWaiters.values(), ...this.#bulkEndWaiters]) {
       resolve();
     }
   }

@@ -39,3 +39,18 @@ test("a backlog near the connection's limit delays a stop, too", async () => {
   const sender = createSender(200 * MIB);
   expect(await settles(sender.writeBackpressure(() => true))).toBe(false);
 });
+
+test("writes do not wait for a stalled standby, and end the session when no more can be queued", async () => {
+  const link = { backlogBytes: 2 * MIB, drained: () => new Promise<void>(() => undefined) };
+  const seen = { isStalled: false, overflowsCount: 0 };
+  const stall = { isStalled: () => seen.isStalled, onOverflow: () => (seen.overflowsCount += 1) };
+  const sender = new FrameSender(link as unknown as FrameConnection<Frame>, new CheckpointMeter(), undefined, stall);
+  const backpressure = sender.writeBackpressure(() => false);
+  expect(await settles(backpressure)).toBe(false);
+  seen.isStalled = true;
+  await backpressure;
+  expect([sender.writeBackpressure(() => false), seen.overflowsCount]).toEqual([undefined, 0]);
+  expect(await settles(sender.backpressure())).toBe(false);
+  link.backlogBytes = 33 * MIB;
+  expect([sender.writeBackpressure(() => false), seen.overflowsCount]).toEqual([undefined, 1]);
+});

@@ -29,9 +29,22 @@ const BACKLOG_BYTES_MAX = 1024 * 1024;
  */
 const STOP_BACKLOG_BYTES_MAX = 128 * 1024 * 1024;
 
+/** The most that is queued for a stalled standby. The guest's next writes wait until it has been sent. */
+const STALL_BACKLOG_BYTES_MAX = 32 * 1024 * 1024;
+/** Interval at which waiting disk writes check whether the standby has stalled. */
+const STALL_POLL_MS = 10;
+
+/** A resync outlasts a standby that is silent for longer than the detection timeout, but the guest must not wait for that. */
+export type StallPolicy = {
+  readonly isStalled: () => boolean;
+  /** No more can be queued, so the session has to end. */
+  readonly onOverflow: () => void;
+};
+
 export class FrameSender {
   #connection: FrameConnection<Frame>;
   readonly #stats: CheckpointMeter;
+  readonly #stall: StallPolicy | undefined;
   readonly #sentFrames = new SentFrames();
   #share: number | undefined;
   #pace = initialLinkPace;
@@ -42,7 +55,13 @@ export class FrameSender {
   #isUrgent = false;
   #hasEnded = false;
 
-  constructor(connection: FrameConnection<Frame>, stats: CheckpointMeter, share: number | undefined) {
+  constructor(
+    connection: FrameConnection<Frame>,
+    stats: CheckpointMeter,
+    share: number | undefined,
+    stall?: StallPolicy,
+  ) {
+    this.#stall = stall;
     this.#connection = connection;
     this.#stats = stats;
     this.#share = share;
@@ -67,10 +86,11 @@ export class FrameSender {
     this.#isUrgent = true;
   }
 
-  /** Stops sending, and ends every wait for the share. */
+  /** Stops sending, and ends every wait for the share, and that of the guest's disk writes. */
   end(): void {
     this.#hasEnded = true;
     this.#sentFrames.clear();
+    this.wakeWrites();
   }
 
   /**
@@ -121,6 +141,10 @@ export class FrameSender {
     return this.#hasEnded ? 0 : this.#connection.backlogBytes;
   }
 
+  get isQueueFull(): boolean {
+    return this.backlogBytes > STALL_BACKLOG_BYTES_MAX;
+  }
+
   /** Returns a promise while bulk data has to wait; otherwise undefined. */
   backpressure(): Promise<void> | undefined {
     return this.#backpressureUntil(() => this.#pace.nextAtMs);
@@ -131,6 +155,13 @@ export class FrameSender {
    * link while `isStopping` returns true, because the guest is then paused until QEMU has the last reply.
    */
   writeBackpressure(isStopping: () => boolean): Promise<void> | undefined {
+    if (this.#stall?.isStalled() === true) {
+      if (this.isQueueFull) {
+        this.end();
+        this.#stall.onOverflow();
+      }
+      return undefined;
+    }
     if (isStopping() && this.backlogBytes <= STOP_BACKLOG_BYTES_MAX) {
       return undefined;
     }
@@ -202,9 +233,15 @@ export class FrameSender {
   #awaitCapacityOrStop(backpressure: Promise<void>): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
+        clearInterval(poll);
         this.#waitingWrites.delete(wake);
         resolve();
       };
+      const poll = setInterval(() => {
+        if (this.#stall?.isStalled() === true) {
+          wake();
+        }
+      }, STALL_POLL_MS).unref();
       this.#waitingWrites.add(wake);
       void backpressure.then(wake);
     });

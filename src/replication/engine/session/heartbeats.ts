@@ -2,6 +2,9 @@
  * Engine heartbeats: sends them on every link and detects a silent peer, by the rules of liveness.ts.
  *
  * Silence does not count while a link is not being read, or while this process was stalled.
+ *
+ * A resync loads both hosts, and its memory copy starts over if the link is closed. So while no failover is possible and no output
+ * is buffered, a peer that is silent on all links counts as stalled, and gets more time. A link that is silent alone does not.
  */
 import {
   addLink,
@@ -21,7 +24,12 @@ import type { Timing } from "../../core/timing.ts";
 import type { ProcessTime } from "../../../platform/telemetry/clock.ts";
 
 type Heartbeat = Extract<Message, { readonly tag: "heartbeat" }>;
-export type HeartbeatLimits = { readonly heartbeatMs: number; readonly silenceMs: number };
+export type HeartbeatLimits = {
+  readonly heartbeatMs: number;
+  readonly silenceMs: number;
+  /** If set, it replaces `silenceMs` while all links are silent. */
+  readonly stallMs?: number | undefined;
+};
 
 export type HeartbeatsOptions = {
   readonly time: ProcessTime;
@@ -37,8 +45,14 @@ export type HeartbeatsOptions = {
 };
 
 /** Returns a side's limits. A primary tolerates less silence than its standby, so that it asks the quorum first. */
-export function limitsOf({ heartbeatMs, primarySilenceMs, standbySilenceMs }: Timing, side: Side): HeartbeatLimits {
-  return { heartbeatMs, silenceMs: isPrimary(side) ? primarySilenceMs : standbySilenceMs };
+export function limitsOf(timing: Timing, side: Side): HeartbeatLimits {
+  const { state } = side;
+  const isCopying = state.tag === "receiving" || (state.tag === "syncing" && !state.held);
+  return {
+    heartbeatMs: timing.heartbeatMs,
+    silenceMs: isPrimary(side) ? timing.primarySilenceMs : timing.standbySilenceMs,
+    stallMs: isCopying ? timing.resyncSilenceMs : undefined,
+  };
 }
 
 export class Heartbeats {
@@ -48,6 +62,7 @@ export class Heartbeats {
   #limits: HeartbeatLimits = { heartbeatMs: 60, silenceMs: 500 };
   #tickedAtMs = 0;
   #lastSeenAtMs = -Infinity;
+  #isPeerStalled = false;
   #stopTicking: (() => void) | undefined;
   #stopSilenceTimer = (): void => undefined;
 
@@ -63,6 +78,7 @@ export class Heartbeats {
   setLimits(limits: HeartbeatLimits): void {
     const isSame = this.#stopTicking !== undefined && limits.heartbeatMs === this.#limits.heartbeatMs;
     this.#limits = limits;
+    this.#isPeerStalled &&= limits.stallMs !== undefined;
     if (!isSame) {
       this.#stopTicking?.();
       this.#tickedAtMs = this.#nowMs;
@@ -82,8 +98,33 @@ export class Heartbeats {
 
   /** To be called when anything came in on the link. */
   recordReceived(link: string): void {
-    this.#lastSeenAtMs = this.#nowMs;
+    this.#recordContact();
     this.#liveness = recordLinkActivity(this.#liveness, link, this.#lastSeenAtMs);
+  }
+
+  /** The links of a peer that has stalled do not return at the same moment, so that time counts against none of them. */
+  #recordContact(): void {
+    this.#lastSeenAtMs = this.#nowMs;
+    this.#isPeerStalled = false;
+    const stalledMs = this.#measurePeerStall(this.#lastSeenAtMs);
+    if (stalledMs > 0) {
+      this.#liveness = discountStall(this.#liveness, stalledMs);
+    }
+  }
+
+  /** Returns how long all links that are being read have been silent; 0 if only briefly, or if no stall is allowed. */
+  #measurePeerStall(nowMs: number): number {
+    if (this.#limits.stallMs === undefined) {
+      return 0;
+    }
+    const read = Object.entries(this.#liveness).filter(([link]) => !this.#paused.has(link));
+    const silentMs = nowMs - Math.max(...read.map(([, { lastSeenAtMs }]) => lastSeenAtMs));
+    return read.length > 0 && silentMs > this.#limits.silenceMs / 2 ? silentMs : 0;
+  }
+
+  /** True while the links are open only because a stall is allowed. Nothing that clients notice may wait for the peer then. */
+  get isPeerStalled(): boolean {
+    return this.#isPeerStalled;
   }
 
   /** Time since anything was received, even on a link that is now lost. */
@@ -93,7 +134,7 @@ export class Heartbeats {
 
   receive(link: string, heartbeat: Heartbeat): void {
     const sinceMs = echoedAtMs(this.#liveness, link, heartbeat);
-    this.#lastSeenAtMs = this.#nowMs;
+    this.#recordContact();
     this.#liveness = recordLinkHeartbeat(this.#liveness, link, heartbeat, this.#lastSeenAtMs);
     if (sinceMs !== undefined) {
       this.#options.onEchoed(sinceMs);
@@ -107,11 +148,10 @@ export class Heartbeats {
 
   /** To be called when the link is read again; false when it was not paused. */
   resume(link: string): boolean {
-    const wasPaused = this.#paused.delete(link);
-    if (wasPaused) {
+    if (this.#paused.has(link)) {
       this.recordReceived(link);
     }
-    return wasPaused;
+    return this.#paused.delete(link);
   }
 
   /** The round trip on the link; null before it was measured. */
@@ -133,7 +173,7 @@ export class Heartbeats {
 
   #tick(): void {
     const nowMs = this.#nowMs;
-    const { heartbeatMs, silenceMs } = this.#limits;
+    const { heartbeatMs, silenceMs, stallMs = silenceMs } = this.#limits;
     const lateMs = nowMs - this.#tickedAtMs - 1.5 * heartbeatMs;
     this.#tickedAtMs = nowMs;
     if (lateMs > 0) {
@@ -146,8 +186,8 @@ export class Heartbeats {
       this.#options.onPeerSilent?.();
     }
     // Every tick is due: a timer that fires a millisecond early must not leave one out.
-    this.#step(nowMs, { heartbeatMs: heartbeatMs / 2, silenceMs });
-    const inMs = nextLinkTimeoutMs(this.#liveness, nowMs, silenceMs);
+    this.#step(nowMs, heartbeatMs / 2);
+    const inMs = nextLinkTimeoutMs(this.#liveness, nowMs, this.#isPeerStalled ? stallMs : silenceMs);
     if (inMs !== undefined && inMs < heartbeatMs) {
       this.#checkSilenceAt(nowMs + inMs + 1);
     }
@@ -163,15 +203,19 @@ export class Heartbeats {
       const nowMs = this.#nowMs;
       // If this process was stalled, the next tick discounts that time.
       if (nowMs - atMs < this.#limits.heartbeatMs / 2) {
-        this.#step(nowMs, { heartbeatMs: Infinity, silenceMs: this.#limits.silenceMs });
+        this.#step(nowMs, Infinity);
       }
     });
   }
 
-  #step(nowMs: number, limits: HeartbeatLimits): void {
+  #step(nowMs: number, heartbeatMs: number): void {
     for (const link of this.#paused) {
       this.#liveness = recordLinkActivity(this.#liveness, link, nowMs);
     }
+    const { silenceMs, stallMs = silenceMs } = this.#limits;
+    const stalledMs = this.#measurePeerStall(nowMs);
+    this.#isPeerStalled = stalledMs > silenceMs;
+    const limits = { heartbeatMs, silenceMs: stalledMs > 0 ? stallMs : silenceMs };
     const { liveness, actions } = stepLiveness(this.#liveness, nowMs, limits);
     this.#liveness = liveness;
     for (const action of actions) {

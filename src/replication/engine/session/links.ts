@@ -110,6 +110,11 @@ export class Links {
     return this.#heartbeats.peerSilentMs;
   }
 
+  /** True while a resync outlasts a silence of the peer. */
+  get isPeerStalled(): boolean {
+    return this.#heartbeats.isPeerStalled;
+  }
+
   connection(link: string): FrameConnection<Frame> | undefined {
     return this.#connections.get(link);
   }
