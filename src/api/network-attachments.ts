@@ -1,5 +1,5 @@
 /** Readers for the NetworkAttachmentDefinitions of a VMI's spec. */
-import { isJson, type Json, readObjects, readPath, readText } from "../lib/json-merge.ts";
+import { type Json, parseJsonObject, readObjects, readPath, readText } from "../lib/json-merge.ts";
 import { isBridged } from "./guest-blockers.ts";
 import { podDevicesOf } from "./mac-translation.ts";
 
@@ -38,10 +38,6 @@ export const providerOf = (key: string): string => `${key.split("/").toReversed(
 
 /** A CNI configuration is one plugin or a list. It is empty if Multus reads it from a file on the node. */
 export function parsePlugins(attachment: object | undefined): readonly Json[] {
-  try {
-    const parsed: unknown = JSON.parse(readText(attachment, "spec", "config") ?? "");
-    return isJson(parsed) ? [parsed, ...readObjects(parsed, "plugins")] : [];
-  } catch {
-    return [];
-  }
+  const config = parseJsonObject(readText(attachment, "spec", "config"));
+  return [config, ...readObjects(config, "plugins")];
 }

@@ -1,3 +1,6 @@
+/** The annotations by which users make requests. */
+import { parseJsonObject } from "../lib/json-merge.ts";
+
 /**
  * One-time requests, as annotations of a ProtectedVM. The operator removes the annotation when the request is completed
  * or refused, and records an event (SwitchedOver, SwitchoverRefused, FailedOver, FailoverRefused, Started, OwnerForced,
@@ -74,7 +77,7 @@ export const encodeOverrideRequest = ({ who, node, why, at, isCertain, retired }
 
 /** Undefined for anything else, and for the same content in another notation: JSON could contain a second `who`. */
 export function parseOverrideRequest(text: string | undefined): OverrideRequest | undefined {
-  const { who, node, why, at, isCertain, retired } = parseObject(text ?? "");
+  const { who, node, why, at, isCertain, retired } = parseJsonObject(text);
   const isText = (value: unknown, lengthMax: number): value is string =>
     typeof value === "string" && value !== "" && value.length <= lengthMax;
   if (
@@ -88,15 +91,6 @@ export function parseOverrideRequest(text: string | undefined): OverrideRequest 
   }
   const override = { who, node, why, at, isCertain: isCertain === true, ...(isText(retired, 253) ? { retired } : {}) };
   return encodeOverrideRequest(override) === text ? override : undefined;
-}
-
-function parseObject(text: string): Readonly<Record<string, unknown>> {
-  try {
-    const value: unknown = JSON.parse(text);
-    return typeof value === "object" && value !== null ? (value as Readonly<Record<string, unknown>>) : {};
-  } catch {
-    return {};
-  }
 }
 
 /**

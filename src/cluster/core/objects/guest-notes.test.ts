@@ -31,6 +31,13 @@ describe("guest notes", () => {
     expect([encodeNotes(reordered, undefined), encodeNotes(reordered, annotate(text))]).toEqual([text, text]);
   });
 
+  test("notes are parsed again only when their text has changed", () => {
+    const pair = annotate(JSON.stringify(base));
+    expect(parseNotes(pair)).toBe(parseNotes(pair));
+    pair.metadata.annotations[NOTES_ANNOTATION] = JSON.stringify({ ...base, port: 1 });
+    expect(parseNotes(pair)).toEqual({ ...base, port: 1 });
+  });
+
   test("a damaged field does not hide the others", () => {
     const text = JSON.stringify({ ...base, owner: "node-a", port: "x", claims: { "node-a": { root: "uid-1" } } });
     expect(parseNotes(annotate(text))).toEqual({ ...base, claims: { "node-a": { root: "uid-1" } } });
