@@ -88,12 +88,19 @@ async function query(options?: EngineOptions, position = { session: "a", epoch: 
 const KNOWN = [{ tag: "changesEnd", session: "b", knownDisks: [0] }];
 const UNKNOWN = [{ tag: "changesEnd", session: "b", knownDisks: [] }];
 
-test("the position survives a power loss during later writes", async () => {
-  const { write } = await receive();
-  await sleep(TICK_MS);
+test("the position survives a power loss during the writes of the next three seconds", async () => {
+  // The clock stands ahead of the kernel's, and the time of the last write is set, so the speed of the host does not matter.
+  const nowMs = Date.now() + 3_600_000;
+  jest.spyOn(Date, "now").mockReturnValue(nowMs);
+  const setWriteTime = (afterMs: number): void => utimesSync(imagePath(), 0, (nowMs + afterMs) / 1_000);
+  const inPod = { isInPod: true };
+  const { write } = await receive(inPod);
   await write();
-  expect(await query()).toEqual(KNOWN);
-  expect(await query({}, { session: "a", epoch: 6, isWriter: true })).toEqual(UNKNOWN);
+  setWriteTime(2_990);
+  expect(await query(inPod)).toEqual(KNOWN);
+  expect(await query(inPod, { session: "a", epoch: 6, isWriter: true })).toEqual(UNKNOWN);
+  setWriteTime(3_010);
+  expect(await query(inPod)).toEqual(UNKNOWN);
 });
 
 test("a write after a power loss is noticed", async () => {
