@@ -72,6 +72,14 @@ function isRenewed({ status }: ProtectedVm): boolean {
   return reconciling?.status === "False" && !reconciling.message.includes("outdated");
 }
 
+/**
+ * The resyncs that a new hook costs a VM: its standby is renewed or moves into the VM's namespace, and the VM switches over.
+ * An agent of ffce80a switches its primary over when it exits, so that replica returns as a standby with the new hook. On the VM's
+ * first node it need not move either.
+ */
+const countRenewals = ({ spec, status }: ProtectedVm, from: string): number =>
+  from === "ffce80a" && status?.primary?.node === spec.placement.nodes?.[0] ? 1 : 2;
+
 /** Silences this long are logged when they end, next to the related state changes. */
 const loggedSilenceMs = 1_500;
 
@@ -189,7 +197,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
   ): Promise<readonly UnprotectedInterval[]> {
     const watch = new ProtectionWatch(platform);
     const silences = witnesses.map((witness, index) => watchSilence(witness, runningVms[index]?.name ?? ""));
-    await Promise.all(runningVms.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
+    const before = await Promise.all(runningVms.map(({ name }) => platform.waitUntilReady(name, faultMsMax / 3)));
     await command();
     log(`${what}: Helm is done`);
     await waitForRollout(platform, matches);
@@ -214,12 +222,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
       const counts = runningVms.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
-      // A new hook adds two: the standby is renewed or moves into the VM's namespace, and the VM switches over.
-      // An agent of ffce80a switches its primaries over when it exits, and their new pods have the new hook, which may save one.
-      const upgradeCounts = from === "ffce80a" ? [3, 4] : [4];
-      for (const count of counts) {
-        expect(what === "upgrade" ? upgradeCounts : [2]).toContain(count);
-      }
+      expect(counts).toEqual(before.map((vm) => 2 + (what === "upgrade" ? countRenewals(vm, from) : 0)));
     }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));

@@ -63,6 +63,14 @@ test.each([
   expect(readCondition(scenario, "Ready")).toMatchObject({ status, message: expect.stringContaining(message) });
 });
 
+test("a VM whose primary is lost while it runs alone is Unknown until its last report expires, and then Down", async () => {
+  const scenario = await protectAndRun("power node-b off; wait 8; power node-a off; power node-b on; wait 10");
+  expect(readCondition(scenario, "Running")).toMatchObject({ status: "Unknown" });
+  await run(scenario, "wait 70");
+  expect(readCondition(scenario, "Running")).toMatchObject({ reason: "Down" });
+  expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False" });
+});
+
 test("stays True if only the primary's reports are late", async () => {
   const scenario = await protectAndRun("mute node-a; wait 100");
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True" });

@@ -20,6 +20,7 @@ import { hookImage, twinrunImage, vaultImage } from "../../lab/kubernetes/images
 import { kubectl, twinrun } from "../kubectl.ts";
 import { chartValues, isReady, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { encodeRecovery, findFreshness, guest, listDisks, waitTimeoutMs, writeFrom } from "../recovered-guest.ts";
+import { waitUntil } from "../wait-until.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
 const vault = {
@@ -125,6 +126,9 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
   test(
     "removes a VM without a restart, but only once it no longer sends",
     async () => {
+      // The failback has left this copy. Its DR sender would be refused after the removal, which fails the vault's status.
+      await kubectl(platform, "--namespace", tenantNamespace, "delete", "protectedvm/moved", "--wait=false");
+      await waitUntil("the copy is gone", async () => (await platform.readProtectedVm("moved")) === undefined);
       const remove = (): Promise<string> =>
         runVaultCli("remove", `${tenantNamespace}/web`, "--force", "--yes").catch(String);
       expect(await remove()).toContain("is still replicated by hamburg");
@@ -136,10 +140,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
         output = await remove();
       }
       expect(output).toContain("was removed");
-      // The status may fail, because the vault now refuses the copy that the failback has left in the cluster.
-      const status = await runVaultCli("status").catch(String);
-      log(status);
-      expect(status).toContain("no source site has sent a VM yet");
+      expect(await runVaultCli("status")).toContain("no source site has sent a VM yet");
     },
     faultMsMax,
   );

@@ -74,10 +74,9 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
       await destroyServer("node-a");
       await platform.lab.powerOn("node-b");
       await kubectl(platform, "wait", "node/node-a", "--for=condition=Ready=Unknown", "--timeout=3m");
-      await waitUntil("node-b reports its content, and the operator has noticed the loss", async () =>
-        / (Down|Unknown) .*node-b=Consistent/.test(
-          await twinrun(platform, "status", "--all-namespaces", "--output", "wide"),
-        ),
+      // The state is Unknown only until the last report of node-a has expired.
+      await waitUntil("node-b reports its content, and the VM is down", async () =>
+        / Down .*node-b=Consistent/.test(await twinrun(platform, "status", "--all-namespaces", "--output", "wide")),
       );
 
       expect(await runBlocks(platform, lostNode(2))).toContain("node-b=Consistent");
