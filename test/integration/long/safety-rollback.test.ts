@@ -1,9 +1,11 @@
-/** A rollback to the last release without change records and another upgrade: what that release wrote reaches the standby. */
+/** Upgrades and rollbacks with the real engines of earlier releases: what each release wrote reaches the other replica. */
 import { readFileSync, rmSync, symlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "@jest/globals";
+import { listEarlierReleases } from "../../../config/release/tags.ts";
 import { present } from "../../../src/lib/assert.ts";
+import { readProcText } from "../../../src/platform/linux/linux-process.ts";
 import { buildSourceTree } from "../../e2e/releases.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
@@ -18,22 +20,26 @@ import { expectUnnoticed, runHmp, type Scenario, waitTimeoutMs, waitUntilOn } fr
 
 const CHECKOUT = join(import.meta.dirname, "../../..");
 const MIB = 2 ** 20;
+const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").ref;
+const LAST_WITHOUT_CHANGE_RECORDS = "e31a8035";
+
+type Release = "current" | "earlier";
 
 /** `install` selects the release of the agents that start from then on. */
-type Hosts = Scenario & { readonly install: (release: "current" | "earlier") => void };
+type Hosts = Scenario & { readonly install: (release: Release) => void };
 
 const pathOf = ({ guest }: Scenario, host: PairHost, disk: number): string =>
   present(guest.specs[host].disks[disk], "a disk").path;
 
-function withHosts(body: (hosts: Hosts) => Promise<void>): Promise<void> {
+function withHosts(commit: string, first: Release, body: (hosts: Hosts) => Promise<void>): Promise<void> {
   return withLab({}, async (lab) => {
     const [sourceTree, earlier] = [join(lab.diskDirectory("q"), "installed"), join(lab.diskDirectory("q"), "earlier")];
-    buildSourceTree("e31a8035", earlier);
+    buildSourceTree(commit, earlier);
     const install: Hosts["install"] = (release) => {
       rmSync(sourceTree, { force: true });
       symlinkSync(release === "earlier" ? earlier : CHECKOUT, sourceTree);
     };
-    install("current");
+    install(first);
     const image = await provideImage("busybox", () => undefined);
     const request = { name: "guest", kind: "busybox", image, index: 0, disksCount: 2 } as const;
     const guest = placeGuest(lab, { ...request, options: { secondMonitor: true } }, "a");
@@ -46,19 +52,28 @@ function withHosts(body: (hosts: Hosts) => Promise<void>): Promise<void> {
   });
 }
 
-/** Fills the start of that MiB of the second disk with its number, through the VM's device on A. */
-async function write(hosts: Hosts, mib: number): Promise<void> {
-  const command = `qemu-io -d disk1-device/virtio-backend "write -P ${mib} ${mib * MIB} 8k"`;
-  expect(await runHmp(hosts, "a", command)).not.toMatch(/fail|error|cannot/i);
+/** Fills the start of that MiB of the second disk with its number, through the VM's device on `host`, and flushes it. */
+async function write(hosts: Hosts, mib: number, host: PairHost = "a"): Promise<void> {
+  for (const request of [`write -P ${mib} ${mib * MIB} 8k`, "flush"]) {
+    expect(await runHmp(hosts, host, `qemu-io -d disk1-device/virtio-backend "${request}"`)).not.toMatch(
+      /fail|error|cannot/i,
+    );
+  }
 }
 
-/** Only the current release reports the content of a replica. */
-async function waitUntilAlone({ cluster }: Hosts, release: "current" | "earlier"): Promise<void> {
-  await cluster.waitFor(
-    `the VM runs alone under the ${release} release`,
-    ([view]) => view?.report?.state === "alone" && (view.report.content === undefined) === (release === "earlier"),
+async function expectRelease({ lab, cluster, guest }: Hosts, host: PairHost, release: Release): Promise<void> {
+  const pid = present((await cluster.readGuest(guest.name)).sides[host]?.enginePid, "an engine");
+  const tree = release === "earlier" ? join(lab.diskDirectory("q"), "earlier") : CHECKOUT;
+  expect(readProcText(`/proc/${pid}/cmdline`)).toContain(join(tree, "src/main/engine.ts"));
+}
+
+async function waitUntilAlone(hosts: Hosts, release: Release, host: PairHost = "a"): Promise<void> {
+  await hosts.cluster.waitFor(
+    `the VM runs alone on ${host}`,
+    ([view]) => view?.sides[host]?.report?.state === "alone",
     waitTimeoutMs,
   );
+  await expectRelease(hosts, host, release);
 }
 
 async function shutDown({ lab, cluster, guest }: Hosts, hosts: readonly PairHost[]): Promise<void> {
@@ -81,6 +96,10 @@ async function expectEqualDisks(hosts: Hosts, writtenMibs: readonly number[]): P
   }
   const standby = readFileSync(pathOf(hosts, "b", 1));
   expect(writtenMibs.map((mib) => standby[mib * MIB])).toEqual(writtenMibs);
+}
+
+async function expectComparedDisks(hosts: Hosts, writtenMibs: readonly number[]): Promise<void> {
+  await expectEqualDisks(hosts, writtenMibs);
   expect(readResyncs(hosts.lab, "a").at(-1)?.compared).toContain("disk1");
 }
 
@@ -99,7 +118,6 @@ async function rollBackRunningVm(hosts: Hosts): Promise<void> {
   await cluster.agents.a.stop();
   install("current");
   pairHosts.forEach((host) => cluster.startAgent(host));
-  await expectEqualDisks(hosts, [1, 2]);
 }
 
 /** Without a resync the generation stays that of the records, so only the images show that they are stale. */
@@ -120,13 +138,56 @@ async function rollBackStoppedVm(hosts: Hosts): Promise<void> {
   pairHosts.forEach((host) => cluster.powerOn(host));
 }
 
+/** Upgrades B and then A. In between, each release is the other's standby, and takes the VM over from it. */
+async function upgradeRunningVm(hosts: Hosts): Promise<void> {
+  const { cluster, guest, install } = hosts;
+  await cluster.agents.b.stop();
+  await waitUntilAlone(hosts, "earlier");
+  await write(hosts, 4);
+  install("current");
+  cluster.startAgent("b");
+  await expectEqualDisks(hosts, [4]);
+
+  await cluster.powerOff("a");
+  await waitUntilAlone(hosts, "current", "b");
+  await write(hosts, 5, "b");
+  install("earlier");
+  cluster.powerOn("a");
+  await waitUntilOn(hosts, "b");
+  await cluster.killQemu("b", guest.name);
+  await expectEqualDisks(hosts, [4, 5]);
+
+  await cluster.agents.b.stop();
+  await waitUntilAlone(hosts, "earlier");
+  await cluster.agents.a.stop();
+  install("current");
+  pairHosts.forEach((host) => cluster.startAgent(host));
+  await waitUntilOn(hosts, "a");
+}
+
 test(
-  "after a rollback and another upgrade, the records from before the rollback are not trusted",
+  "an upgrade from the previous release, failovers between the two and a rollback lose no connection and no write",
   () =>
-    withHosts(async (hosts) => {
-      await expectUnnoticed(hosts, () => rollBackRunningVm(hosts));
+    withHosts(PREVIOUS_RELEASE, "earlier", (hosts) =>
+      expectUnnoticed(hosts, async () => {
+        await upgradeRunningVm(hosts);
+        await rollBackRunningVm(hosts);
+        await expectEqualDisks(hosts, [1, 2, 4, 5]);
+      }),
+    ),
+  6 * waitTimeoutMs,
+);
+
+test(
+  "after a rollback to a release without change records and another upgrade, the earlier records are not trusted",
+  () =>
+    withHosts(LAST_WITHOUT_CHANGE_RECORDS, "current", async (hosts) => {
+      await expectUnnoticed(hosts, async () => {
+        await rollBackRunningVm(hosts);
+        await expectComparedDisks(hosts, [1, 2]);
+      });
       await rollBackStoppedVm(hosts);
-      await expectEqualDisks(hosts, [1, 2, 3]);
+      await expectComparedDisks(hosts, [1, 2, 3]);
     }),
   6 * waitTimeoutMs,
 );
