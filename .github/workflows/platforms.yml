@@ -34,7 +34,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [hosts, hosts-extended]
+        shard: [safety, hosts, contracts, hosts-extended]
     uses: ./.github/workflows/make.yml
     with:
       target: shard

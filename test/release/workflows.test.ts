@@ -2,7 +2,7 @@
 import { expect, test } from "@jest/globals";
 import { parse } from "yaml";
 import { expectNone, read, texts } from "../repository.ts";
-import { shardGroups, shards } from "../shards.ts";
+import { shards } from "../shards.ts";
 
 type Job = {
   readonly with?: { readonly target: string; readonly shard?: string };
@@ -37,8 +37,9 @@ test("workflows only name shards that exist", () => {
 });
 
 test("a pull request runs the shards of .ci/run", () => {
-  const inCi = shardGroups.get("ci")?.map(({ name }) => name) ?? [];
-  expect(readWorkflow("pull-request").jobs["shard"]?.strategy?.matrix.shard).toEqual(["test", "model", ...inCi]);
+  const { list, shard } = readWorkflow("pull-request").jobs;
+  expect(list?.steps).toMatchObject([{ with: { "fetch-depth": 0 } }, { run: 'make github-shards FOR="ci"' }]);
+  expect(shard?.strategy?.matrix.shard).toBe("${{ fromJSON(needs.list.outputs.shards) }}");
 });
 
 test("no pull request or release can wait for the platform tests", () => {

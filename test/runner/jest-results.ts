@@ -9,6 +9,8 @@ export type FileResult = {
   readonly file: string;
   readonly seconds: number;
   readonly tests: readonly TestResult[];
+  /** How often the emulated KVM host was started for this result. */
+  readonly triesCount?: number;
 };
 
 const fileSchema = z.object({
@@ -41,6 +43,22 @@ export function parseJestResults(summary: unknown, files: readonly string[]): Fi
     const found = reported.find(({ name }) => name.endsWith(`/${file}`));
     return found === undefined ? resultOfCheck(file, 0, "Jest reported no result") : parseFile(file, found);
   });
+}
+
+/** Drops the tests that Jest has skipped for their titles. A renamed test must not leave its shard unnoticed, so that fails. */
+export function restrictToTitles(results: readonly FileResult[], titles: readonly string[]): FileResult[] {
+  const restricted = results.map((result) => {
+    const tests = result.tests.filter(
+      ({ name, status }) => status !== "skipped" || titles.some((title) => name.includes(title)),
+    );
+    return tests.length > 0
+      ? { ...result, tests }
+      : resultOfCheck(result.file, 0, "no title selects a test of this file");
+  });
+  const missing = titles.filter(
+    (title) => !results.some(({ tests }) => tests.some(({ name }) => name.includes(title))),
+  );
+  return [...restricted, ...missing.map((title) => resultOfCheck("test/shards.ts", 0, `no test is named "${title}"`))];
 }
 
 function parseFile(file: string, reported: z.output<typeof fileSchema>): FileResult {

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { hasPassed } from "./jest-results.ts";
 import { runCommand, type RunCommand } from "./processes.ts";
 import { formatRun } from "./report.ts";
+import type { JestStep } from "./shard.ts";
 import { runTestFiles } from "./steps.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "twinrun-runner-"));
@@ -23,13 +24,13 @@ const runInDirectory: RunCommand = (command) =>
     { capture: true },
   );
 
-async function runSamples(samples: Record<string, string>) {
+async function runSamples(samples: Record<string, string>, options: Pick<JestStep, "titles"> = {}) {
   const countRun = `const fs = require("fs"); fs.appendFileSync(__filename + ".runs", "x");`;
   for (const [name, code] of Object.entries(samples)) {
     writeFileSync(join(directory, `${name}.test.js`), `${countRun}\n${code}`);
   }
   const names = Object.keys(samples).map((name) => `${name}.test.js`);
-  const files = await runTestFiles({ name: "samples", files: [], workers: 1 }, names, runInDirectory);
+  const files = await runTestFiles({ name: "samples", files: [], workers: 1, ...options }, names, runInDirectory);
   return {
     passed: files.map(hasPassed),
     runs: names.map((name) => readFileSync(join(directory, `${name}.runs`)).length),
@@ -62,6 +63,19 @@ test("data that is lost only in the first run fails the run, however the loss sh
     reply: once(`throw new Error("timed out");`),
   });
   expect({ passed, runs }).toEqual({ passed: [false, false, false], runs: [1, 1, 1] });
+});
+
+test("titles select tests, and fail the run if their test is skipped or renamed", async () => {
+  const { passed, report } = await runSamples(
+    {
+      partial: `test("[id] one (a)", () => {}); test("other", () => expect(1).toBe(2));`,
+      disabled: `test.skip("two", () => {});`,
+      renamed: `test("3", () => {});`,
+    },
+    { titles: ["[id] one (a)", "two", "three"] },
+  );
+  expect(passed).toEqual([true, false, false, false]);
+  expect(report).toContainEqual(expect.stringContaining('"three"'));
 });
 
 test("a Jest that exits without results fails, also with status 0", async () => {

@@ -5,7 +5,7 @@
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type FileResult, hasPassed, parseJestResults, resultOfCheck } from "./jest-results.ts";
+import { type FileResult, hasPassed, parseJestResults, restrictToTitles, resultOfCheck } from "./jest-results.ts";
 import type { RunCommand } from "./processes.ts";
 import type { JestStep, ScriptStep } from "./shard.ts";
 
@@ -26,17 +26,23 @@ export async function runTestFiles(step: JestStep, files: readonly string[], run
   const program = step.onKvm ? ["bash", "test/kvm/machine/run.sh"] : [...jest, `--maxWorkers=${step.workers ?? 2}`];
   // A test that timed out keeps running, and without --forceExit Jest would wait for it.
   const options = ["--runTestsByPath", "--ci", "--json", `--outputFile=${summary}`, "--forceExit"];
-  const { status } = await run([...program, ...files, ...options], { env: { ...step.env } });
-  const results = parseJestResults(readJson(summary), files);
+  const { titles } = step;
+  const filter = titles === undefined ? [] : [`--testNamePattern=${titles.map(escapePattern).join("|")}`];
+  const { status } = await run([...program, ...files, ...options, ...filter], { env: { ...step.env } });
+  const triesCount = Number(readJson(`${summary}.tries`) ?? 1);
+  const reported = parseJestResults(readJson(summary), files).map((result) => ({ ...result, triesCount }));
+  const results = titles === undefined ? reported : restrictToTitles(reported, titles);
   rmSync(scratch, { recursive: true });
   const isUnexplained = status !== 0 && results.every(hasPassed);
   return isUnexplained ? [...results, resultOfCheck(step.name, 0, `Jest exited with status ${status}`)] : results;
 }
 
+const escapePattern = (text: string): string => text.replaceAll(/[^\w ]/g, "\\$&");
+
 function readJson(path: string): unknown {
   try {
     return JSON.parse(readFileSync(path, "utf8"));
   } catch {
-    return undefined; // Jest died before it wrote the file.
+    return undefined; // The program has not written the file.
   }
 }

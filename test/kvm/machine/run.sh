@@ -13,6 +13,7 @@
 # All of that is emulated and thirty times slower than a machine, so every limit of time in there is TWINRUN_SLOWNESS times as long
 # (slow-time.ts).
 #
+# A machine that hangs is started again. PATH.tries gets the number of tries, for the summary of the shard.
 # The exit status is that of the tests. Needs root, and what config/tools/setup.sh installs for the step kvm.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -158,6 +159,7 @@ run_job() {
   [ -e "$state" ] || boot_once
   for try in 1 2 3; do
     run_job "$@"
+    [ "$summary" = "" ] || echo "$try" >"$summary.tries"
     [ -e "$work/hung" ] || break
     say "the emulated machine showed no heartbeat for $silent_seconds_max s, try $try of 3"
   done
