@@ -4,8 +4,10 @@
  * A position names the content that the VM's disks had at the end of an epoch. Each replica records its own changes since its
  * positions (replication/engine/changes), so the replicas can differ only where one of them has a change.
  *
- * The writer is the replica that was the session's primary. Its changes include every later write of that session, so they
- * also cover a follower that is further ahead, or has only a part of the later writes. Epoch 0 is the start of the resync.
+ * The primary's position must not be later than the standby's, so that the primary itself knows every write that the standby may
+ * lack. The standby's record cannot vouch for those: on a server that was reverted to a snapshot, it went back with the disks.
+ *
+ * The writer is the replica that was the session's primary. Epoch 0 is the start of the resync.
  */
 import { aBoolean, aName, anObject, aNumber, type ParsedBy } from "../../lib/message-parsers.ts";
 
@@ -15,9 +17,9 @@ export const aChangePosition = anObject({ session: aName, epoch: aNumber, isWrit
 /** A run takes two numbers of up to ten digits, and a message has at most 64 KiB. */
 export const CHANGED_RUNS_MAX = 2048;
 
-const covers = (writer: ChangePosition, follower: ChangePosition): boolean =>
-  writer.isWriter && !follower.isWriter && writer.session === follower.session && writer.epoch <= follower.epoch;
+const covers = (primary: ChangePosition, standby: ChangePosition): boolean =>
+  primary.isWriter !== standby.isWriter && primary.session === standby.session && primary.epoch <= standby.epoch;
 
 /** True if the changes that two replicas have recorded since these positions include all their differences. */
-export const haveCommonPosition = (own: readonly ChangePosition[], peer: readonly ChangePosition[]): boolean =>
-  own.some((one) => peer.some((other) => covers(one, other) || covers(other, one)));
+export const haveCommonPosition = (primary: readonly ChangePosition[], standby: readonly ChangePosition[]): boolean =>
+  primary.some((one) => standby.some((other) => covers(one, other)));

@@ -30,7 +30,9 @@
  *     | handOver {epoch} / guestDied / guestShutDown -> |
  */
 import { aChangePosition, CHANGED_RUNS_MAX } from "./change-position.ts";
+import { aComparisonReason } from "./comparison-reason.ts";
 import { aGeneration } from "./generation.ts";
+import { aContentProof, aPrimarySerial } from "./provenance.ts";
 import {
   aBoolean,
   aList,
@@ -131,6 +133,8 @@ export const aMessage = aVariant({
     checksLoad: optional(aBoolean),
     /** The nonce of the primary's engine, as in its sessions' IDs. Peers of an older revision send none. */
     engine: optional(aName),
+    /** See provenance.ts. Peers of an older revision send none. */
+    serial: optional(aPrimarySerial),
   },
   welcome: {
     version: aNumber,
@@ -139,6 +143,8 @@ export const aMessage = aVariant({
     holds: orNull(aStandbyPosition),
     /** True when the disks belong to the epoch in `holds`, so that a delta suffices for them as well. */
     disksKnown: aBoolean,
+    /** See provenance.ts. Peers of an older revision send none. */
+    proof: optional(aContentProof),
   },
   refuse: { code: aRefusalCode, message: aString, term: aNumber },
   /**
@@ -176,8 +182,12 @@ export const aMessage = aVariant({
   changesWanted: { session: aName, positions: aList(aChangePosition) },
   /** `runs` has pairs of a first granule and a count. */
   changedRuns: { session: aName, disk: aNumber, runs: aList(aNumber, 2 * CHANGED_RUNS_MAX) },
-  /** All changes of `knownDisks` were sent. The other disks have to be compared. */
-  changesEnd: { session: aName, knownDisks: aList(aNumber) },
+  /** All changes of `knownDisks` were sent. The other disks have to be compared, and `doubts` has the reason at each one's index. */
+  changesEnd: { session: aName, knownDisks: aList(aNumber), doubts: optional(aList(orNull(aComparisonReason))) },
+  /** All disks were compared, and every difference is on its way. */
+  disksCompared: { session: aName },
+  /** The primary has durably stored a replica record with this serial. */
+  recordStored: { session: aName, serial: aPrimarySerial },
   /** The standby has synced its disks up to the end of `epoch`, and has stored that position. */
   durable: { session: aName, epoch: aNumber },
   /** Follows the `frames` with the last writes of a VM that has stopped; see replication/engine/changes/final-writes.ts. */

@@ -2,7 +2,7 @@
  * A replica's record: the identity and state of its volumes, like DRBD's metadata. One copy is stored beside each image, and one
  * on the node, which is all that a block device has. volume-loss.ts decides whether the volumes still match it.
  *
- *   (none) --the VM runs--> Consistent --a resync begins--> Inconsistent --its first epoch is durable--> Consistent
+ *   (none) --the VM runs--> Consistent --a resync begins--> Inconsistent --its disks are copied and synced--> Consistent
  *
  * Empty is never stored: a volume that was only unmounted has its state again when it returns.
  */
@@ -18,6 +18,7 @@ import {
   refined,
 } from "../../lib/message-parsers.ts";
 import { aGeneration, type Generation } from "./generation.ts";
+import { aProvenance } from "./provenance.ts";
 
 /** The hash of a block that the VM has not written since. Firmware state has no fixed offsets, so there it is 0. */
 export type VolumeSample = ParsedBy<typeof aSample>;
@@ -32,6 +33,12 @@ const aVolume = aLenientObject({
   /** The volume has had data, even if there is no sample of it. */
   isWritten: aBoolean,
   samples: aList(aSample),
+  /** Samples of blocks that were written, oldest first. The VM's image and older snapshots lack the last of them. */
+  written: optional(aList(aSample)),
+  /** The identifier of a block device, if it has one. */
+  device: optional(aName),
+  /** The UID of a block device's claim. */
+  claim: optional(aName),
   /** The hash of the UEFI variables before the VM first ran. */
   template: optional(aName),
 });
@@ -46,6 +53,7 @@ export const aReplicaRecord = aLenientObject({
   state: anEnum("Inconsistent", "Consistent"),
   time: optional(aName),
   generation: optional(aGeneration),
+  provenance: optional(aProvenance),
   /** Absent in a record that was derived from the generation of an earlier release, until the volumes are seen. */
   volumes: optional(aList(aVolume, 66)),
   /** Only beside an image: its name among `volumes`. */
@@ -67,6 +75,10 @@ export const findEntry = (record: ReplicaRecord | undefined, name: string | unde
 
 const haveSameImage = (copy: ReplicaRecord, record: ReplicaRecord | undefined): boolean =>
   findEntry(record, copy.image)?.id === findEntry(copy, copy.image)?.id;
+
+/** True if the image with this copy has returned from a snapshot or a backup: the node's copy is always written last. */
+export const isBehindNode = (copy: ReplicaRecord | undefined, onNode: ReplicaRecord | undefined): boolean =>
+  copy !== undefined && onNode?.volumes !== undefined && haveSameImage(copy, onNode) && copy.serial < onNode.serial;
 
 const byAge = (left: ReplicaRecord, right: ReplicaRecord): number => left.serial - right.serial;
 

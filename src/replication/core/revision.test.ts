@@ -4,11 +4,16 @@ import { assumeResponse, downgradeMessage, PROTOCOL_REVISION } from "./revision.
 
 const shape = { qemuVersion: "10.0.0", machine: "q35", ramBlocks: [], disks: [], devices: [] };
 const hello = { tag: "hello", version: 4, guest: "g", node: "a", term: 1, shape } as const;
+const welcome = { tag: "welcome", version: 4, node: "b", term: 1, holds: null, disksKnown: false } as const;
+const changesEnd = { tag: "changesEnd", session: "2.n.1", knownDisks: [] } as const;
 
 test.each<readonly [Message, number, Message]>([
   [{ tag: "heartbeat", sequence: 1, echo: 2, waitedUs: 3 }, 2, { tag: "heartbeat", sequence: 1, echo: 2 }],
   [{ tag: "guestDied", epoch: 7, session: "2.n.1" }, 3, { tag: "guestDied", epoch: 7 }],
   [{ ...hello, checksLoad: true, engine: "n" }, 8, hello],
+  [{ ...hello, serial: { lineage: "1/0/a", serial: 3 } }, 9, hello],
+  [{ ...welcome, proof: "Compared" }, 9, welcome],
+  [{ ...changesEnd, doubts: ["BlockDevice"] }, 9, changesEnd],
 ])("%j is sent without its new fields to a peer older than revision %i", (message, revision, old) => {
   expect(downgradeMessage(message, revision - 1)).toEqual(old);
   expect(downgradeMessage(message, 0)).toEqual(old);

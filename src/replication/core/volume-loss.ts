@@ -4,6 +4,9 @@
  * An identity proves that a volume is another one, but its absence proves nothing, because most backups omit it. Then the samples
  * decide, and one match is enough: a restored volume shares only some blocks with its successor. A sample is withdrawn before the
  * write that changes the last one completes, so only writes in flight at a power loss can leave a good volume without a match.
+ *
+ * A volume that is recognized may still be an older state of the VM: a snapshot, a clone, or the image that it was created from.
+ * Those lack the blocks that were written last.
  */
 import type { EngineContent } from "./engine-content.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
@@ -19,18 +22,31 @@ export type VolumeEvidence = {
   readonly copy: ReplicaRecord | undefined;
   /** `erased`: the sampled blocks are zeros, or the firmware state is a new one. Without samples, `erased` means a blank volume. */
   readonly samples: "match" | "differ" | "erased";
+  /** For each of the entry's samples of written blocks, whether the volume has it. */
+  readonly written: readonly boolean[];
+  /** The record beside an image is older than the node's. */
+  readonly isBehindNode: boolean;
+  readonly device: DeviceEvidence | undefined;
 };
 
-/** `Foreign`: it belongs to another replica, and so must not be overwritten either. */
-export type VolumeLoss = "Erased" | "Replaced" | "Foreign";
+export type DeviceEvidence = {
+  readonly id: string | undefined;
+  readonly claim: string | undefined;
+  readonly isBlank: boolean;
+  /** The record of another replica on this node has the device's identifier. */
+  readonly isRecordedElsewhere: boolean;
+};
+
+/** `Foreign`: its data may be someone else's, and so must not be overwritten either. */
+export type VolumeLoss = "Erased" | "Replaced" | "Outdated" | "Foreign";
 
 /** With fewer samples, writes in flight could have changed them all. */
-const SAMPLES_MIN = 4;
+export const DECISIVE_SAMPLES = 4;
 
 export const encodeTag = ({ guest, node }: ReplicaName, id: string): string => `${guest}@${node}/${id}`;
 
 export function findVolumeLoss(
-  replica: ReplicaName,
+  replica: ReplicaName & Pick<ReplicaRecord, "state">,
   entry: VolumeEntry,
   evidence: VolumeEvidence,
 ): VolumeLoss | undefined {
@@ -38,20 +54,64 @@ export function findVolumeLoss(
   if (identity !== undefined && identity !== encodeTag(replica, entry.id)) {
     return identity.startsWith(encodeTag(replica, "")) ? "Replaced" : "Foreign";
   }
-  return evaluateSamples(entry, evidence);
+  const loss = evaluateSamples(entry, evidence);
+  // The samples of a resync that lost power may all have been overwritten.
+  const isSuspect = isOtherVolume(entry, evidence) || (loss !== undefined && !isHalfCopied(replica, entry));
+  if (isSuspect && isForeignDevice(entry, evidence)) {
+    return "Foreign";
+  }
+  return loss ?? (isOutdated(entry, evidence) ? "Outdated" : undefined);
+}
+
+const isHalfCopied = ({ state }: Pick<ReplicaRecord, "state">, { device }: VolumeEntry): boolean =>
+  state === "Inconsistent" && device !== undefined;
+
+const hasChanged = (recorded: string | undefined, found: string | undefined): boolean =>
+  recorded !== undefined && found !== undefined && recorded !== found;
+
+/** True for another file or device than the recorded one. It may still be a good copy. */
+const isOtherVolume = (entry: VolumeEntry, { tag, device }: VolumeEvidence): boolean =>
+  (entry.isTagged && tag === undefined) ||
+  hasChanged(entry.device, device?.id) ||
+  hasChanged(entry.claim, device?.claim);
+
+/**
+ * A device's name may lead to another disk after a reboot. A new claim was made for this replica, whatever it contains.
+ * The disk of a VM from the same image matches the samples, so only that VM's record reveals it.
+ */
+function isForeignDevice(entry: VolumeEntry, { device, samples, written }: VolumeEvidence): boolean {
+  if (device === undefined || device.isBlank || (device.claim !== undefined && device.claim !== entry.claim)) {
+    return false;
+  }
+  return written.at(-1) !== true && (device.isRecordedElsewhere || (samples !== "match" && !written.includes(true)));
+}
+
+const isOutdated = (entry: VolumeEntry, evidence: VolumeEvidence): boolean =>
+  evidence.isBehindNode || lacksLastWrites(evidence.written, isOtherVolume(entry, evidence) ? 1 : DECISIVE_SAMPLES);
+
+/**
+ * True if, from some sample on, more than three in four are missing, and at least `countMin`. An older state may have a few of
+ * them, because a write need not change a block.
+ */
+export function lacksLastWrites(matches: readonly boolean[], countMin = DECISIVE_SAMPLES): boolean {
+  return matches.some((_, from) => {
+    const missingCount = matches.slice(from).filter((isFound) => !isFound).length;
+    return missingCount >= countMin && 4 * missingCount > 3 * (matches.length - from);
+  });
 }
 
 /** A file that could not be given its tag may still have an earlier one. */
 const readIdentity = ({ isTagged }: VolumeEntry, { tag, copy }: VolumeEvidence): string | undefined =>
   (isTagged ? tag : undefined) ?? (copy && encodeTag(copy, findEntry(copy, copy.image)?.id ?? ""));
 
-function evaluateSamples(entry: VolumeEntry, { tag, samples }: VolumeEvidence): VolumeLoss | undefined {
-  const isOtherFile = entry.isTagged && tag === undefined;
+function evaluateSamples(entry: VolumeEntry, evidence: VolumeEvidence): VolumeLoss | undefined {
+  const { samples } = evidence;
+  const isOther = isOtherVolume(entry, evidence);
   const count = entry.samples.length;
   if (samples === "erased") {
-    return count > 0 || (isOtherFile && entry.isWritten) ? "Erased" : undefined;
+    return count > 0 || (isOther && entry.isWritten) ? "Erased" : undefined;
   }
-  return samples === "differ" && count >= (isOtherFile ? 1 : SAMPLES_MIN) ? "Replaced" : undefined;
+  return samples === "differ" && count >= (isOther ? 1 : DECISIVE_SAMPLES) ? "Replaced" : undefined;
 }
 
 /**
@@ -76,7 +136,8 @@ export function findUnrecordedLosses(
 const LOSS_TEXTS: Readonly<Record<VolumeLoss, string>> = {
   Erased: "is empty",
   Replaced: "is not the volume that the VM wrote to",
-  Foreign: "belongs to another VM or replica",
+  Outdated: "is an older copy, without the VM's last writes",
+  Foreign: "belongs to another VM or replica, or has unknown data",
 };
 
 function describeLoss([name, loss]: readonly [string, VolumeLoss]): string {

@@ -282,6 +282,10 @@ export class AgentRequests {
     if (this.#parts.side.recordConflict !== undefined) {
       return "a switchover needs the quorum, which has lost the VM's record: see the condition QuorumReachable";
     }
+    // A VM that its clients cannot reach here moves at once, as it would in a failover.
+    if (this.#parts.provenance.policy.need === "required" && !this.#isNodeImpaired) {
+      return "the standby's disks may be stale: try again once their verification has ended";
+    }
     const { problem } = this.#parts.quorums;
     const { blocker } = this.#parts.otherSite;
     return problem === undefined ? blocker : `a switchover needs the quorum, which does not answer: ${problem}`;

@@ -9,7 +9,7 @@
  *   4. The former table is cleared.
  *
  * The stored position and the marks are true together after every step, and for as long as this QEMU runs, with or without an
- * engine. The position is not stored on the volumes, so that one that is reverted to a snapshot no longer matches its stamp.
+ * engine. A snapshot of the server has an earlier position, and none of the later marks; received-writes.ts covers those writes.
  */
 import { type FileHandle, stat } from "node:fs/promises";
 import { dirname } from "node:path";

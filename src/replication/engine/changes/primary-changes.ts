@@ -10,6 +10,7 @@ import { UnmirroredWrites } from "../../../platform/qemu/unmirrored-writes.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import type { ChangePosition } from "../../core/change-position.ts";
+import { type ComparisonReason, formatComparisonReason } from "../../core/comparison-reason.ts";
 import type { Generation } from "../../core/generation.ts";
 import type { Message } from "../../core/messages.ts";
 import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
@@ -44,7 +45,11 @@ export class PrimaryChanges {
   readonly #options: PrimaryChangesOptions;
   readonly #runFile: ChangeFile;
   #left: StoredChanges | undefined;
-  #takenOverAt: ChangePosition | undefined;
+  #takenOver: KnownChanges | undefined;
+  /** Why the changes of a disk are not known here, by its ID, and on the standby, by its index. */
+  #doubts: KnownChanges["doubts"];
+  #standbyDoubts: readonly (ComparisonReason | null)[] = [];
+  #isDistrusted = false;
   #tracked: Tracked | undefined;
   /** False while QEMU's bitmaps may have writes that the record lacks. */
   #isComplete = false;
@@ -75,20 +80,30 @@ export class PrimaryChanges {
 
   distrust(): void {
     this.#left = undefined;
-    this.#takenOverAt = undefined;
+    this.#takenOver = undefined;
+    this.#isDistrusted = true;
     this.#tracked?.disks.changes.distrust();
     void this.#runFile.remove();
   }
 
-  /** Call it before the guest runs on disks that are at `position`, because the mirrors start only afterwards. */
-  async beforeTakeover(guest: Guest, sizes: readonly number[], position: ChangePosition): Promise<void> {
+  /**
+   * Call it before the guest runs on disks that are at `position`, because the mirrors start only afterwards. `received` extends
+   * the record back to an earlier position.
+   */
+  async beforeTakeover(
+    guest: Guest,
+    sizes: readonly number[],
+    position: ChangePosition,
+    received?: KnownChanges,
+  ): Promise<void> {
     const started = openBitmaps(guest, sizes)
       .bitmaps.startRecording()
       .then(
         () => true,
         () => false,
       );
-    this.#takenOverAt = (await firstWithin(BITMAPS_TIMEOUT_MS, [started])) === true ? position : undefined;
+    const known = { positions: [...(received?.positions ?? []), position], changed: new Map(received?.changed) };
+    this.#takenOver = (await firstWithin(BITMAPS_TIMEOUT_MS, [started])) === true ? known : undefined;
   }
 
   onMirrorLost(): void {
@@ -132,6 +147,7 @@ export class PrimaryChanges {
     const hasRun = guest.hasRun || guest.isIncoming;
     const known = isFirst ? this.#findEarlier(tracked, hasRun) : undefined;
     if (known !== undefined) {
+      this.#doubts = known.doubts;
       const changed = disks.sizes.flatMap(({ id, bytes }, index) => {
         const map = known.changed.get(id);
         return map?.diskBytes === bytes ? [[index, map] as const] : [];
@@ -157,8 +173,10 @@ export class PrimaryChanges {
       return this.#options.record.verify(this.#options.describe(disks), "primary");
     }
     if (guest.isIncoming) {
-      const changed = new Map(disks.sizes.map(({ id, bytes }) => [id, new DirtyMap(bytes)]));
-      return this.#takenOverAt && { positions: [this.#takenOverAt], changed };
+      const changed = new Map(
+        disks.sizes.map(({ id, bytes }) => [id, this.#takenOver?.changed.get(id) ?? new DirtyMap(bytes)]),
+      );
+      return this.#takenOver && { positions: this.#takenOver.positions, changed };
     }
     const changed = (this.#left?.disks ?? []).flatMap(({ id, stamp, changed: map }) =>
       stamp.identity === qemuIdOf(guest.found) && map !== undefined ? [[id, map] as const] : [],
@@ -242,6 +260,7 @@ export class PrimaryChanges {
   /** Resolves with the standby's changes on each disk for which it knows them. Never settles if the session ends first. */
   async queryStandby(session: string, send: (message: Message) => void): Promise<ReadonlyMap<number, DirtyMap>> {
     const disks = this.#tracked?.disks;
+    this.#standbyDoubts = [];
     if (disks === undefined || disks.changes.positions.length === 0) {
       return new Map();
     }
@@ -259,6 +278,7 @@ export class PrimaryChanges {
       return;
     }
     if (message.tag === "changesEnd") {
+      this.#standbyDoubts = message.doubts ?? [];
       query.resolve(message.knownDisks);
       this.#query = undefined;
       return;
@@ -269,12 +289,22 @@ export class PrimaryChanges {
     }
   }
 
+  /** Explains why a disk would be compared. Call it after the standby's response, and before the records are merged. */
+  explainComparison(disk: number, id: string): string {
+    if (this.#tracked?.disks.changes.isKnown(disk) === true) {
+      return formatComparisonReason("standby", this.#standbyDoubts[disk] ?? "NoRecord");
+    }
+    return formatComparisonReason("primary", this.#isDistrusted ? "Distrusted" : (this.#doubts?.get(id) ?? "NoRecord"));
+  }
+
   /** Call it when the standby has `epoch` durably. */
   confirm(session: string, epoch: number): void {
     const changes = this.#tracked?.disks.changes;
     const isFirst = changes?.positions.at(-1)?.epoch === 0;
     changes?.confirm(session, epoch);
     if (isFirst) {
+      this.#doubts = undefined;
+      this.#isDistrusted = false;
       this.save();
     }
   }

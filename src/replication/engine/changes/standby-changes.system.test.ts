@@ -85,8 +85,8 @@ async function query(options?: EngineOptions, position = { session: "a", epoch: 
   return sent;
 }
 
-const KNOWN = [{ tag: "changesEnd", session: "b", knownDisks: [0] }];
-const UNKNOWN = [{ tag: "changesEnd", session: "b", knownDisks: [] }];
+const KNOWN = [{ tag: "changesEnd", session: "b", knownDisks: [0], doubts: [null] }];
+const compared = (reason: string) => [{ tag: "changesEnd", session: "b", knownDisks: [], doubts: [reason] }];
 
 test("the position survives a power loss during the writes of the next three seconds", async () => {
   // The clock stands ahead of the kernel's, and the time of the last write is set, so the speed of the host does not matter.
@@ -98,9 +98,9 @@ test("the position survives a power loss during the writes of the next three sec
   await write();
   setWriteTime(2_990);
   expect(await query(inPod)).toEqual(KNOWN);
-  expect(await query(inPod, { session: "a", epoch: 6, isWriter: true })).toEqual(UNKNOWN);
+  expect(await query(inPod, { session: "a", epoch: 6, isWriter: true })).toEqual(compared("NoCommonPosition"));
   setWriteTime(3_010);
-  expect(await query(inPod)).toEqual(UNKNOWN);
+  expect(await query(inPod)).toEqual(compared("Modified"));
 });
 
 test("a write after a power loss is noticed", async () => {
@@ -108,13 +108,13 @@ test("a write after a power loss is noticed", async () => {
   await receive();
   await sleep(TICK_MS);
   writeFileSync(imagePath(), "x", { flag: "r+" });
-  expect(await query()).toEqual(UNKNOWN);
+  expect(await query()).toEqual(compared("Modified"));
 });
 
 test("an image that was found empty is compared, even if its time is that of the last writes before a power loss", async () => {
   await receive();
   writeFileSync(imagePath(), Buffer.alloc(BYTES));
-  expect(await query({ isLost: true })).toEqual(UNKNOWN);
+  expect(await query({ isLost: true })).toEqual(compared("Replaced"));
 });
 
 const edits: Readonly<Record<string, () => void>> = {
@@ -135,7 +135,7 @@ test.each(Object.keys(edits).flatMap((edit) => [false, true].map((isInPod) => ({
     expect((await startEngine({ isInPod })).record.cleanStop).toEqual({ term: 1 });
     await sleep(TICK_MS);
     edits[edit]?.();
-    expect(await query({ isInPod })).toEqual(UNKNOWN);
+    expect(await query({ isInPod })).toEqual(compared("Modified"));
     expect((await startEngine({ isInPod })).record.cleanStop).toBeUndefined();
   },
 );
@@ -147,21 +147,21 @@ test("the kubelet may change the permissions of an image", async () => {
   expect(await query({ isInPod: true })).toEqual(KNOWN);
 });
 
-test("a block device is trusted only while it has its identity, and the VM was not off", async () => {
+test("a block device is trusted only while the same QEMU has it open, and the VM was not off", async () => {
   const device = { isDevice: true, deviceIdentity: "one" };
   const { changes } = await receive(device);
   expect(await query(device)).toEqual(KNOWN);
-  expect(await query({ ...device, deviceIdentity: "other" })).toEqual(UNKNOWN);
-  expect(await query({ ...device, deviceIdentity: undefined })).toEqual(UNKNOWN);
+  expect(await query({ ...device, deviceIdentity: "other" })).toEqual(compared("BlockDevice"));
+  expect(await query({ ...device, deviceIdentity: undefined })).toEqual(compared("BlockDevice"));
   await changes.close(true);
-  expect(await query(device)).toEqual(UNKNOWN);
+  expect(await query(device)).toEqual(compared("BlockDevice"));
 });
 
 test.each([{ term: 2 }, { syncedVersion: 4 }, { overrideTerm: 1 }])(
   "a record is stale once an older release has advanced the generation to %j",
   async (change) => {
     await receive();
-    expect(await query({ generation: { ...GENERATION, ...change } })).toEqual(UNKNOWN);
+    expect(await query({ generation: { ...GENERATION, ...change } })).toEqual(compared("NoRecord"));
   },
 );
 
@@ -172,7 +172,7 @@ test.each([
 ])("a record that is %s is not trusted", async (_, damage) => {
   await receive();
   writeFileSync(recordPath(), damage(readFileSync(recordPath(), "utf8")));
-  expect(await query()).toEqual(UNKNOWN);
+  expect(await query()).toEqual(compared("NoRecord"));
 });
 
 test("a standby that may have a part of later epochs is no starting point for a primary", async () => {

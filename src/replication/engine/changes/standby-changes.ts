@@ -7,11 +7,13 @@
  */
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { CHANGED_RUNS_MAX, haveCommonPosition } from "../../core/change-position.ts";
+import type { ComparisonReason } from "../../core/comparison-reason.ts";
 import type { Message } from "../../core/messages.ts";
 import { DirtyMap } from "../disks/dirty-map.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 import type { ReceptionProgress } from "../session/reception.ts";
 import type { CleanStop, StoredChanges } from "./change-file.ts";
+import { ReceivedWrites } from "./received-writes.ts";
 import type { KnownChanges, RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
 import { syncAndStamp } from "./volume-stamp.ts";
 
@@ -35,6 +37,8 @@ type Session = {
   sizes: readonly number[];
   hasUnstoredProgress: boolean;
   stored: StoredChanges | undefined;
+  /** Set from the first epoch on. */
+  received?: ReceivedWrites;
 };
 
 /** Shorter than any reboot, so that a write by someone else after a power loss is noticed. */
@@ -53,6 +57,9 @@ function withGrowth(changed: DirtyMap, bytes: number): DirtyMap {
   grown.mark(changed.diskBytes, bytes - changed.diskBytes);
   return grown;
 }
+
+const findChanges = (known: KnownChanges | undefined, id: string): DirtyMap | ComparisonReason =>
+  known?.changed.get(id) ?? known?.doubts?.get(id) ?? "NoRecord";
 
 export class StandbyChanges {
   readonly #options: StandbyChangesOptions;
@@ -94,44 +101,66 @@ export class StandbyChanges {
       stored: undefined,
     };
     this.#session = session;
+    // A former primary is always compared on these disks, so writes to them do not advance the position of its activity log.
+    const isIgnored = disks.map(this.#options.describe).map(({ isDevice, isDisposable }) => isDevice || isDisposable);
     return {
-      beforeWrite: () => this.#beforeWrite(session),
+      beforeWrite: (frame) => {
+        this.#beforeWrite(session);
+        if (frame !== undefined && isIgnored[frame.disk] === false) {
+          const bytes = frame.tag === "diskWrite" ? frame.data.length : frame.bytes;
+          session.received?.mark(frame.disk, disks[frame.disk]?.bytes ?? 0, frame.offset, bytes);
+        }
+      },
       onCommitted: (epoch) => this.#onCommitted(session, epoch),
     };
   }
 
-  /** Reports the changes of each disk for which they are known since a position that the primary has too. */
-  respond({ session: id, positions }: Extract<Message, { tag: "changesWanted" }>): void {
-    const session = this.#session;
-    const knownDisks: number[] = [];
-    if (session?.id === id && haveCommonPosition(session.before?.positions ?? [], positions)) {
-      for (const [disk, { id: diskId, failure }] of session.disks.entries()) {
-        const changed = failure === undefined ? session.before?.changed.get(diskId) : undefined;
-        const bytes = session.sizes[disk] ?? 0;
-        if (
-          changed !== undefined &&
-          changed.diskBytes <= bytes &&
-          this.#sendRuns(id, disk, withGrowth(changed, bytes))
-        ) {
-          knownDisks.push(disk);
-        }
-      }
-    }
-    this.#options.send({ tag: "changesEnd", session: id, knownDisks });
+  /** Call it at intervals that are longer than a sweep of the primary's activity log. */
+  forgetOldWrites(): void {
+    this.#session?.received?.rotate();
   }
 
-  /** Returns false, and sends nothing, if there are too many. */
-  #sendRuns(session: string, disk: number, changed: DirtyMap): boolean {
+  /** The writes that were received lately, and the position before them. */
+  readReceived(): KnownChanges | undefined {
+    if (this.#session?.received === undefined) {
+      return undefined;
+    }
+    const { id, disks, received } = this.#session;
+    const changed = new Map(disks.map((disk, index) => [disk.id, received.read(index, disk.bytes)]));
+    return { positions: [{ session: id, epoch: received.sinceEpoch, isWriter: false }], changed };
+  }
+
+  /** Reports the changes of each disk for which they are known since a position that the primary has too. */
+  respond({ session: id, positions }: Extract<Message, { tag: "changesWanted" }>): void {
+    const session = this.#session?.id === id ? this.#session : undefined;
+    const isCommon = haveCommonPosition(positions, session?.before?.positions ?? []);
+    const doubts = (session?.disks ?? []).map(({ id: diskId, failure }, disk): ComparisonReason | null => {
+      const changed = failure === undefined ? findChanges(session?.before, diskId) : "Distrusted";
+      const bytes = session?.sizes[disk] ?? 0;
+      if (typeof changed === "string") {
+        return changed;
+      }
+      return isCommon ? this.#sendChanges(id, disk, changed, bytes) : "NoCommonPosition";
+    });
+    const knownDisks = doubts.flatMap((doubt, disk) => (doubt === null ? [disk] : []));
+    this.#options.send({ tag: "changesEnd", session: id, knownDisks, doubts });
+  }
+
+  /** Returns null, or why nothing was sent. */
+  #sendChanges(session: string, disk: number, changed: DirtyMap, bytes: number): ComparisonReason | null {
+    if (changed.diskBytes > bytes) {
+      return "Modified";
+    }
     const runs: number[] = [];
-    for (const { start, count } of changed.listRuns()) {
+    for (const { start, count } of withGrowth(changed, bytes).listRuns()) {
       if (runs.push(start, count) > 2 * DISK_RUNS_MAX) {
-        return false;
+        return "TooManyChanges";
       }
     }
     for (let at = 0; at < runs.length; at += 2 * CHANGED_RUNS_MAX) {
       this.#options.send({ tag: "changedRuns", session, disk, runs: runs.slice(at, at + 2 * CHANGED_RUNS_MAX) });
     }
-    return true;
+    return null;
   }
 
   #beforeWrite(session: Session): void {
@@ -162,6 +191,7 @@ export class StandbyChanges {
   #onCommitted(session: Session, epoch: number): void {
     const isFirst = session.epoch === 0;
     session.epoch = epoch;
+    (session.received ??= new ReceivedWrites(epoch)).onCommitted(epoch);
     session.sizes = sizesOf(session.disks);
     this.#begin(session);
     if (isFirst) {

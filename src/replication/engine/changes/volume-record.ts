@@ -9,11 +9,12 @@ import { dirname, join } from "node:path";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { EngineConfig } from "../../core/assignment.ts";
 import type { ChangePosition } from "../../core/change-position.ts";
+import type { ComparisonReason } from "../../core/comparison-reason.ts";
 import type { Generation } from "../../core/generation.ts";
 import type { DirtyMap } from "../disks/dirty-map.ts";
 import { readActivityFile } from "./activity-file.ts";
-import { ChangeFile, type CleanStop, type StoredChanges, type StoredDiskChanges } from "./change-file.ts";
-import { matchesStamp, type StampedVolume } from "./volume-stamp.ts";
+import { ChangeFile, type CleanStop, type StoredChanges } from "./change-file.ts";
+import { matchesStamp, type StampedVolume, type VolumeStamp } from "./volume-stamp.ts";
 
 export type RecordedVolume = StampedVolume & {
   readonly id: string;
@@ -29,6 +30,8 @@ export type RecordedVolume = StampedVolume & {
 export type KnownChanges = {
   readonly positions: readonly ChangePosition[];
   readonly changed: ReadonlyMap<string, DirtyMap>;
+  /** Why the changes of other disks are not known. */
+  readonly doubts?: ReadonlyMap<string, ComparisonReason>;
 };
 
 type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "stateDirectory">;
@@ -45,26 +48,38 @@ const LOGGED_SHARE_MAX = 0.25;
 function findStored(
   { disks, loggedDisks = [] }: StoredChanges,
   { id, path }: RecordedVolume,
-): StoredDiskChanges | undefined {
+): { readonly stamp: VolumeStamp; readonly changed: DirtyMap | ComparisonReason } | undefined {
   const stored = disks.find((disk) => disk.id === id);
   if (stored === undefined || !loggedDisks.includes(id)) {
-    return stored;
+    return stored && { stamp: stored.stamp, changed: stored.changed ?? "NoRecord" };
   }
   const logged = readActivityFile(path, stored.bytes);
-  if (
-    logged === undefined ||
-    stored.changed === undefined ||
-    logged.marked.dirtyCount > logged.marked.granuleCount * LOGGED_SHARE_MAX
-  ) {
-    return { ...stored, changed: undefined };
+  if (logged === undefined || stored.changed === undefined) {
+    return undefined;
   }
-  logged.marked.union(stored.changed);
-  const stamp = { ...stored.stamp, latestMs: Math.max(stored.stamp.latestMs, logged.deadlineMs) };
-  return { ...stored, stamp, changed: logged.marked };
+  const { marked, deadlineMs } = logged;
+  const stamp = { ...stored.stamp, latestMs: Math.max(stored.stamp.latestMs, deadlineMs) };
+  if (marked.dirtyCount > marked.granuleCount * LOGGED_SHARE_MAX) {
+    return { stamp, changed: "TooManyChanges" };
+  }
+  marked.union(stored.changed);
+  return { stamp, changed: marked };
 }
 
-const isUnchanged = (volume: RecordedVolume, { stamp }: StoredDiskChanges): boolean =>
-  volume.isLost !== true && matchesStamp(volume, stamp);
+/** Returns the volume's changes since the record's positions, or why it has to be compared. */
+function findChanges(record: StoredChanges, volume: RecordedVolume): DirtyMap | ComparisonReason {
+  const stored = findStored(record, volume);
+  if (stored === undefined) {
+    return "NoRecord";
+  }
+  if (volume.isLost === true) {
+    return "Replaced";
+  }
+  if (!matchesStamp(volume, stored.stamp) || (volume.isDevice && record.isVmOff)) {
+    return volume.isDevice ? "BlockDevice" : "Modified";
+  }
+  return stored.changed;
+}
 
 export class VolumeChangeRecord {
   readonly #file: ChangeFile;
@@ -100,18 +115,19 @@ export class VolumeChangeRecord {
       return undefined;
     }
     const changed = new Map<string, DirtyMap>();
+    const doubts = new Map<string, ComparisonReason>();
     for (const volume of volumes) {
-      const stored = findStored(found, volume);
-      if (stored === undefined || (volume.isDevice && as === "primary")) {
-        continue;
+      const result = findChanges(found, volume);
+      if (typeof result === "string") {
+        doubts.set(volume.id, result);
+      } else {
+        changed.set(volume.id, result);
       }
-      if (!isUnchanged(volume, stored)) {
-        this.#cleanStop = volume.isDisposable ? this.#cleanStop : undefined;
-      } else if (stored.changed !== undefined && !(volume.isDevice && found.isVmOff)) {
-        changed.set(volume.id, stored.changed);
+      if ((result === "Replaced" || result === "Modified") && !volume.isDisposable) {
+        this.#cleanStop = undefined;
       }
     }
-    return { positions: found.positions, changed };
+    return { positions: found.positions, changed, doubts };
   }
 
   /** Stores the previous engine's record and the log's position for the present generation, because they are still true. */

@@ -13,7 +13,7 @@ export type VolumeStamp = { readonly identity: string; readonly earliestMs: numb
 
 export type StampedVolume = Pick<OpenedDisk, "file" | "isDevice"> & {
   readonly isInPod: boolean;
-  /** Changes if a block device is emptied or exchanged; undefined if that could not be noticed. */
+  /** Identifies the QEMU that has a block device open. Before that, the device may have been refilled or exchanged unnoticed. */
   readonly deviceIdentity: string | undefined;
 };
 

@@ -76,7 +76,13 @@ test.each([
   ["a copy of itself", { session: "a", epoch: 5, isWriter: true }, false],
 ])("a writer's position and that of %s", (_, peer, expected) => {
   const writer = { session: "a", epoch: 5, isWriter: true };
-  expect([haveCommonPosition([writer], [peer]), haveCommonPosition([peer], [writer])]).toEqual([expected, expected]);
+  expect(haveCommonPosition([writer], [peer])).toBe(expected);
+});
+
+test("a former primary is trusted only as far back as the new primary's own record reaches", () => {
+  const followed = [5, 9].map((epoch) => ({ session: "a", epoch, isWriter: false }));
+  const isTrusted = (epoch: number) => haveCommonPosition(followed, [{ session: "a", epoch, isWriter: true }]);
+  expect([4, 5, 7, 9].map(isTrusted)).toEqual([false, true, true, true]);
 });
 
 const granule = fc.nat(GRANULES - 1);

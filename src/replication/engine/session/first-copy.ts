@@ -49,6 +49,15 @@ import { initialResyncPace, chargeResyncPace } from "./resync-pace.ts";
 /** Limits the runs of zero pages in one frame, because each may cost the standby a system call or two. */
 const ZERO_RUNS_PER_STEP = 4096;
 
+type Comparisons = {
+  /** Says why a disk would have to be compared. */
+  readonly explain: (disk: number, id: string) => string;
+  /** Gets the reason for each disk that is being compared, by its ID. */
+  readonly report: (reasons: Readonly<Record<string, string>>) => void;
+  /** No disk was exempted because of a record, and all differences are sent. */
+  readonly onAllCompared: () => void;
+};
+
 export type FirstCopyOptions = {
   readonly session: string;
   readonly guest: Guest;
@@ -62,6 +71,7 @@ export type FirstCopyOptions = {
   readonly queryChanges?: (() => Promise<ReadonlyMap<number, DirtyMap>>) | undefined;
   /** Called before the standby is notified that its disks are complete. Undefined if its release takes no such notification. */
   readonly onDisksCopied?: (() => void) | undefined;
+  readonly comparisons?: Comparisons | undefined;
   readonly contract: () => CheckpointLimits;
   readonly throttle: CopiedGuest;
   readonly stats: CheckpointMeter;
@@ -86,6 +96,7 @@ export class FirstCopy implements PageStream, DiskCopies {
   #pace = initialResyncPace;
   #hasGuestWritten = false;
   #copiedBytes = 0;
+  #reasons: Readonly<Record<string, string>> = {};
   #ended = false;
 
   constructor(options: FirstCopyOptions) {
@@ -118,7 +129,15 @@ export class FirstCopy implements PageStream, DiskCopies {
       const seconds = Math.round(monotonicMs() - startedAtMs) / 1000;
       const method = basis === "hashes" && compared.length < this.#options.disks.sizes.length ? "changes" : basis;
       log.info(
-        { session, seconds, ram: ram.tag, disks: method, compared, mib: Math.round(this.#copiedBytes / 2 ** 20) },
+        {
+          session,
+          seconds,
+          ram: ram.tag,
+          disks: method,
+          compared,
+          reasons: this.#reasons,
+          mib: Math.round(this.#copiedBytes / 2 ** 20),
+        },
         "copied the missing data to the standby",
       );
       onCopied();
@@ -290,27 +309,53 @@ export class FirstCopy implements PageStream, DiskCopies {
 
   /** Resolves with the IDs of the disks that were compared. */
   async #copyDisks(basis: SyncBasis["tag"], mustCompare: boolean): Promise<readonly string[]> {
-    const { session, disks, stream, queryChanges, onCounted } = this.#options;
+    const { disks, stream, queryChanges } = this.#options;
     const query = basis === "hashes" ? queryChanges?.() : undefined;
     const peerChanges = query && (await Promise.race([query, this.#end.promise]));
     if (this.#ended) {
       return [];
     }
+    const compared = this.#planComparisons(basis, mustCompare, peerChanges ?? new Map());
+    await Promise.all(compared.map(({ disk }) => this.#compareDisk(disk)));
+    await this.#comparing;
+    await disks.copyDirty(stream);
+    this.#endComparisons(basis === "full" || compared.length === disks.sizes.length);
+    return compared.map(({ id }) => id);
+  }
+
+  /** Exempts the disks whose changes both replicas know, and returns those that have to be compared. */
+  #planComparisons(
+    basis: SyncBasis["tag"],
+    mustCompare: boolean,
+    peerChanges: ReadonlyMap<number, DirtyMap>,
+  ): readonly { readonly id: string; readonly disk: number }[] {
+    const { session, disks, comparisons, onCounted } = this.#options;
+    const explained = disks.sizes.map(({ id }, disk) => {
+      const reason = basis === "full" ? "a full resync was interrupted" : comparisons?.explain(disk, id);
+      return { id, disk, reason };
+    });
     let known: ReadonlyMap<number, DirtyMap> = new Map();
     if (basis === "delta") {
       disks.changes.continueIn(session);
     } else {
-      known = disks.changes.merge(session, peerChanges ?? known);
+      known = disks.changes.merge(session, peerChanges);
     }
     known.forEach((differences, disk) => disks.skipComparison(disk, differences));
     if (known.size > 0) {
       onCounted();
     }
-    const compared = disks.sizes.flatMap(({ id }, disk) => (mustCompare && !known.has(disk) ? [{ id, disk }] : []));
-    await Promise.all(compared.map(({ disk }) => this.#compareDisk(disk)));
-    await this.#comparing;
-    await disks.copyDirty(stream);
-    return compared.map(({ id }) => id);
+    const compared = explained.filter(({ disk }) => mustCompare && !known.has(disk));
+    this.#reasons = Object.fromEntries(compared.map(({ id, reason = "" }) => [id, reason]));
+    comparisons?.report(this.#reasons);
+    return compared;
+  }
+
+  #endComparisons(wereAllCompared: boolean): void {
+    const comparisons = this.#ended ? undefined : this.#options.comparisons;
+    comparisons?.report({});
+    if (wereAllCompared) {
+      comparisons?.onAllCompared();
+    }
   }
 
   #compareDisk(disk: number): Promise<void> {

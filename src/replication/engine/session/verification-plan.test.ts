@@ -153,3 +153,21 @@ test("a standby that differs everywhere is repaired in small batches", () => {
   expect(copied).toEqual([0, 1024, 1024, 952, 0]);
   expect(state.findings[0]).toEqual({ differingBytes: pages * page, leftBytes: 0, unknownBytes: 0 });
 });
+
+test("the differences of a read-only area are counted once, and never copied", () => {
+  const differences = [
+    differ(0, { isCertain: false }),
+    differ(1),
+    differ(2, { isDiscarded: true }),
+    differ(3, { isCertain: false }),
+  ];
+  const start = startVerification([{ ...memory, isReadOnly: true }]);
+  const { state, copied } = runComparisons(
+    start,
+    Array.from({ length: 20 }, () => differences),
+  );
+  expect(copied.flat()).toEqual([]);
+  expect(state.findings).toEqual([
+    { differingBytes: WIRE_PAGE_BYTES, leftBytes: WIRE_PAGE_BYTES, unknownBytes: 3 * WIRE_PAGE_BYTES },
+  ]);
+});

@@ -10,6 +10,8 @@
  * is copied again, so that it counts the next time. If the guest wrote to a unit during a comparison (`isCertain` is false), a
  * difference is inconclusive and the unit is compared again. If that keeps happening, it is copied again as well: a unit that is
  * equal only after the copy was a fault, and one that is never equal counts as unknown.
+ *
+ * Nothing is copied to an area whose standby is better proven than the primary. Its differences are only counted.
  */
 import { type VerifiedPart, verifiedUnitBytes } from "../../core/frames.ts";
 
@@ -19,6 +21,8 @@ export type VerifiedArea = {
   /** The area's name in faults. */
   readonly component: "memory" | `disk/${string}`;
   readonly bytes: number;
+  /** True if the standby's data must not be overwritten. */
+  readonly isReadOnly?: boolean;
 };
 
 export type AreaFindings = {
@@ -118,7 +122,11 @@ export function recordComparison(
     }
   }
   for (const difference of differences) {
-    evaluation.recordDifference(difference);
+    if (current.isReadOnly === true) {
+      evaluation.countDifference(difference);
+    } else {
+      evaluation.recordDifference(difference);
+    }
   }
   const findings = state.findings.map((each, index) => (index === state.index ? evaluation.findings : each));
   const after = { ...state, findings, suspects: evaluation.suspects, offset: Math.max(state.offset, end) };
@@ -132,12 +140,14 @@ class UnitEvaluation {
   findings: AreaFindings;
   readonly #unitBytes: number;
   readonly #areaBytes: number;
+  readonly #verifiedOffset: number;
 
-  constructor({ suspects, findings, index }: VerificationState, unitBytes: number, areaBytes: number) {
+  constructor({ suspects, findings, index, offset }: VerificationState, unitBytes: number, areaBytes: number) {
     this.suspects = new Map(suspects);
     this.findings = findings[index] ?? NO_FINDINGS;
     this.#unitBytes = unitBytes;
     this.#areaBytes = areaBytes;
+    this.#verifiedOffset = offset;
   }
 
   recordEqual(offset: number): void {
@@ -161,6 +171,24 @@ class UnitEvaluation {
       this.copyAgain.push(offset);
       this.suspects.set(offset, { stage: "copiedAgain", attemptsCount: 0 });
       this.#add("differingBytes", offset);
+    } else {
+      this.suspects.set(offset, { stage: "suspect", attemptsCount });
+    }
+  }
+
+  /** A part that begins at a suspect may include units that were already counted, which are those before the verified offset. */
+  countDifference({ offset, isCertain, isDiscarded }: Difference): void {
+    const suspect = this.suspects.get(offset);
+    if (suspect === undefined && offset < this.#verifiedOffset) {
+      return;
+    }
+    const attemptsCount = (suspect?.attemptsCount ?? 0) + 1;
+    this.suspects.delete(offset);
+    if (isDiscarded || attemptsCount >= ATTEMPTS_MAX) {
+      this.#add("unknownBytes", offset);
+    } else if (isCertain && attemptsCount > 1) {
+      this.#add("differingBytes", offset);
+      this.#add("leftBytes", offset);
     } else {
       this.suspects.set(offset, { stage: "suspect", attemptsCount });
     }

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import type { EngineMessage } from "../../core/assignment.ts";
+import { type ContentProof, decideVerificationPolicy } from "../../core/provenance.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { FaultReporter } from "../guest/fault-reporter.ts";
 import type { Replication } from "./replication.ts";
@@ -25,6 +26,7 @@ const found = (area: Partial<typeof equal> = {}): Verified => ({
 
 let runDirectory = "";
 let stateDirectory = "";
+let proofs: [primary: ContentProof, standby: ContentProof];
 let watches: VerificationWatch[] = [];
 let reported: EngineMessage[] = [];
 
@@ -32,6 +34,7 @@ beforeEach(() => {
   runDirectory = mkdtempSync(join(tmpdir(), "twinrun-watch-"));
   stateDirectory = mkdtempSync(join(tmpdir(), "twinrun-state-"));
   reported = [];
+  proofs = ["Compared", "Compared"];
   watches = [];
 });
 
@@ -51,6 +54,13 @@ function startWatch(requested?: string): VerificationWatch {
     runDirectory,
     initialRequest: requested,
     log,
+    provenance: {
+      get policy() {
+        return decideVerificationPolicy(...proofs);
+      },
+      onCompared: () => (proofs = ["Compared", "Compared"]),
+      onDisputed: () => (proofs[0] = "Disputed"),
+    },
     onDiskFailed: silence,
     onChanged: silence,
     faultReporter: new FaultReporter((message) => reported.push(message)),
@@ -72,7 +82,7 @@ function fakeSession(): { readonly replication: Replication; readonly ends: ((ho
         });
       }),
   });
-  return { replication: { verify } as unknown as Replication, ends };
+  return { replication: { verify, session: "1.n.1" } as unknown as Replication, ends };
 }
 
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -234,5 +244,50 @@ describe("the weekly schedule", () => {
       return ends.length;
     });
     expect(counts).toEqual([0, 0, 0, 1]);
+  });
+});
+
+describe("replicas that are not proven to be equal", () => {
+  const disk = { ...equal, area: 1, component: "disk/data", differingBytes: 8192 } as const;
+
+  function start(...given: typeof proofs) {
+    proofs = given;
+    const [watch, { replication, ends }] = [startWatch(), fakeSession()];
+    const wait = (seconds: number, every?: string): void => {
+      Array.from({ length: seconds }).forEach(() => watch.tick(contextOf(replication, { every })));
+    };
+    return { watch, ends, wait };
+  }
+
+  test.each([
+    [0, undefined],
+    [8192, true],
+  ])(
+    "are verified once after an upgrade, even without a schedule; with %i bytes left, isRequired is %s",
+    async (leftBytes, isRequired) => {
+      const { watch, ends, wait } = start("LegacyPrimary", "LegacyStandby");
+      expect(watch.report?.isRequired).toBe(true);
+      wait(1);
+      ends[0]?.({ ...found(), areas: [{ ...disk, leftBytes }] });
+      await settle();
+      wait(60);
+      expect([ends.length, watch.report?.isRequired]).toEqual([1, isRequired]);
+    },
+  );
+
+  test("are verified soon after a reboot, unless the schedule is off", () => {
+    const { watch, ends, wait } = start("Compared", "Recorded");
+    wait(60);
+    expect(ends).toHaveLength(0);
+    wait(1, "7d");
+    expect([ends.length, watch.report?.isRequired]).toEqual([1, undefined]);
+  });
+
+  test("do not blame a better proven standby for a difference", async () => {
+    const { watch, ends, wait } = start("Recorded", "Compared");
+    wait(60, "7d");
+    ends[0]?.({ ...found(), areas: [{ ...disk, leftBytes: 8192, isReadOnly: true }] });
+    await settle();
+    expect([reported, watch.report?.refusal?.message]).toEqual([[], expect.stringContaining("switch over")]);
   });
 });

@@ -71,7 +71,11 @@ async function startEngine({
   const qemu = { tag: "pod", namespace: "shop", instance } as const;
   const replica = { guest, node: "a", disks: [], qemu, stateDirectory: at("state") };
   const generations = new GenerationStore(replica, silentLog);
-  const side = { record, state, generation: undefined as Generation | undefined };
+  const side = {
+    record: state === waiting ? { ...record, owner: "b", peer: "a" } : record,
+    state,
+    generation: undefined as Generation | undefined,
+  };
   const volumes = new ReplicaVolumes({
     replica,
     generations,
@@ -91,6 +95,8 @@ async function startEngine({
   await volumes.inspect(instance === "web-a" ? [...disks, ...firmware] : disks);
   return { volumes, loaded };
 }
+
+const idOf = ({ content }: ReplicaVolumes, name: string) => content?.volumes.find((each) => each.name === name)?.id;
 
 async function boot(start: EngineStart = {}): Promise<ReplicaVolumes> {
   const { volumes } = await startEngine({ generation: owner, ...start });
@@ -240,11 +246,11 @@ test("a resync does not begin while its state cannot be stored", async () => {
 });
 
 test("a reinstalled node takes the generation from its volumes, and does not boot blank ones", async () => {
-  const id = (await boot()).idOf("data");
+  const id = idOf(await boot(), "data");
   fs.rmSync(at("state"), { recursive: true });
   expect(await (await startEngine()).volumes.adoptGeneration()).toBe(true);
   const { volumes, loaded } = await startEngine();
-  expect([loaded, await volumes.adoptGeneration(), volumes.idOf("data")]).toEqual([owner, false, id]);
+  expect([loaded, await volumes.adoptGeneration(), idOf(volumes, "data")]).toEqual([owner, false, id]);
   [...names, "state"].forEach((name) => fs.rmSync(at(name), { recursive: true }));
   names.forEach((name) => createImage(name));
   expect(await listEmpty()).toEqual(names);
@@ -259,10 +265,11 @@ async function rollBack(rolledBack: readonly string[]): Promise<void> {
 }
 
 test.each(["system and data", "system", "data"])(
-  "a replica has the generation of the time to which %s was rolled back",
+  "after %s was rolled back, an owner does not boot, and a standby has the generation of that time",
   async (rolledBack) => {
     await rollBack(rolledBack.split(" and "));
-    expect(await (await startEngine()).volumes.adoptGeneration()).toBe(true);
+    expect(await listEmpty()).toEqual(rolledBack.split(" and "));
+    expect(await (await startEngine({ state: waiting })).volumes.adoptGeneration()).toBe(true);
     const { volumes, loaded } = await startEngine();
     expect([loaded, await volumes.adoptGeneration()]).toEqual([owner, false]);
   },
@@ -278,17 +285,17 @@ test("a power loss between the records of two images is no rollback", async () =
 
 test("the generation of rolled-back volumes is not forgotten if it cannot be stored at once", async () => {
   await rollBack(names);
-  const { volumes } = await startEngine();
+  const { volumes } = await startEngine({ state: waiting });
   jest.spyOn(GenerationStore.prototype, "flush").mockResolvedValueOnce();
   await expect(volumes.adoptGeneration()).rejects.toThrow("generation");
-  expect(await (await startEngine()).volumes.adoptGeneration()).toBe(true);
+  expect(await (await startEngine({ state: waiting })).volumes.adoptGeneration()).toBe(true);
 });
 
-test("a lost volume has no identity, even before the state machine has started", async () => {
+test("a lost volume is known as such, even before the state machine has started", async () => {
   await boot();
   createImage("data");
   const { volumes } = await startEngine({ isStarted: false });
-  expect([volumes.idOf("system"), volumes.idOf("data")]).toEqual([expect.any(String), undefined]);
+  expect(names.map((name) => volumes.wasFoundLost(name))).toEqual([false, true]);
 });
 
 test("new volumes on the same node have no generation, and the former ones retain theirs", async () => {
@@ -314,7 +321,7 @@ test.each([
   fs.writeFileSync(at("state/generations/web@a.generation"), JSON.stringify({ version: 1, generation }));
   for (let startsCount = 0; startsCount < 2; startsCount += 1) {
     const upgraded = await startEngine();
-    expect([upgraded.volumes.content?.state, upgraded.volumes.idOf("data")]).toEqual([state, undefined]);
+    expect([upgraded.volumes.content?.state, idOf(upgraded.volumes, "data")]).toEqual([state, undefined]);
   }
 });
 

@@ -9,6 +9,7 @@ import { isSameJson } from "../../../lib/json-merge.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import type { Generation } from "../../core/generation.ts";
+import { deriveProvenance, type PrimarySerial, type Provenance } from "../../core/provenance.ts";
 import { deriveRecord, findEntry, hasOtherHistory, type ReplicaRecord } from "../../core/replica-record.ts";
 import type { Side } from "../../core/side-state.ts";
 import { describeContent, type VolumeLoss } from "../../core/volume-loss.ts";
@@ -23,12 +24,18 @@ export type ReplicaVolumesOptions = {
   readonly replica: Replica;
   readonly generations: Pick<GenerationStore, "load" | "store" | "isDurable" | "volumeSet">;
   readonly side: () => Pick<Side, "generation" | "record" | "state">;
+  /** Identifies this boot of the node. */
+  readonly boot?: string;
+  /** The UID of each Block volume's claim, in a cluster. */
+  readonly claims?: () => Readonly<Record<string, string>> | undefined;
   readonly log: Log;
 };
 
 /** In ticks, of which there is one a second. */
 const REFRESH_TICKS = 30;
 const TIME_TICKS = 60;
+/** A volume that is older than its last stored record is recognized as such, so one is stored this often while the VM writes. */
+const PROGRESS_TICKS = 5;
 /** Neither a write nor a boot waits longer for storage that stalls. */
 const STORE_TIMEOUT_MS = 1_000;
 const NO_LOSSES: ReadonlyMap<string, VolumeLoss> = new Map();
@@ -54,6 +61,8 @@ export class ReplicaVolumes {
   #isMaintaining = false;
   #overwritesCount = 0;
   #ticks = 0;
+  #progressAtTick = -PROGRESS_TICKS;
+  #hasUnstoredWrites = false;
   #problem: string | undefined;
 
   constructor(options: ReplicaVolumesOptions) {
@@ -74,6 +83,27 @@ export class ReplicaVolumes {
     return (this.#stored ?? this.#record)?.state === "Inconsistent";
   }
 
+  get provenance(): Provenance {
+    return deriveProvenance(this.#record, this.#options.boot ?? "unknown");
+  }
+
+  updateProvenance(change: Partial<Provenance>): void {
+    const provenance = { ...this.provenance, ...change };
+    if (this.#record !== undefined && this.#trackers !== undefined && !isSameJson(provenance, this.provenance)) {
+      this.#record = { ...this.#record, provenance };
+      this.#store().catch(() => undefined); // `problem` reports it, and a later tick repeats it.
+    }
+  }
+
+  /** The serial that these volumes have durably, as the primary of `generation`. */
+  readSerial(generation: Generation | undefined): PrimarySerial | undefined {
+    const { provenance, volumes: [first] = [] } = this.#stored ?? this.#record ?? {};
+    if (generation === undefined || provenance === undefined || first === undefined) {
+      return undefined;
+    }
+    return { lineage: [generation.term, generation.overrideTerm, first.id].join("/"), serial: provenance.sharedSerial };
+  }
+
   /** The last write error, with the fix. */
   get problem(): string | undefined {
     return this.#problem;
@@ -82,7 +112,7 @@ export class ReplicaVolumes {
   /** True if no disk has any of the VM's data, so that the generation describes nothing. */
   get isLost(): boolean {
     const disks = this.#inspection?.volumes.filter(({ kind }) => kind === "disk") ?? [];
-    return disks.length > 0 && disks.every(({ name }) => this.#losses.has(name));
+    return disks.length > 0 && disks.every(({ name }) => (this.#losses.get(name) ?? "Outdated") !== "Outdated");
   }
 
   /** The reason why the volumes must not be copied to the peer (`dial`), or be overwritten by it, with the fix. */
@@ -101,13 +131,6 @@ export class ReplicaVolumes {
     return wasRefused && this.content?.state !== "Consistent";
   }
 
-  /** The identity of a volume that matches its record. It changes when the volume is lost or restored. */
-  idOf(name: string): string | undefined {
-    // `#losses` is empty before the state machine has started, when a waiting QEMU's change record is already checked.
-    const isLost = this.#trackers === undefined && this.#inspection?.losses.has(name) !== false;
-    return isLost ? undefined : findEntry(this.#record, name)?.id;
-  }
-
   /** True if the last inspection did not find the volume's recorded content. */
   wasFoundLost(name: string): boolean {
     return this.#inspection?.losses.has(name) === true;
@@ -124,7 +147,21 @@ export class ReplicaVolumes {
   get #losses(): ReadonlyMap<string, VolumeLoss> {
     const { state } = this.#options.side();
     const isExpected = this.#hasHistory || ("role" in state && state.role === "standby");
-    return (this.#trackers === undefined && isExpected ? this.#inspection?.losses : undefined) ?? NO_LOSSES;
+    const losses = (this.#trackers === undefined && isExpected ? this.#inspection?.losses : undefined) ?? NO_LOSSES;
+    return this.#isSelected ? new Map([...losses].filter(([, loss]) => loss !== "Outdated")) : losses;
+  }
+
+  /** True if an override has selected these volumes since they were last used, as after a restore from a backup. */
+  get #isSelected(): boolean {
+    const { owner, override } = this.#options.side().record ?? {};
+    const { overrideTerm = 0 } = this.#inspection?.onNode?.generation ?? {};
+    return owner === this.#options.replica.node && override !== undefined && override.term > overrideTerm;
+  }
+
+  /** The node's record has to stay, because it may be all that shows this. */
+  get #isOutdatedOwner(): boolean {
+    const { side, replica } = this.#options;
+    return side().record?.owner === replica.node && [...this.#losses.values()].includes("Outdated");
   }
 
   /** Returns the generation of the volumes, as far as it is known without a QEMU. Call it first. */
@@ -154,7 +191,13 @@ export class ReplicaVolumes {
       const inspection = await inspectVolumes({ replica, files: this.#files, volumes, onNode: restored });
       this.#inspection = { ...inspection, losses: NO_LOSSES };
     } else {
-      this.#inspection = await inspectVolumes({ replica, files: this.#files, volumes, onNode });
+      this.#inspection = await inspectVolumes({
+        replica,
+        files: this.#files,
+        volumes,
+        onNode,
+        claims: this.#options.claims?.(),
+      });
     }
     this.#record = this.#inspection.record;
   }
@@ -166,7 +209,12 @@ export class ReplicaVolumes {
   async adoptGeneration(): Promise<boolean> {
     const { replica, generations } = this.#options;
     const { record, onNode } = this.#inspection ?? {};
-    if (replica.qemu.tag !== "pod" || record?.generation === undefined || !hasOtherHistory(record, onNode)) {
+    if (
+      replica.qemu.tag !== "pod" ||
+      record?.generation === undefined ||
+      !hasOtherHistory(record, onNode) ||
+      this.#isOutdatedOwner
+    ) {
       return false;
     }
     await generations.store(record.generation);
@@ -180,9 +228,11 @@ export class ReplicaVolumes {
 
   /** Returns false if the VM must not boot from the volumes. Otherwise they are Consistent from now on. */
   async prepareBoot(): Promise<boolean> {
-    const { state = "Consistent" } = this.content ?? {};
+    const { content } = this;
+    // Without a record nothing speaks against volumes that have data. If the standby is newer, its generation protects it.
+    const isBootable = content === undefined || content.state === "Consistent";
     // Disks that live in the pod are new at every boot.
-    if (state === "Consistent" || !this.#hasHistory || this.#inspection?.volumes.length === 0) {
+    if (isBootable || !this.#hasHistory || this.#inspection?.volumes.length === 0) {
       await firstWithin(STORE_TIMEOUT_MS, [this.markConsistent()]);
       return true;
     }
@@ -230,11 +280,19 @@ export class ReplicaVolumes {
     }
   }
 
-  /** Call for every write to a disk. */
-  recordWrite(name: string, offset: number, bytes: number): void {
+  /** Call for every write to a disk. `hasData` is false for zeros and trims. */
+  recordWrite(name: string, offset: number, bytes: number, hasData = false): void {
     const tracker = this.#trackers?.get(name);
-    tracker?.recordWrite(offset, bytes);
-    if (tracker?.isStoreRequired === true && !this.#isStoringRequired && this.#problem === undefined) {
+    if (tracker === undefined) {
+      return;
+    }
+    const needBefore = tracker.written.storeNeed;
+    tracker.recordWrite(offset, bytes, hasData);
+    this.#hasUnstoredWrites ||= bytes > 0;
+    if (tracker.written.storeNeed !== needBefore) {
+      this.#store().catch(() => undefined); // `problem` reports it, and a later tick repeats it.
+    }
+    if (tracker.isStoreRequired && !this.#isStoringRequired && this.#problem === undefined) {
       this.#isStoringRequired = true;
       const stored = this.#store().catch(() => undefined);
       void stored.then(() => (this.#isStoringRequired = false));
@@ -247,19 +305,35 @@ export class ReplicaVolumes {
     return this.#requiredWrite;
   }
 
-  /** Call this once a second. */
-  tick(): void {
+  /** Stores the record for the next engine. `vm` is what becomes of the VM on these volumes. Never rejects. */
+  async close(vm: "running" | "stopped" | "unknown"): Promise<void> {
+    const trackers = [...(this.#trackers?.values() ?? [])];
+    const store = async (): Promise<void> => {
+      await this.#refreshes;
+      for (const tracker of trackers) {
+        await tracker.close(vm === "running");
+      }
+      await this.#store();
+    };
+    // A pod's volumes can no longer be reached once its QEMU has exited. The stored record is still true then.
+    const stored = vm === "unknown" || trackers.length === 0 ? this.#writes : store().catch(() => undefined);
+    await firstWithin(STORE_TIMEOUT_MS, [stored]);
+  }
+
+  /** Call this once a second. Never rejects. */
+  async tick(): Promise<void> {
     this.#ticks += 1;
     if (this.#trackers === undefined || this.#record === undefined) {
       return;
     }
+    this.#trackers.forEach(({ written }) => written.tick());
     const isCurrent = this.#record.state === "Consistent" && hasCurrentData(this.#options.side());
     if (isCurrent) {
       this.#record = { ...this.#record, time: formatNow() };
     }
     if (!this.#isMaintaining) {
       this.#isMaintaining = true;
-      void this.#maintain([...this.#trackers.values()], isCurrent)
+      await this.#maintain([...this.#trackers.values()], isCurrent)
         .catch(() => undefined)
         .finally(() => (this.#isMaintaining = false));
     }
@@ -268,20 +342,32 @@ export class ReplicaVolumes {
   async #maintain(trackers: readonly VolumeTracker[], isCurrent: boolean): Promise<void> {
     const isRefreshed = this.#ticks % REFRESH_TICKS === 0 || trackers.some(({ lacksSamples }) => lacksSamples);
     await (isRefreshed ? this.#refresh() : undefined);
-    const [now, stored] = [this.#encode(), this.#stored];
+    const hasProgressed = this.#hasUnstoredWrites || trackers.some(({ written }) => written.isRefreshDue);
+    const isProgressDue = hasProgressed && this.#ticks - this.#progressAtTick >= PROGRESS_TICKS;
+    if (isProgressDue) {
+      this.#progressAtTick = this.#ticks;
+      await this.#refresh((tracker) => tracker.refreshWritten());
+    }
     const isDue =
-      trackers.some(({ isStoreDue }) => isStoreDue) ||
-      (isRefreshed && !isSameJson(now.volumes, stored?.volumes)) ||
-      (now.time !== stored?.time && (!isCurrent || this.#ticks % TIME_TICKS === 0)) ||
-      now.state !== stored?.state ||
-      now.generation !== stored.generation;
+      isProgressDue || trackers.some(({ isStoreDue }) => isStoreDue) || this.#hasChanged(isRefreshed, isCurrent);
     await (isDue ? this.#store() : undefined);
+  }
+
+  #hasChanged(isRefreshed: boolean, isCurrent: boolean): boolean {
+    const [now, stored] = [this.#encode(), this.#stored];
+    return (
+      now.state !== stored?.state ||
+      (isRefreshed && !isSameJson(now.volumes, stored.volumes)) ||
+      (now.time !== stored.time && (!isCurrent || this.#ticks % TIME_TICKS === 0)) ||
+      now.generation !== stored.generation ||
+      !isSameJson(now.provenance, stored.provenance)
+    );
   }
 
   #createRecord(state: ReplicaRecord["state"]): ReplicaRecord {
     const { guest, node } = this.#options.replica;
     const serial = Math.max(this.#record?.serial ?? 0, this.#inspection?.onNode?.serial ?? 0);
-    return { version: 1, guest, node, serial, state, time: formatNow() };
+    return { version: 1, guest, node, serial, state, time: formatNow(), provenance: this.provenance };
   }
 
   /** Begins to track the volumes, if necessary. Those that are new or were lost get a new identity. */
@@ -311,16 +397,30 @@ export class ReplicaVolumes {
   }
 
   /** Errors are ignored, because the samples that remain are still valid. */
-  #refresh(): Promise<unknown> {
+  #refresh(refresh = (tracker: VolumeTracker): Promise<void> => tracker.refresh()): Promise<unknown> {
     const trackers = [...(this.#trackers?.values() ?? [])];
-    this.#refreshes = this.#refreshes.then(() => Promise.allSettled(trackers.map((tracker) => tracker.refresh())));
+    this.#refreshes = this.#refreshes.then(() => Promise.allSettled(trackers.map(refresh)));
     return this.#refreshes;
   }
 
   #encode(): ReplicaRecord {
     const record = this.#record ?? this.#createRecord("Inconsistent");
-    const volumes = this.#trackers && [...this.#trackers.values()].map(({ entry }) => entry);
+    const claims = this.#options.claims?.();
+    const volumes =
+      this.#trackers &&
+      [...this.#trackers.values()].map(({ entry }) => ({
+        ...entry,
+        claim: claims?.[entry.name] ?? findEntry(record, entry.name)?.claim ?? entry.claim,
+      }));
     return volumes === undefined ? record : { ...record, generation: this.#options.side().generation, volumes };
+  }
+
+  #encodeNext(): ReplicaRecord {
+    const encoded = this.#encode();
+    const serial = encoded.serial + 1;
+    const isShared =
+      this.#hasUnstoredWrites && this.#stored !== undefined && this.#options.side().state.tag === "protected";
+    return { ...encoded, serial, ...(isShared ? { provenance: { ...this.provenance, sharedSerial: serial } } : {}) };
   }
 
   /** Resolves when the record is durable as it is now, or as it was later. */
@@ -336,8 +436,8 @@ export class ReplicaVolumes {
   async #write(): Promise<void> {
     const { replica, generations, log } = this.#options;
     const trackers = this.#trackers;
-    const encoded = this.#encode();
-    const record = { ...encoded, serial: encoded.serial + 1 };
+    const record = this.#encodeNext();
+    this.#hasUnstoredWrites = false;
     this.#record = record;
     try {
       await this.#files.write(record, (trackers && this.#inspection?.images) ?? []);
@@ -362,6 +462,9 @@ const formatNow = (): string => new Date().toISOString().replace(/\.\d+/, "");
 function hasCurrentData({ state }: Pick<Side, "state">): boolean {
   if (state.tag === "holding") {
     return state.link !== null;
+  }
+  if (state.tag === "receiving") {
+    return true;
   }
   return "role" in state && state.role === "primary" && !["coldWaiting", "booting", "diverged"].includes(state.tag);
 }

@@ -1,10 +1,30 @@
 /** Inspects the volumes of a QEMU: finds the record that describes them, and those that no longer match it. Writes nothing. */
 import { statPinned } from "../../../platform/linux/pinned-files.ts";
-import { findEntry, type ReplicaName, type ReplicaRecord, selectRecord } from "../../core/replica-record.ts";
-import { findUnrecordedLosses, findVolumeLoss, type VolumeEvidence, type VolumeLoss } from "../../core/volume-loss.ts";
+import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
+import {
+  findEntry,
+  isBehindNode,
+  type ReplicaName,
+  type ReplicaRecord,
+  selectRecord,
+} from "../../core/replica-record.ts";
+import {
+  type DeviceEvidence,
+  findUnrecordedLosses,
+  findVolumeLoss,
+  type VolumeEvidence,
+  type VolumeLoss,
+} from "../../core/volume-loss.ts";
 import type { RecordFiles } from "./record-files.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
-import { compareSamples, readTag, withVolume } from "./volume-samples.ts";
+import {
+  compareSamples,
+  isBlankDisk,
+  matchWrittenSamples,
+  readDeviceId,
+  readTag,
+  withVolume,
+} from "./volume-samples.ts";
 
 export type Inspection = {
   readonly volumes: readonly ReplicaVolume[];
@@ -20,26 +40,43 @@ type InspectionInput = {
   readonly files: RecordFiles;
   readonly volumes: readonly ReplicaVolume[];
   readonly onNode: ReplicaRecord | undefined;
+  /** The UID of each disk's claim, in a cluster. */
+  readonly claims?: Readonly<Record<string, string>> | undefined;
 };
 
-export async function inspectVolumes({ replica, files, volumes, onNode }: InspectionInput): Promise<Inspection> {
+export async function inspectVolumes({
+  replica,
+  files,
+  volumes,
+  onNode,
+  claims,
+}: InspectionInput): Promise<Inspection> {
   const images = volumes.filter(({ kind, path }) => kind === "disk" && statPinned(path)?.isFile() === true);
   const copies = await Promise.all(images.map(({ path }) => files.readBeside(path)));
   const inPlace = copies.filter((copy, index): copy is ReplicaRecord => copy?.image === images[index]?.name);
   const record = selectRecord(replica, onNode, inPlace);
   const found = await Promise.all(
     volumes.map(async (volume) => {
+      const [entry, copy] = [findEntry(record, volume.name), copies[images.indexOf(volume)]];
+      const read = async (disk: OpenedDisk): Promise<Pick<VolumeEvidence, "tag" | "written" | "device">> => ({
+        tag: await readTag(disk),
+        written: await matchWrittenSamples(disk, entry?.written ?? []),
+        device: disk.isDevice ? await inspectDevice(disk, files, record, claims?.[volume.name]) : undefined,
+      });
       const evidence: VolumeEvidence = {
-        tag: volume.kind === "tpm" ? undefined : await withVolume(volume.path, readTag),
-        copy: copies[images.indexOf(volume)],
-        samples: await compareSamples(volume, findEntry(record, volume.name)),
+        ...(volume.kind === "tpm"
+          ? { tag: undefined, written: [], device: undefined }
+          : await withVolume(volume.path, read)),
+        copy,
+        isBehindNode: isBehindNode(copy, onNode),
+        samples: await compareSamples(volume, entry),
       };
       return { ...volume, evidence };
     }),
   );
   const recorded = found.flatMap(({ name, evidence }) => {
     const entry = findEntry(record, name);
-    const loss = entry && findVolumeLoss(replica, entry, evidence);
+    const loss = record && entry && findVolumeLoss({ ...replica, state: record.state }, entry, evidence);
     return loss === undefined ? [] : [[name, loss] as const];
   });
   const disks = new Map(found.filter(({ kind }) => kind === "disk").map(({ name, evidence }) => [name, evidence]));
@@ -48,4 +85,17 @@ export async function inspectVolumes({ replica, files, volumes, onNode }: Inspec
       ? findUnrecordedLosses(replica, disks, { trustsCopies: record === undefined })
       : new Map(recorded);
   return { volumes, images, onNode, record, losses };
+}
+
+async function inspectDevice(
+  disk: OpenedDisk,
+  files: RecordFiles,
+  record: ReplicaRecord | undefined,
+  claim: string | undefined,
+): Promise<DeviceEvidence> {
+  const id = await readDeviceId(disk);
+  const hasDevice = (each: ReplicaRecord | undefined): boolean =>
+    each?.volumes?.some(({ device }) => device === id) === true;
+  const isRecordedElsewhere = id !== undefined && !hasDevice(record) && (await files.readOthers()).some(hasDevice);
+  return { id, claim, isBlank: await isBlankDisk(disk), isRecordedElsewhere };
 }

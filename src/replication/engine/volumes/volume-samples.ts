@@ -1,5 +1,6 @@
 /** Reads the samples and the identity of a volume, by which replication/core/volume-loss.ts recognizes it. */
 import { createHash } from "node:crypto";
+import { readDeviceIdentifier } from "../../../platform/linux/device-identifier.ts";
 import { allocateAligned, type OpenedDisk, openForReading } from "../../../platform/memory/block-device.ts";
 import { readFileAttribute, tryWriteFileAttribute } from "../../../platform/memory/file-attributes.ts";
 import { findDataAsync } from "../../../platform/memory/sparse-file.ts";
@@ -36,6 +37,9 @@ export async function withVolume<Result>(path: string, use: (disk: OpenedDisk) =
 
 export const readTag = ({ file }: OpenedDisk): Promise<string | undefined> => readFileAttribute(file.fd, TAG_ATTRIBUTE);
 
+export const readDeviceId = async ({ file, isDevice }: OpenedDisk): Promise<string | undefined> =>
+  isDevice ? readDeviceIdentifier((await file.stat({ bigint: true })).rdev) : undefined;
+
 /** Returns true once the file durably has the tag. An unchanged one is not written, because that would change the file's ctime. */
 export async function tryTag(disk: OpenedDisk, tag: string): Promise<boolean> {
   if (disk.isDevice || (await readTag(disk)) === tag) {
@@ -59,6 +63,28 @@ export async function readSamples({ file, bytes }: OpenedDisk, offsets: Iterable
   return samples;
 }
 
+/** Samples a block that was written, which need not be distinctive. Undefined for zeros, and beyond the end of the disk. */
+export async function readWrittenSample(
+  { file, bytes }: OpenedDisk,
+  offset: number,
+): Promise<VolumeSample | undefined> {
+  if (offset + SAMPLE_BYTES > bytes) {
+    return undefined;
+  }
+  const block = allocateAligned(SAMPLE_BYTES);
+  await readFully(file, block, offset);
+  return block[0] !== 0 || isDistinctive(block) ? { offset, hash: hashOf(block) } : undefined;
+}
+
+/** Returns for each sample whether the disk has it. */
+export async function matchWrittenSamples(disk: OpenedDisk, samples: readonly VolumeSample[]): Promise<boolean[]> {
+  const matches: boolean[] = [];
+  for (const { offset, hash } of samples) {
+    matches.push((await readWrittenSample(disk, offset))?.hash === hash);
+  }
+  return matches;
+}
+
 export const alignToSample = (offset: number): number => offset - (offset % SAMPLE_BYTES);
 
 /** Offsets that are likely to have data: spread over the disk, and then densely at its start. */
@@ -75,7 +101,7 @@ export async function listProbes({ file, bytes, isDevice }: OpenedDisk): Promise
   return probes;
 }
 
-async function isBlank(disk: OpenedDisk): Promise<boolean> {
+export async function isBlankDisk(disk: OpenedDisk): Promise<boolean> {
   if ((await readSamples(disk, await listProbes(disk))).length > 0) {
     return false;
   }
@@ -126,7 +152,7 @@ export async function compareSamples(
       disk,
       samples.map(({ offset }) => offset),
     );
-    const isErased = samples.length === 0 ? await isBlank(disk) : found.length === 0;
+    const isErased = samples.length === 0 ? await isBlankDisk(disk) : found.length === 0;
     return compare(found) ?? (isErased ? "erased" : "differ");
   });
 }

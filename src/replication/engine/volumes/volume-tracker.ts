@@ -6,6 +6,7 @@ import type { ReplicaVolume } from "./volume-list.ts";
 import {
   alignToSample,
   listProbes,
+  readDeviceId,
   readSamples,
   readTag,
   SAMPLE_BYTES,
@@ -14,11 +15,13 @@ import {
   tryTag,
   withVolume,
 } from "./volume-samples.ts";
+import { WrittenSamples } from "./written-samples.ts";
 
 const EARLY_REFRESHES_MAX = 20;
 
 export class VolumeTracker {
   readonly volume: ReplicaVolume;
+  readonly written: WrittenSamples;
   readonly #tag: string;
   #entry: VolumeEntry;
   /** The offsets that are sampled or being read, and have not been written since. */
@@ -26,7 +29,7 @@ export class VolumeTracker {
   /** The entry that a power loss would leave. */
   #stored: VolumeEntry;
   /** The offsets of some recent writes, where there is data even on a disk that is almost blank. */
-  readonly #written: number[] = [];
+  readonly #writtenOffsets: number[] = [];
   #writesCount = 0;
   /** The value of `#writesCount` at the last refresh. */
   #refreshedAt: number | undefined;
@@ -35,24 +38,30 @@ export class VolumeTracker {
   constructor(replica: ReplicaName, volume: ReplicaVolume, entry: VolumeEntry) {
     this.volume = volume;
     this.#tag = encodeTag(replica, entry.id);
+    this.written = new WrittenSamples(entry.written ?? []);
     this.#entry = entry;
     this.#stored = entry;
     this.#untouched = new Set(entry.samples.map(({ offset }) => offset));
   }
 
   get entry(): VolumeEntry {
-    return { ...this.#entry, samples: this.#listValid(this.#entry) };
+    return { ...this.#entry, samples: this.#listValid(this.#entry), written: this.written.samples };
   }
 
   /** True if the volume would not be recognized by its stored entry, or its loss not be noticed. */
   get isStoreRequired(): boolean {
     const { samples, isWritten } = this.#stored;
-    return (samples.length > 0 && !samples.some(this.#isValid)) || (this.#entry.isWritten && !isWritten);
+    const isUnrecognizable = samples.length > 0 && !samples.some(this.#isValid);
+    return isUnrecognizable || this.written.storeNeed === "required" || (this.#entry.isWritten && !isWritten);
   }
 
   /** True if half of the stored samples are withdrawn. Storing the entry now spares a later write the wait. */
   get isStoreDue(): boolean {
-    return this.isStoreRequired || this.#listValid(this.#stored).length < this.#stored.samples.length / 2;
+    return (
+      this.isStoreRequired ||
+      this.written.storeNeed === "due" ||
+      this.#listValid(this.#stored).length < this.#stored.samples.length / 2
+    );
   }
 
   /** True if the volume has no sample, and might have one now. Not for long: a single busy block would lose each one at once. */
@@ -63,15 +72,17 @@ export class VolumeTracker {
 
   onStored(entry: VolumeEntry): void {
     this.#stored = entry;
+    this.written.onStored(entry.written ?? []);
   }
 
-  recordWrite(offset: number, bytes: number): void {
+  recordWrite(offset: number, bytes: number, hasData: boolean): void {
+    this.written.recordWrite(offset, bytes, hasData);
     for (const sampled of this.#untouched) {
       if (sampled < offset + bytes && offset < sampled + SAMPLE_BYTES) {
         this.#untouched.delete(sampled);
       }
     }
-    this.#written[this.#writesCount % VOLUME_SAMPLES_MAX] = offset;
+    this.#writtenOffsets[this.#writesCount % VOLUME_SAMPLES_MAX] = offset;
     this.#writesCount += 1;
     if (!this.#entry.isWritten) {
       this.#entry = { ...this.#entry, isWritten: true };
@@ -82,7 +93,8 @@ export class VolumeTracker {
   async tag(): Promise<void> {
     const { kind, path } = this.volume;
     const isTagged = kind !== "tpm" && (await withVolume(path, (disk) => tryTag(disk, this.#tag)));
-    this.#entry = { ...this.#entry, isTagged };
+    const device = kind === "disk" ? await withVolume(path, readDeviceId) : undefined;
+    this.#entry = { ...this.#entry, isTagged, device };
   }
 
   /** Replaces the samples that were withdrawn or have changed. Reads nothing from a disk that was not written since the last call. */
@@ -96,20 +108,45 @@ export class VolumeTracker {
     } else if (this.#refreshedAt !== this.#writesCount) {
       const writesCount = this.#writesCount;
       this.#refreshesCount += 1;
-      await withVolume(this.volume.path, (disk) => this.#refreshDisk(disk));
+      await this.#withOwnDisk((disk) => this.#refreshDisk(disk));
       this.#refreshedAt = writesCount;
+      this.written.doubtAll();
+    }
+    await this.refreshWritten();
+  }
+
+  /** Samples the blocks that were written last. */
+  async refreshWritten(): Promise<void> {
+    if (this.written.isRefreshDue) {
+      await this.#withOwnDisk((disk) => this.written.refresh(disk));
     }
   }
 
-  async #refreshDisk(disk: OpenedDisk): Promise<void> {
-    if (this.#entry.isTagged && (await readTag(disk)) !== this.#tag) {
-      return; // The path leads to another file than the one that QEMU has open.
+  /** Prepares the entry for the time without an engine. Rejects if the volume cannot be reached. */
+  async close(isVmRunning: boolean): Promise<void> {
+    if (isVmRunning) {
+      this.written.retainOldest();
+    } else if (this.volume.kind === "disk") {
+      this.written.onVmStopped();
+      await this.#withOwnDisk((disk) => this.written.refresh(disk));
     }
+  }
+
+  /** Does nothing if the path leads to another file or device than the one that QEMU has open. */
+  #withOwnDisk(read: (disk: OpenedDisk) => Promise<void>): Promise<void> {
+    const { isTagged, device } = this.#entry;
+    return withVolume(this.volume.path, async (disk) => {
+      const isOwn = isTagged ? (await readTag(disk)) === this.#tag : (await readDeviceId(disk)) === device;
+      await (isOwn ? read(disk) : undefined);
+    });
+  }
+
+  async #refreshDisk(disk: OpenedDisk): Promise<void> {
     const probes = this.entry.samples.length < VOLUME_SAMPLES_MAX ? await listProbes(disk) : [];
     const before = this.entry.samples;
     // A stored sample that was withdrawn must not become valid again at the same offset.
     const isFree = (offset: number): boolean => !this.#stored.samples.some((sample) => sample.offset === offset);
-    const candidates = [...probes, ...this.#written.map(alignToSample)].filter(isFree);
+    const candidates = [...probes, ...this.#writtenOffsets.map(alignToSample)].filter(isFree);
     const offsets = [...before.map(({ offset }) => offset), ...candidates];
     this.#entry = { ...this.#entry, samples: before };
     candidates.forEach((offset) => this.#untouched.add(offset));

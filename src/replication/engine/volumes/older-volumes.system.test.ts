@@ -1,0 +1,205 @@
+/** Image files and block devices that come back as an older state of the VM, or as somebody else's disk. */
+import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
+import { execFileSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { record as quorumRecord } from "../../../../test/fixtures/replication/protocol-side.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { advanceAsOwner } from "../../core/generation.ts";
+import type { QuorumRecord } from "../../core/quorum-record.ts";
+import { GenerationStore } from "../disks/generation-store.ts";
+import { ReplicaVolumes } from "./replica-volumes.ts";
+
+const MIB = 2 ** 20;
+/** The image from which the VMs were created. */
+const IMAGE = randomBytes(16 * MIB);
+
+let root: string;
+const devices: string[] = [];
+const pathOf = (guest = "web"): string => join(root, `${guest}.img`);
+
+beforeEach(() => {
+  root = fs.mkdtempSync(join(tmpdir(), "twinrun-older-"));
+});
+
+afterEach(() => {
+  devices.splice(0).forEach((device) => execFileSync("losetup", ["--detach", device]));
+  fs.rmSync(root, { recursive: true });
+});
+
+function provideFile(content: Buffer): void {
+  fs.rmSync(pathOf(), { force: true });
+  fs.writeFileSync(pathOf(), content);
+}
+
+function provideDevice(content: Buffer, guest = "web"): void {
+  const file = join(root, `device-${devices.length}`);
+  fs.writeFileSync(file, content);
+  const device = execFileSync("losetup", ["--find", "--show", file], { encoding: "utf8" }).trim();
+  devices.push(device);
+  fs.rmSync(pathOf(guest), { force: true });
+  fs.symlinkSync(device, pathOf(guest));
+}
+
+function overwrite(data: Buffer, offset = 0, guest = "web"): void {
+  const file = fs.openSync(pathOf(guest), "r+");
+  fs.writeSync(file, data, 0, data.length, offset);
+  fs.fsyncSync(file);
+  fs.closeSync(file);
+}
+
+type Start = { guest?: string; claim?: string; record?: QuorumRecord };
+
+async function startEngine({ guest = "web", claim, record = quorumRecord }: Start = {}) {
+  const qemu = { tag: "pod", namespace: "shop", instance: guest } as const;
+  const replica = { guest, node: record.owner, disks: [], qemu, stateDirectory: join(root, "state") };
+  const generations = new GenerationStore(replica, silentLog);
+  const side = {
+    record,
+    state: { role: "primary", tag: "booting" },
+    generation: advanceAsOwner(undefined, record),
+  } as const;
+  const claims = () => (claim === undefined ? undefined : { data: claim });
+  const volumes = new ReplicaVolumes({ replica, generations, side: () => side, claims, log: silentLog });
+  await volumes.load();
+  await volumes.inspect([{ name: "data", path: pathOf(guest), kind: "disk" }]);
+  return volumes;
+}
+
+async function boot(start: Start = {}) {
+  const volumes = await startEngine(start);
+  await volumes.markConsistent();
+  /** Writes one MiB of the disk. */
+  const write = (mib: number, data = randomBytes(MIB)): void => {
+    overwrite(data, mib * MIB, start.guest);
+    volumes.recordWrite("data", mib * MIB, MIB, true);
+  };
+  /** The same, and then ten seconds pass. */
+  const work = async (mib: number, data?: Buffer<ArrayBuffer>): Promise<void> => {
+    write(mib, data);
+    for (let seconds = 0; seconds < 10; seconds += 1) {
+      await volumes.tick();
+    }
+  };
+  return { volumes, write, work };
+}
+
+/** Returns why the next engine refuses to boot. */
+async function findRefusal(start?: Start): Promise<string | undefined> {
+  const volumes = await startEngine(start);
+  await volumes.adoptGeneration();
+  return volumes.content?.message;
+}
+
+const mayOverwrite = async (start?: Start): Promise<boolean> =>
+  (await startEngine(start)).findLinkBlocker("listen") === undefined;
+const OLDER = expect.stringContaining("older copy");
+
+describe.each([
+  ["an image file", provideFile],
+  ["a block device", provideDevice],
+])("%s", (_, provide) => {
+  beforeEach(() => provide(IMAGE));
+
+  test.each([
+    ["in place", overwrite],
+    ["as a new volume", provide],
+  ])("that is refilled or reverted %s does not boot, but may be resynced", async (_how, put) => {
+    const { work } = await boot();
+    await work(1, Buffer.alloc(MIB, 7));
+    const snapshot = fs.readFileSync(pathOf());
+    await work(3);
+    const current = fs.readFileSync(pathOf());
+    for (const content of [IMAGE, snapshot]) {
+      put(content);
+      expect([await findRefusal(), await mayOverwrite()]).toEqual([OLDER, true]);
+    }
+    put(current);
+    expect(await findRefusal()).toBeUndefined();
+  });
+
+  test("boots after the VM has overwritten its last writes", async () => {
+    const { volumes, write, work } = await boot();
+    await work(1);
+    write(1);
+    expect(volumes.requiredWrite).toBeDefined();
+    await volumes.close("unknown");
+    expect(await findRefusal()).toBeUndefined();
+  });
+
+  test("does not make the VM wait again for blocks that it overwrites regularly", async () => {
+    const { volumes, write, work } = await boot();
+    await work(1);
+    await work(1);
+    write(1);
+    expect(volumes.requiredWrite).toBeUndefined();
+    await volumes.close("unknown");
+  });
+
+  test("boots after the VM has continued without an engine, unless it was refilled", async () => {
+    const { volumes, work } = await boot();
+    for (const mib of [1, 3, 4, 5, 6]) {
+      await work(mib);
+    }
+    await volumes.close("running");
+    overwrite(randomBytes(4 * MIB), 3 * MIB);
+    expect(await findRefusal()).toBeUndefined();
+    overwrite(IMAGE);
+    expect(await findRefusal()).toEqual(OLDER);
+  });
+
+  test("is not taken for a snapshot from just before the VM stopped", async () => {
+    const { volumes, write } = await boot();
+    write(1);
+    await volumes.close("stopped");
+    overwrite(IMAGE);
+    expect(await findRefusal()).toEqual(OLDER);
+  });
+
+  test("from a backup boots once an override has selected it", async () => {
+    await (await boot()).work(1);
+    provide(IMAGE);
+    const override = { term: 9, who: "admin", why: "restore", at: "2026-01-01T00:00:00Z" };
+    expect(await findRefusal({ record: { ...quorumRecord, term: 9, override } })).toBeUndefined();
+  });
+});
+
+test("a file system that returns from a snapshot with its record does not boot, however often that is tried", async () => {
+  provideFile(IMAGE);
+  const { work } = await boot();
+  const record = fs.readFileSync(`${pathOf()}.replica`);
+  await work(1);
+  await boot({ record: { ...quorumRecord, term: 3, version: 9 } });
+  overwrite(IMAGE);
+  fs.writeFileSync(`${pathOf()}.replica`, record);
+  expect([await findRefusal(), await findRefusal()]).toEqual([OLDER, OLDER]);
+});
+
+describe("a device that has taken the name of the replica's", () => {
+  const blank = Buffer.alloc(IMAGE.length);
+  const sparse = Buffer.concat([Buffer.alloc(12 * 1024), randomBytes(4096)], IMAGE.length);
+
+  test.each([
+    ["has other data", IMAGE, randomBytes(IMAGE.length), false],
+    ["has data only between the samples", IMAGE, sparse, false],
+    ["has data, while the replica's had none", blank, IMAGE, false],
+    ["is blank", IMAGE, blank, true],
+  ])("and %s is overwritten only if it is blank, or its claim is new", async (_what, own, other, expected) => {
+    provideDevice(own);
+    await boot({ claim: "first" });
+    provideDevice(other);
+    expect([await mayOverwrite(), await mayOverwrite({ claim: "first" })]).toEqual([expected, expected]);
+    expect(await mayOverwrite({ claim: "second" })).toBe(true);
+  });
+
+  test("is not overwritten if it belongs to another VM from the same image", async () => {
+    for (const guest of ["web", "db"]) {
+      provideDevice(IMAGE, guest);
+      await (await boot({ guest })).work(1);
+    }
+    fs.renameSync(pathOf("db"), pathOf("web"));
+    expect([await findRefusal(), await mayOverwrite()]).toEqual([expect.stringContaining("another VM"), false]);
+  });
+});

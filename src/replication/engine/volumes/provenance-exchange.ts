@@ -1,0 +1,125 @@
+/** Exchanges the provenance of the replicas (replication/core/provenance.ts) with the peer, and stores what follows from it. */
+import type { Message } from "../../core/messages.ts";
+import {
+  type ContentProof,
+  decideVerificationPolicy,
+  hasGoneBack,
+  type VerificationPolicy,
+} from "../../core/provenance.ts";
+import { PROVENANCE_REVISION } from "../../core/revision.ts";
+import type { Side } from "../../core/side-state.ts";
+import { engineOf } from "../../core/standby-refusal.ts";
+import { linkOf, sessionOf } from "../guest/side-predicates.ts";
+import type { Links } from "../session/links.ts";
+import type { Problems } from "../guest/problems.ts";
+import type { ReplicaVolumes } from "./replica-volumes.ts";
+
+type ExchangeParts = {
+  readonly side: Side;
+  readonly volumes: Pick<ReplicaVolumes, "content" | "provenance" | "updateProvenance" | "readSerial">;
+  readonly links: Pick<Links, "connection" | "send" | "closeLink">;
+  readonly problems: Pick<Problems, "recordSent">;
+};
+
+export class ProvenanceExchange {
+  readonly #parts: ExchangeParts;
+  #standbyProof: ContentProof | undefined;
+  /** The session and the serial of the last report to the standby. */
+  #reported: string | undefined;
+  /** The primary's engine from which the last report came. */
+  #reporter: string | undefined;
+
+  constructor(parts: ExchangeParts) {
+    this.#parts = parts;
+  }
+
+  get policy(): VerificationPolicy {
+    const policy = decideVerificationPolicy(this.#parts.volumes.provenance.proof, this.#standbyProof);
+    return this.#parts.side.state.tag === "protected" ? policy : { ...policy, need: "none" };
+  }
+
+  /** Adds this replica's part to a message of the handshake. */
+  complete(message: Message): Message {
+    const { volumes } = this.#parts;
+    if (message.tag === "hello") {
+      return { ...message, serial: volumes.readSerial(message.generation) };
+    }
+    return message.tag === "welcome" ? { ...message, proof: volumes.provenance.proof } : message;
+  }
+
+  /** Returns true if the message must not reach the state machine. */
+  receive(link: string, message: Message): boolean {
+    const { volumes, side } = this.#parts;
+    switch (message.tag) {
+      case "hello":
+        return this.#refuseReverted(link, message);
+      case "welcome":
+        // A welcome on another link may be older than a comparison in this session.
+        this.#standbyProof = sessionOf(side) === undefined ? message.proof : this.#standbyProof;
+        return false;
+      case "disksCompared":
+        if (message.session === sessionOf(side)) {
+          volumes.updateProvenance({ proof: "Compared" });
+        }
+        return true;
+      case "recordStored":
+        if (message.session === sessionOf(side)) {
+          this.#reporter = engineOf(message.session);
+          volumes.updateProvenance({ primary: message.serial });
+        }
+        return true;
+      default:
+        return false;
+    }
+  }
+
+  /** Call it on the primary when all disks were compared, and every difference was sent. */
+  onCompared(): void {
+    this.#parts.volumes.updateProvenance({ proof: "Compared" });
+    if (this.#send((session) => ({ tag: "disksCompared", session }))) {
+      this.#standbyProof = "Compared";
+    }
+  }
+
+  /** Call it on the primary when its disks differ from those of a better proven standby. */
+  onDisputed(): void {
+    this.#parts.volumes.updateProvenance({ proof: "Disputed" });
+  }
+
+  /** Call this once a second. */
+  tick(): void {
+    const { volumes, side } = this.#parts;
+    const serial = side.state.tag === "protected" ? volumes.readSerial(side.generation) : undefined;
+    const key = [sessionOf(side), serial?.serial].join();
+    if (serial !== undefined && key !== this.#reported) {
+      this.#reported = key;
+      this.#send((session) => ({ tag: "recordStored", session, serial }));
+    }
+  }
+
+  /** A hello of the engine that has made the report may simply be older than that. */
+  #refuseReverted(link: string, hello: Extract<Message, { tag: "hello" }>): boolean {
+    const { volumes, side, links, problems } = this.#parts;
+    const isAhead = volumes.content?.state === "Consistent" && hasGoneBack(volumes.provenance.primary, hello.serial);
+    if (!isAhead || hello.engine === this.#reporter) {
+      return false;
+    }
+    const message = `${side.node} has writes that ${hello.node} has lost, as a server does that is reverted to a snapshot`;
+    const refusal = { tag: "refuse", code: "PrimaryOutdated", message, term: hello.term } as const;
+    problems.recordSent(refusal);
+    links.send(link, refusal);
+    links.closeLink(link);
+    return true;
+  }
+
+  /** Returns false without a session whose standby knows the message. */
+  #send(create: (session: string) => Message): boolean {
+    const { side, links } = this.#parts;
+    const [session, link] = [sessionOf(side), linkOf(side) ?? ""];
+    if (session === undefined || (links.connection(link)?.revision ?? 0) < PROVENANCE_REVISION) {
+      return false;
+    }
+    links.send(link, create(session));
+    return true;
+  }
+}
