@@ -13,6 +13,12 @@ export const verification = struct({
     .max(100)
     .optional()
     .describe("The progress of the comparison under way, in percent; absent while there is none."),
+  isRequired: z
+    .boolean()
+    .optional()
+    .describe(
+      "True while the standby may be stale, as after an upgrade from 0.3.0. Switchovers wait for its comparison.",
+    ),
   last: struct({
     at: time().describe("When the comparison ended."),
     epoch: counter().describe("The newest checkpoint that was compared."),

@@ -2619,6 +2619,10 @@ spec:
                             type: number
                             minimum: 0
                             maximum: 100
+                          isRequired:
+                            description: True while the standby may be stale, as after an upgrade from 0.3.0. Switchovers wait
+                              for its comparison.
+                            type: boolean
                           last:
                             description: The last comparison that was completed.
                             type: object
@@ -4949,6 +4953,10 @@ spec:
                       type: number
                       minimum: 0
                       maximum: 100
+                    isRequired:
+                      description: True while the standby may be stale, as after an upgrade from 0.3.0. Switchovers wait
+                        for its comparison.
+                      type: boolean
                     last:
                       description: The last comparison that was completed.
                       type: object

@@ -130,7 +130,12 @@ const courierKey = ({ courier, role }: SideStatus): unknown =>
   ];
 
 const verificationKey = ({ verification }: SideStatus): unknown =>
-  verification && [verification.percent === undefined, verification.last?.at, verification.refusal?.at];
+  verification && [
+    verification.percent === undefined,
+    verification.isRequired,
+    verification.last?.at,
+    verification.refusal?.at,
+  ];
 
 function encodeStats(side: SideStatus): string {
   return JSON.stringify({ ...side, reportedAt: "", content: undefined });

@@ -176,10 +176,10 @@ function encodeVerification(report: VerificationReport | undefined): SideStatus[
   if (report === undefined) {
     return undefined;
   }
-  const { percent, last, refusal } = report;
+  const { percent, isRequired, last, refusal } = report;
   return {
     ...(percent === null ? {} : { percent }),
-    ...omitUndefined({ last }),
+    ...omitUndefined({ isRequired, last }),
     ...(refusal === undefined ? {} : { refusal: { ...refusal, message: refusal.message.slice(0, TEXT_MAX) } }),
   };
 }

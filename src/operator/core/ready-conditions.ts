@@ -1,4 +1,5 @@
 /** The conditions Ready, Reconciling and Stalled of a ProtectedVM, which tools that follow kstatus read. */
+import { findComparisons } from "../../replication/core/comparison-reason.ts";
 import type { ProtectedVmReason, ReadyReason, StalledReason } from "../../api/conditions.ts";
 import type { ProtectedVmSpec } from "../../api/protected-vm.ts";
 import { isPausedForFailback } from "../../api/failback.ts";
@@ -122,10 +123,17 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
   }
   if (found?.reason === "Synchronising") {
     // The message has no percentage, because an event would be sent with every change.
-    const message = `${formatLocation(primary)}; its standby is receiving a full copy`;
+    const message = `${formatLocation(primary)}; ${formatResync(found.message)}`;
     return { status: "False", reason: "Synchronising", message };
   }
   return decideAlone(primary, findings, found?.message);
+}
+
+function formatResync(reported: string): string {
+  const comparisons = findComparisons(reported);
+  return comparisons === undefined
+    ? "its standby is receiving a full copy"
+    : `its standby is being resynced: ${comparisons}`;
 }
 
 function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findings): Verdict<ReadyReason> {

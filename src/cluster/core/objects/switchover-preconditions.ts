@@ -17,7 +17,7 @@ export const findUplinkFault = (
 export const findUnmetFailoverCondition = (report: PairReport | undefined): string | undefined =>
   findQuorumFailure(report) && "a response from the quorum";
 
-/** Also checks that the other node reaches the quorum, and that clients can reach the guest there. */
+/** Also checks that the other node reaches the quorum, that its disks are proven, and that clients can reach the guest there. */
 export function findUnmetSwitchoverCondition(
   primary: PairReport | undefined,
   standby: PairReport | undefined,
@@ -26,6 +26,7 @@ export function findUnmetSwitchoverCondition(
   return (
     findUnmetFailoverCondition(primary) ??
     findUnmetFailoverCondition(standby) ??
+    (primary?.verification?.isRequired === true ? "the verification of its standby" : undefined) ??
     (fault && `a working uplink on ${fault.node} (${fault.message})`)
   );
 }
