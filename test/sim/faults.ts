@@ -10,7 +10,14 @@ import type { SimPairStore } from "./pair-store.ts";
 import { SimWitness } from "./pair-witness.ts";
 import type { World } from "./world.ts";
 
-const PAIR_STORE_FAULTS = ["storeKilled", "storeFrozen", "storeRestarted", "witnessEmptied", "witnessChanged"] as const;
+const PAIR_STORE_FAULTS = [
+  "storeKilled",
+  "storeFrozen",
+  "storeRestarted",
+  "storeDiskSlow",
+  "witnessEmptied",
+  "witnessChanged",
+] as const;
 type PairStoreFault = (typeof PAIR_STORE_FAULTS)[number];
 
 export type FaultName = PairStoreFault | CommonFault;
@@ -258,10 +265,11 @@ export class Faults {
     }
   }
 
-  /** Returns true if exactly one fault has hit a protected pair since that time, with none in the second before. */
+  /** Returns true if exactly one fault has hit a protected pair since that time, with none in the second before and none that lasts. */
   hadSingleFaultSince(sinceMs: number): boolean {
     const { sinceProtected } = this;
-    return sinceProtected === 1 && this.#lastMs >= sinceMs && this.#beforeLastMs < sinceMs - QUIET_PERIOD_MS;
+    const isSingle = sinceProtected === 1 && this.#world.pairStore?.hasSlowDisk !== true;
+    return isSingle && this.#lastMs >= sinceMs && this.#beforeLastMs < sinceMs - QUIET_PERIOD_MS;
   }
 
   #recordFault(weight: number): void {
@@ -289,6 +297,10 @@ export class Faults {
         return;
       case "storeRestarted":
         store.restart(node);
+        return;
+      case "storeDiskSlow":
+        // It is never healed, so the VM has to become protected again with this disk.
+        store.slowDiskMs[node] = 200 + this.#world.random.below(1_300);
         return;
       case "witnessEmptied":
         store.witnesses[node].loseClaims();

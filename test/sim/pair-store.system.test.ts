@@ -1,6 +1,7 @@
 /** Engines on a pair store: one test for each row and witness of the table "What survives" in docs/guides/two-servers.md. */
 import { describe, expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
+import { isRetired } from "../../src/replication/core/generation-conflict.ts";
 import type { WitnessKind } from "../../src/replication/core/pair-store-report.ts";
 import type { FaultName } from "./faults.ts";
 import type { SimHost } from "./host.ts";
@@ -73,6 +74,15 @@ const listCasesOf = (role: "primary" | "standby"): Case[] => [
       await scene.expectReplies();
     },
   },
+  ...[520, 2_000].map((ms): Case => ({
+    failure: "Either server loses power",
+    outcome: `the VM continues without the ${role}, although each write of the store takes ${ms} ms`,
+    script: async (scene) => {
+      Object.assign(scene.store.slowDiskMs, { a: ms, b: ms });
+      scene.fail("powerLost", scene[role]);
+      await scene.expectReplies();
+    },
+  })),
   {
     failure: "Either server hangs",
     outcome: `the VM continues without the ${role}`,
@@ -127,6 +137,49 @@ const listCasesOf = (role: "primary" | "standby"): Case[] => [
   },
 ];
 
+/** The lost server has confirmed writes that the override discards. Its return must neither pause the VM nor destroy them. */
+async function overrideAndReturn(scene: Scene, lost: SimHost): Promise<void> {
+  const { world, store, until, pass } = scene;
+  const survivor = world.hosts[peerOf(lost.node)];
+  const runsAlone = ({ engine, guest }: SimHost): boolean => engine?.state === "alone" && guest?.isRunning === true;
+  world.checks.recordStoreLoss(lost.node);
+  store.isForked = true;
+  survivor.quorumPath.to = survivor.quorumPath.from = false;
+  world.faults.apply("allLinksCut", lost.node, SETTLE_MS);
+  await until("one server runs the VM alone", () => runsAlone(lost));
+  scene.fail("powerLost", lost);
+  await pass(SETTLE_MS);
+  store.force(survivor.node);
+  await until("the other server runs the VM", () => runsAlone(survivor));
+  survivor.quorumPath.to = survivor.quorumPath.from = true;
+  lost.powerOn();
+  await pass(SETTLE_MS);
+  world.checks.expect(runsAlone(survivor), "the VM is paused");
+  world.checks.expect(lost.engine !== undefined && isRetired(lost.engine.side), "the lost replica is not retired");
+  lost.engine?.releaseVolumes();
+}
+
+const listOverridesOf = (role: "primary" | "standby"): Case[] => [
+  {
+    failure: "The witness and a server fail together",
+    outcome: `the VM continues after an override, and the ${role} is resynced when it returns`,
+    kinds: withWitness,
+    script: async (scene) => {
+      scene.fail("quorumDown");
+      scene.fail("powerLost", scene[role]);
+      await scene.expectNoReplies();
+      scene.store.force(peerOf(scene[role].node));
+      await scene.expectReplies();
+    },
+  },
+  {
+    failure: "All links between the servers fail",
+    outcome: `a ${role} that ran alone and was lost is retired when it returns after an override`,
+    kinds: withWitness,
+    script: (scene) => overrideAndReturn(scene, scene[role]),
+  },
+];
+
 const cases: readonly Case[] = [
   ...listCasesOf("primary"),
   ...listCasesOf("standby"),
@@ -174,18 +227,8 @@ const cases: readonly Case[] = [
       await selectNewerReplica(world, standby, true);
     },
   },
-  {
-    failure: "The witness and a server fail together",
-    outcome: "the VM continues after an override",
-    kinds: withWitness,
-    script: async ({ fail, store, standby, expectReplies, expectNoReplies }) => {
-      fail("quorumDown");
-      fail("powerLost");
-      await expectNoReplies();
-      store.force(standby.node);
-      await expectReplies();
-    },
-  },
+  ...listOverridesOf("primary"),
+  ...listOverridesOf("standby"),
   {
     failure: "Both servers lose power and return",
     outcome: "the VM boots while the witness is down",

@@ -3,6 +3,7 @@
  * slow. Every record that it returns is checked against all that it returned before.
  */
 import { present } from "../../src/lib/assert.ts";
+import { applyStoreOverride } from "../../src/replication/core/forced-store.ts";
 import type { WitnessKind } from "../../src/replication/core/pair-store-report.ts";
 import type { QuorumDecision, QuorumRecord, QuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import { createEmptyCopy, type PairCopy } from "../../src/replication/quorum/pair/pair-copy.ts";
@@ -27,6 +28,8 @@ export class SimPairStore {
   readonly witnesses: Record<NodeName, SimWitness>;
   /** After split brain the records are not checked, until an override selects a replica. */
   isForked = false;
+  /** The time that every write of a server takes longer, as during a RAID rebuild. */
+  readonly slowDiskMs: Record<NodeName, number> = { a: 0, b: 0 };
   readonly #world: World;
   readonly #disks: Record<NodeName, Copy>;
   readonly #running = new Map<NodeName, Running>();
@@ -48,6 +51,10 @@ export class SimPairStore {
   get isRedundant(): boolean {
     const isSame = this.#disks.a.view === this.#disks.b.view && this.witnesses.a === this.witnesses.b;
     return isSame && this.#canBothClaim("a") && this.#canBothClaim("b");
+  }
+
+  get hasSlowDisk(): boolean {
+    return this.slowDiskMs.a + this.slowDiskMs.b > 0;
   }
 
   #canBothClaim(node: NodeName): boolean {
@@ -147,10 +154,14 @@ export class SimPairStore {
         respond(decision);
         return;
       }
-      const stored = { record: decision.record, revision: `${this.#world.nextId()}` };
+      const grant = { before: before?.record, request, record: decision.record };
+      const record = applyStoreOverride(grant, this.#running.get(node)?.server.forcedAt);
+      const stored = { record, revision: `${this.#world.nextId()}` };
       this.#requests.set(stored.revision, request);
       this.#submit(node, { tag: "set", guest, expectedRevision: before?.revision, stored }, (current) =>
-        current?.revision === stored.revision ? respond(decision) : this.#decideAt(node, request, respond),
+        current?.revision === stored.revision
+          ? respond({ ...decision, record })
+          : this.#decideAt(node, request, respond),
       );
     });
   }
@@ -171,12 +182,14 @@ export class SimPairStore {
     const { checks, quorum } = this.#world;
     const [version, latestVersion] = [versionOf(current), versionOf(this.#latest)];
     this.isForked &&= current?.record.override === undefined;
+    // A lost server that was Sole learns of an override only from its peer.
+    if (node === checks.staleNode && current?.record.override === undefined) {
+      return;
+    }
     if (!this.isForked) {
       checks.expect(version >= versionMin, `the store on ${node} returns version ${version} after ${versionMin}`);
       const isSame = version !== latestVersion || current?.revision === this.#latest?.revision;
       checks.expect(isSame, `the store has two records of version ${version}`);
-    } else if (node === checks.staleNode) {
-      return;
     }
     if (current !== undefined && version > latestVersion) {
       this.#latest = current;
@@ -200,7 +213,7 @@ export class SimPairStore {
       }
     };
     // A process may die before or after its write has become durable.
-    const ms = 0.5 + 2 * random.fraction() + hosts[node].diskDelayMs();
+    const ms = 0.5 + 2 * random.fraction() + hosts[node].diskDelayMs() + this.slowDiskMs[node];
     process.time.after(ms * random.fraction(), store);
     process.time.after(ms, onWritten);
   }

@@ -296,7 +296,7 @@ function decideSettle(current: QuorumRecord | undefined, request: QuorumRequest,
 /** An upper bound on the record changes in one term. */
 const VERSIONS_PER_TERM = 1_000_000_000;
 
-function forceRecord(
+export function forceRecord(
   before: QuorumRecord,
   request: QuorumRequest,
   { peer, term: knownTerm, override }: Extract<QuorumChange, { readonly tag: "force" }>,

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
 import type { QuorumConnection } from "../../../src/replication/quorum/client/quorum-connection.ts";
+import type { QuorumChange, QuorumRecord } from "../../../src/replication/core/quorum-record.ts";
 import { FileStore } from "../../../src/replication/quorum/file-store.ts";
 import {
   PAIR_NODES,
@@ -232,6 +233,37 @@ test(
     await pair.b.process.start();
     await pair.waitUntilPaired();
     expect(await listMissing("b", ["web", "db"])).toEqual([]);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a failover after force-sole is recorded as an override, but no later one",
+  async () => {
+    await pair.start(["--witness", "none"]);
+    const change = async (by: PairNode, change: QuorumChange): Promise<QuorumRecord | undefined> => {
+      const client = await pair.connect(by);
+      const reading = await client.read("web");
+      const expectedVersion = reading.tag === "read" ? (reading.record?.version ?? 0) : 0;
+      const outcome = await client.submit({
+        guest: "web",
+        by,
+        requestId: `${expectedVersion}`,
+        expectedVersion,
+        change,
+      });
+      return outcome.tag === "granted" ? outcome.record : undefined;
+    };
+    await change("b", { tag: "create", peer: "a" });
+    await change("b", { tag: "declareInSync", epoch: 1 });
+    await pair.a.process.stop("SIGTERM");
+    await pair.b.process.stop();
+    await pair.a.process.start();
+    await runCommand("a", "force-sole", "--confirm");
+    const override = { who: "twinrun pair force-sole", term: 2 };
+    expect(await change("a", { tag: "takeOver" })).toMatchObject({ owner: "a", term: 2, override });
+    await change("a", { tag: "declareInSync", epoch: 2 });
+    expect(await change("a", { tag: "runAlone" })).toMatchObject({ term: 2, override });
   },
   TIMEOUT_MS,
 );

@@ -133,6 +133,10 @@ export const forceSole = <Records>(own: PairCopy<Records>, epochMs: number): Pai
   standing: "Sole",
 });
 
+/** True from an override until the next view. */
+export const isForcedSole = <Records>({ standing, follower }: PairCopy<Records>): boolean =>
+  standing === "Sole" && follower === "";
+
 export const mayServe = <Records>({ standing, id, leader }: PairCopy<Records>): boolean =>
   standing === "Sole" || (standing === "Paired" && id === leader);
 

@@ -23,7 +23,8 @@ export async function importFileStore(from: string, directory: string, node: str
       throw new Error(`nothing was imported: the pair store in ${directory} has records already`);
     }
     const records = (await FileStore.retire(from)).map((record) => ({ record, revision: randomUUID() }));
-    await file.write({ ...forceSole(copy, Date.now()), records: indexRecords(records) });
+    // Unlike an override, an import misses no decisions, so isForcedSole must not apply to it.
+    await file.write({ ...forceSole(copy, Date.now()), follower: "none", records: indexRecords(records) });
     return records.length;
   } finally {
     await files.close().finally(unlock);

@@ -17,6 +17,8 @@ class Pair {
   readonly servers = new Map<Node, PairServer>();
   readonly disks = new Map<Node, PairCopy<PairRecords>>(NODES.map((node) => [node, createEmptyCopy(node, new Map())]));
   readonly hungDisks = new Set<Node>();
+  /** The time that each write takes longer. */
+  readonly slowDiskMs = { a: 0, b: 0 };
   /** The nodes that receive nothing from the other. */
   readonly deaf = new Set<Node>();
   readonly reachWitness = new Set<Node>(NODES);
@@ -40,9 +42,9 @@ class Pair {
     const { reachWitness } = this;
     const later = (event: () => void): void =>
       void this.#events.push(() => this.servers.get(node) === server && event());
-    const write = (copy: PairCopy<PairRecords> | undefined, onWritten: () => void): void => {
-      if (this.hungDisks.has(node)) {
-        later(() => write(copy, onWritten));
+    const write = (copy: PairCopy<PairRecords> | undefined, onWritten: () => void, sinceMs = this.#nowMs): void => {
+      if (this.hungDisks.has(node) || this.#nowMs < sinceMs + this.slowDiskMs[node]) {
+        later(() => write(copy, onWritten, sinceMs));
         return;
       }
       this.disks.set(node, copy ?? present(this.disks.get(node), "a disk"));
@@ -187,6 +189,19 @@ describe.each(NODES)("node %s", (node) => {
     pair.hungDisks.clear();
     pair.run(500);
     expect([pair.role(node), pair.disks.get(node)?.records.size]).toEqual(["Paired", 3]);
+  });
+
+  test.each([400, 520, 2_000, 15_000])("continues alone with a disk that takes %i ms for each write", (ms) => {
+    const pair = new Pair();
+    pair.create(other, "web");
+    pair.run(100);
+    pair.slowDiskMs[node] = ms;
+    pair.servers.delete(other);
+    pair.run(4_000 + 2 * ms);
+    expect(pair.role(node)).toBe(`Sole ${node}`);
+    pair.create(node, "db");
+    pair.run(ms);
+    expect([pair.owner(node, "web"), pair.owner(node, "db")]).toEqual([other, node]);
   });
 
   test("does not claim with a disk that hung while it was idle", () => {

@@ -6,10 +6,12 @@
  * to answer, so a crash forgets nothing that anybody has seen. A server whose disk hangs counts as silent, and it
  * claims only after a write has shown that it could store the grant.
  */
+import { encodeTime } from "../../../lib/encode-time.ts";
 import type { PairStoreReport } from "../../core/pair-store-report.ts";
 import {
   acceptGrant,
   forceSole,
+  isForcedSole,
   isPartner,
   mayClaimView,
   mayServe,
@@ -79,6 +81,8 @@ export class PairServer {
   #witnessAtMs: number;
   #writingSinceMs: number | undefined;
   #writtenAtMs: number;
+  /** A write has completed since the partner's last message, however long it took. */
+  #isDiskTested = false;
 
   constructor(options: PairServerOptions) {
     this.#options = options;
@@ -158,6 +162,11 @@ export class PairServer {
   force(epochMs: number): void {
     this.#copy = forceSole(this.#copy, epochMs);
     this.tick();
+  }
+
+  /** The time of the override, which is its view, while the other server has not returned. */
+  get forcedAt(): string | undefined {
+    return isForcedSole(this.#copy) && this.#connectedPeer === undefined ? encodeTime(this.#copy.view) : undefined;
   }
 
   get status(): PairServerStatus {
@@ -271,6 +280,7 @@ export class PairServer {
   #notePartner({ copy, mayClaim }: PairMessage): void {
     if (isPartner(this.#copy, copy) && (mayClaim || this.#connectedPeer !== undefined)) {
       this.#partnerAtMs = this.#nowMs;
+      this.#isDiskTested = false;
       this.#requestedAtMs = undefined;
       this.#claimRetryMs = CLAIM_RETRY_MS.first;
     }
@@ -314,10 +324,6 @@ export class PairServer {
     });
   }
 
-  get #isDiskTested(): boolean {
-    return this.#writtenAtMs > this.#partnerAtMs;
-  }
-
   #write(): void {
     const copy = this.#copy;
     const isChanged = copy !== this.#durable;
@@ -332,6 +338,7 @@ export class PairServer {
       this.#readClock();
       this.#writingSinceMs = undefined;
       this.#writtenAtMs = this.#nowMs;
+      this.#isDiskTested = true;
       this.#durable = copy;
       this.#advance(isChanged);
     });

@@ -115,6 +115,10 @@ export class PairStore implements RecordStore {
     return `pair of ${[this.#options.node, this.#links.report.peerNode].sort().join(" and ")}`;
   }
 
+  get forcedAt(): string | undefined {
+    return this.#server.forcedAt;
+  }
+
   get report(): PairStoreReport {
     const { node, witness } = this.#options;
     const { kind, id, problem } = witness;
