@@ -57,6 +57,9 @@ export function findExpiryCondition(
 
 export type ValidityPeriod = { readonly notBeforeMs: number; readonly notAfterMs: number };
 
+export const isValidAt = ({ notBeforeMs, notAfterMs }: ValidityPeriod, nowMs: number): boolean =>
+  notBeforeMs <= nowMs && nowMs < notAfterMs;
+
 /** Renewal comes well before the warning, so that a warning always means that renewal has failed. */
 const RENEWAL_MS = CERTIFICATE_WARNING_MS + 5 * 86_400_000;
 

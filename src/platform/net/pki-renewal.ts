@@ -6,6 +6,7 @@ import { randomUUID, X509Certificate } from "node:crypto";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { CERTIFICATE_WARNING_MS } from "../../lib/certificate-expiry.ts";
+import { isFromFuture } from "../../lib/elapsed.ts";
 import { identifyHost } from "../../lib/ip-address.ts";
 import { replaceFile } from "../linux/atomic-file.ts";
 import { hasKey, isIssuedBy, listHostNames, readCertificate, readCertificates } from "./certificate.ts";
@@ -66,21 +67,26 @@ export async function* renewCertificates(
   }
 }
 
-/** Renews the first CA of the file, with the same key and name, if a certificate issued now for `days` would outlive it. */
+/**
+ * Renews the first CA of the file, with the same key and name, unless it covers a certificate issued now for `days`. The new
+ * validity period includes the old one, so a wrong clock cannot invalidate the CA.
+ */
 export async function extendCa(
   certPath: string,
   keyPem: string,
   days = LEAF_DAYS,
 ): Promise<RenewedCertificate | undefined> {
   const bundle = await readFile(certPath, "utf8");
-  const { subject, issuer, validToDate } = new X509Certificate(bundle);
+  const { subject, issuer, validFromDate, validToDate } = new X509Certificate(bundle);
   const name = /^CN=(Twinrun CA \w+)$/.exec(subject)?.[1];
-  const isDue = validToDate.getTime() < Date.now() + days * DAY_SECONDS * 1_000 + CERTIFICATE_WARNING_MS;
+  const [notBeforeMs, leftMs] = [validFromDate.getTime(), validToDate.getTime() - Date.now()];
+  const isDue = leftMs < days * DAY_SECONDS * 1_000 + CERTIFICATE_WARNING_MS || isFromFuture(notBeforeMs, Date.now());
   // An external CA is renewed by its owner.
   if (!isDue || name === undefined || subject !== issuer) {
     return undefined;
   }
-  const { certPem } = await generateCa(name, Math.max(CA_DAYS, 2 * days) * DAY_SECONDS, keyPem);
+  const seconds = Math.max(Math.max(CA_DAYS, 2 * days) * DAY_SECONDS, leftMs / 1_000);
+  const { certPem } = await generateCa(name, seconds, keyPem, notBeforeMs);
   const others = readCertificates(bundle).slice(1);
   const text = certPem + others.map(({ pem }) => pem).join("") + encodeRevocations(readRevocations(bundle));
   await replaceFile(certPath, text, { mode: 0o644, flush: true, suffix: `.${randomUUID()}.new` });

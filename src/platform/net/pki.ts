@@ -59,13 +59,18 @@ export const CA_DAYS = 3_650;
 const OUTPUT_BYTES_MAX = 1024 * 1024;
 
 /** Creates a self-signed CA. Use each name with one key only, so that two CAs cannot be confused. */
-export async function generateCa(name: string, seconds: number, existingKey?: string): Promise<PemPair> {
+export async function generateCa(
+  name: string,
+  seconds: number,
+  existingKey?: string,
+  notBeforeMsMax?: number,
+): Promise<PemPair> {
   const keyPem = existingKey ?? (await generateKey());
   const subject = `/CN=${name}`;
   const certPem = await withDirectory(tmpdir(), async (directory) => {
     await writeFile(join(directory, "ca.key"), keyPem, { mode: 0o600 });
     await openssl(directory, ["req", "-new", "-key", "ca.key", "-subj", subject, "-out", "request"]);
-    return sign(directory, { subject, seconds, extensions: CA_EXTENSIONS, signer: ["-selfsign"] });
+    return sign(directory, { subject, seconds, notBeforeMsMax, extensions: CA_EXTENSIONS, signer: ["-selfsign"] });
   });
   return { certPem, keyPem };
 }
@@ -210,15 +215,17 @@ const LEAF_EXTENSIONS = [
 type SignOptions = {
   readonly subject: string;
   readonly seconds: number;
+  readonly notBeforeMsMax?: number | undefined;
   readonly extensions: readonly string[];
   readonly signer: readonly string[];
 };
 
 /** Signs `request` with `ca.key`. Uses the `ca` command, because the others cannot set the start date. */
-async function sign(directory: string, { subject, seconds, extensions, signer }: SignOptions): Promise<string> {
+async function sign(directory: string, options: SignOptions): Promise<string> {
+  const { subject, seconds, notBeforeMsMax = Infinity, extensions, signer } = options;
   const nowMs = Date.now();
   const dates = [
-    ...["-startdate", encodeTime(nowMs - BACKDATED_MS)],
+    ...["-startdate", encodeTime(Math.min(nowMs - BACKDATED_MS, notBeforeMsMax))],
     ...["-enddate", encodeTime(nowMs + seconds * 1_000)],
   ];
   const config = [

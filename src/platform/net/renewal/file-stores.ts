@@ -9,9 +9,10 @@ import { randomUUID } from "node:crypto";
 import { accessSync, constants } from "node:fs";
 import { appendFile, readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { isFromFuture } from "../../../lib/elapsed.ts";
 import type { TlsFiles } from "../../../lib/endpoint.ts";
 import { replaceFile } from "../../linux/atomic-file.ts";
-import { hasKey } from "../certificate.ts";
+import { hasKey, readCertificate } from "../certificate.ts";
 import { findRenewedService, type PeerIdentity } from "../peer-identity.ts";
 import { extendCa, readIfExists } from "../pki-renewal.ts";
 import { PREVIOUS_KEY } from "../pki-rotation.ts";
@@ -31,7 +32,7 @@ export const openFileRenewal = (files: TlsFiles, settings: FileSettings): Certif
     accepts: ({ service }) => findRenewedService(service) !== undefined,
     ...settings,
     holder: openFileHolder(files),
-    issuer: openFileIssuer(files.caPath),
+    issuer: openFileIssuer(files),
   });
 
 /** Renews a server's certificate until the signal aborts. Returns the listener for its clients' renewal connections. */
@@ -89,7 +90,7 @@ export async function writeHeldFiles(
   }
 }
 
-function openFileIssuer(caPath: string): IssuerStore {
+function openFileIssuer({ certPath, caPath }: TlsFiles): IssuerStore {
   const directory = dirname(caPath);
   // A key that is missing or hidden from this process is the usual case.
   const readKey = (name: string): Promise<string> => readFile(join(directory, name), "utf8").catch(() => "");
@@ -99,7 +100,10 @@ function openFileIssuer(caPath: string): IssuerStore {
       if (keyPem === "" || !hasKey(await readIfExists(caPath), keyPem)) {
         return undefined;
       }
-      await extendCa(caPath, keyPem);
+      // If this host's certificate is not valid yet either, the clock is more likely to be wrong than the CA.
+      if (!isFromFuture(readCertificate(await readIfExists(certPath))?.notBeforeMs ?? 0, Date.now())) {
+        await extendCa(caPath, keyPem);
+      }
       const [bundle, previous] = [await readIfExists(caPath), await readKey(PREVIOUS_KEY)];
       const previousKeyPem = previous === "" ? undefined : previous;
       return { current: { certPem: bundle, keyPem }, previousKeyPem, bundle, secondsMax: Infinity };

@@ -1,9 +1,18 @@
 /** The holder of a certificate: requests its renewal, and verifies and stores the result. Its key never changes or leaves. */
 import { z } from "zod";
-import { hasKey, isIssuedBy, isIssuedByAny, readCertificate, readCertificates } from "../certificate.ts";
+import { present } from "../../../lib/assert.ts";
+import { isRenewalDue, isValidAt } from "../../../lib/certificate-expiry.ts";
+import {
+  type CertificateInfo,
+  hasKey,
+  isIssuedBy,
+  isIssuedByAny,
+  readCertificate,
+  readCertificates,
+} from "../certificate.ts";
 import { encodePeerUri, type PeerIdentity } from "../peer-identity.ts";
 import { generateCa, generateCaName, generateCertificate, generateCsr, type PemPair } from "../pki.ts";
-import { BACKDATED_MS, encodeRevocations, readRevocations } from "../revocation.ts";
+import { BACKDATED_MS, encodeRevocations, isRevoked, readRevocations } from "../revocation.ts";
 import { type Invitation, proveInvitation } from "./invitation.ts";
 import { hashPem, identifyRequest, isGrantAuthentic, type RenewalGrant, type RenewalRequest } from "./renewal-wire.ts";
 
@@ -12,6 +21,8 @@ const stateSchema = z.object({
   bundle: z.string().optional(),
   /** The secret of the invitation, until the first grant. */
   secret: z.string().optional(),
+  /** Only at the issuer, until its next renewal; see IssuerRules. */
+  lapsedFromMs: z.number().optional(),
 });
 type RenewalState = z.infer<typeof stateSchema>;
 
@@ -53,12 +64,21 @@ export function hasUsedInvitation(held: HeldCertificate | undefined, invitation:
 export const isJoining = ({ certPem, caPem, state }: HeldCertificate): boolean =>
   state.secret !== undefined && !isIssuedByAny(certPem, caPem);
 
+type PendingRequest = {
+  readonly held: string;
+  readonly request: Promise<RenewalRequest>;
+  /** The grant that becomes valid first. If the clocks always differ, no grant is ever valid when it arrives. */
+  early?: RenewalGrant | undefined;
+};
+
 export class Holder {
   readonly #store: HolderStore;
-  #pending: { readonly held: string; readonly request: Promise<RenewalRequest> } | undefined;
+  readonly #onClockMismatch: () => void;
+  #pending: PendingRequest | undefined;
 
-  constructor(store: HolderStore) {
+  constructor(store: HolderStore, onClockMismatch = (): void => undefined) {
     this.#store = store;
+    this.#onClockMismatch = onClockMismatch;
   }
 
   /** The request stays the same until the certificate or the bundle changes, so that a relayed response still fits it. */
@@ -71,7 +91,7 @@ export class Holder {
     return this.#pending.request;
   }
 
-  /** Stores the grant if it is the CA's response to the pending request. */
+  /** Stores the grant if it is the CA's response to the pending request, and valid by this host's clock. */
   async install(id: string, grant: RenewalGrant): Promise<boolean> {
     const [pending, held] = [this.#pending, await this.#store.read()];
     if (held === undefined || pending?.held !== JSON.stringify(held)) {
@@ -82,8 +102,15 @@ export class Holder {
     if (!isValid || this.#pending !== pending) {
       return false;
     }
+    const grants = [grant, pending.early].filter((each) => each !== undefined);
+    const timely = grants.find((each) => fitsClock(each, held, Date.now()));
+    if (timely === undefined) {
+      pending.early = findNextValid(grants, Date.now());
+      this.#onClockMismatch();
+      return false;
+    }
     this.#pending = undefined;
-    const { certPem, bundle } = grant;
+    const { certPem, bundle } = timely;
     await this.#store.write?.({ certPem, caPem: mergeBundle(held, bundle), state: { bundle } });
     return true;
   }
@@ -101,6 +128,29 @@ const isGrantUsable = (id: string, grant: RenewalGrant, held: HeldCertificate): 
   hasKey(grant.certPem, held.keyPem) &&
   isIssuedByAny(grant.certPem, grant.bundle) &&
   readUri(grant.certPem) === readUri(held.certPem);
+
+const readLeaf = ({ certPem }: Pick<PemPair, "certPem">): CertificateInfo =>
+  present(readCertificate(certPem), "a verified certificate");
+
+/** False if the grant's dates would make this host worse off, which happens only if its clock and the issuer's differ. */
+function fitsClock(grant: RenewalGrant, held: HeldCertificate, nowMs: number): boolean {
+  const [granted, own] = [readLeaf(grant), readLeaf(held)];
+  if (isJoining(held)) {
+    return nowMs < granted.notAfterMs; // It has nothing to lose, and its invitation expires.
+  }
+  const isBackdated = granted.notBeforeMs < own.notBeforeMs && isValidAt(own, nowMs) && isRenewalDue(granted, nowMs);
+  return (
+    isValidAt(granted, nowMs) &&
+    !isBackdated &&
+    !isRevoked(readRevocations(grant.bundle), granted) &&
+    readCertificates(grant.bundle).some((ca) => isValidAt(ca, nowMs) && isIssuedBy(grant.certPem, ca.pem))
+  );
+}
+
+const findNextValid = (grants: readonly RenewalGrant[], nowMs: number): RenewalGrant | undefined =>
+  grants
+    .filter((grant) => readLeaf(grant).notBeforeMs > nowMs)
+    .sort((left, right) => readLeaf(left).notBeforeMs - readLeaf(right).notBeforeMs)[0];
 
 function readUri(certPem: string): string | undefined {
   const identity = readCertificate(certPem)?.identity;

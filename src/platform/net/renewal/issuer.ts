@@ -5,6 +5,7 @@
 import { present } from "../../../lib/assert.ts";
 import { isRenewalDue } from "../../../lib/certificate-expiry.ts";
 import { isFromFuture } from "../../../lib/elapsed.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
 import {
   type CertificateInfo,
   isIssuedBy,
@@ -13,9 +14,9 @@ import {
   readCertificate,
   readPublicKey,
 } from "../certificate.ts";
-import type { PeerIdentity } from "../peer-identity.ts";
+import { encodePeerUri, type PeerIdentity } from "../peer-identity.ts";
 import { type LeafSpec, type PemPair, signCsr } from "../pki.ts";
-import { BACKDATED_MS, isRevoked, readRevocations } from "../revocation.ts";
+import { BACKDATED_MS, isNameBlocked, isRevoked, readRevocations } from "../revocation.ts";
 import { INVITATION_MS, type InvitationSecret, isProofValid } from "./invitation.ts";
 import {
   hashPem,
@@ -51,18 +52,31 @@ export type IssuerStore = {
 
 /** A host that was switched off recovers by itself for this long after its expiry. A discarded key then becomes worthless. */
 export const EXPIRY_GRACE_DAYS = 180;
+/** How long a wrong clock is assumed to have issued certificates. */
+const LAPSE_MS = 30 * 86_400_000;
 
 export type IssuerRules = {
   readonly bundle: string;
   readonly accepts: (identity: PeerIdentity) => boolean;
   readonly nowMs: number;
+  /**
+   * The start of the issuer's own certificate, if that expired before it was renewed. The issuer was then down, or its clock was
+   * behind, so the age of the certificates from that time does not show that their keys were discarded.
+   */
+  readonly lapsedFromMs?: number | undefined;
 };
+
+const isExpiredTooLong = (
+  { notBeforeMs, notAfterMs }: CertificateInfo,
+  { nowMs, lapsedFromMs = Infinity }: IssuerRules,
+): boolean => nowMs > notAfterMs + EXPIRY_GRACE_DAYS * 86_400_000 && Math.abs(notBeforeMs - lapsedFromMs) > LAPSE_MS;
 
 /** What can be decided without the CA key. A relay applies it too. */
 export function evaluateRenewalRequest(
   { certPem, bundleHash, proof }: RenewalRequest,
-  { bundle, accepts, nowMs }: IssuerRules,
+  rules: IssuerRules,
 ): RenewalRefusal | "join" | "renew" | "current" {
+  const { bundle, accepts, nowMs } = rules;
   const certificate = readCertificate(certPem);
   if (certificate?.identity === undefined || !accepts(certificate.identity)) {
     return "NotAllowed";
@@ -76,7 +90,7 @@ export function evaluateRenewalRequest(
   if (isRevoked(readRevocations(bundle), certificate)) {
     return "Revoked";
   }
-  if (nowMs > certificate.notAfterMs + EXPIRY_GRACE_DAYS * 86_400_000) {
+  if (isExpiredTooLong(certificate, rules)) {
     return "ExpiredTooLong";
   }
   return bundleHash === hashPem(bundle) && isUpToDate(certificate, bundle, nowMs) ? "current" : "renew";
@@ -88,9 +102,12 @@ export const isUpToDate = ({ pem, notBeforeMs, notAfterMs }: CertificateInfo, bu
   !isRenewalDue({ notBeforeMs: notBeforeMs + BACKDATED_MS, notAfterMs }, nowMs) &&
   !isFromFuture(notBeforeMs, nowMs);
 
-export type Issuer = Pick<IssuerRules, "accepts"> & { readonly store: IssuerStore; readonly ca: SigningCa };
+export type Issuer = Pick<IssuerRules, "accepts" | "lapsedFromMs"> & {
+  readonly store: IssuerStore;
+  readonly ca: SigningCa;
+};
 
-/** Throws a PkiFailure if the CSR is not signed by its key. */
+/** Throws a PkiFailure if the CSR is not signed by its key, and an Error if the clock is behind. */
 export async function respondToRequest(request: RenewalRequest, issuer: Issuer): Promise<RenewalResponse> {
   const id = identifyRequest(request);
   const { bundle, current, previousKeyPem, secondsMax } = issuer.ca;
@@ -98,6 +115,7 @@ export async function respondToRequest(request: RenewalRequest, issuer: Issuer):
   if (typeof spec === "string") {
     return spec === "current" ? { id } : { id, refusal: spec };
   }
+  assertClockPlausible(bundle, spec.identity);
   const certPem = await signCsr(current, request.csrPem, { ...spec, seconds: Math.min(spec.seconds, secondsMax) });
   const publicKey = readPublicKey(certPem);
   if (publicKey !== readPublicKey(request.certPem)) {
@@ -110,11 +128,22 @@ export async function respondToRequest(request: RenewalRequest, issuer: Issuer):
   return { id, grant: signGrant(id, { certPem, bundle }, keys) };
 }
 
+/** A certificate that is dated before its CA, or before a revocation of its name, would replace a better one. */
+function assertClockPlausible(bundle: string, identity: PeerIdentity): void {
+  const caFromMs = readCertificate(bundle)?.notBeforeMs ?? 0;
+  if (isFromFuture(caFromMs, Date.now())) {
+    throw new Error(`the CA is not valid before ${encodeTime(caFromMs)}: correct the clock of this host`);
+  }
+  if (isNameBlocked(readRevocations(bundle), identity, Date.now())) {
+    throw new Error(`${encodePeerUri(identity)} is revoked up to a later time: correct the clock of this host`);
+  }
+}
+
 async function planCertificate(
   request: RenewalRequest,
-  { store, ca: { bundle }, accepts }: Issuer,
+  { store, ca: { bundle }, accepts, lapsedFromMs }: Issuer,
 ): Promise<(LeafSpec & Partial<Pick<OpenInvitation, "claim">>) | RenewalRefusal | "current"> {
-  const action = evaluateRenewalRequest(request, { bundle, accepts, nowMs: Date.now() });
+  const action = evaluateRenewalRequest(request, { bundle, accepts, lapsedFromMs, nowMs: Date.now() });
   if (action !== "join" && action !== "renew") {
     return action;
   }

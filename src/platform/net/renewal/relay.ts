@@ -15,25 +15,27 @@ type Entry = {
 
 const HOLD_MS = 120_000;
 const RENEWALS_MAX = 64;
-/** Anybody can send a request to join, so these have their own limit. */
-const JOINS_MAX = 16;
+/** Anybody can send a request to join, or one with a discarded key, so these have their own limit. */
+const UNPROVEN_MAX = 16;
 
 export class RenewalRelay {
   readonly #renewals = new Map<string, Entry>();
-  readonly #joins = new Map<string, Entry>();
+  readonly #unproven = new Map<string, Entry>();
 
   /** The requests without a response, renewals first. */
   get waiting(): readonly RenewalRequest[] {
     return this.#entries().flatMap(({ request, response }) => (response === undefined ? [request] : []));
   }
 
-  /** Returns the response if it has arrived, and otherwise holds the request. One identity has one place. */
-  submit(request: RenewalRequest): RenewalResponse | undefined {
+  /** Returns the response if it has arrived, and otherwise holds the request. A proven identity has one place. */
+  submit(request: RenewalRequest, isProven: boolean): RenewalResponse | undefined {
     this.#entries();
     const id = identifyRequest(request);
-    const identity = request.proof === undefined ? readCertificate(request.certPem)?.identity : undefined;
+    const identity = isProven ? readCertificate(request.certPem)?.identity : undefined;
     const [entries, key, sizeMax] =
-      identity === undefined ? [this.#joins, id, JOINS_MAX] : [this.#renewals, encodePeerUri(identity), RENEWALS_MAX];
+      identity === undefined
+        ? [this.#unproven, id, UNPROVEN_MAX]
+        : [this.#renewals, encodePeerUri(identity), RENEWALS_MAX];
     const entry = entries.get(key);
     if (entry?.id === id && entry.response !== undefined) {
       entries.delete(key);
@@ -55,7 +57,7 @@ export class RenewalRelay {
 
   /** Also drops the old ones. */
   #entries(): readonly Entry[] {
-    return [this.#renewals, this.#joins].flatMap((entries) =>
+    return [this.#renewals, this.#unproven].flatMap((entries) =>
       [...entries].flatMap(([key, entry]) =>
         performance.now() - entry.atMs > HOLD_MS && entries.delete(key) ? [] : [entry],
       ),

@@ -1,5 +1,15 @@
-import { afterEach, expect, jest, test } from "@jest/globals";
-import { appendFileSync, copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
+import { afterEach, expect, test } from "@jest/globals";
+import {
+  appendFileSync,
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
+import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
@@ -12,7 +22,7 @@ import { isIssuedBy, isIssuedByAny, listHostNames, readCertificate, readCertific
 import type { PeerIdentity } from "../peer-identity.ts";
 import { revokeCertificates } from "../pki-revocation.ts";
 import { rotateCa } from "../pki-rotation.ts";
-import { ensureCaDirectory, generateCsr, issueCertificate } from "../pki.ts";
+import { ensureCaDirectory, generateCa, generateCsr, issueCertificate, signCsr } from "../pki.ts";
 import { connectSecurely } from "../secure-connect.ts";
 import { SecureListener } from "../secure-listener.ts";
 import { encodeServerName } from "../server-name.ts";
@@ -69,8 +79,9 @@ async function createCa(): Promise<string> {
 }
 
 async function earlier<T>(days: number, action: () => Promise<T>): Promise<T> {
-  const clock = jest.spyOn(Date, "now").mockReturnValue(Date.now() - days * DAY_MS);
-  return action().finally(() => clock.mockRestore());
+  const [readClock, nowMs] = [Date.now, Date.now() - days * DAY_MS];
+  Date.now = (): number => nowMs;
+  return action().finally(() => (Date.now = readClock));
 }
 
 /** A host as earlier releases set it up: with copies of a certificate for 365 days, its key and ca.crt. */
@@ -288,4 +299,114 @@ test("a witness serves each CA as its own tenant", async () => {
 
   appendFileSync(southern.caPath, read(ofNorth.caPath));
   expect(await tenantOf(ofNorth, await open())).toBe("north");
+});
+
+/** The files of a witness with the CA key, and of a server's pair store and agent. The agent renews through the store. */
+async function createPair(
+  ca: string,
+  ageDays = 0,
+): Promise<{ all: TlsFiles[]; renew: () => Promise<void>; port: number }> {
+  const own = await earlier(ageDays, () => issueCertificate(ca, { identity: witness }));
+  const [store, b] = [await copyTo(ca, quorum, ageDays), await copyTo(ca, nodeB, ageDays)];
+  const port = await listen(own);
+  const relay = client(store, port);
+  const agent = client(b, await listen(store, relay));
+  const renew = async (): Promise<void> => {
+    for (const each of [client(own), relay, agent, relay, agent]) {
+      await each.run();
+    }
+  };
+  return { all: [own, store, b], renew, port };
+}
+
+async function expectTrusted(all: readonly TlsFiles[]): Promise<void> {
+  const ca = dirname(all[0]?.caPath ?? "");
+  const target = { host, port: await listen(await issueCertificate(ca, { identity: nodeA })) };
+  expect(all.map(daysLeft)).toEqual([365, 365, 365]);
+  const credentials = await openCredentials(all[2] as TlsFiles);
+  const { socket } = await connectSecurely({ credentials, target, expected: nodeA, timeoutMs: 10_000 });
+  expect(await readAll(socket)).toBe("served");
+}
+
+test("an issuer whose clock is before its CA's creation changes nothing, and names the clock", async () => {
+  const { all, renew } = await createPair(await createCa());
+  const readFiles = (): string[] => all.flatMap(({ certPath, caPath }) => [read(certPath), read(caPath)]);
+  const before = readFiles();
+  await earlier(730, renew);
+  expect(readFiles()).toEqual(before);
+  expect(messages).toContainEqual(expect.stringContaining("clock"));
+});
+
+test.each([730, -300, -730, -7_300])("all hosts recover from a clock that was %i days behind", async (days) => {
+  const { all, renew } = await createPair(await earlier(1_000, createCa));
+  await earlier(days, renew);
+  await renew();
+  await expectTrusted(all);
+});
+
+test("certificates that expired together with the issuer's under a wrong clock are renewed, and no others", async () => {
+  const ca = await createCa();
+  const { all, renew, port } = await createPair(ca, 730);
+  await renew();
+  await expectTrusted(all);
+  const discarded = await copyTo(ca, { service: "node", name: "old" }, 600);
+  await client(discarded, port).run();
+  expect(daysLeft(discarded)).toBe(365 - 600);
+});
+
+test("a CA that an earlier release extended under a clock that was ahead becomes valid again", async () => {
+  const ca = await createCa();
+  const { all, renew } = await createPair(ca);
+  const name = new X509Certificate(read(join(ca, "ca.crt"))).subject.slice("CN=".length);
+  const { certPem } = await earlier(-3_650, () => generateCa(name, 3_650 * 86_400, read(join(ca, "ca.key"))));
+  for (const { caPath, certPath } of all) {
+    writeFileSync(caPath, certPem);
+    writeFileSync(`${certPath}.renewal`, JSON.stringify({ bundle: certPem }));
+  }
+  await renew();
+  await expectTrusted(all);
+});
+
+test("a clock that is behind does not date a certificate back into an earlier revocation of its name", async () => {
+  const ca = await earlier(1_000, createCa);
+  await issueCertificate(ca, { identity: nodeB });
+  await revokeCertificates(ca, [nodeB]);
+  const { all, renew } = await createPair(ca);
+  await earlier(10, renew);
+  await renew();
+  expect(daysLeft(all[2] as TlsFiles)).toBe(365);
+});
+
+/** Returns a function that offers the holder a grant from an issuer whose clock is that many days behind. */
+function prepareOffers(ca: string, files: TlsFiles): (days: number) => Promise<boolean> {
+  const store = openFileHolder(files);
+  const holder = new Holder(store);
+  const signer = { certPem: read(join(ca, "ca.crt")), keyPem: read(join(ca, "ca.key")) };
+  return async (days) => {
+    const request = await holder.request((await store.read()) as never, nodeB);
+    const id = identifyRequest(request);
+    const certPem = await earlier(days, () =>
+      signCsr(signer, request.csrPem, { identity: nodeB, seconds: 365 * 86_400 }),
+    );
+    return holder.install(id, signGrant(id, { certPem, bundle: signer.certPem }, [signer.keyPem]));
+  };
+}
+
+test.each([730, 364, -1, -730])(
+  "a holder retains its certificate if the issuer's clock is %i days behind",
+  async (days) => {
+    const ca = await createCa();
+    const files = await copyTo(ca, nodeB, 100);
+    const offer = prepareOffers(ca, files);
+    expect([await offer(days), daysLeft(files)]).toEqual([false, 265]);
+    expect([await offer(0), daysLeft(files)]).toEqual([true, 365]);
+  },
+);
+
+test("a holder whose clock is always behind installs a grant once it has become valid", async () => {
+  const ca = await createCa();
+  const files = await copyTo(ca, nodeB, 300);
+  const offer = prepareOffers(ca, files);
+  expect(await offer(-1)).toBe(false);
+  expect([await earlier(-1, () => offer(-1)), daysLeft(files)]).toEqual([true, 366]);
 });

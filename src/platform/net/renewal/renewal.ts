@@ -23,6 +23,7 @@ import {
   evaluateRenewalRequest,
   EXPIRY_GRACE_DAYS,
   isUpToDate,
+  type Issuer,
   type IssuerStore,
   respondToRequest,
   type SigningCa,
@@ -69,7 +70,7 @@ const COLLECTORS: readonly PeerService[] = ["node", "operator", "quorum"];
 const REFUSAL_TEXTS: Readonly<Record<RenewalRefusal, string>> = {
   UnknownCa: "its CA is not trusted there, or no longer",
   Revoked: "it is revoked",
-  ExpiredTooLong: `it expired more than ${EXPIRY_GRACE_DAYS} days ago`,
+  ExpiredTooLong: `it expired more than ${EXPIRY_GRACE_DAYS} days ago, unless the issuer's clock is ahead`,
   NotAllowed: "that peer does not serve this role or name (a vault needs it in `sites` or `operators`)",
   BadInvitation: "the invitation is wrong, used, replaced or expired",
   BadCsr: "the request is not signed with its key",
@@ -84,7 +85,11 @@ export class CertificateRenewal {
 
   constructor(settings: RenewalSettings) {
     this.#settings = settings;
-    this.#holder = new Holder(settings.holder);
+    this.#holder = new Holder(settings.holder, () =>
+      this.#warn(
+        "a renewed certificate is not installed, because its dates do not fit this clock: correct the clock of this host or of its issuer",
+      ),
+    );
   }
 
   /** One round with each server. Never rejects. Resolves to true if the first certificate has yet to arrive. */
@@ -189,10 +194,14 @@ export class CertificateRenewal {
     if (ca === undefined || holder.write === undefined || isUpToDate(certificate, ca.bundle, Date.now())) {
       return;
     }
-    const { grant, refusal } = await this.#issue(await this.#holder.request(held, identity), ca, () => true);
+    const lapsedFromMs = Date.now() > certificate.notAfterMs ? certificate.notBeforeMs : undefined;
+    const request = await this.#holder.request(held, identity);
+    const { grant, refusal } = await this.#issue(request, { ca, accepts: () => true, lapsedFromMs });
     // An administrator may have replaced the files meanwhile.
     if (grant !== undefined && (await holder.read())?.certPem === held.certPem) {
-      await holder.write({ certPem: grant.certPem, state: {} });
+      // The state comes first, because only the old certificate shows the lapse.
+      await holder.write({ state: { lapsedFromMs } });
+      await holder.write({ certPem: grant.certPem });
       log.info({ certificate: encodePeerUri(identity) }, "certificate renewed");
     } else if (refusal !== undefined) {
       this.#warnOfRefusal(identity, refusal);
@@ -207,10 +216,11 @@ export class CertificateRenewal {
   async #respond(requests: readonly RenewalRequest[], context: Context, peer: RenewalPeer): Promise<RenewalResponse[]> {
     const { accepts } = this.#settings;
     const { held, ca } = context;
+    const issuer = ca && { ca, accepts, lapsedFromMs: held.state.lapsedFromMs };
     const isPeers = ({ certPem }: RenewalRequest): boolean => readCertificate(certPem)?.id === peer.certificate?.id;
     const responses: RenewalResponse[] = [];
     for (const request of hasRole(peer, RELAYS) ? requests : requests.filter(isPeers).slice(0, 1)) {
-      const response = ca === undefined ? this.#hold(request, held) : await this.#issue(request, ca, accepts);
+      const response = issuer === undefined ? this.#hold(request, held) : await this.#issue(request, issuer);
       responses.push(...(response === undefined ? [] : [response]));
     }
     return responses;
@@ -219,17 +229,18 @@ export class CertificateRenewal {
   #hold(request: RenewalRequest, { caPem, state }: HeldCertificate): RenewalResponse | undefined {
     const rules = { bundle: state.bundle ?? caPem, accepts: this.#settings.accepts, nowMs: Date.now() };
     const action = evaluateRenewalRequest(request, rules);
-    if (action === "join" || action === "renew") {
-      return this.#relay.submit(request);
+    // Only the issuer knows whether a wrong clock has caused an expiry.
+    if (action === "join" || action === "renew" || action === "ExpiredTooLong") {
+      return this.#relay.submit(request, action === "renew");
     }
     return action === "current" ? undefined : { id: identifyRequest(request), refusal: action };
   }
 
   /** One at a time, because each runs openssl. A bad request does not affect those that were relayed with it. */
-  async #issue(request: RenewalRequest, ca: SigningCa, accepts: RenewalSettings["accepts"]): Promise<RenewalResponse> {
+  async #issue(request: RenewalRequest, rules: Omit<Issuer, "store">): Promise<RenewalResponse> {
     const { issuer, log } = this.#settings;
     const issuing = this.#issuing
-      .then(() => respondToRequest(request, { store: present(issuer, "the store of a CA"), ca, accepts }))
+      .then(() => respondToRequest(request, { ...rules, store: present(issuer, "the store of a CA") }))
       .catch((error: unknown): RenewalResponse => {
         this.#warn(`no certificate was issued: ${messageOf(error)}`);
         return { id: identifyRequest(request) };
