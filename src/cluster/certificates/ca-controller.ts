@@ -7,7 +7,7 @@
  * reads the winner's CA. A certificate is applied together with its key, and the last write wins.
  */
 import type { OwnerReference } from "../../api/object-meta.ts";
-import { planCa, planLeaf, type CaState, type CaTiming } from "./core/certificate-plan.ts";
+import { isBackdatedBefore, planCa, planLeaf, type CaState, type CaTiming } from "./core/certificate-plan.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
@@ -16,7 +16,7 @@ import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../pla
 import { encodePeerUri, type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { generateCa, generateCertificate, generateCaName, type PemPair } from "../../platform/net/pki.ts";
 import type { SigningCa } from "../../platform/net/renewal/issuer.ts";
-import { encodeRevocations, needsReissue, type Revocation } from "../../platform/net/revocation.ts";
+import { BACKDATED_MS, encodeRevocations, needsReissue, type Revocation } from "../../platform/net/revocation.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import {
   type StoredCa,
@@ -66,6 +66,8 @@ export type CaControllerOptions = {
   readonly usesCertManager?: boolean | undefined;
   readonly timing: CertificateTiming;
   readonly nowMs: () => number;
+  /** How far the API server's clock is ahead of this one. */
+  readonly readServerAheadMs?: (() => Promise<number>) | undefined;
   readonly log: Log;
 };
 
@@ -130,7 +132,7 @@ export class CaController {
   }
 
   async #reconcileCa(): Promise<StoredCa | undefined> {
-    const { secret: name, nowMs, timing, log } = this.#options;
+    const { secret: name, timing, log } = this.#options;
     const secret = await this.#readSecret(name);
     const ca = secret === undefined ? undefined : await this.#decode(secret);
     if (secret !== undefined && isOwnedByCertManager(secret)) {
@@ -138,7 +140,7 @@ export class CaController {
     }
     const state = await this.#readCaState(ca);
     const leafMs = Math.max(timing.leafMs, timing.longLeafMs ?? 0);
-    const action = planCa(state, nowMs(), { ...timing, leafMs });
+    const action = await this.#planByBothClocks((nowMs) => planCa(state, nowMs, { ...timing, leafMs }), "none");
     if (action === "none") {
       return ca;
     }
@@ -151,6 +153,21 @@ export class CaController {
     }
     const changed = await this.#change(present(ca, "a CA to update"), action);
     return this.#store(changed, secret?.metadata.resourceVersion);
+  }
+
+  /**
+   * Returns the planned action, or `idle` if the API server's clock leads to another one. Pods use a Secret without checking it,
+   * so a wrong clock on the operator's node would otherwise disable the quorum on all nodes.
+   */
+  async #planByBothClocks<Action>(plan: (nowMs: number) => Action, idle: Action): Promise<Action> {
+    const { nowMs, readServerAheadMs, log } = this.#options;
+    const action = plan(nowMs());
+    const serverAheadMs = action === idle ? 0 : ((await readServerAheadMs?.()) ?? 0);
+    if (Math.abs(serverAheadMs) < BACKDATED_MS || plan(nowMs() + serverAheadMs) === action) {
+      return action;
+    }
+    log.warn({ serverAheadMs }, "certificates are not replaced: correct the clock of this node or of the API server");
+    return idle;
   }
 
   #assertSelfManaged(name: string): void {
@@ -170,7 +187,8 @@ export class CaController {
       next: next?.info,
       isNextPublished: next !== undefined && (await this.#isPublished(next.info.id)),
       signingSinceMs,
-      hasPrevious: previous.length > 0,
+      hasPrevious:
+        previous.length > 0 && !previous.some((each) => isBackdatedBefore(current.info, each, this.#options.nowMs())),
       isRotationRequested,
     };
   }
@@ -279,7 +297,10 @@ export class CaController {
       matchesSpec: secret.metadata.annotations?.[ISSUED_FOR_ANNOTATION] === encodeSubjectNames(leaf),
       hasCurrentBundle: readSecretText(secret, "ca.crt") === bundle,
     };
-    const action = planLeaf(state, nowMs());
+    const action = await this.#planByBothClocks(
+      (atMs) => planLeaf(state, atMs),
+      state.hasCurrentBundle ? "none" : "replaceBundle",
+    );
     if (action === "none" && hasOwners(secret, leaf)) {
       return secret;
     }

@@ -98,7 +98,13 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
   const { namespace, log, nowMs = Date.now, agentAccount = AGENT_ACCOUNT, usesCertManager, hasVault } = options;
   const longLeafMs = hasVault === true ? SITE_CERTIFICATE_MS : 0;
   const timing = { ...defaultTiming, longLeafMs, ...options.timing };
-  const shared = { namespace, nowMs, log, usesCertManager };
+  const shared = {
+    namespace,
+    nowMs,
+    log,
+    usesCertManager,
+    readServerAheadMs: () => readServerAheadMs(cluster, options),
+  };
   const twinrunCa = new CaController(cluster, {
     ...shared,
     secret: CA_NAME,
@@ -155,6 +161,21 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
       await Promise.all([loop.stop(), requests.stop()]);
     },
   };
+}
+
+/** Reads the API server's clock from a dry run. Returns 0 if a quota or a policy refuses it, because that must not stop renewals. */
+async function readServerAheadMs(
+  cluster: CertificatesCluster,
+  { namespace, log }: CertificatesOptions,
+): Promise<number> {
+  const probe: KubeObject = { apiVersion: "v1", kind: "ConfigMap", metadata: { name: "twinrun-clock", namespace } };
+  try {
+    const { creationTimestamp } = (await cluster.create(probe, { dryRun: true })).metadata;
+    return creationTimestamp === undefined ? 0 : Date.parse(creationTimestamp) - Date.now();
+  } catch (error) {
+    log.warn({ error }, "failed to read the API server's clock");
+    return 0;
+  }
 }
 
 type ServiceObject = KubeObject & { readonly spec?: { readonly clusterIP?: string } };

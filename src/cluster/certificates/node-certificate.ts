@@ -10,12 +10,20 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { planLeaf } from "./core/certificate-plan.ts";
+import { planLeaf, shouldRetainLeaf } from "./core/certificate-plan.ts";
 import { NODE_CERTIFICATE_USAGES, NODE_SIGNER } from "./core/certificate-request.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
+import { present } from "../../lib/assert.ts";
 import { Failure } from "../../lib/failure.ts";
-import { hasKey, isIssuedBy, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
+import {
+  type CertificateInfo,
+  hasKey,
+  isIssuedBy,
+  isIssuedByAny,
+  readCertificate,
+  readCertificates,
+} from "../../platform/net/certificate.ts";
 import { CertificateDirectory, type StoredCertificate } from "../../platform/net/certificate-directory.ts";
 import { encodePeerUri, type PeerIdentity } from "../../platform/net/peer-identity.ts";
 import { generateCsr } from "../../platform/net/pki.ts";
@@ -190,7 +198,7 @@ class NodeCertificateManager implements NodeCertificate {
       this.#options.log.info({}, "the trusted CAs or the revocations have changed");
     }
     if (action === "issue") {
-      const { certPem, keyPem } = await this.#request(bundle);
+      const { certPem, keyPem } = await this.#request(bundle, state.leaf);
       this.#directory.replace({ certPem, keyPem, caPem: bundle });
       this.#options.log.info({ until: readCertificate(certPem)?.notAfterMs }, "this node has a new certificate");
     }
@@ -220,7 +228,10 @@ class NodeCertificateManager implements NodeCertificate {
     return certificates.map(({ pem }) => `${pem.trim()}\n`).join("") + encodeRevocations(readRevocations(published));
   }
 
-  async #request(bundle: string): Promise<{ readonly certPem: string; readonly keyPem: string }> {
+  async #request(
+    bundle: string,
+    held: CertificateInfo | undefined,
+  ): Promise<{ readonly certPem: string; readonly keyPem: string }> {
     const { node } = this.#options;
     const { requestPem, keyPem } = await generateCsr(this.#identity, this.#directory.path);
     const name = `twinrun-node-${node.slice(0, 200)}-${randomBytes(4).toString("hex")}`;
@@ -239,6 +250,11 @@ class NodeCertificateManager implements NodeCertificate {
     const isValid = readCertificates(bundle).some(({ pem }) => isIssuedBy(certPem, pem)) && hasKey(certPem, keyPem);
     if (!isValid) {
       const message = `the certificate issued for ${name} does not match the node's key, or its CA is not in ConfigMap ${bundleName}; retrying`;
+      throw new NodeCertificateFailure({ code: "CertificateWrong", request: name }, message);
+    }
+    const issued = present(readCertificate(certPem), "a verified certificate");
+    if (held !== undefined && isIssuedByAny(held.pem, bundle) && shouldRetainLeaf(held, issued, this.#nowMs())) {
+      const message = `the certificate issued for ${name} is not valid now: correct the clock of this node or of the operator's`;
       throw new NodeCertificateFailure({ code: "CertificateWrong", request: name }, message);
     }
     return { certPem, keyPem };

@@ -9,7 +9,7 @@
  * rotation breaks no connection. A replaced CA stays in the bundle until all its certificates have expired.
  */
 import { isFromFuture } from "../../../lib/elapsed.ts";
-import { isRenewalDue, type ValidityPeriod } from "../../../lib/certificate-expiry.ts";
+import { isRenewalDue, isValidAt, type ValidityPeriod } from "../../../lib/certificate-expiry.ts";
 
 export type CaTiming = {
   /** Time that a new CA spends in the bundle before it starts signing. */
@@ -25,7 +25,7 @@ export type CaState = {
   readonly isNextPublished: boolean;
   /** Time at which the current CA began signing. */
   readonly signingSinceMs: number;
-  /** True while a replaced CA is still trusted. */
+  /** True while a replaced CA is still trusted, and `signingSinceMs` shows when its certificates expire. */
   readonly hasPrevious: boolean;
   readonly isRotationRequested: boolean;
 };
@@ -39,6 +39,14 @@ const isValid = ({ notBeforeMs, notAfterMs }: ValidityPeriod, nowMs: number): bo
 const needsSuccessor = (validity: ValidityPeriod, nowMs: number): boolean =>
   !isValid(validity, nowMs) || isRenewalDue(validity, nowMs);
 
+/** A successor that predates a valid CA was created under a clock that was behind, so its age is not that of its announcement. */
+const isSuccessorUsable = (current: ValidityPeriod, next: ValidityPeriod, nowMs: number): boolean =>
+  isValid(next, nowMs) && !isBackdatedBefore(next, current, nowMs);
+
+/** True if `later` was created after `earlier` but is dated before it, although the dates of `earlier` are plausible. */
+export const isBackdatedBefore = (later: ValidityPeriod, earlier: ValidityPeriod, nowMs: number): boolean =>
+  isValid(earlier, nowMs) && isFromFuture(earlier.notBeforeMs, later.notBeforeMs);
+
 /** Plans one step; the next step is decided when this one is done. */
 export function planCa(state: CaState, nowMs: number, timing: CaTiming): CaAction {
   const { current, next } = state;
@@ -46,7 +54,7 @@ export function planCa(state: CaState, nowMs: number, timing: CaTiming): CaActio
     return "create";
   }
   if (next !== undefined) {
-    if (!isValid(next, nowMs)) {
+    if (!isSuccessorUsable(current, next, nowMs)) {
       return "announceNext";
     }
     const isPropagated = state.isNextPublished && nowMs >= next.notBeforeMs + timing.announceMs;
@@ -82,3 +90,12 @@ export function planLeaf(state: LeafState, nowMs: number, jitter = 0): LeafActio
   }
   return state.hasCurrentBundle ? "none" : "replaceBundle";
 }
+
+/**
+ * True if a holder retains its certificate because the new one is not valid by its clock. That ends with the last tenth of the
+ * lifetime: if the clocks always differ, no new certificate is ever valid when it arrives.
+ */
+export const shouldRetainLeaf = (held: ValidityPeriod, issued: ValidityPeriod, nowMs: number): boolean =>
+  !isValidAt(issued, nowMs) &&
+  isValidAt(held, nowMs) &&
+  held.notAfterMs - nowMs > (held.notAfterMs - held.notBeforeMs) / 10;
