@@ -1,21 +1,53 @@
-/** Proves that a file was not modified between two moments. Unlike the mtime, the ctime cannot be set back. */
-import { type BigIntStats, statSync } from "node:fs";
-import { pinFile } from "./pinned-path.ts";
+/**
+ * File stamps: the evidence that an image was not modified between two moments.
+ *
+ * On a host the time is the ctime, which cannot be set back. In a pod it is the mtime, because the kubelet changes the ctime
+ * whenever it mounts the volume. The identity has no device number, which may change with each mount.
+ */
+import { type Stats, statSync } from "node:fs";
+import { findPodPid, pinFile } from "./pinned-path.ts";
+
+export const stampImage = (
+  stats: Stats,
+  isInPod: boolean,
+): { readonly identity: string; readonly writtenAtMs: number } => ({
+  identity: `${stats.ino}:${stats.birthtimeMs}`,
+  writtenAtMs: isInPod ? stats.mtimeMs : stats.ctimeMs,
+});
 
 /** Null for a block device, whose node records no writes. */
-export const encodeFileStamp = (stats: BigIntStats): string | null =>
-  stats.isFile() ? [stats.dev, stats.ino, stats.size, stats.ctimeNs].join(":") : null;
+export function encodeFileStamp(name: string, stats: Stats): string | null {
+  const { identity, writtenAtMs } = stampImage(stats, findPodPid(name) !== undefined);
+  return stats.isFile() ? `${identity} ${stats.size} ${writtenAtMs}` : null;
+}
 
-export function readFileStamp(name: string): string | null {
+const readFileStamp = (name: string): string | null => tryRead(name, (path) => encodeFileStamp(name, statSync(path)));
+
+/** The stamp as 0.2.0 and 0.3.0 stored it. */
+const readLegacyStamp = (name: string): string | null =>
+  tryRead(name, (path) => {
+    const { dev, ino, size, ctimeNs } = statSync(path, { bigint: true });
+    return [dev, ino, size, ctimeNs].join(":");
+  });
+
+function tryRead(name: string, read: (path: string) => string | null): string | null {
   try {
-    return encodeFileStamp(pinFile(name).use((path) => statSync(path, { bigint: true })));
+    return pinFile(name).use(read);
   } catch {
     return null;
   }
 }
 
-/** False also if there is no proof. `stamps` is keyed by the files' ids. */
-export const areUnmodified = (
-  files: readonly { readonly id: string; readonly path: string }[],
-  stamps: Readonly<Record<string, string | null>> = {},
-): boolean => files.every(({ id, path }) => typeof stamps[id] === "string" && stamps[id] === readFileStamp(path));
+type StampedFiles = readonly { readonly id: string; readonly path: string }[];
+/** Keyed by the files' ids. */
+type FileStamps = Readonly<Record<string, string | null>>;
+
+export const readFileStamps = (files: StampedFiles): FileStamps =>
+  Object.fromEntries(files.map(({ id, path }) => [id, readFileStamp(path)]));
+
+/** False also if there is no proof. */
+export const areUnmodified = (files: StampedFiles, stamps: FileStamps = {}): boolean =>
+  files.every(
+    ({ id, path }) =>
+      typeof stamps[id] === "string" && [readFileStamp, readLegacyStamp].some((read) => read(path) === stamps[id]),
+  );

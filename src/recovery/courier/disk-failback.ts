@@ -3,7 +3,8 @@
  * uses the disks meanwhile.
  *
  * The engine tracked local writes since a point that the vault has, and the vault knows its own changes since then.
- * Only those blocks are transferred. After a power loss the local changes are unknown, so hashes are compared first.
+ * Only those blocks are transferred. After a power loss, or if a disk's stamp does not show that nothing else has written to
+ * it, the local changes are unknown, so hashes are compared first.
  *
  * An interrupted transfer resumes where it stopped. The guest does not run here until it is complete.
  */
@@ -12,7 +13,7 @@ import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { present } from "../../lib/assert.ts";
-import { areUnmodified, readFileStamp } from "../../platform/linux/file-stamp.ts";
+import { areUnmodified, readFileStamps } from "../../platform/linux/file-stamp.ts";
 import { openForReading, openForWriting, type OpenedDisk, tryZeroRange } from "../../platform/memory/block-device.ts";
 import { readRunState } from "../../platform/qemu/qmp-query.ts";
 import type { TlsCredentials } from "../../platform/net/tls.ts";
@@ -70,6 +71,8 @@ export class DiskFailback {
   #point: FailbackTarget["point"] | undefined;
   /** Read before the first write of this point. */
   #localChanges: Promise<LocalChanges | undefined> | undefined;
+  /** True once this transfer has restored a point. Only then is the content of a block device known, which has no stamp. */
+  #hasRestored = false;
 
   constructor(options: DiskFailbackOptions) {
     this.#options = options;
@@ -110,6 +113,7 @@ export class DiskFailback {
       await this.#restoreFirmware(vault, all, point.number);
       await this.#assertNotRun();
       await this.#resetLocalChanges(disks, point.id);
+      this.#hasRestored = true;
       await this.#writeMarker(FAILBACK_MARKER.consistent);
       return await vault.confirmFailback(guest.uid, point.number);
     } finally {
@@ -294,9 +298,11 @@ export class DiskFailback {
   async #readLocalChanges(disks: readonly StoredDisk[]): Promise<LocalChanges | undefined> {
     try {
       const text = await readFile(join(this.#runDirectory, CHANGED_BLOCKS_HEADER_FILE), "utf8");
-      const { version, disks: marked, points, writer, isShutDown, stamps } = JSON.parse(text) as ChangedBlocksHeader;
-      const isSame =
-        hasSizesOf(marked, disks) && (isShutDown !== true || areUnmodified(this.#options.failback.disks, stamps));
+      const { version, disks: marked, points, writer, stamps } = JSON.parse(text) as ChangedBlocksHeader;
+      const unproven = disks
+        .filter(({ id }) => !this.#hasRestored || stamps?.[id] !== null)
+        .map((disk) => ({ id: disk.id, path: this.#pathOf(disk) }));
+      const isSame = hasSizesOf(marked, disks) && areUnmodified(unproven, stamps);
       if ((version as number) !== CHANGED_BLOCKS_VERSION || writer !== null || points.length === 0 || !isSame) {
         return undefined;
       }
@@ -331,7 +337,7 @@ export class DiskFailback {
     }
     const marksBytes = sizes.reduce((sum, { bytes }) => sum + Math.ceil(Math.ceil(bytes / MARK_GRANULE_BYTES) / 8), 0);
     await writeFile(join(this.#runDirectory, CHANGED_BLOCKS_MARKS_FILE), Buffer.alloc(marksBytes), { mode: 0o600 });
-    const stamps = Object.fromEntries(local.map(({ id, path }) => [id, readFileStamp(path)]));
+    const stamps = readFileStamps(local);
     const header: ChangedBlocksHeader = {
       version: CHANGED_BLOCKS_VERSION,
       disks: sizes,

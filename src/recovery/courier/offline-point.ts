@@ -77,7 +77,7 @@ const countGranules = ({ bytes }: { readonly bytes: number }): number => Math.ce
 
 /** The blocks that the last engine marked, if they cover all changes since the newest point. They save reading the whole disk. */
 function findMarked(
-  { config, job }: OfflinePoint,
+  { config }: OfflinePoint,
   source: LoggedDisk,
   newestPoint: string | null,
 ): DiskShipping["runs"] | undefined {
@@ -87,8 +87,7 @@ function findMarked(
     return undefined;
   }
   const index = header.disks.findIndex(({ id, bytes }) => id === source.id && roundUpToSectors(bytes) === source.bytes);
-  const isComplete =
-    header.points.some((each) => each === newestPoint) && (job.wasRunning || areUnmodified([source], header.stamps));
+  const isComplete = header.points.some((each) => each === newestPoint) && areUnmodified([source], header.stamps);
   const marks = { path: join(directory, CHANGED_BLOCKS_MARKS_FILE), granuleCounts: header.disks.map(countGranules) };
   return index >= 0 && isComplete ? readMarks(marks, index) : undefined;
 }

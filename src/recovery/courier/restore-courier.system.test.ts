@@ -99,7 +99,6 @@ async function perform(
         volumeSet: "first",
         disks: disks.map((each) => ({ id: each, path: pathOf(each) })),
       },
-      wasRunning: false,
     },
   });
   for (;;) {

@@ -10,6 +10,7 @@ import { buildRecoveryOrder } from "../../../../test/fixtures/replication/guest-
 import { VaultBench } from "../../../../test/fixtures/recovery/vault-bench.ts";
 import { type Hello, helloOf, type VaultPeer } from "../../../../test/fixtures/recovery/vault-peer.ts";
 import { present } from "../../../lib/assert.ts";
+import { readFileStamps } from "../../../platform/linux/file-stamp.ts";
 import { filesOf } from "../../../platform/net/pki.ts";
 import type { CourierConfig, FromCourier } from "../../../replication/core/journal/recovery-spec.ts";
 import {
@@ -185,13 +186,14 @@ test("a failback transfers only the changes, and the report lists both moves", a
     points: ["last"],
     writer: null,
   };
-  writeFileSync(join(runDirectory, CHANGED_BLOCKS_HEADER_FILE), JSON.stringify(header));
   const marks = Buffer.alloc(diskBytes / GRANULE_BYTES / 8);
   marks[15] = 1;
   writeFileSync(join(runDirectory, CHANGED_BLOCKS_MARKS_FILE), marks);
   const site = Buffer.from(disk);
   site.fill(9, 15 * 8 * GRANULE_BYTES, 15 * 8 * GRANULE_BYTES + 512);
   writeFileSync(join(runDirectory, "root.raw"), site);
+  const stamps = readFileStamps([{ id: "root", path: join(runDirectory, "root.raw") }]);
+  writeFileSync(join(runDirectory, CHANGED_BLOCKS_HEADER_FILE), JSON.stringify({ ...header, stamps }));
 
   const failback = { tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 } as const;
   await expect(sendControl(failback)).rejects.toThrow(failureWith("NotAllowed/NoHost", "hamburg", "shop/web"));
@@ -236,6 +238,18 @@ test("the writes of a running VM are pre-copied, and the rest follows after it s
   // Transfer progress is reported periodically.
   const steps = messages.filter((line) => !line.includes("MiB"));
   expect(steps.join("; ")).toEqual(textWith("shop/web", "hamburg", varying(/\d+/g)));
+});
+
+test("a volume that was refilled while the VM ran at the vault is compared", async () => {
+  await pollAsSite();
+  const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
+  await sendControl(start);
+  await sendControl({ tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 });
+  writeFileSync(join(bench.directory, "site", "root.raw"), Buffer.alloc(diskBytes));
+  const returned = sendControl({ tag: "return", guest: name, by: "ann", isForced: true, patienceMs: 0 });
+  const received = await failBackTo(await awaitFailbackPoint());
+  await returned;
+  expect(received.equals(disk)).toBe(true);
 });
 
 test("after a power loss the changes are found by hashes, and a repeated command resumes", async () => {

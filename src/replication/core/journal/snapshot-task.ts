@@ -34,6 +34,4 @@ export type RestoreJob = {
     readonly volumeSet: string;
     readonly disks: readonly { readonly id: string; readonly path: string }[];
   };
-  /** The VM ran here until this task stopped it, so nobody has modified its disks offline. */
-  readonly wasRunning: boolean;
 };

@@ -141,7 +141,7 @@ export type ChangedBlocksHeader = {
   readonly writer: string | null;
   /** The standby's QEMU that has the disks open. Earlier releases omit the field. */
   readonly standby?: string | null | undefined;
-  /** Set while no QEMU has the disks, so that any other process may modify them. */
+  /** Set while the VM is off or paused for another site, when any other process may modify the disks. */
   readonly stamps?: DiskStamps | undefined;
   readonly isShutDown?: boolean | undefined;
 };

@@ -57,8 +57,10 @@ async function save(source: FinalPointSource, opened: readonly ReadableDisk[], i
   }
   const { runDirectory, term, log } = source;
   const [id, atMs, points, marks] = [randomUUID(), Date.now(), changedBlocks.points, changedBlocks.allMarks()];
-  const stats = await Promise.all(opened.map(({ file }) => file.stat({ bigint: true })));
-  const stamps = Object.fromEntries(stats.map((each, index) => [disks[index]?.id ?? "", encodeFileStamp(each)]));
+  const stats = await Promise.all(opened.map(({ file }) => file.stat()));
+  const stamps = Object.fromEntries(
+    stats.map((each, index) => [disks[index]?.id ?? "", encodeFileStamp(disks[index]?.path ?? "", each)]),
+  );
   if (isComplete) {
     changedBlocks.offer(changedBlocks.current, id);
     source.file()?.setOwnership(changedBlocks, { writer: null, stamps, isShutDown: true });

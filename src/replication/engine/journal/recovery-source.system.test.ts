@@ -1,16 +1,34 @@
 /** Tests of the recovery source: each point equals the disks at its cut, whatever happened before. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
-import { existsSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { MinimalCourier } from "../../../../test/fixtures/recovery/minimal-courier.ts";
 import { present } from "../../../lib/assert.ts";
 import { Random } from "../../../lib/random.ts";
 import type { RecoverySpec } from "../../core/journal/recovery-spec.ts";
-import { SOURCE_SOCKET, type SourceSegment } from "../../core/journal/source-port.ts";
+import {
+  CHANGED_BLOCKS_HEADER_FILE,
+  type ChangedBlocksHeader,
+  SOURCE_SOCKET,
+  type SourceSegment,
+} from "../../core/journal/source-port.ts";
+import { areUnmodified } from "../../../platform/linux/file-stamp.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { RecoverySource } from "./recovery-source.ts";
@@ -206,6 +224,57 @@ test("[journal-restart] the next engine has the changed blocks, unless the disks
   source = start({ writerBefore: null });
   await courier.connect(socketPath());
   expect((await expectPoint()).wasKnown).toBe(false);
+});
+
+/** Shuts the VM down, lets `whileOff` act, and returns whether the next point is made without a comparison. */
+async function isKnownAfterStop(isInPod: boolean, whileOff: () => void): Promise<boolean> {
+  const root = isInPod ? `/proc/${process.pid}/root` : "";
+  const disks = SIZES.map((bytes, disk) => ({ id: `disk${disk}`, bytes, path: root + pathOf(disk) }));
+  await source.close();
+  source = start({ disks });
+  await courier.connect(socketPath());
+  await write(20);
+  await expectPoint();
+  await courier.cut();
+  const opened = await Promise.all(disks.map(async (disk) => ({ ...disk, file: await open(disk.path) })));
+  await source.saveFinalPoint(opened, true);
+  await Promise.all([source.close(), ...opened.map(({ file }) => file.close())]);
+  await sleep(20); // File times advance with the kernel's tick.
+  whileOff();
+  contents = SIZES.map((_, disk) => readFileSync(pathOf(disk)));
+  source = start({ disks, writer: "2/2" });
+  await courier.connect(socketPath());
+  return (await expectPoint()).wasKnown;
+}
+
+test("the stamp of an image in a pod outlasts the kubelet's change of its permissions", async () => {
+  expect(await isKnownAfterStop(true, () => chmodSync(pathOf(0), 0o660))).toBe(true);
+});
+
+test.each([false, true])("the stamp of an image that was refilled does not match (in a pod: %s)", async (isInPod) => {
+  const { atime, mtime } = statSync(pathOf(0));
+  const revert = (): void => {
+    writeFileSync(pathOf(0), Buffer.alloc(SIZES[0] ?? 0));
+    utimesSync(pathOf(0), atime, mtime);
+  };
+  expect(await isKnownAfterStop(isInPod, revert)).toBe(false);
+});
+
+test("the stamps of 0.2.0 and 0.3.0 are accepted", async () => {
+  const writeOldStamps = (): void => {
+    const path = join(directory, CHANGED_BLOCKS_HEADER_FILE);
+    const stats = SIZES.map((_, disk) => statSync(pathOf(disk), { bigint: true }));
+    const [disk0, disk1] = stats.map(({ dev, ino, size, ctimeNs }) => [dev, ino, size, ctimeNs].join(":"));
+    const header = JSON.parse(readFileSync(path, "utf8")) as object;
+    writeFileSync(path, JSON.stringify({ ...header, stamps: { disk0, disk1 } }));
+  };
+  expect(await isKnownAfterStop(true, writeOldStamps)).toBe(true);
+});
+
+test("a VM that is paused for another site leaves stamps for its failback", () => {
+  source.setPaused(true);
+  const header = JSON.parse(readFileSync(join(directory, CHANGED_BLOCKS_HEADER_FILE), "utf8")) as ChangedBlocksHeader;
+  expect(areUnmodified([{ id: "disk0", path: pathOf(0) }], header.stamps)).toBe(true);
 });
 
 test("unmirrored writes are marked; if they are unknown, everything is", async () => {

@@ -8,6 +8,7 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { readFileStamps } from "../../../platform/linux/file-stamp.ts";
 import { encodeRecoveryPoint, type FrameParts } from "../../core/frames.ts";
 import type { RecoverySourceReport } from "../../core/assignment.ts";
 import type { RecoverySpec } from "../../core/journal/recovery-spec.ts";
@@ -262,10 +263,14 @@ export class RecoverySource implements DiskWriteWatcher {
     file.rewrite(this.#changedBlocks, { writer, standby });
   }
 
-  /** Records whether the guest is paused with all its writes mirrored. Until it resumes, only engines write to its disks. */
+  /** Records whether the guest is paused with all its writes mirrored. Its QEMU may end before a failback, so that needs stamps. */
   setPaused(isPaused: boolean): void {
     if (this.#changedBlocks !== undefined && !this.hasUnmirroredWrites) {
-      this.#file?.setOwnership(this.#changedBlocks, { writer: isPaused ? null : (this.#disks?.writer ?? null) });
+      const { disks = [], writer = null } = this.#disks ?? {};
+      this.#file?.setOwnership(
+        this.#changedBlocks,
+        isPaused ? { writer: null, stamps: readFileStamps(disks) } : { writer },
+      );
     }
   }
 

@@ -31,9 +31,7 @@ export function areMarksComplete(found: DiskOwnership, { disks, writer, writerBe
   if (found.writer !== null || writerBefore !== null) {
     return found.writer === writerBefore;
   }
-  // An earlier release did not record the standby's QEMU, which keeps running during an upgrade.
-  const isSameQemu =
-    found.standby === undefined ? writer === null : found.standby !== null && found.standby === (standby ?? writer);
+  const isSameQemu = typeof found.standby === "string" && found.standby === (standby ?? writer);
   return isSameQemu || areUnmodified(disks, found.stamps);
 }
 
