@@ -16,7 +16,7 @@ import { isTerminating } from "../objects/cluster-objects.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findUnfilledDisk } from "./unfilled-disk.ts";
-import { isForced } from "./owner-volumes.ts";
+import { areDisksAccepted } from "./owner-volumes.ts";
 import { STATE_VOLUME } from "./state-claims.ts";
 import {
   findNotedSide,
@@ -132,7 +132,7 @@ export function findAttachProblem(context: GuestContext, view: PairView, next: G
 
 /** The same check before a boot, because the owner may have changed, and a VirtualMachine can be edited without a resize. */
 export function findStaleCopy(context: GuestContext, view: PairView, side: PairSide): string | undefined {
-  const problem = isForced(view, side) ? undefined : findStaleDisk(context, view, side);
+  const problem = areDisksAccepted(view, side) ? undefined : findStaleDisk(context, view, side);
   return problem === undefined ? undefined : `${problem}. To start the VM now, undo the change of that disk`;
 }
 

@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
+import { FORCE_SOLE_USER } from "../../../replication/core/forced-store.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findLostVolume } from "./owner-volumes.ts";
@@ -22,4 +23,17 @@ test.each([
 ])("a guest is to boot without a claim %s", (_what, claims, message) => {
   const view = { term: 1, notes: { inSyncTerm: 1, claims }, sides: [side, { node: "node-b" }] } as unknown as PairView;
   expect(findLostVolume(context, view, side)).toEqual(message);
+});
+
+test.each([
+  ["ann", true],
+  [FORCE_SOLE_USER, false],
+])("an override by %s accepts a recreated claim: %s", (who, isAccepted) => {
+  const observed = { findClaim: () => ({ metadata: { uid: "uid-2" } }) };
+  const forced = { ...side, report: { override: { who, term: 2 } } } as PairSide;
+  const notes = { inSyncTerm: 1, claims: { "node-a": { data: "uid-1" } } };
+  const view = { term: 2, notes, sides: [forced, { node: "node-b" }] } as unknown as PairView;
+  expect(findLostVolume({ ...context, observed } as unknown as GuestContext, view, forced) === undefined).toBe(
+    isAccepted,
+  );
 });

@@ -3,6 +3,7 @@
  * recreated volume would also destroy the last good copy. Names are not enough, because KubeVirt and CDI recreate
  * deleted volumes, so the claims' UIDs are stored in the pair's notes.
  */
+import { FORCE_SOLE_USER } from "../../../replication/core/forced-store.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
@@ -92,7 +93,7 @@ export function findLostVolume(context: GuestContext, view: PairView, side: Pair
   }
   const recorded = view.notes.claims?.[side.node];
   const other = recorded && listNeededClaims(context, view, side).find(({ volume, uid }) => uid !== recorded[volume]);
-  return other === undefined || isForced(view, side)
+  return other === undefined || areDisksAccepted(view, side)
     ? undefined
     : `volume ${other.name} is not the one that the VM wrote to on ${side.node}: only if you have restored the VM's ` +
         `data to it, select ${side.node} with --force-owner`;
@@ -101,6 +102,10 @@ export function findLostVolume(context: GuestContext, view: PairView, side: Pair
 const hadNoClaim = (recorded: object | undefined): boolean =>
   recorded !== undefined && Object.keys(recorded).length === 0;
 
-/** True if a user has accepted this side's disks with an override. The override expires with the next sync. */
+/** True if an override has made this side the owner. The override expires with the next sync. */
 export const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>
   report?.override?.term === term && notes.inSyncTerm !== term;
+
+/** True if a user has accepted this side's disks. An override of the pair store selects a server, whatever its volumes are. */
+export const areDisksAccepted = (view: PairView, side: PairSide): boolean =>
+  isForced(view, side) && side.report?.override?.who !== FORCE_SOLE_USER;
