@@ -341,6 +341,19 @@ describe.each(NODES)("node %s", (node) => {
     expect(pair.owner(node, "web")).toBe(other);
   });
 
+  test("without a witness, does not claim while the other stores its own grant on a slow disk", () => {
+    const pair = new Pair("none");
+    const frozen = pair.server(node);
+    pair.slowDiskMs[other] = 10_000;
+    pair.servers.delete(node);
+    pair.run(20_000, () => pair.claims.size > 0);
+    pair.servers.set(node, frozen);
+    pair.run(9_000);
+    expect(pair.disks.get(node)?.standing).toBe("Paired");
+    pair.run(2_000);
+    expect(pair.disks.get(node)?.standing).toBe("Waived");
+  });
+
   test("without a witness, does not trust silence after a start", () => {
     const pair = new Pair("none");
     pair.servers.clear();

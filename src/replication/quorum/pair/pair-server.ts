@@ -230,6 +230,13 @@ export class PairServer {
     return this.#nowMs - (this.#writingSinceMs ?? Infinity) >= DISK_STALL_MS;
   }
 
+  /** Without a witness, nothing would refuse the peer's claim of the same view, so this server must not count as silent. */
+  get #isStoringOwnGrant(): boolean {
+    const { standing, view } = this.#durable;
+    const isGranted = standing === "Paired" && this.#copy.standing === "Sole" && this.#claimedView === view;
+    return isGranted && this.#options.witness.kind === "none";
+  }
+
   get #mayClaim(): boolean {
     const { witness, copy: first } = this.#options;
     return mayClaimView(this.#durable, witness, this.#durable.view !== first.view) && !this.#isStalled;
@@ -317,7 +324,7 @@ export class PairServer {
       needsEcho: false,
       copy: this.#durable,
       isStopping: this.#stoppedAtMs !== undefined,
-      isStalled: this.#isStalled,
+      isStalled: this.#isStalled && !this.#isStoringOwnGrant,
       witness: witness.id,
       mayClaim: this.#mayClaim,
       ...extra,
