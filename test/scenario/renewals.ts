@@ -15,6 +15,8 @@ export class SimulatedRenewals {
   newLauncher = "fits";
   /** `abort`: the standby fails before the hand-over. `reboot`: it fails afterwards. */
   switchovers = "well";
+  /** The engines have yet to verify a standby that 0.3.0 has resynced. */
+  isVerificationRequired = false;
   readonly #cluster: SimulatedCluster;
   readonly #failures = new Map<string, SideSwitchoverFailure | undefined>();
 
@@ -65,7 +67,13 @@ export class SimulatedRenewals {
   /** The fields that agents of earlier releases do not report. */
   report({ spec }: GuestPair, node: string, pods: TrialPods | undefined): Json {
     const switchoverFailure = this.#failures.get(`${spec.guest} ${node}`);
-    return { checksTrials: true, switchoverFailure, trial: pods && this.#check(spec.guest, node, pods) };
+    const verification = this.isVerificationRequired ? { verification: { percent: 0, isRequired: true } } : {};
+    return {
+      ...verification,
+      checksTrials: true,
+      switchoverFailure,
+      trial: pods && this.#check(spec.guest, node, pods),
+    };
   }
 
   #check(guest: string, node: string, { namespace, uids }: TrialPods): Json | undefined {
