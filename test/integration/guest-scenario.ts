@@ -11,7 +11,7 @@ import { type Cluster, type ClusterOptions, createCluster } from "../lab/cluster
 import { queryGuest } from "../lab/guest-commands.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { secondMonitorOf, syncedLayout } from "../lab/guests.ts";
-import { type Lab, withLab } from "../lab/hosts.ts";
+import { type Lab, type LabOptions, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import {
   startWitnesses,
@@ -28,6 +28,7 @@ export const waitTimeoutMs = accelerator.name === "kvm" ? 900_000 : 180_000;
 
 export type Scenario = { readonly lab: Lab; readonly cluster: Cluster; readonly guest: PlacedGuest };
 export type ScenarioGuest = Partial<GuestRequest> &
+  Pick<LabOptions, "volatileCaches"> &
   Pick<ClusterOptions, "mode" | "installation" | "failover" | "uplinks" | "environment" | "store"> & {
     /** Runs when disks and configuration exist, before any process starts. */
     readonly prepare?: (scenario: Scenario) => Promise<void> | void;
@@ -43,11 +44,12 @@ export async function runGuestScenario(
     environment = {},
     store = "file",
     prepare,
+    volatileCaches,
     ...request
   }: ScenarioGuest,
   scenario: (scenario: Scenario) => Promise<void>,
 ): Promise<void> {
-  await withLab({}, async (lab) => {
+  await withLab({ volatileCaches }, async (lab) => {
     const image = await provideImage("busybox", () => undefined);
     const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, ...request }, "a");
     const cluster = await createCluster(lab, {

@@ -7,7 +7,7 @@
  *   path --FUSE--> top (raw) --file--> good (throttle) --> store (file PATH.store)
  *                          \--file--> bad (blkdebug) --/      while it has errors
  */
-import { type ChildProcess, spawn } from "node:child_process";
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { closeSync, openSync, renameSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -65,7 +65,8 @@ export class FaultyDisk {
 
   /** Exports the disk again, without faults, after its host has restarted. */
   async serve(): Promise<void> {
-    runCommand(["umount", "--lazy", this.path]);
+    // A host with volatile caches has lost the mount together with its file system.
+    spawnSync("umount", ["--lazy", this.path]);
     this.#isBad = false;
     this.#diskExport = await serveDisk(this.#location);
   }

@@ -10,7 +10,7 @@
  * carrier go, no RST and no FIN gets out, exactly like a dead switch in between. Powering a host off cuts its ports first, then
  * kills everything in it and deletes the namespace with all its sockets: the dead host's kernel never sends another byte, and
  * the host that comes back knows nothing of its old connections. Its disk directory is kept, and its run directory is removed.
- * (The page cache stays too: a power loss that drops unsynced writes cannot be simulated on one machine.)
+ * With `volatileCaches`, A and B also lose every write that was not synced (host-storage.ts).
  *
  * Nothing stays behind. A lab ends with `destroy`, on a signal as well; a lab whose process was killed with -9 is removed by
  * the next one that starts (or `node test/lab/hosts.ts clean`), which finds its state file and sees that its process is gone.
@@ -32,7 +32,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { Failure } from "../../src/lib/failure.ts";
 import { collectOutput } from "./command-output.ts";
-import { deleteNamespace, listNamespaceProcesses } from "./namespace-processes.ts";
+import type { HostStorage } from "./host-storage.ts";
+import { deleteNamespace, listNamespaceProcesses, stopNamespaceProcesses } from "./namespace-processes.ts";
 
 export type HostName = "a" | "b" | "q" | "c";
 export type NetworkName = "guest" | "replication1" | "replication2" | "management";
@@ -102,6 +103,8 @@ export type LabOptions = {
   readonly controlGroups?: readonly string[];
   /** Distinguishes labs that one process has at the same time. */
   readonly idSuffix?: `_${string}`;
+  /** A power loss of A or B drops what was not synced. TWINRUN_VOLATILE_CACHES=1 makes this the default. */
+  readonly volatileCaches?: boolean | undefined;
 };
 
 export type SpawnOptions = {
@@ -118,6 +121,7 @@ export class Lab {
   /** The number of queues of each tap. */
   readonly #taps = new Map<HostName, Map<string, number>>();
   readonly #poweredOff = new Set<HostName>();
+  readonly #storages = new Map<HostName, HostStorage>();
   #destruction: Promise<void> | undefined;
 
   constructor(record: LabRecord) {
@@ -136,6 +140,20 @@ export class Lab {
   /** Survives powerOff: the host's disk. */
   diskDirectory(host: HostName): string {
     return join(present(this.#record.directories[0], "disk directory"), host);
+  }
+
+  /** The volumes behind the disk directory of A or B. */
+  storageOf(host: HostName): HostStorage {
+    return present(this.#storages.get(host), `the storage of host ${host}: create the lab with volatileCaches`);
+  }
+
+  /** Part of {@link createLab}. */
+  async createStorages(): Promise<void> {
+    // That module calls into Linux, and this one is also imported by tests that need only Node.
+    const { HostStorage } = await import("./host-storage.ts");
+    for (const host of ["a", "b"] as const) {
+      this.#storages.set(host, new HostStorage(this.diskDirectory(host)));
+    }
   }
 
   /** Emptied by powerOff: the host's /run. */
@@ -158,6 +176,7 @@ export class Lab {
   spawn(host: HostName, command: readonly string[], options: SpawnOptions = {}): ChildProcess {
     assert(!this.isDestroyed, "the lab is destroyed");
     assert(this.isPoweredOn(host), `host ${host} is powered off`);
+    this.#storages.get(host)?.powerOn();
     return spawn("ip", ["netns", "exec", this.namespaceOf(host), ...command], {
       detached: true,
       stdio: options.stdio ?? ["ignore", "pipe", "pipe"],
@@ -252,18 +271,27 @@ export class Lab {
 
   /**
    * Powers off a host: takes its links down, then kills its processes. The switches see the carrier loss and flood its
-   * traffic to the other ports.
+   * traffic to the other ports. Volatile caches are lost at the call, and what has survived can be read once it has resolved.
    */
   async powerOff(host: HostName): Promise<void> {
     if (this.#poweredOff.has(host)) {
       return;
     }
-    for (const network of networkNames.filter((name) => members[name].includes(host))) {
-      runCommand(["ip", "-netns", switchName(this.id), "link", "set", portName(host, network), "down"]);
+    const storage = this.#storages.get(host);
+    if (storage !== undefined) {
+      // A process that still ran would see I/O errors, and report them to its peer.
+      stopNamespaceProcesses(this.namespaceOf(host));
+      storage.cutPower();
     }
+    const networks = networkNames.filter((name) => members[name].includes(host));
+    runBatch(
+      switchName(this.id),
+      networks.map((network) => `link set ${portName(host, network)} down`),
+    );
     this.#poweredOff.add(host);
     await deleteNamespace(this.namespaceOf(host));
     rmSync(this.runDirectory(host), { recursive: true, force: true });
+    await storage?.recover();
   }
 
   /** Restores the host's network and directories, without starting processes. */
@@ -287,6 +315,7 @@ export class Lab {
 
   /** Idempotent: all callers await the same teardown. */
   destroy(): Promise<void> {
+    this.#storages.forEach((storage) => storage.close());
     this.#destruction ??= removeLeftovers(this.#record);
     return this.#destruction;
   }
@@ -331,6 +360,9 @@ export async function createLab(options: LabOptions = {}): Promise<Lab> {
       mkdirSync(lab.runDirectory(host), { recursive: true });
     }
     mkdirSync(lab.logDirectory, { recursive: true });
+    if (options.volatileCaches ?? process.env["TWINRUN_VOLATILE_CACHES"] === "1") {
+      await lab.createStorages();
+    }
   } catch (cause) {
     await lab.destroy();
     throw cause;
@@ -536,6 +568,8 @@ function readRecord(path: string): LabRecord | undefined {
 export async function removeLeftovers(record: LabRecord): Promise<void> {
   await Promise.all(record.namespaces.map(deleteNamespace));
   for (const directory of record.directories) {
+    // A backing file on the storage of A or B can be found only while that is mounted.
+    detachLoops(globSync(join(directory, "[ab]/*/*.image")));
     unmountVolumes(directory);
     detachLoops(listVolumes(directory));
     rmSync(directory, { recursive: true, force: true });

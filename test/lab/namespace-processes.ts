@@ -10,6 +10,11 @@ export function listNamespaceProcesses(netns: string): number[] {
   return inode === undefined ? [] : listPids().filter((pid) => isInside(pid, inode));
 }
 
+/** Stops the namespace's processes where they are. Unlike killed ones, they close no connection and no file. */
+export function stopNamespaceProcesses(netns: string): void {
+  listNamespaceProcesses(netns).forEach((pid) => attempt(() => process.kill(pid, "SIGSTOP")));
+}
+
 /** Kills the namespace's processes and deletes it, if it exists. */
 export async function deleteNamespace(netns: string): Promise<void> {
   // An open namespace keeps its inode number, which the kernel would otherwise give to the next new one.

@@ -35,6 +35,8 @@ export type GuestRequest = {
   readonly index: number;
   readonly nicsCount?: number;
   readonly disksCount?: number;
+  /** The indexes of the disks that are Block volumes. Needs a lab with `volatileCaches`. */
+  readonly blockDisks?: readonly number[];
   readonly options?: Partial<Omit<GuestOptions, "firmware">>;
   /** The firmware's code and the variables to start with; each host gets a copy of the variables. */
   readonly firmware?: { readonly code: string; readonly variables: string };
@@ -56,6 +58,9 @@ export function placeGuest(lab: Lab, request: GuestRequest, firstHost: PairHost)
       lab.createTap(host, tap, specs[host].options.nicQueuesCount);
     }
     createDisks(specs[host], host === firstHost);
+    for (const { path } of specs[host].disks.filter((_, index) => request.blockDisks?.includes(index) === true)) {
+      lab.storageOf(host).addDevice(path);
+    }
   }
   const tpmDirectory = tpmDirectoryOf(specs[firstHost]);
   if (tpmDirectory !== undefined && specs[firstHost].options.windows === true) {
