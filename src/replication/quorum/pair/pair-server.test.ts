@@ -371,3 +371,15 @@ test("servers that shut down together start again without a witness", () => {
   NODES.forEach((node) => pair.start(node));
   expect(pair.owner("b", "web")).toBe("b");
 });
+
+test("two slow disks do not keep each other busy with tests", () => {
+  const pair = new Pair();
+  Object.assign(pair.slowDiskMs, { a: 1_000, b: 1_000 });
+  // Missed heartbeats make one server begin its test before the other.
+  pair.deaf.add("a");
+  pair.run(200);
+  pair.deaf.clear();
+  pair.run(30_000);
+  const reports = Array.from({ length: 100 }, () => (pair.run(200), pair.server("a").status));
+  expect(reports.filter(({ claimants }) => claimants.length === 2).length).toBeGreaterThan(80);
+});

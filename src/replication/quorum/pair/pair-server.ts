@@ -331,11 +331,30 @@ export class PairServer {
     });
   }
 
+  /**
+   * True as soon as heartbeats are missing, so that a claim does not wait for the disk's test. A stalled peer may only be testing
+   * its own slow disk, and two such servers would trigger each other's tests for ever.
+   */
+  get #expectsClaim(): boolean {
+    return this.#connectedPeer?.isStalled === true
+      ? this.#isClaimDue
+      : this.#nowMs - this.#partnerAtMs > 2 * PAIR_HEARTBEAT_MS;
+  }
+
+  get #isClaimDue(): boolean {
+    const silentMs = this.#nowMs - this.#partnerAtMs;
+    const requestedMs = this.#requestedAtMs === undefined ? undefined : this.#nowMs - this.#requestedAtMs;
+    return isClaimDue(this.#copy, {
+      silentMs,
+      requestedMs,
+      counts: countOwners(this.#copy.records, this.#options.node),
+    });
+  }
+
   #write(): void {
     const copy = this.#copy;
     const isChanged = copy !== this.#durable;
-    // The test runs as soon as heartbeats are missing, so that a claim does not wait for it.
-    const isSuspicious = copy.standing === "Paired" && this.#nowMs - this.#partnerAtMs > 2 * PAIR_HEARTBEAT_MS;
+    const isSuspicious = copy.standing === "Paired" && this.#expectsClaim;
     const isTestDue = (isSuspicious && !this.#isDiskTested) || this.#nowMs - this.#writtenAtMs >= DISK_TEST_MS;
     if (this.#writingSinceMs !== undefined || !(isChanged || isTestDue)) {
       return;
@@ -352,14 +371,9 @@ export class PairServer {
   }
 
   #claim(): void {
-    const { witness, leader, view, id, standing, records } = this.#copy;
+    const { witness, leader, view, id, standing } = this.#copy;
     const isReady = standing === "Paired" && view === this.#durable.view && this.#mayClaim && this.#isDiskTested;
-    if (!isReady || this.#nowMs < (this.#claimAtMs ?? Infinity)) {
-      return;
-    }
-    const silentMs = this.#nowMs - this.#partnerAtMs;
-    const requestedMs = this.#requestedAtMs === undefined ? undefined : this.#nowMs - this.#requestedAtMs;
-    if (!isClaimDue(this.#copy, { silentMs, requestedMs, counts: countOwners(records, this.#options.node) })) {
+    if (!isReady || this.#nowMs < (this.#claimAtMs ?? Infinity) || !this.#isClaimDue) {
       return;
     }
     this.#claimedView = view;
