@@ -1,11 +1,11 @@
 /**
  * Volume stamps: the evidence that nothing else has written to an image since a change record was stored.
  *
- * On a host the time is the ctime, which cannot be set back. In a pod it is the mtime, because the kubelet changes the ctime
- * whenever it mounts the volume. A block device records no writes, so its stamp has only an identity.
+ * An image has a file stamp (platform/linux/file-stamp.ts). A block device records no writes, so its stamp has only an identity.
  */
 import { fstatSync, type Stats } from "node:fs";
 import { open } from "node:fs/promises";
+import { stampImage } from "../../../platform/linux/file-stamp.ts";
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
 
 /** The last write was made between these two times. */
@@ -17,13 +17,12 @@ export type StampedVolume = Pick<OpenedDisk, "file" | "isDevice"> & {
   readonly deviceIdentity: string | undefined;
 };
 
-/** The identity of an image has no device number, which may change with a reboot. */
 function stampOf({ isDevice, isInPod, deviceIdentity }: StampedVolume, stats: Stats): VolumeStamp {
   if (isDevice) {
     return { identity: deviceIdentity ?? "", earliestMs: 0, latestMs: 0 };
   }
-  const writtenAtMs = isInPod ? stats.mtimeMs : stats.ctimeMs;
-  return { identity: `${stats.ino}:${stats.birthtimeMs}`, earliestMs: writtenAtMs, latestMs: writtenAtMs };
+  const { identity, writtenAtMs } = stampImage(stats, isInPod);
+  return { identity, earliestMs: writtenAtMs, latestMs: writtenAtMs };
 }
 
 /**
