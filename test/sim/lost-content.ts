@@ -26,6 +26,10 @@ async function runLostContent(world: World, content: LostContent): Promise<void>
   const owner = quorum.record?.owner === "a" ? hosts.a : hosts.b;
   const standby = hosts[peerOf(owner.node)];
   const [bad, good] = content === "Empty" ? [owner, standby] : [standby, owner];
+  if (content === "Empty") {
+    // No replica would have the writes that the standby has not synced.
+    standby.diskAfterWrites().forEach((cell, block) => standby.disk.write(block, cell, true));
+  }
   standby.powerOff();
   if (content === "Empty") {
     owner.powerOff();

@@ -5,7 +5,6 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { record } from "../../../test/fixtures/replication/protocol-side.ts";
-import { punchHole } from "../../platform/memory/sparse-file.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { advanceAsOwner, type Generation } from "../core/generation.ts";
 import type { SideEvent, SideState } from "../core/side-state.ts";
@@ -52,7 +51,7 @@ async function startEngine(role: keyof typeof STATES) {
   const guard = new VolumeGuard(parts as unknown as ConstructorParameters<typeof VolumeGuard>[0], () => undefined);
   await guard.onAttached("none");
   expect(await guard.check(role)).toBe(true);
-  return { guard, volumes, events, problems };
+  return { guard, volumes, events, problems, side };
 }
 
 async function boot(): Promise<void> {
@@ -69,7 +68,7 @@ async function expectRefusal(state: string): Promise<void> {
 
 async function startStandby() {
   const { guard } = await startEngine("standby");
-  const disk = await StandbyDisk.open({ id: "disk", path: imagePath() }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: imagePath() });
   standbyDisks.push(disk);
   return { guard, disk };
 }
@@ -108,4 +107,16 @@ test("a resync writes nothing if Inconsistent cannot be stored", async () => {
   await Promise.allSettled([disk.settle()]);
   expect(readFileSync(imagePath()).equals(DATA)).toBe(true);
   expect(disk.failure).toBeDefined();
+});
+
+test("a standby may become the owner only once its record lets it boot", async () => {
+  const { guard, volumes, side } = await startEngine("standby");
+  await volumes.beginOverwrite();
+  expect(await guard.storeBootable()).toBe(false);
+  Object.assign(side, { state: { role: "standby", tag: "asking" } });
+  const write = jest.spyOn(RecordFiles.prototype, "write").mockRejectedValue(new Error("EIO"));
+  expect(await guard.storeBootable()).toBe(false);
+  write.mockRestore();
+  expect(await guard.storeBootable()).toBe(true);
+  await boot();
 });
