@@ -39,10 +39,6 @@ class Sink implements MirrorSink {
     this.bytes.fill(0, offset, offset + bytes);
   }
 
-  recordDiscard(): void {
-    // Only the zeros that follow are checked here.
-  }
-
   acknowledged(): Promise<void> | undefined {
     return this.writeGate;
   }

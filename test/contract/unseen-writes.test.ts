@@ -46,7 +46,7 @@ describe.each(builds)("$name", (build) => {
     await guest.waitForTick(guest.lastTick() + 5);
 
     const path = join(directory, "nbd");
-    const sink = { writeDisk: () => {}, zeroDisk: () => {}, recordDiscard: () => {} };
+    const sink = { writeDisk: () => {}, zeroDisk: () => {} };
     const ready = { acknowledged: () => undefined, backpressure: () => undefined };
     const target = await MirrorTarget.listen(path, [{ name: "disk0", bytes }], { ...sink, ...ready });
     const mirror = await DiskMirror.start(guest.qmp, {

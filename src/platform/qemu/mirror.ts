@@ -8,6 +8,8 @@
  * Contract:
  * - When start has resolved, every write the guest makes from then on, and each it made since start was called, is at the
  *   target when it completes. So none is in flight once QEMU has paused the VM.
+ * - The filter of QEMU 7.2 to 10.0 drops the guest's trims, and cannot be reopened to pass them. The target accepts trims, because
+ *   a filter that passes them would otherwise change the disk alone.
  * - Existing data is not copied. The engine does that, because it can skip identical blocks.
  * - A target that fails (an error, a closed connection) never fails a guest's write. The job is paused then, each further
  *   write reaches the disk only, and `ended` resolves; stop must still be called. After a disconnect QEMU first retries the
@@ -94,6 +96,7 @@ export class DiskMirror {
       await qmp.execute("blockdev-add", {
         "node-name": names.target,
         driver: "nbd",
+        discard: "unmap",
         server: { type: "unix", path: options.socketPath },
         ...omitUndefined({ export: options.exportName }),
         "reconnect-delay": options.reconnectSeconds ?? 0,

@@ -221,6 +221,7 @@ const DECODERS: Readonly<Record<FrameTag, (payload: Payload) => Frame>> = {
   zeroPages: decodeZeroPages,
   diskWrite: decodeDiskWrite,
   diskZero: decodeDiskZero,
+  diskTrim: (payload) => ({ ...decodeDiskZero(payload), tag: "diskTrim" }),
   diskGrow: (payload) => ({ ...decodeDiskZero(payload), tag: "diskGrow" }),
   deviceState: decodeDeviceState,
   epochEnd: decodeEpochEnd,

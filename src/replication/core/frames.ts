@@ -32,6 +32,7 @@
  *   16 recoveryPoint      > 0  the id of a point that the vault has, ASCII                 (revision 3)
  *   17 guestFreeze       >= 0  u8 index into `FREEZE_TAGS`, text in UTF-8                  (revision 4)
  *   24 diskGrow           > 0  as diskZero: the range that is added at the end of the disk (revision 7)
+ *   25 diskTrim          >= 0  as diskZero, but the range may have any content afterwards  (revision 9)
  *
  * The epoch is the one whose state the frame is part of; 0 is the bulk copy before the first. 32 bits would be used up
  * within a year at 200 checkpoints a second. A run is `counts[i]` guest pages from global page number `starts[i]`; page
@@ -96,6 +97,7 @@ export const FRAME_TYPES = {
   recoveryPoint: 16,
   guestFreeze: 17,
   diskGrow: 24,
+  diskTrim: 25,
 } as const;
 export type FrameTag = keyof typeof FRAME_TYPES;
 
@@ -117,6 +119,7 @@ export const PAYLOAD_LIMITS: Readonly<Record<FrameTag, { readonly minBytes: numb
   zeroPages: { minBytes: 4 + 8, maxBytes: 4 + 8 * ZERO_RUNS_PER_FRAME_MAX },
   diskWrite: { minBytes: 16 + 1, maxBytes: 16 + DISK_WRITE_BYTES_MAX },
   diskZero: { minBytes: 24, maxBytes: 24 },
+  diskTrim: { minBytes: 24, maxBytes: 24 },
   diskGrow: { minBytes: 24, maxBytes: 24 },
   deviceState: { minBytes: 1, maxBytes: DEVICE_STATE_BYTES_MAX },
   epochEnd: { minBytes: 20, maxBytes: 20 },
@@ -143,6 +146,7 @@ const IN_ANY_EPOCH: ReadonlySet<FrameTag> = new Set<FrameTag>([
   "zeroPages",
   "diskWrite",
   "diskZero",
+  "diskTrim",
   "guestFreeze",
 ]);
 const IN_NUMBERED_EPOCH: ReadonlySet<FrameTag> = new Set<FrameTag>([
@@ -166,7 +170,7 @@ export type RunTable = { readonly starts: Uint32Array; readonly counts: Uint32Ar
 export type EpochTotals = {
   /** Pages in pages, zeroPages and pageDeltas frames. */
   readonly pageCount: number;
-  /** Number of diskWrite, diskZero and diskGrow frames. */
+  /** Number of diskWrite, diskZero, diskTrim and diskGrow frames. */
   readonly diskRecords: number;
   /** Sum of `payloadBytes` of the epoch's frames without epochEnd. */
   readonly bytes: number;
@@ -209,6 +213,7 @@ export type Frame =
       readonly data: Uint8Array;
     }
   | ({ readonly tag: "diskZero"; readonly epoch: number; readonly payloadBytes: number } & DiskRange)
+  | ({ readonly tag: "diskTrim"; readonly epoch: number; readonly payloadBytes: number } & DiskRange)
   | ({ readonly tag: "diskGrow"; readonly epoch: number; readonly payloadBytes: number } & DiskRange)
   | ({ readonly tag: "deviceState"; readonly epoch: number; readonly payloadBytes: number } & WireData)
   | ({ readonly tag: "epochEnd"; readonly epoch: number } & EpochTotals)
@@ -304,7 +309,11 @@ export function encodeDiskZero(epoch: number, disk: number, offset: number, byte
   return encodeDiskRange("diskZero", epoch, { disk, offset, bytes });
 }
 
-export function encodeDiskRange(tag: "diskZero" | "diskGrow", epoch: number, range: DiskRange): FrameParts {
+export function encodeDiskRange(
+  tag: "diskZero" | "diskTrim" | "diskGrow",
+  epoch: number,
+  range: DiskRange,
+): FrameParts {
   const { disk, offset, bytes } = range;
   assert(bytes > 0 && Number.isSafeInteger(offset + bytes), `${bytes} bytes of zeros at ${offset}`);
   const head = encodeHead({ tag, epoch, bodyBytes: 24 });

@@ -17,7 +17,7 @@ const ignore = (): void => undefined;
 let directory: string;
 let attached: AttachedGuest;
 let disk: StandbyDisk;
-let takeover: GuestTakeover;
+let takeover: GuestTakeover<never>;
 /** The image's content at its last sync. */
 let durable: string;
 let beforeSync: () => Promise<void>;

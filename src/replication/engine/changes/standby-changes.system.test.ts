@@ -5,7 +5,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
-import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import type { Generation } from "../../core/generation.ts";
 import type { Message } from "../../core/messages.ts";
@@ -49,7 +48,7 @@ async function startEngine({ generation = GENERATION, ...kind }: EngineOptions =
   const replica = { guest: "db", node: "b", disks: [{ id: "disk", path: imagePath() }], stateDirectory: directory };
   const record = new VolumeChangeRecord(replica, () => generation, silentLog);
   await record.load(generation);
-  const disk = await StandbyDisk.open({ id: "disk", path: imagePath() }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: imagePath() });
   opened.push(disk);
   const plain = { isDevice: false, isInPod: false, isDisposable: false, deviceIdentity: undefined };
   const volume = { id: "disk", path: imagePath(), isReadOnly: false, file: disk.file, ...plain, ...kind };

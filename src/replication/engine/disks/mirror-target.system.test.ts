@@ -23,7 +23,6 @@ test("QEMU's writes of any size arrive whole, in parts of at most 1 MiB, while r
       payloadMemory.release(data.fill(0xee));
     },
     zeroDisk: () => undefined,
-    recordDiscard: () => undefined,
     acknowledged: () => sleep(1),
     backpressure: () => (sizes.length === 2 && sizes.push(0) > 0 ? sleep(20) : undefined),
   });

@@ -3,14 +3,13 @@ import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { StandbyDisk } from "./standby-disk.ts";
 
 test("a standby never modifies the user's own CD image, whatever its primary sends", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-original-"));
   const [path, content] = [join(directory, "disk.img"), randomBytes(16_384)];
   writeFileSync(path, content);
-  const disk = await StandbyDisk.open({ id: "iso", path, isOriginal: true }, punchHole);
+  const disk = await StandbyDisk.open({ id: "iso", path, isOriginal: true });
   try {
     disk.extend(32_768);
     disk.resize(8_192);

@@ -14,7 +14,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
 import { allocateAligned, openForReading } from "../../../platform/memory/block-device.ts";
-import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { StandbyDisk } from "./standby-disk.ts";
@@ -34,7 +33,7 @@ afterEach(() => {
 });
 
 test("a file is resized on request", async () => {
-  const disk = await StandbyDisk.open({ id: "disk", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: file });
   disk.resize(BYTES / 2);
   expect([disk.bytes, statSync(file).size]).toEqual([BYTES / 2, BYTES / 2]);
   disk.resize(2 * BYTES);
@@ -48,7 +47,7 @@ test("a file is resized on request", async () => {
 
 test("a file does not grow beyond the space of its volume", async () => {
   const { blocks, bsize } = statfsSync(directory);
-  const disk = await StandbyDisk.open({ id: "disk", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: file });
   disk.resize(blocks * bsize + BYTES);
   await disk.close();
   expect(disk.failure?.detail).toMatchObject({ code: "StandbyDiskFailed", errno: "ENOSPC" });
@@ -58,7 +57,8 @@ test("a file does not grow beyond the space of its volume", async () => {
 test.each(Array.from({ length: 16 }, (_, index) => index))(
   "a write that is queued %i ticks after the previous one completes is written too",
   async (turns) => {
-    const disk = await StandbyDisk.open({ id: "disk", path: file }, () => {
+    const disk = await StandbyDisk.open({ id: "disk", path: file });
+    void disk.runInOrder(async () => {
       let later = Promise.resolve();
       for (let turn = 0; turn < turns; turn += 1) {
         later = later.then(() => undefined);
@@ -67,7 +67,6 @@ test.each(Array.from({ length: 16 }, (_, index) => index))(
         disk.write(0, Buffer.from("late"));
       });
     });
-    disk.zero(4096, 4096);
     await new Promise((resolve) => setImmediate(resolve));
     await disk.settle();
     expect(readFileSync(file).subarray(0, 4).toString()).toBe("late");
@@ -76,13 +75,12 @@ test.each(Array.from({ length: 16 }, (_, index) => index))(
 );
 
 test("a disk that fails says so once, by its name, and nothing is written after that", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, () => {
-    throw new Error("EIO: i/o error");
-  });
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
+  disk.file.writev = () => Promise.reject(new Error("EIO: i/o error"));
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);
-  disk.zero(0, 4096);
   disk.write(4096, Buffer.alloc(4096, 9));
+  disk.zero(0, 4096);
   await expect(disk.settle()).rejects.toMatchObject({ detail: { code: "StandbyDiskFailed", disk: "disk0" } });
   await expect(disk.sync()).rejects.toThrow(failureWith("StandbyDiskFailed", "disk0", "disk.raw", "EIO"));
   expect(failures).toHaveLength(1);
@@ -91,7 +89,7 @@ test("a disk that fails says so once, by its name, and nothing is written after 
 });
 
 test("scattered writes that overlap are applied in order, without anybody waiting for them", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const expected = readFileSync(file);
   for (let index = 1; index < 600; index += 1) {
     const [offset, data] = [((index * 7) % 23) * 512, Buffer.alloc(1024, index)];
@@ -103,7 +101,7 @@ test("scattered writes that overlap are applied in order, without anybody waitin
 });
 
 test("a list of scattered writes fails with the error of the write that has failed", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   [0, 8192, 2 ** 52, 4096, 1024].forEach((offset) => disk.write(offset, Buffer.alloc(512, 9)));
   await expect(disk.settle()).rejects.toMatchObject({ detail: { errno: "EFBIG" } });
   expect([0, 8192, 4096].map((offset) => readFileSync(file)[offset])).toEqual([9, 9, 7]);
@@ -111,7 +109,7 @@ test("a list of scattered writes fails with the error of the write that has fail
 });
 
 test("a request that does not complete is a failure as well", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);
   disk.write(0, Buffer.alloc(64 * 1024, 9));
@@ -124,7 +122,7 @@ test("a request that does not complete is a failure as well", async () => {
 
 /** Opens a disk whose syncs complete only when the test allows it. */
 async function openLazily(): Promise<{ readonly disk: StandbyDisk; readonly syncs: (() => void)[] }> {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const syncs: (() => void)[] = [];
   disk.file.datasync = () => new Promise<void>((resolve) => syncs.push(resolve));
   return { disk, syncs };
@@ -168,7 +166,7 @@ test("writes are synced continuously, so the backlog stays small", async () => {
 });
 
 test("a slow disk gets a smaller backlog, so the sender is blocked only briefly", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const write = async (mib: number): Promise<void> => {
     disk.write(0, Buffer.alloc(mib << 20, 9));
     await disk.settle();
@@ -183,7 +181,7 @@ test("a slow disk gets a smaller backlog, so the sender is blocked only briefly"
 });
 
 test("writes that a hung disk missed are repeated in order when it responds again", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const writev = disk.file.writev.bind(disk.file);
   const hang = Promise.withResolvers<undefined>();
   const completed = Promise.withResolvers<undefined>();
@@ -211,7 +209,7 @@ test("writes that a hung disk missed are repeated in order when it responds agai
 });
 
 test("what could not be made durable is written once more: the kernel may have dropped it", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const datasync = disk.file.datasync.bind(disk.file);
   disk.file.datasync = () => Promise.reject(new Error("EIO: i/o error"));
   disk.write(0, Buffer.from("kept"));
@@ -225,7 +223,7 @@ test("what could not be made durable is written once more: the kernel may have d
 });
 
 test("a sync that waited for a failed one does not report success", async () => {
-  const disk = await StandbyDisk.open({ id: "disk0", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const datasync = disk.file.datasync.bind(disk.file);
   const begun = Promise.withResolvers<undefined>();
   disk.file.datasync = async () => {
@@ -255,7 +253,7 @@ test("a volume that was full and has space again holds everything that the kerne
   truncateSync(thin, BYTES);
   const device = execFileSync("losetup", ["--find", "--show", thin], { encoding: "utf8" }).trim();
   try {
-    const disk = await StandbyDisk.open({ id: "disk0", path: device }, punchHole);
+    const disk = await StandbyDisk.open({ id: "disk0", path: device });
     disk.write(0, Buffer.alloc(BYTES, "w"));
     await disk.settle();
     await expect(disk.sync()).rejects.toThrow(failureWith("StandbyDiskFailed", varying(/\/dev\/loop[^;]*/)));
@@ -287,7 +285,7 @@ describe("a block device", () => {
 
   test("is written, zeroed and read, whatever the page cache had of it", async () => {
     readFileSync(device); // All of it is in the page cache now.
-    const disk = await StandbyDisk.open({ id: "disk", path: device }, punchHole);
+    const disk = await StandbyDisk.open({ id: "disk", path: device });
     expect([disk.bytes, disk.isDevice]).toEqual([BYTES, true]);
     disk.write(4096, Buffer.from("written"));
     disk.zero(1 << 20, 2 << 20);
@@ -313,7 +311,7 @@ describe("a block device", () => {
 });
 
 test("a probe undoes neither an earlier nor a later write, and leaves nothing to sync", async () => {
-  const disk = await StandbyDisk.open({ id: "disk", path: file }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk", path: file });
   disk.write(0, Buffer.from("early"));
   const probed = disk.probe();
   disk.write(5, Buffer.from("late"));

@@ -3,7 +3,7 @@ import type { Frame } from "../../core/frames.ts";
 import type { DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 
-export type SessionDiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" | "diskGrow" }>;
+export type SessionDiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" | "diskTrim" | "diskGrow" }>;
 
 export function applyDiskFrame(
   frame: SessionDiskFrame,
@@ -21,6 +21,10 @@ export function applyDiskFrame(
     case "diskZero":
       notified?.zeroDisk(frame.disk, frame.offset, frame.bytes);
       disk.zero(frame.offset, frame.bytes);
+      return;
+    case "diskTrim":
+      notified?.zeroDisk(frame.disk, frame.offset, frame.bytes); // Zeros take no space in a recovery point.
+      disk.trim(frame.offset, frame.bytes);
       return;
     case "diskWrite":
       notified?.writeDisk(frame.disk, frame.offset, frame.data);

@@ -110,7 +110,7 @@ test("a symlink in place of the TPM's file is not read, and ends the session bef
 test("a standby stores the state for swtpm's user and QEMU's descriptor, before later disk writes", async () => {
   const path = join(directory, "disk");
   writeFileSync(path, Buffer.alloc(4096));
-  const disk = await StandbyDisk.open({ id: "disk0", path }, nothing);
+  const disk = await StandbyDisk.open({ id: "disk0", path });
   cleanUps.push(() => disk.close());
   chownSync(join(directory, "tpm"), 107, 107);
   symlinkSync(files.variables, `${files.tpm}.new`);

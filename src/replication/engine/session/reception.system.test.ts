@@ -6,7 +6,6 @@ import { textWith } from "../../../../test/fixtures/messages.ts";
 import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
 import type { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import {
   encodeDiskHashes,
@@ -28,7 +27,7 @@ test("pending writes of an earlier session are included in the next one's hashes
   const path = join(directory, "disk.raw");
   const granules = 64;
   writeFileSync(path, Buffer.alloc(granules * GRANULE_BYTES, 1));
-  const disk = await StandbyDisk.open({ id: "disk", path }, punchHole);
+  const disk = await StandbyDisk.open({ id: "disk", path });
   try {
     const sent: string[] = [];
     const startedAtMs = performance.now();

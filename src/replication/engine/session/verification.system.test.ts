@@ -10,7 +10,6 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import { Random } from "../../../lib/random.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import { punchHole } from "../../../platform/memory/sparse-file.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
 import { type Frame, type FrameParts, WIRE_BLOCK_BYTES, WIRE_GRANULE_BYTES } from "../../core/frames.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
@@ -274,7 +273,7 @@ beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-verification-"));
   path = join(directory, "standby.raw");
   writeFileSync(path, Buffer.alloc(DISK_BYTES));
-  standbyDisk = await StandbyDisk.open({ id: "system", path }, punchHole);
+  standbyDisk = await StandbyDisk.open({ id: "system", path });
 });
 
 afterEach(async () => {
