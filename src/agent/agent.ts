@@ -21,7 +21,6 @@ import { AgentMetrics } from "./agent-metrics.ts";
 import type { AgentLock } from "./agent-lock.ts";
 import type { AssignmentSource } from "./assignments/assignment-source.ts";
 import { COURIER_MARKER } from "../recovery/agent/courier-runner.ts";
-import { markRestored } from "../replication/engine/volumes/record-files.ts";
 import { CourierSupervisor } from "../recovery/agent/courier-supervisor.ts";
 import { CpuWeight } from "./cpu-weight.ts";
 import { ENGINE_MARKER } from "./engine-process.ts";
@@ -136,7 +135,6 @@ export class Agent implements NodeControl {
       onChanged: (guest) => {
         this.onGuestChanged(guest);
       },
-      onDisksRestored: (guest) => markRestored({ ...settings, guest }, log),
       onOtherSite: (guest, site) => {
         this.#guests.runners.get(guest)?.setOtherSite(site);
       },

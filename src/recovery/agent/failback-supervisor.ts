@@ -13,9 +13,10 @@ import type { MarkedFailbackSpec } from "../core/wire/failback-marker.ts";
 import { CHANGED_BLOCKS_HEADER_FILE } from "../../replication/core/journal/source-port.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
+import { volumeSetOf } from "../../replication/engine/volumes/record-files.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
-import { openPodVolumes } from "./pod-volumes.ts";
+import { openPodVolumes, type PodVolumes } from "./pod-volumes.ts";
 import { FailbackMarkers } from "./failback-markers.ts";
 import type { EngineProgram } from "../../platform/linux/helper-process.ts";
 import { listAssignedFirmwareFiles } from "../../platform/qemu/firmware-files.ts";
@@ -31,8 +32,6 @@ export type CourierEnvironment = {
   readonly log: Log;
   /** Called when the report of the guest's courier changes or disappears. */
   readonly onChanged: (guest: string) => void;
-  /** Called when a restore or failback has replaced the content of the guest's disks, before it may boot from them. */
-  readonly onDisksRestored?: ((guest: string) => void) | undefined;
 };
 
 type Options = CourierEnvironment & {
@@ -61,6 +60,9 @@ type ActiveFailback = {
   readonly isRestored: Promise<boolean>;
   readonly end: (isRestored: boolean) => void;
 };
+
+type FailbackRequest = MarkedFailbackSpec &
+  Partial<Pick<PodVolumes, "inPod">> & { readonly aborted?: Promise<unknown> };
 
 export class FailbackSupervisor {
   readonly #options: Options;
@@ -144,7 +146,7 @@ export class FailbackSupervisor {
     { qemu, signal }: { readonly qemu: FoundGuest; readonly signal: AbortSignal },
   ): Promise<boolean> {
     forbidRunning(qemu);
-    const { close, disks, afresh } = await openPodVolumes(qemu, entry.disks);
+    const { close, disks, inPod, afresh } = await openPodVolumes(qemu, entry.disks);
     const done = new AbortController();
     try {
       await this.#refuseIfRun(guest, await hasLeftPrelaunch(qemu));
@@ -154,7 +156,7 @@ export class FailbackSupervisor {
       if (!signal.aborted && point !== undefined) {
         const hasRun = watchForRun(qemu, AbortSignal.any([signal, done.signal]));
         const spec = { point, disks, afresh, qmpPath: qemu.qmpPath, firmware: { qemu } };
-        isRestored = await this.restoreDisks(guest, entry, { ...spec, aborted: hasRun });
+        isRestored = await this.restoreDisks(guest, entry, { ...spec, inPod, aborted: hasRun });
         done.abort();
         await this.#refuseIfRun(guest, await hasRun);
       }
@@ -180,7 +182,7 @@ export class FailbackSupervisor {
   async restoreDisks(
     guest: string,
     entry: FailbackState,
-    { aborted, ...spec }: MarkedFailbackSpec & { readonly aborted?: Promise<unknown> },
+    { aborted, inPod, ...spec }: FailbackRequest,
   ): Promise<boolean> {
     removeFinalPoint(join(this.#options.runDirectory, guest));
     const markPath = await this.#markers.set(this.#withDisks(guest));
@@ -190,7 +192,13 @@ export class FailbackSupervisor {
     }
     const origin = this.#origins.get(guest);
     const local = origin?.tag === "local" ? { firmware: { files: listAssignedFirmwareFiles(origin) } } : {};
-    const failback = (entry.failback ??= this.#startFailback(guest, entry, { ...spec, ...local, markPath }));
+    const replica = origin && {
+      guest,
+      stateDirectory: this.#options.stateDirectory,
+      volumeSet: volumeSetOf({ qemu: origin, disks: entry.disks }),
+      disks: inPod ?? spec.disks,
+    };
+    const failback = (entry.failback ??= this.#startFailback(guest, entry, { ...spec, ...local, markPath, replica }));
     void aborted?.then(() => {
       if (entry.failback === failback) {
         failback.end(false);
@@ -199,7 +207,6 @@ export class FailbackSupervisor {
     const isRestored = await failback.isRestored;
     if (isRestored) {
       entry.isVaultReachable = true;
-      this.#options.onDisksRestored?.(guest);
       this.#options.onFailbackComplete(guest);
     }
     return isRestored;

@@ -7,6 +7,7 @@ import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
 import { AgentHost, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../../test/fixtures/replication/engine-report.ts";
 import { buildAssignment, buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
+import { OwnerVolumes } from "../../../test/fixtures/replication/owner-volumes.ts";
 import { VaultBench } from "../../../test/fixtures/recovery/vault-bench.ts";
 import { helloOf } from "../../../test/fixtures/recovery/vault-peer.ts";
 import { filesOf } from "../../platform/net/pki.ts";
@@ -78,7 +79,7 @@ async function runAtVault() {
   const assignment = buildAssignment({ disks: [{ id: "disk0", path }], qemu, recovery });
   host.assign(assignment);
   host.script("web", { wants: "primary" });
-  await host.start();
+  await host.start("--state-directory", host.directory);
   await waitForMessage("guestFailed");
   return { disk, path, guest, assignment, recovery };
 }
@@ -102,7 +103,7 @@ test("a guest that ran at its vault boots here once its disks have what it wrote
   const restored = present((await bench.start({ sites: { here: {} }, listen })).guests[0], "the VM");
   expect(restored.record.start).toEqual(beforeFailback.start);
   const { length } = host.listReceived("web");
-  await host.start();
+  await host.start("--state-directory", host.directory);
   await until("the vault doubts its record", () => restored.record.start?.confirmation);
   expect(
     host
@@ -110,6 +111,20 @@ test("a guest that ran at its vault boots here once its disks have what it wrote
       .slice(length)
       .map(({ message }) => message.tag),
   ).not.toContain("superseded");
+});
+
+test("an engine boots from the disk of a failback, but not once that is emptied or reverted", async () => {
+  const { disk, path, guest } = await runAtVault();
+  const before = readFileSync(path);
+  const owner = new OwnerVolumes(host.directory, [{ name: "disk0", path, kind: "disk" }], host.node);
+  await owner.boot();
+  const returned = vault.moves.failBack(guest, following);
+  await host.sendFromEngine("web", { tag: "report", report: buildReport({ role: "primary" }) });
+  await Promise.all([returned, waitForMessage("guestFound")]);
+  for (const content of [Buffer.alloc(bytes), before, disk]) {
+    writeFileSync(path, content);
+    expect(await owner.canBoot()).toBe(content === disk);
+  }
 });
 
 test("a partial failback is not booted without the order or with Alert, and can be finished", async () => {

@@ -264,11 +264,7 @@ export class GuestSnapshots {
 
   /** Reads what the restore courier has recorded. */
   #reloadRecord(): void {
-    const before = this.#record;
     this.#record = readRestoreRecord(this.#options.recordPath);
-    if (this.#record.restored !== before.restored) {
-      this.#options.onDisksRestored?.(this.#assignment.guest);
-    }
   }
 
   close(): void {

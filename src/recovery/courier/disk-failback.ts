@@ -33,9 +33,11 @@ import {
   type ChangedBlocksHeader,
 } from "../../replication/core/journal/source-port.ts";
 import { type DiskRun, HASH_BYTES, REQUESTED_RUNS_MAX, type RestorePoint } from "../core/wire/vault-wire.ts";
+import { ChangeSampler } from "./change-sampler.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { listDiffering, readDiskExtents, roundUpToSectors } from "./disk-shipping.ts";
 import { MARK_GRANULE_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
+import { recordRestore } from "./volume-check.ts";
 import { restoreFirmware } from "../client/firmware-restore.ts";
 import { downloadFirmwareImage } from "../client/firmware-download.ts";
 import { INTERIM_FIRMWARE_DISK, isFirmwareDisk } from "../../lib/firmware-image.ts";
@@ -64,6 +66,8 @@ type LocalChanges = {
 };
 
 export class DiskFailback {
+  /** Some blocks that were changed on each restored disk, by its id. */
+  readonly changed = new Map<string, ChangeSampler>();
   readonly #options: DiskFailbackOptions;
   readonly #runDirectory: string;
   /** How many bytes of each disk are done, by the disk's id. */
@@ -87,6 +91,7 @@ export class DiskFailback {
   async run(point: FailbackTarget["point"]): Promise<GuestLocation | null> {
     if (point.id !== this.#point?.id) {
       this.#point = point;
+      this.changed.clear();
       this.#doneBytes.clear();
       this.#localChanges = undefined;
     }
@@ -112,12 +117,24 @@ export class DiskFailback {
       }
       await this.#restoreFirmware(vault, all, point.number);
       await this.#assertNotRun();
+      // Before the stamps are taken, because an image's new identity changes its ctime.
+      await this.#recordVolumes();
       await this.#resetLocalChanges(disks, point.id);
       this.#hasRestored = true;
       await this.#writeMarker(FAILBACK_MARKER.consistent);
       return await vault.confirmFailback(guest.uid, point.number);
     } finally {
       vault.close();
+    }
+  }
+
+  async #recordVolumes(): Promise<void> {
+    const { replica, firmware } = this.#options.failback;
+    try {
+      await (replica && recordRestore(this.#options.config.node, { ...firmware, replica }, this.changed));
+    } catch (cause) {
+      const message = `the state of the restored volumes cannot be stored: ${messageOf(cause)}`;
+      throw new CourierFailure({ code: "DiskReadFailed" }, message, { cause });
     }
   }
 
@@ -168,7 +185,11 @@ export class DiskFailback {
     try {
       if (opened.bytes > disk.bytes) {
         const runs = [{ offset: disk.bytes, bytes: opened.bytes - disk.bytes }];
-        await new PointWriter(opened, opened.bytes, 0, () => undefined).writeFrame({ tag: "zeros", disk: 0, runs });
+        await new PointWriter(opened, { diskBytes: opened.bytes, from: 0, onDone: () => undefined }).writeFrame({
+          tag: "zeros",
+          disk: 0,
+          runs,
+        });
       }
       await opened.file.sync();
     } finally {
@@ -210,9 +231,10 @@ export class DiskFailback {
     }
     const opened = await this.#openDisk(disk);
     try {
-      const writer = new PointWriter(opened, disk.bytes, from, (doneBytes) => {
-        this.#recordProgress(work, doneBytes);
-      });
+      const sampler = this.changed.get(disk.id) ?? new ChangeSampler();
+      this.changed.set(disk.id, sampler);
+      const onDone = (doneBytes: number): void => this.#recordProgress(work, doneBytes);
+      const writer = new PointWriter(opened, { diskBytes: disk.bytes, from, onDone, sampler });
       const runs = (await localChanges?.runsOf(disk.id)) ?? [];
       const isKnown =
         localChanges !== undefined &&
@@ -375,18 +397,27 @@ async function listMarked(marked: AsyncIterable<MarkedRun>, diskBytes: number): 
   return runs;
 }
 
+type WriterOptions = {
+  readonly diskBytes: number;
+  readonly from: number;
+  readonly onDone: (doneBytes: number) => void;
+  readonly sampler?: ChangeSampler;
+};
+
 /** Writes the vault's frames and tracks the offset at which to resume. */
 class PointWriter {
   readonly #disk: OpenedDisk;
   readonly #diskBytes: number;
   readonly #onDone: (doneBytes: number) => void;
+  readonly #sampler: ChangeSampler | undefined;
   #endBytes: number;
 
-  constructor(disk: OpenedDisk, diskBytes: number, from: number, onDone: (doneBytes: number) => void) {
+  constructor(disk: OpenedDisk, { diskBytes, from, onDone, sampler }: WriterOptions) {
     this.#disk = disk;
     this.#diskBytes = diskBytes;
     this.#endBytes = from;
     this.#onDone = onDone;
+    this.#sampler = sampler;
   }
 
   readonly writeFrame = async (frame: DiskFrame): Promise<void> => {
@@ -408,6 +439,7 @@ class PointWriter {
   async #zero(runs: readonly DiskRun[]): Promise<void> {
     for (const { offset, bytes } of runs) {
       const length = Math.min(bytes, this.#disk.bytes - offset);
+      await this.#sampler?.examine(this.#disk.file, offset, ZEROS.subarray(0, length));
       if (!tryZeroRange(this.#disk.file.fd, offset, length)) {
         for (let at = 0; at < length; at += ZEROS.length) {
           await this.#writeAt(offset + at, ZEROS.subarray(0, Math.min(ZEROS.length, length - at)));
@@ -420,7 +452,9 @@ class PointWriter {
     const raw = isCompressed ? await decompress(data, { maxOutputLength: rawBytes }) : data;
     let from = 0;
     for (const { offset, bytes } of runs) {
-      await this.#writeAt(offset, raw.subarray(from, from + Math.min(bytes, this.#disk.bytes - offset)));
+      const run = raw.subarray(from, from + Math.min(bytes, this.#disk.bytes - offset));
+      await this.#sampler?.examine(this.#disk.file, offset, run);
+      await this.#writeAt(offset, run);
       from += bytes;
     }
   }

@@ -96,7 +96,7 @@ async function perform(
       replica: {
         guest: "web",
         stateDirectory: directory,
-        volumeSet: "first",
+        volumeSet: disks.join("-"),
         disks: disks.map((each) => ({ id: each, path: pathOf(each) })),
       },
     },

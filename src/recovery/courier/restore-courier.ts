@@ -31,7 +31,7 @@ import { DiskFailback } from "./disk-failback.ts";
 import { roundUpToSectors } from "./disk-shipping.ts";
 import { sendOfflinePoint } from "./offline-point.ts";
 import { readRestoreRecord, writeRestoreRecord } from "./restore-record.ts";
-import { checkVolumes } from "./volume-check.ts";
+import { checkVolumes, recordRestore } from "./volume-check.ts";
 import { VaultLink } from "./vault-link.ts";
 import { readFirmwareFlags } from "../../platform/qemu/firmware-flags.ts";
 
@@ -126,7 +126,7 @@ export class RestoreCourier {
   async #attempt(): Promise<SnapshotProgress> {
     const { config, job } = this.#options;
     if (!this.#isIncomplete && job.task.isLastResort !== true) {
-      await checkVolumes(config.node, job);
+      await checkVolumes(config.node, job, this.#options.log);
     }
     const disks = await Promise.all(job.disks.map(measureDisk));
     const credentials = (this.#credentials ??= await TlsCredentials.open(config.order.tls));
@@ -199,6 +199,7 @@ export class RestoreCourier {
     });
     await this.#copier.rollBack(vault, point, disks, this.#base);
     await writeFirmwareState(firmwareFiles, firmware);
+    await recordRestore(config.node, job, this.#copier.changed, job.task.isLastResort);
     const undo = savedAs === undefined ? [] : [`snapshot ${savedAs} has their previous state`];
     const message = [`the disks were restored to point ${point.number} of ${point.at}`, ...undo, ...remarks].join("; ");
     return { state: "Done", message, point: point.number, savedAs };

@@ -1,26 +1,30 @@
 /**
- * Checks a pod's volumes against their record before a snapshot or restore, because no engine sees that pod. Lost volumes would
- * become the newest recovery point, and after a restore they would overwrite the replica that has the VM's last writes.
+ * The replica record in a snapshot, a restore or a failback, during which no engine sees the volumes. Lost volumes would become
+ * the newest recovery point, and after a restore they would overwrite the replica that has the VM's last writes.
  */
-import { FIRMWARE_PARTS, findFirmwareFiles } from "../../platform/qemu/firmware-files.ts";
+import { findFirmwareFiles, type FirmwareFiles } from "../../platform/qemu/firmware-files.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 import type { RestoreJob } from "../../replication/core/journal/snapshot-task.ts";
-import { hasOtherHistory } from "../../replication/core/replica-record.ts";
-import { describeContent, FIRMWARE_VOLUMES } from "../../replication/core/volume-loss.ts";
+import { findEntry, hasOtherHistory } from "../../replication/core/replica-record.ts";
+import { describeContent } from "../../replication/core/volume-loss.ts";
 import { RecordFiles } from "../../replication/engine/volumes/record-files.ts";
-import { inspectVolumes } from "../../replication/engine/volumes/volume-inspection.ts";
-import type { ReplicaVolume } from "../../replication/engine/volumes/volume-list.ts";
+import { inspectMarkedVolumes, recordRestoredVolumes } from "../../replication/engine/volumes/restored-volumes.ts";
+import { type InspectionInput, inspectVolumes } from "../../replication/engine/volumes/volume-inspection.ts";
+import { listFirmwareVolumes, type ReplicaVolume } from "../../replication/engine/volumes/volume-list.ts";
 import { RestoreRefusal } from "../core/node/restored-disks.ts";
+import type { ChangeSampler } from "./change-sampler.ts";
+
+/** The firmware state is in the files of a pod's `qemu`, or in the `files` of a plain host. */
+type Target = Pick<RestoreJob, "replica"> & { readonly qemu?: RestoreJob["qemu"]; readonly files?: FirmwareFiles };
 
 /** Rejects with a RestoreRefusal unless the volumes hold the VM as it last ran here. */
-export async function checkVolumes(node: string, job: RestoreJob): Promise<void> {
-  const replica = { ...job.replica, node };
-  const files = new RecordFiles(replica, replica.volumeSet);
-  if (await files.isRestored()) {
-    return;
+export async function checkVolumes(node: string, job: RestoreJob, log: Log): Promise<void> {
+  const { record, losses, onNode } = await inspectMarkedVolumes(await findVolumes(node, job), log);
+  const content = describeContent({ record, losses, generation: undefined });
+  if (content === undefined) {
+    return; // They have data and no record, as before the first boot, and an engine would boot from them too.
   }
-  const onNode = await files.readOnNode();
-  const { record, losses } = await inspectVolumes({ replica, files, volumes: listVolumes(job), onNode });
-  const { state = "Consistent", message = "" } = describeContent({ record, losses, generation: undefined }) ?? {};
+  const { state, message = "" } = content;
   if (state !== "Consistent") {
     throw new RestoreRefusal(
       `the replica on ${node} is ${state} (${message}): start the VM, and follow the advice in its conditions`,
@@ -31,13 +35,32 @@ export async function checkVolumes(node: string, job: RestoreJob): Promise<void>
   }
 }
 
-function listVolumes({ replica, qemu }: RestoreJob): readonly ReplicaVolume[] {
-  const firmware = findFirmwareFiles(qemu);
-  return [
+/**
+ * Records what the volumes contain once the disks in `changed` were restored. Another disk that is lost stays lost, unless no
+ * replica has it any more (`isLastResort`).
+ */
+export async function recordRestore(
+  node: string,
+  target: Target,
+  changed: ReadonlyMap<string, ChangeSampler>,
+  isLastResort = false,
+): Promise<void> {
+  const input = await findVolumes(node, target);
+  const isUntouched = ({ kind, name }: ReplicaVolume): boolean => kind === "disk" && !changed.has(name);
+  // An untouched disk without an entry may be a CD image that other VMs share.
+  const volumes = input.volumes.filter(
+    (each) => !isUntouched(each) || findEntry(input.onNode, each.name) !== undefined,
+  );
+  const found = await inspectVolumes({ ...input, volumes });
+  const lost = volumes.filter((each) => isUntouched(each) && found.losses.has(each.name));
+  await recordRestoredVolumes(input, found, { changed, rejected: isLastResort ? [] : lost.map(({ name }) => name) });
+}
+
+async function findVolumes(node: string, { replica, qemu, files: firmware = {} }: Target): Promise<InspectionInput> {
+  const files = new RecordFiles({ ...replica, node }, replica.volumeSet);
+  const volumes = [
     ...replica.disks.map(({ id, path }): ReplicaVolume => ({ name: id, path, kind: "disk" })),
-    ...FIRMWARE_PARTS.flatMap((kind): ReplicaVolume[] => {
-      const path = firmware[kind];
-      return path === undefined ? [] : [{ name: FIRMWARE_VOLUMES[kind], path, kind }];
-    }),
+    ...listFirmwareVolumes(qemu === undefined ? firmware : findFirmwareFiles(qemu), qemu),
   ];
+  return { replica: { guest: replica.guest, node }, files, volumes, onNode: await files.readOnNode() };
 }

@@ -35,6 +35,8 @@ const aVolume = aLenientObject({
   samples: aList(aSample),
   /** Samples of blocks that were written, oldest first. The VM's image and older snapshots lack the last of them. */
   written: optional(aList(aSample)),
+  /** Samples of restored content, also of zeros. All of them have to match, so they are dropped before anything is written. */
+  restored: optional(aList(aSample)),
   /** The identifier of a block device, if it has one. */
   device: optional(aName),
   /** The UID of a block device's claim. */
@@ -76,9 +78,16 @@ export const findEntry = (record: ReplicaRecord | undefined, name: string | unde
 const haveSameImage = (copy: ReplicaRecord, record: ReplicaRecord | undefined): boolean =>
   findEntry(record, copy.image)?.id === findEntry(copy, copy.image)?.id;
 
-/** True if the image with this copy has returned from a snapshot or a backup: the node's copy is always written last. */
-export const isBehindNode = (copy: ReplicaRecord | undefined, onNode: ReplicaRecord | undefined): boolean =>
-  copy !== undefined && onNode?.volumes !== undefined && haveSameImage(copy, onNode) && copy.serial < onNode.serial;
+/**
+ * True if the image with this copy has returned from a snapshot or a backup: the node's copy is always written last. That includes
+ * one from before a restore or a complete resync gave the volume another identity.
+ */
+export function isBehindNode(copy: ReplicaRecord | undefined, onNode: ReplicaRecord | undefined): boolean {
+  if (copy === undefined || onNode?.volumes === undefined || copy.serial >= onNode.serial) {
+    return false;
+  }
+  return haveSameImage(copy, onNode) || (onNode.state === "Consistent" && findEntry(onNode, copy.image) !== undefined);
+}
 
 const byAge = (left: ReplicaRecord, right: ReplicaRecord): number => left.serial - right.serial;
 

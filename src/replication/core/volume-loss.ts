@@ -24,6 +24,8 @@ export type VolumeEvidence = {
   readonly samples: "match" | "differ" | "erased";
   /** For each of the entry's samples of written blocks, whether the volume has it. */
   readonly written: readonly boolean[];
+  /** One of the entry's samples of restored content does not match. */
+  readonly differsFromRestored?: boolean;
   /** The record beside an image is older than the node's. */
   readonly isBehindNode: boolean;
   readonly device: DeviceEvidence | undefined;
@@ -54,7 +56,7 @@ export function findVolumeLoss(
   if (identity !== undefined && identity !== encodeTag(replica, entry.id)) {
     return identity.startsWith(encodeTag(replica, "")) ? "Replaced" : "Foreign";
   }
-  const loss = evaluateSamples(entry, evidence);
+  const loss = evaluateSamples(entry, evidence) ?? evaluateRestored(evidence);
   // The samples of a resync that lost power may all have been overwritten.
   const isSuspect = isOtherVolume(entry, evidence) || (loss !== undefined && !isHalfCopied(replica, entry));
   if (isSuspect && isForeignDevice(entry, evidence)) {
@@ -103,6 +105,9 @@ export function lacksLastWrites(matches: readonly boolean[], countMin = DECISIVE
 /** A file that could not be given its tag may still have an earlier one. */
 const readIdentity = ({ isTagged }: VolumeEntry, { tag, copy }: VolumeEvidence): string | undefined =>
   (isTagged ? tag : undefined) ?? (copy && encodeTag(copy, findEntry(copy, copy.image)?.id ?? ""));
+
+const evaluateRestored = ({ differsFromRestored }: VolumeEvidence): VolumeLoss | undefined =>
+  differsFromRestored === true ? "Replaced" : undefined;
 
 function evaluateSamples(entry: VolumeEntry, evidence: VolumeEvidence): VolumeLoss | undefined {
   const { samples } = evidence;

@@ -46,6 +46,9 @@ export class GuestLifecycle {
     }
     if (as === "standby") {
       await sleep(this.#parts.disks.backoffMs);
+    } else {
+      await this.#parts.volumeGuard.completed;
+      await this.#parts.volumes.release();
     }
     this.#parts.options.sendToAgent({ tag: "guestWanted", as, fresh: true });
   }

@@ -3,14 +3,13 @@
  * state directory. A pod can change its directories at any time, so no link is followed there.
  */
 import { createHash } from "node:crypto";
-import { constants, mkdirSync, type Stats, writeFileSync } from "node:fs";
+import { constants, type Stats } from "node:fs";
 import { lstat, mkdir, open, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
-import { syncPath, syncPathSync, TEMPORARY_SUFFIX } from "../../../platform/linux/atomic-file.ts";
+import { syncPath, TEMPORARY_SUFFIX } from "../../../platform/linux/atomic-file.ts";
 import { pinEntry } from "../../../platform/linux/pinned-path.ts";
 import { replaceReservedFile } from "../../../platform/memory/reserved-file.ts";
-import type { Log } from "../../../platform/telemetry/log.ts";
 import type { EngineConfig } from "../../core/assignment.ts";
 import { aReplicaRecord, type ReplicaRecord } from "../../core/replica-record.ts";
 
@@ -32,27 +31,12 @@ export function volumeSetOf({ qemu, disks: [first] }: Pick<Replica, "qemu" | "di
   return createHash("sha256").update(place).digest("hex").slice(0, 12);
 }
 
-const restoredPathOf = ({ stateDirectory, guest, node }: Omit<Replica, "disks" | "qemu">): string =>
-  join(stateDirectory, "generations", `${guest}@${node}.restored`);
-
-/** Declares that a restore has replaced the content of a replica's volumes, so that the next engine accepts them as they are. */
-export function markRestored(replica: Omit<Replica, "disks" | "qemu">, log: Log): void {
-  const path = restoredPathOf(replica);
-  try {
-    mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-    writeFileSync(path, "", { mode: 0o600 });
-    syncPathSync(dirname(path));
-  } catch (error) {
-    log.error({ error, path }, "cannot record that the volumes were restored, so they may not be recognized");
-  }
-}
-
 export class RecordFiles {
   readonly #nodePath: string;
   readonly #restoredPath: string;
 
   constructor(replica: Omit<Replica, "disks" | "qemu">, volumeSet: string) {
-    this.#restoredPath = restoredPathOf(replica);
+    this.#restoredPath = join(replica.stateDirectory, "generations", `${replica.guest}@${replica.node}.restored`);
     this.#nodePath = join(dirname(this.#restoredPath), `${replica.guest}@${replica.node}.${volumeSet}${SUFFIX}`);
   }
 
@@ -73,13 +57,14 @@ export class RecordFiles {
     return records.filter((record) => record !== undefined);
   }
 
-  async isRestored(): Promise<boolean> {
-    return (await stat(this.#restoredPath).catch(() => undefined)) !== undefined;
+  /** When an administrator has declared the volumes restored; see restored-volumes.ts. */
+  async readRestoredAtMs(): Promise<number | undefined> {
+    return (await stat(this.#restoredPath).catch(() => undefined))?.mtimeMs;
   }
 
   async clearRestored(): Promise<void> {
-    if (await this.isRestored()) {
-      await rm(this.#restoredPath);
+    if ((await this.readRestoredAtMs()) !== undefined) {
+      await rm(this.#restoredPath, { force: true });
       await syncPath(dirname(this.#restoredPath));
     }
   }

@@ -8,7 +8,6 @@ import { silentLog } from "../../../platform/telemetry/log.ts";
 import { advanceAsOwner, type Generation } from "../../core/generation.ts";
 import type { SideState } from "../../core/side-state.ts";
 import { GenerationStore } from "../disks/generation-store.ts";
-import { markRestored } from "./record-files.ts";
 import { ReplicaVolumes } from "./replica-volumes.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
 import { VolumeTracker } from "./volume-tracker.ts";
@@ -179,8 +178,8 @@ describe.each([
     [
       "a restore that has replaced all data",
       () => {
-        createImage("data");
-        markRestored({ guest: "web", node: "a", stateDirectory: at("state") }, silentLog);
+        createImage("data", randomBytes(DISK_BYTES));
+        fs.writeFileSync(at("state/generations/web@a.restored"), "");
       },
     ],
   ])("the VM boots after %s", async (_what, change) => {

@@ -15,7 +15,8 @@ import type { Side } from "../../core/side-state.ts";
 import { describeContent, type VolumeLoss } from "../../core/volume-loss.ts";
 import type { GenerationStore } from "../disks/generation-store.ts";
 import { RecordFiles, type Replica, volumeSetOf } from "./record-files.ts";
-import { type Inspection, inspectVolumes } from "./volume-inspection.ts";
+import { inspectMarkedVolumes } from "./restored-volumes.ts";
+import type { Inspection } from "./volume-inspection.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
 import { hashFirmware } from "./volume-samples.ts";
 import { VolumeTracker } from "./volume-tracker.ts";
@@ -185,21 +186,19 @@ export class ReplicaVolumes {
     this.#trackers = undefined;
     await this.#writes;
     const onNode = this.#derived ?? (await this.#files.readOnNode());
-    const { replica } = this.#options;
-    if (await this.#files.isRestored()) {
-      const restored = { ...this.#createRecord("Consistent"), serial: onNode?.serial ?? 0, volumes: undefined };
-      const inspection = await inspectVolumes({ replica, files: this.#files, volumes, onNode: restored });
-      this.#inspection = { ...inspection, losses: NO_LOSSES };
-    } else {
-      this.#inspection = await inspectVolumes({
-        replica,
-        files: this.#files,
-        volumes,
-        onNode,
-        claims: this.#options.claims?.(),
-      });
-    }
+    const { replica, claims, log } = this.#options;
+    const input = { replica, files: this.#files, volumes, onNode, claims: claims?.() };
+    this.#inspection = await inspectMarkedVolumes(input, log);
     this.#record = this.#inspection.record;
+  }
+
+  /** Stops maintaining the record until the next inspection, because a restore or failback may replace it meanwhile. */
+  async release(): Promise<void> {
+    await this.#writes;
+    if (this.#trackers !== undefined) {
+      this.#trackers = this.#inspection = undefined;
+      await this.#writes; // Another one may have begun.
+    }
   }
 
   /**
@@ -233,7 +232,9 @@ export class ReplicaVolumes {
     const isBootable = content === undefined || content.state === "Consistent";
     // Disks that live in the pod are new at every boot.
     if (isBootable || !this.#hasHistory || this.#inspection?.volumes.length === 0) {
-      await firstWithin(STORE_TIMEOUT_MS, [this.markConsistent()]);
+      // After the VM's first write, the record of a restore would no longer match.
+      const isRestored = this.#record?.volumes?.some(({ restored }) => restored !== undefined) === true;
+      await (isRestored ? this.markConsistent() : firstWithin(STORE_TIMEOUT_MS, [this.markConsistent()]));
       return true;
     }
     const onNode = this.#inspection?.onNode;
@@ -256,7 +257,6 @@ export class ReplicaVolumes {
     this.#identified = isNew ? this.#tagVolumes() : this.#identified;
     await this.#identified;
     await this.#store();
-    await this.#files.clearRestored();
   }
 
   /**
@@ -273,7 +273,6 @@ export class ReplicaVolumes {
         this.#identified = isNew ? this.#tagVolumes().then(() => this.#refresh()) : this.#identified;
         await this.#identified;
         await this.#store();
-        await this.#files.clearRestored();
       }
     } catch (error) {
       this.#options.log.warn({ error }, "cannot record that the volumes are consistent");
@@ -351,6 +350,7 @@ export class ReplicaVolumes {
     const isDue =
       isProgressDue || trackers.some(({ isStoreDue }) => isStoreDue) || this.#hasChanged(isRefreshed, isCurrent);
     await (isDue ? this.#store() : undefined);
+    await this.#files.clearRestored(); // Volumes in use need no acceptance, and it must not apply to a later loss.
   }
 
   #hasChanged(isRefreshed: boolean, isCurrent: boolean): boolean {
@@ -436,6 +436,10 @@ export class ReplicaVolumes {
   async #write(): Promise<void> {
     const { replica, generations, log } = this.#options;
     const trackers = this.#trackers;
+    if (trackers === undefined && this.#derived === undefined) {
+      // Only the node's copy would be written, and the images would then look reverted.
+      throw new Error("the volumes are no longer in use");
+    }
     const record = this.#encodeNext();
     this.#hasUnstoredWrites = false;
     this.#record = record;

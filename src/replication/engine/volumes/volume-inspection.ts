@@ -1,5 +1,6 @@
 /** Inspects the volumes of a QEMU: finds the record that describes them, and those that no longer match it. Writes nothing. */
-import { statPinned } from "../../../platform/linux/pinned-files.ts";
+import { statSync } from "node:fs";
+import { pinFile } from "../../../platform/linux/pinned-path.ts";
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
 import {
   findEntry,
@@ -19,6 +20,7 @@ import type { RecordFiles } from "./record-files.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
 import {
   compareSamples,
+  hasAllSamples,
   isBlankDisk,
   matchWrittenSamples,
   readDeviceId,
@@ -35,7 +37,7 @@ export type Inspection = {
   readonly losses: ReadonlyMap<string, VolumeLoss>;
 };
 
-type InspectionInput = {
+export type InspectionInput = {
   readonly replica: ReplicaName;
   readonly files: RecordFiles;
   readonly volumes: readonly ReplicaVolume[];
@@ -51,7 +53,10 @@ export async function inspectVolumes({
   onNode,
   claims,
 }: InspectionInput): Promise<Inspection> {
-  const images = volumes.filter(({ kind, path }) => kind === "disk" && statPinned(path)?.isFile() === true);
+  // An error must not make an image count as a device, because its record would then fall behind the node's.
+  const images = volumes.filter(
+    ({ kind, path }) => kind === "disk" && pinFile(path).use((pinned) => statSync(pinned).isFile()),
+  );
   const copies = await Promise.all(images.map(({ path }) => files.readBeside(path)));
   const inPlace = copies.filter((copy, index): copy is ReplicaRecord => copy?.image === images[index]?.name);
   const record = selectRecord(replica, onNode, inPlace);
@@ -68,6 +73,7 @@ export async function inspectVolumes({
           ? { tag: undefined, written: [], device: undefined }
           : await withVolume(volume.path, read)),
         copy,
+        differsFromRestored: entry?.restored !== undefined && !(await hasAllSamples(volume, entry.restored)),
         isBehindNode: isBehindNode(copy, onNode),
         samples: await compareSamples(volume, entry),
       };

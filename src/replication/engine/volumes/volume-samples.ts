@@ -85,6 +85,23 @@ export async function matchWrittenSamples(disk: OpenedDisk, samples: readonly Vo
   return matches;
 }
 
+/** Samples the blocks at `offsets`, whatever they contain. */
+export async function hashBlocks({ file, bytes }: OpenedDisk, offsets: readonly number[]): Promise<VolumeSample[]> {
+  const samples: VolumeSample[] = [];
+  const block = allocateAligned(SAMPLE_BYTES);
+  for (const offset of offsets.filter((each) => each + SAMPLE_BYTES <= bytes)) {
+    await readFully(file, block, offset);
+    samples.push({ offset, hash: hashOf(block) });
+  }
+  return samples;
+}
+
+export async function hasAllSamples({ path }: ReplicaVolume, samples: readonly VolumeSample[]): Promise<boolean> {
+  const offsets = samples.map(({ offset }) => offset);
+  const found = await withVolume(path, (disk) => hashBlocks(disk, offsets));
+  return samples.every(({ hash }, index) => found[index]?.hash === hash);
+}
+
 export const alignToSample = (offset: number): number => offset - (offset % SAMPLE_BYTES);
 
 /** Offsets that are likely to have data: spread over the disk, and then densely at its start. */

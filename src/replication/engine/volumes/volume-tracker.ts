@@ -39,7 +39,7 @@ export class VolumeTracker {
     this.volume = volume;
     this.#tag = encodeTag(replica, entry.id);
     this.written = new WrittenSamples(entry.written ?? []);
-    this.#entry = entry;
+    this.#entry = { ...entry, restored: undefined };
     this.#stored = entry;
     this.#untouched = new Set(entry.samples.map(({ offset }) => offset));
   }
