@@ -120,7 +120,8 @@ test(
       const { lab, cluster, guest } = scenario;
       await cluster.powerOff("b");
       await writeNumber(scenario, NUMBER);
-      // A copy of this much takes long enough to be interrupted.
+      // At this rate, a comparison of this much takes long enough to be interrupted.
+      cluster.reassign(guest.name, { checkpoint: { resyncMiBPerSecond: 4 } });
       const data = randomBytes(96 * 2 ** 20);
       writeFileSync(
         diskOf(scenario, "b"),
@@ -142,6 +143,7 @@ test(
         message: expect.stringMatching(/Inconsistent since \d+.*select the replica on host-a/),
       });
       expect(countBoots(guest)).toBe(1);
+      cluster.reassign(guest.name, { checkpoint: {} });
       cluster.powerOn("a");
       await waitUntilOn(scenario, "a");
       expect(pairHosts.map((host) => hasNumber(scenario, host))).toEqual([true, true]);
