@@ -1,12 +1,13 @@
 /**
- * Finds the nodes that hold a VM's only complete copy. The other node's copy counts only if it is proven: its agent is up and reports
- * it as Consistent, and it is current. So when the reports prove nothing, both nodes are listed.
+ * Finds the nodes that hold a VM's only complete copy. The other node's copy counts only if it is proven: it is current, and its
+ * agent is up. So when the reports prove nothing, both nodes are listed.
  */
-import type { ReplicaContent } from "../../api/replica-content.ts";
-import type { ClusterNode, Pod } from "../../cluster/core/objects/cluster-objects.ts";
+import { type CopyEvidence, evaluateCopy } from "../../cluster/core/guest/copy-state.ts";
+import type { ClusterNode, PairReport, Pod } from "../../cluster/core/objects/cluster-objects.ts";
 import { isNodeReady, isWorkingAgent } from "../../cluster/core/objects/node-eligibility.ts";
 import { listLatestReports, type PairLike, summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import { PRIMARY_REPORT_AGE_MAX_MS } from "../../cluster/core/guest/stale-report.ts";
+import { isColdState } from "../../cluster/core/guest/pair-view.ts";
 
 export type OnlyCopy = { readonly node: string; readonly state: "Running" | "Stopped" };
 
@@ -16,23 +17,29 @@ export function listOnlyCopies(pair: PairLike, facts: NodeFacts, nowMs: number):
   const { nodes, primary, isRedundant } = summarizePair(pair);
   const latest = listLatestReports(pair);
   const isStopped = primary === undefined && isRedundant;
-  const owner = latest.find(({ primaryNode }) => primaryNode !== undefined)?.primaryNode;
-  const isReported = latest.some(
-    ({ node, reportedAt }) => node === primary && nowMs - Date.parse(reportedAt) <= PRIMARY_REPORT_AGE_MAX_MS,
-  );
-  const contentOf = (name: string): ReplicaContent | undefined =>
-    pair.status?.sides?.find(({ node }) => node === name)?.content;
-  const isCurrent = (node: string): boolean =>
-    isStopped
-      ? node === owner || contentOf(node)?.isCleanStop === true
-      : isReported && (node === primary || isRedundant);
-  const proven = nodes.filter(
-    (node) => contentOf(node)?.state === "Consistent" && isCurrent(node) && isUp(node, facts),
-  );
+  const report = latest.find(({ node }) => node === primary);
+  const evidence: CopyEvidence = {
+    reports: pair.status?.sides ?? [],
+    term: latest[0]?.term ?? 0,
+    owner: primary ?? latest.find(({ primaryNode }) => primaryNode !== undefined)?.primaryNode,
+    run: isStopped ? "off" : readRun(report, isRedundant, nowMs),
+  };
+  // An unknown copy is no substitute for the other one, but may itself be the only one.
+  const proven = nodes.filter((node) => evaluateCopy(node, evidence) === "current" && isUp(node, facts));
   return nodes
-    .filter((node) => node === primary || (contentOf(node)?.state ?? "Consistent") === "Consistent")
+    .filter((node) => evaluateCopy(node, evidence) !== "unusable")
     .filter((node) => proven.every((other) => other === node))
     .map((node) => ({ node, state: isStopped ? "Stopped" : "Running" }));
+}
+
+function readRun(primary: PairReport | undefined, isInSync: boolean, nowMs: number): CopyEvidence["run"] {
+  if (primary === undefined || nowMs - Date.parse(primary.reportedAt) > PRIMARY_REPORT_AGE_MAX_MS) {
+    return "unreported";
+  }
+  if (isColdState(primary.state)) {
+    return "off";
+  }
+  return isInSync ? "inSync" : "alone";
 }
 
 const isUp = (name: string, { nodes, agents }: NodeFacts): boolean =>

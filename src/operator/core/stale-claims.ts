@@ -1,15 +1,16 @@
 /**
  * Lists the claims that may lack writes of the VM. A backup tool cannot tell them from the current ones, so the chart's
- * policies/stale-claims.yaml denies their copies. A replica counts as current only if its reports prove it.
+ * policies/stale-claims.yaml denies their copies.
  */
 import { STALE_CLAIMS_MAX } from "../../api/retired-volumes.ts";
 import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
 import { findAnySource } from "../../cluster/core/guest/guest-source.ts";
 import type { PairSide, PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan } from "../../cluster/core/guest/plan-types.ts";
-import { findOwnerSide, findRunningSide } from "../../cluster/core/guest/power-view.ts";
+import { findOwnerSide } from "../../cluster/core/guest/power-view.ts";
 import { listWritableClaims } from "../../cluster/core/sides/owner-volumes.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
+import { evaluateSideCopy } from "../../cluster/core/guest/copy-state.ts";
 
 export function addStaleClaims(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
   // A VirtualMachine still names its own claims after their replica was replaced.
@@ -22,7 +23,7 @@ export function addStaleClaims(plan: Plan, observed: Observed, view: PairView | 
 }
 
 function listReplicaClaims(observed: Observed, view: PairView): readonly string[] {
-  const sides = view.sides.filter((side) => !isCurrent(view, side));
+  const sides = view.sides.filter((side) => !mayBeCopied(view, side));
   const choice = sides.length === 0 ? undefined : findAnySource(observed);
   if (choice?.tag !== "found") {
     return [];
@@ -34,24 +35,11 @@ function listReplicaClaims(observed: Observed, view: PairView): readonly string[
     .flatMap(({ name }) => (name.startsWith(prefix) ? [name.slice(prefix.length)] : []));
 }
 
-function isCurrent(view: PairView, side: PairSide): boolean {
-  const running = findRunningSide(view);
-  if (side === running) {
-    return true;
-  }
-  if (view.isNew) {
-    return side.isOrigin;
-  }
-  const hasLastWrites =
-    running === undefined ? side === findOwnerSide(view) || wasStoppedInSync(view, side) : view.isInSync;
-  return hasLastWrites && isComplete(side);
+function mayBeCopied(view: PairView, side: PairSide): boolean {
+  const copy = evaluateSideCopy(view, side);
+  return copy === "unknown" ? isUnprovable(side) && (view.isInSync || side === findOwnerSide(view)) : copy === "current";
 }
 
-const wasStoppedInSync = ({ term }: PairView, { report }: PairSide): boolean =>
-  report?.content?.isCleanStop === true && report.term === term;
-
-/** Agents of earlier releases report no content. */
-const isComplete = ({ report }: PairSide): boolean =>
-  report !== undefined &&
-  (report.content?.state ?? "Consistent") === "Consistent" &&
-  report.snapshots?.isIncomplete !== true;
+/** No proof will come from an agent before 0.3.0, or for a VM that was stopped under one. To wait would deny all its backups. */
+const isUnprovable = ({ report }: PairSide): boolean =>
+  report !== undefined && (report.checksVolumes !== true || report.role === "ended");

@@ -16,6 +16,7 @@ import { LOSS_GRACE_MS } from "../objects/node-eligibility.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findStartProblem } from "./start-check.ts";
 import { findSchedulerRefusal } from "../pair/unschedulable.ts";
+import { evaluateSideCopy } from "../guest/copy-state.ts";
 
 type ColdStartNote = GuestNotes["coldStart"];
 
@@ -37,7 +38,7 @@ export function planColdStart(context: GuestContext, view: PairView, power: Pair
 function chooseNode(context: GuestContext, view: PairView): Pick<NonNullable<ColdStartNote>, "node" | "mayClaim"> {
   const owner = findOwnerSide(view);
   const peer = peerOf(view, owner);
-  if (!hasCleanStop(view, peer) || isBooting(view, owner)) {
+  if (!mayHaveCleanStop(view, peer) || isBooting(view, owner)) {
     return { node: owner.node, mayClaim: true };
   }
   const isPeerBetter =
@@ -45,11 +46,16 @@ function chooseNode(context: GuestContext, view: PairView): Pick<NonNullable<Col
   return isPeerBetter ? { node: peer.node, mayClaim: true } : { node: owner.node, mayClaim: isScheduled(owner) };
 }
 
-/** A new engine reports no content until it has read its record. The note then shows what the previous one reported. */
-function hasCleanStop({ term, notes: { coldStart } }: PairView, { node, report }: PairSide): boolean {
-  return report?.content === undefined
-    ? coldStart !== undefined && (!coldStart.mayClaim || coldStart.node === node)
-    : report.content.isCleanStop === true && report.term === term;
+/** An unknown copy may try, because the quorum refuses it if the VM has run since. */
+function mayHaveCleanStop(view: PairView, side: PairSide): boolean {
+  const copy = evaluateSideCopy(view, side);
+  if (copy !== "unknown") {
+    return copy === "current";
+  }
+  // A new engine reports no content until it has read its record. The note then shows what the previous one reported.
+  const { coldStart } = view.notes;
+  const wasCandidate = coldStart !== undefined && (!coldStart.mayClaim || coldStart.node === side.node);
+  return side.report?.content !== undefined || wasCandidate;
 }
 
 /** The quorum has given it permission, so the other replica would be refused. */

@@ -57,6 +57,7 @@ import {
 import { findOwnerSide, findRunningSide, isStopRequested, readPower, isStoppedBySpec } from "../guest/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 import { awaitsVolumeCheck, hasUncheckedVolumes } from "./volume-check.ts";
+import { evaluateSideCopy } from "../guest/copy-state.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
 
@@ -251,10 +252,9 @@ function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | un
   return hasLostData(context, view, own) ? { tag: "handBack", node: own.node, message } : undefined;
 }
 
-function hasLostData(context: GuestContext, view: PairView, side: PairSide): boolean {
-  const { state = "Consistent" } = side.report?.content ?? {};
-  return findLostVolume(context, view, side) !== undefined || (state !== "Consistent" && !view.isNew);
-}
+/** An unknown copy is not lost yet: the deletion waits for its boot (deletion-guard.ts) or its check (volume-check.ts). */
+const hasLostData = (context: GuestContext, view: PairView, side: PairSide): boolean =>
+  findLostVolume(context, view, side) !== undefined || evaluateSideCopy(view, side) === "unusable";
 
 const bootsNext = (view: PairView, side: PairSide): boolean =>
   view.hasShutDown ? findLastOwner(view) === side.node : view.primary === side && isCold(side);

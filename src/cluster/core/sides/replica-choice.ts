@@ -87,7 +87,7 @@ function viewFormerReplica(
   const missing = claims.find(({ uid }) => !notes.some((note) => note.uid === uid));
   const written = notes.filter((note) => claims.some(({ uid }) => uid === note.uid));
   const { content } =
-    written.find((note) => (note.content?.state ?? "Consistent") !== "Consistent") ?? written[0] ?? {};
+    written.find((note) => describeUnbootable(name, note.content) !== undefined) ?? written[0] ?? {};
   return {
     side,
     retired: [...new Set([...written, ...notes].map(({ claim }) => claim))],

@@ -16,6 +16,7 @@ import { findLostVolume } from "./owner-volumes.ts";
 import { findPause } from "../pair/failed-switchovers.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findPodBlocker } from "../pair/replica-fit.ts";
+import { evaluateSideCopy } from "../guest/copy-state.ts";
 
 export type RestartCheck =
   | { readonly tag: "possible" }
@@ -50,8 +51,10 @@ function findVolumeProblem(context: GuestContext, view: PairView, side: PairSide
   if (findLostVolume(context, view, side) !== undefined) {
     return "one of its volumes is lost or being deleted";
   }
-  const { state = "Consistent" } = side.report?.content ?? {};
-  return state === "Consistent" || view.isNew ? findStaleCopy(context, view, side) : `its replica is ${state}`;
+  // An unknown copy passes: its engine checks the volumes before it boots, and only a start gives it access to them.
+  return evaluateSideCopy(view, side) === "unusable"
+    ? `its replica is ${side.report?.content?.state ?? "unusable"}`
+    : findStaleCopy(context, view, side);
 }
 
 /** A VM that does not run, or is being stopped already, has nothing to lose. Edits that wait for a restart count. */

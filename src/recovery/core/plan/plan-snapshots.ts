@@ -42,6 +42,7 @@ import {
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT } from "../../../lib/snapshot-names.ts";
 import { findVaultBlocker, planRequestRemoval } from "./snapshot-policy.ts";
+import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
 
 type Context = { readonly observed: Observed; readonly view: PairView; readonly operation: SnapshotOperation };
 type Change = Partial<SnapshotOperation>;
@@ -134,13 +135,12 @@ function begin(observed: Observed, view: PairView | undefined, request: Snapshot
 const findTargetPoint = (observed: Observed, view: PairView | undefined, target: string): number | undefined =>
   isPointNumber(target) ? Number(target) : listItems(observed, view)?.find(({ name }) => name === target)?.point;
 
-const isUnbootable = ({ report }: PairSide): boolean => (report?.content?.state ?? "Consistent") !== "Consistent";
-
-/** A Node is deleted when it is lost for good. */
-const hasNoCopy = (side: PairSide): boolean => isUnbootable(side) || side.state.node === undefined;
+/** An unknown copy may be the VM's data, which a restore has to save first. A Node is deleted when it is lost for good. */
+const hasNoCopy = (view: PairView, side: PairSide): boolean =>
+  evaluateSideCopy(view, side) === "unusable" || side.state.node === undefined;
 
 const markLastResort = ({ action }: SnapshotRequest, view?: PairView): Pick<SnapshotOperation, "isLastResort"> =>
-  action === "Restore" && view?.sides.every(hasNoCopy) === true ? { isLastResort: true } : {};
+  action === "Restore" && view?.sides.every((side) => hasNoCopy(view, side)) === true ? { isLastResort: true } : {};
 
 /** The task's ID has the operator's time in it, because a requester may reuse an ID. */
 const createTask = (
@@ -357,7 +357,7 @@ function describeSettledState({ observed, view }: Context): string | undefined {
 
 const awaitStart = ({ observed, view, operation }: Context, message: string): Change =>
   hasLasted(operation.since, START_TIMEOUT_SECONDS, observed) ||
-  (operation.result?.hasFailed === true && isUnbootable(findOwnerSide(view)))
+  (operation.result?.hasFailed === true && evaluateSideCopy(view, findOwnerSide(view)) === "unusable")
     ? { phase: "Failed", message: `${message}; the VM has not started: check its conditions`, result: undefined }
     : {};
 
