@@ -54,6 +54,7 @@ import { pairPower, sidePower } from "./power.ts";
 import { diskSizes } from "./hardware-spec.ts";
 import { sideSwitchoverFailure } from "./switchover-failure.ts";
 import { livenessFailure } from "./liveness-probe.ts";
+import { retiredReports } from "./retired-volumes.ts";
 
 const host = text(253, "a host name or address");
 const port = integerInRange(1, 65_535);
@@ -395,6 +396,7 @@ const status = struct({
   sides: listByKey(statusSide, "node", { max: 4 })
     .optional()
     .describe("The reports of the agents. The report of a node that was replaced stays until the operator removes it."),
+  retired: retiredReports.optional(),
 }).describe("The reports of the agents.");
 
 const guestPairObject = objectOf("GuestPair", spec, status);

@@ -1,6 +1,7 @@
 /** Retired volumes: claims with data of a VM that no replica uses. Their status, their record, and the request to release them. */
 import { z } from "zod";
-import { atomicList, objectName, oneOf, shortName, struct, text, time } from "./fields.ts";
+import { atomicList, listByKey, objectName, oneOf, shortName, struct, text, time } from "./fields.ts";
+import { generationFields } from "./replica-content.ts";
 
 /** Two replicas of the largest VM with their firmware state fit twice. */
 export const RETIRED_VOLUMES_MAX = 260;
@@ -20,7 +21,7 @@ const retiredVolume = struct({
   reason: oneOf(["Replaced", "Diverged", "Detached", "Unknown"]).describe(
     "Replaced: the primary continues its content, so it is deleted once the new standby is in sync. Diverged: it may " +
       "have writes that the primary lacks. Detached: its disk was detached. Unknown: there is no record of it. " +
-      "The last three stay until they are released.",
+      "The last three stay until they are released, unless the node of a Diverged volume proves it to be Replaced.",
   ),
   since: time().optional().describe("When the volume was retired; absent if that is unknown."),
   content: struct({
@@ -54,9 +55,27 @@ export const retiredNote = retiredVolume.omit({ isUserOwned: true }).extend({
   isOrigin: z.boolean().optional(),
   /** Only for Replaced: the run of the VM that continues the content; see cluster/core/sides/volume-disposal.ts. */
   continuedBy: z.object({ vmi: z.string(), cycle: z.number(), overrideAt: z.string().optional() }).optional(),
+  /**
+   * `basis`: the primary's generation when the replica was retired. `vmi`: the run of the VM for which the replica's node is
+   * requested to report. See cluster/core/sides/retired-review.ts.
+   */
+  review: z.object({ basis: generationFields, vmi: z.string().optional() }).optional(),
 });
 
 export type RetiredNote = z.output<typeof retiredNote>;
+
+const retiredReport = struct({
+  node: shortName().describe("The node of the retired replica."),
+  replica: objectName().describe("The name of that replica's VMI."),
+  vmi: uid.describe("The UID of the VMI in which the VM ran when the operator requested this report."),
+  generation: generationFields.describe("How far the VM's history had come when its volumes were last written."),
+});
+
+export type RetiredReport = z.output<typeof retiredReport>;
+
+export const retiredReports = listByKey(retiredReport, "node", { max: 64 }).describe(
+  "What nodes have stored about their retired replicas. It shows whether the primary continues their content.",
+);
 
 /** ProtectedVM annotation: a {@link ReleaseRequest} as JSON. The operator moves it to `status.volumeRelease`. */
 export const RELEASE_VOLUMES_ANNOTATION = "twinrun.dev/release-volumes";

@@ -92,6 +92,11 @@ export class OperatorMetrics {
     help: "How many Running or Stopped VMs have their only complete copy on the node. A copy that is not confirmed is not complete.",
     labelNames: ["node", "state"],
   });
+  readonly #retired = this.#registry.gauge({
+    name: "twinrun_retired_volumes",
+    help: "How many retired volumes a ProtectedVM has, by their reason; absent while there are none.",
+    labelNames: ["namespace", "name", "reason"],
+  });
   readonly #storeRedundancy = this.#registry.gauge({
     name: "twinrun_store_redundancy",
     help: "1 for the present reason of the condition StoreRedundant; only on the leader, and with a pair store.",
@@ -128,6 +133,7 @@ export class OperatorMetrics {
     }
     this.#setIsolated(protectedVms);
     this.#setHardware(protectedVms);
+    this.#setRetired(protectedVms);
     this.#setRunning(view);
     this.#setNodeSides(view);
     this.#setOnlyCopies(view, nowMs);
@@ -148,6 +154,16 @@ export class OperatorMetrics {
       const { namespace = "", name } = metadata;
       for (const { node, component } of status?.faults?.filter(({ state }) => state === "Isolated") ?? []) {
         this.#isolated.set(1, { namespace, name, node, component });
+      }
+    }
+  }
+
+  #setRetired(protectedVms: OperatorView["protectedVms"]): void {
+    this.#retired.remove({});
+    for (const { metadata, status } of protectedVms) {
+      const { namespace = "", name } = metadata;
+      for (const [reason, volumes] of Map.groupBy(status?.retiredVolumes ?? [], (volume) => volume.reason)) {
+        this.#retired.set(volumes.length, { namespace, name, reason });
       }
     }
   }

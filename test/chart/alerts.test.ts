@@ -600,7 +600,23 @@ const onlyCopy: AlertCase = {
   },
 };
 
-const cases = [...ofNodes, ...ofOneCases, ...ofServices, onlyCopy].map((each) => ({
+const retiredVolumes: AlertCase = {
+  when: "one VM has had diverged volumes for an hour, and another a detached disk",
+  series: {
+    [ofAgent("node-a", "twinrun_agent_info")]: "1x130",
+    [ofOperator("twinrun_operator_leader")]: "1x130",
+    [ofOperator("twinrun_retired_volumes", { namespace: "shop", name: "db", reason: "Diverged" })]: "2x130",
+    [ofOperator("twinrun_retired_volumes", { namespace: "shop", name: "web", reason: "Detached" })]: "2x130",
+  },
+  atMinute: 61,
+  fires: {
+    TwinrunVolumesRetired: [
+      { labels: { namespace: "shop", name: "db" }, summary: "shop/db has retired volumes that use storage until you release them." },
+    ],
+  },
+};
+
+const cases = [...ofNodes, ...ofOneCases, ...ofServices, onlyCopy, retiredVolumes].map((each) => ({
   ...each,
   series: { ...baseline, ...each.series },
 }));

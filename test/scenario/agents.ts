@@ -7,7 +7,7 @@ import type { HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/agent/core/peer-watch.ts";
 import { SWITCHOVER_CAUSE } from "../../src/cluster/core/faults/takeover-tracker.ts";
-import { type Json, readObject, readText } from "../../src/lib/json-merge.ts";
+import { isSameJson, type Json, readObject, readText } from "../../src/lib/json-merge.ts";
 import type { Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
 import type { Override, QuorumName, QuorumRecord } from "../../src/replication/core/quorum-record.ts";
@@ -23,6 +23,7 @@ import { SimulatedSnapshots } from "./snapshots.ts";
 import { SimulatedRenewals } from "./renewals.ts";
 import { SimulatedReplica } from "./replicas.ts";
 import type { Volume } from "./volumes.ts";
+import { listRetiredRequests } from "../../src/agent/core/retired-requests.ts";
 
 type Record = {
   version: number;
@@ -92,6 +93,8 @@ export class SimulatedAgents {
   readonly #replicas = new Map<string, SimulatedReplica>();
   /** The replica of each node that had a QEMU last. */
   readonly #attached = new Map<string, SimulatedReplica>();
+  /** The same for each VM. */
+  readonly #lastOfGuest = new Map<string, SimulatedReplica>();
   readonly #offSeconds = new Map<string, number>();
   /** Owners that refuse to hand over, with their messages. */
   readonly refusals = new Map<string, string>();
@@ -139,8 +142,32 @@ export class SimulatedAgents {
       for (const { node } of pair.spec.sides) {
         this.#runSide(pair, node);
       }
+      this.#reportRetired(pair);
     }
     this.#runGuests();
+  }
+
+  /** See agent/retired-reporter.ts. A node stores the generation of only its last replica of a VM. */
+  #reportRetired(pair: GuestPair): void {
+    const [notes, before] = [readNotes(pair), pair.status?.retired ?? []];
+    const nodes = new Set([...(notes?.retired ?? []), ...before].map(({ node }) => node));
+    const retired = [...nodes].flatMap((node) => {
+      const written = before.filter((report) => report.node === node);
+      if (this.#cluster.isOff(node) || this.#stopped.has(node) || this.mute.has(node) || this.engines === "earlier") {
+        return written;
+      }
+      const reports = listRetiredRequests(notes, node).flatMap(({ namespace, replica, vmi }) => {
+        const stored = this.#replicas.get(encodeReplicaKey(pair.spec.guest, node, { namespace, name: replica }));
+        return stored?.generation !== undefined && stored === this.#lastOfGuest.get(`${pair.spec.guest} ${node}`)
+          ? [{ node, replica, vmi, generation: stored.generation }]
+          : written.filter((report) => report.replica === replica && report.vmi === vmi);
+      });
+      return reports.slice(-1);
+    });
+    const object = this.#cluster.get("GuestPair", pair.metadata);
+    if (object !== undefined && !isSameJson(retired, before)) {
+      object.status = { ...object.status, retired };
+    }
   }
 
   /** The quorum's record of a VM. */
@@ -230,6 +257,7 @@ export class SimulatedAgents {
     const replica = this.replicaOf(pair.spec.guest, node);
     replica.attach(this.#cluster.volumes.listOf(this.#findVmi(pair, node)));
     this.#attached.set(node, replica);
+    this.#lastOfGuest.set(`${pair.spec.guest} ${node}`, replica);
     return replica;
   }
 
@@ -914,7 +942,7 @@ export class SimulatedAgents {
     const stored = this.#cluster.get("GuestPair", pair.metadata);
     if (stored !== undefined) {
       const others = ((stored.status?.["sides"] ?? []) as readonly Json[]).filter((each) => each["node"] !== node);
-      stored.status = { sides: [...others, { ...item, reportedAt: this.#cluster.iso() }] };
+      stored.status = { ...stored.status, sides: [...others, { ...item, reportedAt: this.#cluster.iso() }] };
     }
   }
 

@@ -754,7 +754,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     const pair = this.get("GuestPair", { namespace: SYSTEM, name: guest });
     if (pair !== undefined) {
       const sides = readObjects(pair.status, "sides").filter((side) => !nodes.includes(readText(side, "node") ?? ""));
-      pair.status = { sides };
+      pair.status = { ...pair.status, sides };
     }
   }
 

@@ -113,13 +113,15 @@ describe("a previous standby", () => {
     expect([scenario.retired, scenario.claimUids.length]).toEqual([[], 2]);
   });
 
-  test("stays if the primary has to boot after a fault during the copy", async () => {
+  test("stays if the primary has to boot after a fault during the copy, until its node has reported", async () => {
     const scenario = await Scenario.start(TEMPLATE);
     await scenario.play("maintain node-b");
     await scenario.until(() => scenario.retired.length > 0);
-    await scenario.play("kill node-a; wait 30");
+    await scenario.play("mute node-b; kill node-a; wait 30");
     await scenario.protectedOn("node-a", "node-c");
     expect(scenario.retired).toMatchObject([{ node: "node-b", reason: "Diverged" }]);
+    await scenario.play("unmute node-b; wait 5");
+    expect([scenario.retired, scenario.claimUids.length]).toEqual([[], 2]);
   });
 });
 

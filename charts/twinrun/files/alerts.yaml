@@ -239,6 +239,12 @@
   summary: >-
     {{ with $labels.node }}{{ . }} has the only complete copy of a running VM: do not reboot it.
     {{- else }}Without the operator, any node may have the only complete copy of a VM.{{ end }}
+# A Replaced volume is deleted automatically, and a Detached one was retained on purpose.
+- alert: TwinrunVolumesRetired
+  expr: max by (namespace, name) (twinrun_retired_volumes{reason=~"Diverged|Unknown"}) > 0
+  for: 1h
+  severity: warning
+  summary: "{{ $labels.namespace }}/{{ $labels.name }} has retired volumes that use storage until you release them."
 - alert: TwinrunCertificateExpiring
   expr: min by (certificate) (twinrun_certificate_expiration_timestamp_seconds) - time() < 30 * 86400
   for: 5m

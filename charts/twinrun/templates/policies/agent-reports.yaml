@@ -35,6 +35,8 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.before.filter(side, side.node != variables.node) == variables.after.filter(side, side.node != variables.node)
+        && oldObject.?status.?retired.orValue([]).filter(report, report.node != variables.node)
+        == object.?status.?retired.orValue([]).filter(report, report.node != variables.node)
       messageExpression: "'the agent of node ' + variables.node + ' may write the report of that node only'"
       reason: Forbidden
     - expression: >-

@@ -23,9 +23,10 @@ import {
 } from "./stored-volumes.ts";
 import { continuesPeer, isNewerThanRun, isStillContinued, readContinuation } from "./volume-disposal.ts";
 import { listSideVolumes } from "./volumes.ts";
+import { planReview, reviewDiverged } from "./retired-review.ts";
 
 type DiskVolume = { readonly disk: string; readonly volume: StoredVolume };
-type Verdict = Pick<RetiredNote, "reason" | "continuedBy" | "isNewest" | "content">;
+type Verdict = Pick<RetiredNote, "reason" | "continuedBy" | "isNewest" | "content" | "review">;
 
 /** `leaving` are the sides that this pass takes out of the pair. Volumes beyond the limit stay too, without a record. */
 export function planRetiredNote(
@@ -69,6 +70,7 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
   const { observed } = context;
   const continuedBy = side === view.primary ? undefined : readContinuation(view);
   const isContinued = continuesPeer(observed, view);
+  const review = planReview(view, side);
   const attached = listAttachedVolumes(context, side);
   const others = listManagedVolumes(observed)
     .filter(({ name }) => hasSideSuffix(name, side.suffix))
@@ -79,8 +81,8 @@ function retireSide(context: GuestContext, view: PairView, side: PairSide): read
     isRequestedDisk(observed, disk) || volume.namespace !== side.vmiName.namespace || isNewerThanRun(view, volume);
   const decide = ({ volume }: DiskVolume): Verdict =>
     continuedBy !== undefined && (isContinued || isEmptyOrNew(view, volume))
-      ? { reason: "Replaced", continuedBy }
-      : { reason: "Diverged" };
+      ? { reason: "Replaced", continuedBy, review }
+      : { reason: "Diverged", review };
   return [
     ...attached.map((each) => encodeNote(observed, side, each, { ...decide(each), content: readContent(side) })),
     ...others.filter(isPrepared).map((each) => encodeNote(observed, side, each, decide(each))),
@@ -118,10 +120,13 @@ function updateNote(observed: Observed, view: PairView, note: RetiredNote): Reti
   if (isBackInUse(view, note)) {
     return undefined;
   }
-  if (note.reason === "Replaced" && !isStillContinued(view, note)) {
+  if (note.reason !== "Replaced") {
+    return reviewDiverged(observed, view, note);
+  }
+  if (!isStillContinued(view, note)) {
     return { ...note, reason: "Diverged", continuedBy: undefined };
   }
-  return note.reason === "Replaced" && !volume.isManaged && isCurrentStandbyInSync(view) ? undefined : note;
+  return !volume.isManaged && isCurrentStandbyInSync(view) ? undefined : note;
 }
 
 /** The release of a user's own claim deletes nothing but its note. */

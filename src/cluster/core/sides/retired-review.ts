@@ -1,0 +1,47 @@
+/**
+ * Review of a replica that was retired as Diverged only for lack of evidence, as when its node was still off after a blackout.
+ *
+ * Its last report proves nothing: after a restore of etcd it looks the same, although the replica has run the VM since. So its node
+ * is requested to report the stored generation, for the present run of the VM. That is compared with the primary's generation at
+ * the time of the retirement, because a restored history can later pass the lost one.
+ */
+import { requestAnnotations } from "../../../api/requests.ts";
+import type { RetiredNote } from "../../../api/retired-volumes.ts";
+import { findPeerConflict } from "../../../replication/core/generation.ts";
+import { evaluateSideCopy } from "../guest/copy-state.ts";
+import { isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { continuesPeer, readContinuation } from "./volume-disposal.ts";
+
+/** Undefined unless the other side is the primary, and is proven to have the VM's data. */
+export function planReview(view: PairView, leaving: PairSide): RetiredNote["review"] {
+  const { primary } = view;
+  const isProven = primary !== undefined && primary !== leaving && evaluateSideCopy(view, primary) === "current";
+  const basis = isProven ? primary.report?.content?.generation : undefined;
+  return basis && { basis };
+}
+
+/** Returns the note with a request for the present run, or as Replaced if the response allows that. */
+export function reviewDiverged(observed: Observed, view: PairView, note: RetiredNote): RetiredNote {
+  const continuedBy = readContinuation(view);
+  if (note.review === undefined || continuedBy === undefined) {
+    return note;
+  }
+  const requested = { ...note, review: { basis: note.review.basis, vmi: continuedBy.vmi } };
+  const isOverriding = observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined;
+  const isSettled = !isOverriding && isCurrentStandbyInSync(view) && continuesPeer(observed, view);
+  return isSettled && isConfirmed(view, requested) ? { ...requested, reason: "Replaced", continuedBy } : requested;
+}
+
+type ReviewedNote = RetiredNote & { readonly review: NonNullable<RetiredNote["review"]> };
+
+/** An override before or after the retirement may have selected older data. */
+function isConfirmed({ pair, primary }: PairView, { node, replica, review: { basis, vmi } }: ReviewedNote): boolean {
+  const now = primary?.report?.content?.generation;
+  if (now?.overrideTerm !== basis.overrideTerm || now.recordVersion < basis.recordVersion) {
+    return false;
+  }
+  return (pair.status?.retired ?? [])
+    .filter((report) => report.node === node && report.replica === replica && report.vmi === vmi)
+    .some(({ generation }) => generation.overrideTerm === basis.overrideTerm && findPeerConflict(generation, basis) === undefined);
+}
