@@ -77,8 +77,11 @@ export class RetiredReporter {
     const store = new GenerationStore({ guest, node, stateDirectory, disks: [] }, log);
     const generation = await store.load();
     const request = requests.find(
-      ({ namespace, replica }) => volumeSetOf({ qemu: { tag: "pod", namespace, instance: replica }, disks: [] }) === store.volumeSet,
+      ({ namespace, replica }) =>
+        volumeSetOf({ qemu: { tag: "pod", namespace, instance: replica }, disks: [] }) === store.volumeSet,
     );
-    return generation === undefined || request === undefined ? [] : [{ node, replica: request.replica, vmi: request.vmi, generation }];
+    return generation === undefined || request === undefined
+      ? []
+      : [{ node, replica: request.replica, vmi: request.vmi, generation }];
   }
 }

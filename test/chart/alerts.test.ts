@@ -611,7 +611,10 @@ const retiredVolumes: AlertCase = {
   atMinute: 61,
   fires: {
     TwinrunVolumesRetired: [
-      { labels: { namespace: "shop", name: "db" }, summary: "shop/db has retired volumes that use storage until you release them." },
+      {
+        labels: { namespace: "shop", name: "db" },
+        summary: "shop/db has retired volumes that use storage until you release them.",
+      },
     ],
   },
 };

@@ -349,6 +349,35 @@ async function waitForPolicies(): Promise<void> {
       expectSuccess(await report(agentOf("node-a"), []));
     });
 
+    test("reports the retired replica of its own node only, and withdraws that report", async () => {
+      const generation = {
+        term: 1,
+        isOwner: false,
+        recordVersion: 3,
+        termStartVersion: 1,
+        syncedVersion: 3,
+        overrideTerm: 0,
+      };
+      const entry = { node: "node-c", replica: "web-3f9a1c", vmi: "0a1b", generation };
+      const apply = (node: string, retired: readonly unknown[]): Promise<ApiResponse> =>
+        send(agentOf(node), "PATCH", `${pairs}/web/status?fieldManager=twinrun-retired-${node}&force=true`, {
+          body: {
+            apiVersion: "twinrun.dev/v1alpha1",
+            kind: "GuestPair",
+            metadata: { name: "web" },
+            status: { retired },
+          },
+          type: applyPatch,
+        });
+      expectRefused(await apply("node-a", [entry]), byPolicy("agent-reports"));
+      expectSuccess(await apply("node-c", [entry]));
+      expectSuccess(await report(agentOf("node-b"), [sideB]));
+      expect(await requestAsAdmin("GET", `${pairs}/web`)).toMatchObject({ status: { retired: [entry] } });
+      expectSuccess(await apply("node-c", []));
+      const { status } = (await requestAsAdmin("GET", `${pairs}/web`)) as { status: Json };
+      expect(status["retired"] ?? []).toEqual([]);
+    });
+
     test("reports nothing with a token that names no node", async () => {
       expectRefused(await report(account("twinrun-agent"), [sideA]), byPolicy("agent-reports"));
     });

@@ -11,13 +11,14 @@ import { findPeerConflict } from "../../../replication/core/generation.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
+import { isForced } from "./owner-volumes.ts";
 import { continuesPeer, readContinuation } from "./volume-disposal.ts";
 
-/** Undefined unless the other side is the primary, and is proven to have the VM's data. */
+/** Undefined unless the other side is the primary, and is proven to have the VM's data. The loser of an override gets none. */
 export function planReview(view: PairView, leaving: PairSide): RetiredNote["review"] {
   const { primary } = view;
   const isProven = primary !== undefined && primary !== leaving && evaluateSideCopy(view, primary) === "current";
-  const basis = isProven ? primary.report?.content?.generation : undefined;
+  const basis = isProven && !isForced(view, primary) ? primary.report?.content?.generation : undefined;
   return basis && { basis };
 }
 
@@ -43,5 +44,8 @@ function isConfirmed({ pair, primary }: PairView, { node, replica, review: { bas
   }
   return (pair.status?.retired ?? [])
     .filter((report) => report.node === node && report.replica === replica && report.vmi === vmi)
-    .some(({ generation }) => generation.overrideTerm === basis.overrideTerm && findPeerConflict(generation, basis) === undefined);
+    .some(
+      ({ generation }) =>
+        generation.overrideTerm === basis.overrideTerm && findPeerConflict(generation, basis) === undefined,
+    );
 }
