@@ -16,7 +16,7 @@ export type BootGateOptions = {
   readonly isCurrent: (engine: EngineProcess) => boolean;
   readonly hasRecovery: () => boolean;
   /** Rejects with a user-facing message if the disks here must not be booted. */
-  readonly findOtherSite: () => Promise<BootBlocker | undefined>;
+  readonly findOtherSite: (isReadOnly: boolean) => Promise<BootBlocker | undefined>;
   readonly onChanged: () => void;
 };
 
@@ -58,13 +58,16 @@ export class BootGate {
     }
   }
 
-  async provide(engine: EngineProcess, { as, fresh }: Extract<EngineMessage, { tag: "guestWanted" }>): Promise<void> {
+  async provide(
+    engine: EngineProcess,
+    { as, fresh, isReadOnly = false }: Extract<EngineMessage, { tag: "guestWanted" }>,
+  ): Promise<void> {
     // A takeover does not request a QEMU: it resumes the standby's.
     const isBoot = as === "primary";
     this.#isBooting = isBoot && this.#options.hasRecovery();
     let site: BootBlocker | undefined;
     try {
-      site = isBoot ? await this.#options.findOtherSite() : undefined;
+      site = isBoot ? await this.#options.findOtherSite(isReadOnly) : undefined;
     } catch (error) {
       this.#refuseBoot(engine, messageOf(error));
       return;
@@ -91,6 +94,10 @@ export class BootGate {
   ): void {
     const restoreDisks = site?.restoreDisks;
     this.#isBooting = restoreDisks !== undefined;
+    if (site?.needsWrites === true) {
+      engine.send({ tag: "restorePending" });
+      return;
+    }
     if (site !== undefined && restoreDisks === undefined) {
       engine.send({ tag: "guestFailed", message: `${site.by} has started the VM at another site (${site.reason})` });
       return;

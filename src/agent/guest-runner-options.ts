@@ -45,5 +45,5 @@ export type GuestRunnerOptions = {
    * Called before a boot. Returns the other site that runs the guest, if a quick check finds one. Rejects with a
    * user-facing message if the local disks must not be booted.
    */
-  readonly findOtherSite: () => Promise<BootBlocker | undefined>;
+  readonly findOtherSite: (isReadOnly: boolean) => Promise<BootBlocker | undefined>;
 };

@@ -12,7 +12,7 @@ import type { QuorumRecord, QuorumRequest, QuorumOutcome } from "../../src/repli
 import type { TimerName } from "../../src/replication/core/side-state.ts";
 import { isTakeoverState } from "../../src/replication/core/standby.ts";
 import { Violation } from "./search.ts";
-import { newIncarnation, Shell, type Rules } from "./shell.ts";
+import { Shell, type Rules } from "./shell.ts";
 import {
   type Budget,
   type Call,
@@ -324,22 +324,9 @@ function provideGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): vo
     shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: toPosition(waiting.holds), stoppedTerm });
     return;
   }
-  const isPrimary = as === "primary";
-  let past = "";
-  let life = "";
-  if (isPrimary) {
-    shell.bootFromDisks(host);
-    const isFirst = world.incarnationsCount === 0;
-    life = newIncarnation(world);
-    past = isFirst ? "" : `!${life}`;
-    if (!isFirst) {
-      world.coldBoots += 1;
-      world.released = past;
-    }
-  }
   shell.setEngine(host, { starting: null });
-  const mode = isPrimary ? "prelaunch" : "incoming";
-  shell.setGuest(host, { mode, life, past, gate: "held", consumed: past.length, holds: null });
+  const mode = as === "primary" ? "prelaunch" : "incoming";
+  shell.setGuest(host, { mode, life: "", past: "", gate: "held", consumed: 0, holds: null });
   shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: null, stoppedTerm });
 }
 

@@ -42,7 +42,7 @@ export const hasConflict = ({ recordConflict, state }: Side): boolean =>
 /** From then on the record cannot prevent a second history. What remains is that neither history is overwritten. */
 export const isStoreLost = ({ storeLoss }: World): boolean => storeLoss?.hasHappened === true;
 
-export function newIncarnation(world: World): string {
+function newIncarnation(world: World): string {
   world.incarnationsCount += 1;
   return "pqrstuvwxyz".charAt(world.incarnationsCount - 1);
 }
@@ -93,11 +93,20 @@ export class Shell {
   }
 
   /** A boot changes the disks. Those of the clean stop are outdated once the VM has booted elsewhere. */
-  bootFromDisks(host: HostIndex): void {
+  #bootFromDisks(host: HostIndex): void {
     if (this.world.hosts[host].isCleanStop === true && this.world.released.startsWith("!")) {
       throw new Violation(`${NODES[host]} boots from the clean stop, although the VM has run since`);
     }
     this.#setHost(host, { isCleanStop: false });
+    const { world } = this;
+    const isFirst = world.incarnationsCount === 0;
+    const life = newIncarnation(world);
+    const past = isFirst ? "" : `!${life}`;
+    if (!isFirst) {
+      world.coldBoots += 1;
+      world.released = past;
+    }
+    this.changeGuest(host, { mode: "running", life, past, consumed: past.length });
   }
 
   /** Installs a new engine process. */
@@ -280,6 +289,8 @@ export class Shell {
       const { guest } = shell.world.hosts[host];
       if (guest?.mode === "loaded") {
         shell.runHeldState(host);
+      } else if (guest?.mode === "prelaunch") {
+        shell.#bootFromDisks(host);
       } else if (guest?.mode !== "incoming") {
         shell.changeGuest(host, { mode: "running" });
       }

@@ -24,6 +24,7 @@ import { SimulatedRenewals } from "./renewals.ts";
 import { SimulatedReplica } from "./replicas.ts";
 import type { Volume } from "./volumes.ts";
 import { listRetiredRequests } from "../../src/agent/core/retired-requests.ts";
+import { isColdState } from "../../src/cluster/core/guest/pair-view.ts";
 
 type Record = {
   version: number;
@@ -301,7 +302,7 @@ export class SimulatedAgents {
   crash(node: string): void {
     this.#stopped.add(node);
     this.snapshots.replicaOf(node).stepsCount = 0;
-    for (const pair of this.#cluster.listPairs().filter((each) => this.#sideOf(each, node).state === "booting")) {
+    for (const pair of this.#cluster.listPairs().filter((each) => isColdState(this.#sideOf(each, node).state))) {
       this.#kill(pair, node);
     }
   }
@@ -645,25 +646,43 @@ export class SimulatedAgents {
       Object.assign(side, { wanted: undefined, role: "primary", state: "coldWaiting" });
       return;
     }
-    record.stoppedTerm = undefined;
     if (side.hasGuest) {
+      record.stoppedTerm = undefined;
       this.#protect(pair, { node, side, record });
     } else if (this.#mayTakeOver(pair, record)) {
       side.wanted = undefined; // The standby is quicker.
-    } else if (this.snapshots.isRefused(pair, node)) {
-      Object.assign(side, { wanted: undefined, role: "primary", state: "booting" });
-    } else if (this.#isFresh(pair, node, "primary")) {
-      this.#dropStandby(record);
-      Object.assign(side, { wanted: undefined, role: "primary", state: "booting" });
-      this.#boot(pair, node);
     } else {
-      this.#dropStandby(record);
-      Object.assign(side, { wanted: "primary", role: "primary", state: "booting" });
+      this.#prepareBoot(pair, { node, side, record });
     }
   }
 
+  /** While the record is in sync, only a boot or a restore gives the standby up; see replication/core/primary.ts. */
+  #prepareBoot(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
+    const isRestoring =
+      this.snapshots.hasDiskTask(pair, node) && pair.spec.recovery?.snapshotTask?.action === "Restore";
+    const hasPeer = pair.spec.sides.some((each) => each.node === record.peer);
+    const isChecking = (record.isInSync || record.stoppedTerm === record.term) && hasPeer && !isRestoring;
+    Object.assign(side, { wanted: undefined, role: "primary", state: isChecking ? "coldWaiting" : "booting" });
+    if (!isChecking) {
+      this.#claimBoot(record);
+    }
+    if (this.snapshots.isRefused(pair, node)) {
+      return;
+    }
+    if (this.#isFresh(pair, node, "primary")) {
+      this.#boot(pair, node, record);
+    } else {
+      side.wanted = "primary";
+    }
+  }
+
+  #claimBoot(record: Record): void {
+    record.stoppedTerm = undefined;
+    this.#dropStandby(record);
+  }
+
   /** A QEMU that must not boot stays paused before its first instruction. */
-  #boot(pair: GuestPair, node: string): void {
+  #boot(pair: GuestPair, node: string, record: Record): void {
     const [replica, restoring] = [this.#attach(pair, node), this.snapshots.replicaOf(node)];
     const { restored } = restoring.record;
     this.#sideOf(pair, node).isChecked = assign(pair, node).assignment.coldStart === "Check";
@@ -674,6 +693,7 @@ export class SimulatedAgents {
       (replica.mayBoot || this.snapshots.hasDiskTask(pair, node)) &&
       !this.snapshots.withholds(pair, node, replica.mayBoot)
     ) {
+      this.#claimBoot(record);
       this.#start(pair, node, "boot");
     } else if (restoring.record.restored !== restored && restoring.record.restored !== undefined) {
       replica.markConsistent();
@@ -860,7 +880,7 @@ export class SimulatedAgents {
       Object.assign(side, { role: "ended", wanted: undefined });
       return;
     }
-    if (side.state === "booting" && this.#readsRecord(pair, node)) {
+    if (isColdState(side.state) && this.#readsRecord(pair, node)) {
       this.#kill(pair, node);
     }
     if (side.hasGuest && side.role === "primary") {
@@ -993,7 +1013,9 @@ export class SimulatedAgents {
     const traffic = this.#trafficOf(pair);
     const isPrimary = role === "primary" || role === "released";
     const isInSync =
-      (isPrimary || role === "standby") && record?.isInSync === true && !["handingOver", "arbitrating"].includes(state);
+      (isPrimary || role === "standby") &&
+      record?.isInSync === true &&
+      !["handingOver", "arbitrating", "coldWaiting"].includes(state);
     const reason = isInSync ? "Protected" : state === "syncing" ? "Synchronising" : "Unprotected";
     const status = isInSync ? "True" : "False";
     side.sync = side.sync.status === status ? side.sync : { status, lastTransitionTime: this.#cluster.iso() };

@@ -119,6 +119,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   hasDataVolumes = true;
   /** If set, new pods fail to start with this kubelet message. */
   startFailure: string | undefined;
+  /** Limits that failure to one node. */
+  startFailureNode: string | undefined;
   hardwarePolicy: HardwarePolicy = "Report";
   /** False if CDI's imports for second replicas cannot reach their URLs. */
   canFetch = true;
@@ -914,7 +916,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.log("kubevirt", `${name} is gone`);
     } else if (phase === undefined) {
       this.#createPod(vmi, name);
-    } else if (phase === "Scheduling" && this.startFailure !== undefined) {
+    } else if (phase === "Scheduling" && this.startFailure !== undefined && this.#failsOn(node)) {
       this.#failStart(vmi, this.startFailure);
     } else if (["Scheduling", "Scheduled"].includes(phase)) {
       this.#startDomain(vmi, name, node);
@@ -923,6 +925,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.log("kubevirt", `${name} failed`);
     }
   }
+
+  #failsOn = (node: string): boolean => (this.startFailureNode ?? node) === node;
 
   #startDomain(vmi: Stored, name: string, node: string): void {
     if (this.domainStarts.step(vmi, node)) {

@@ -207,12 +207,24 @@ export class SimEngine {
     });
   }
 
+  #checkBoot({ record }: Side): void {
+    const { guest } = this.#attached;
+    if (guest !== undefined) {
+      guest.term = record?.term ?? 0;
+      this.#world.checks.checkStart(this.#host, guest, "boot");
+    }
+  }
+
   #onDecided({ before, side, event }: AppliedStep): void {
     const { node } = this.#host;
     if (side.generation !== before.generation) {
       this.#host.generation = side.generation;
     }
-    if (side.state.tag === "receiving" || side.state.tag === "booting") {
+    const isBoot = side.state.tag === "alone" && ["coldWaiting", "booting"].includes(before.state.tag);
+    if (isBoot) {
+      this.#checkBoot(side);
+    }
+    if (side.state.tag === "receiving" || isBoot) {
       this.#host.stoppedTerm = undefined;
     }
     if (side.state.tag === "receiving" || side.state.tag === "holding") {
@@ -291,7 +303,8 @@ export class SimEngine {
         this.post({ tag: "coldStartAsked", request: coldStart });
       }
       const { guest } = this.#attached;
-      if (guest?.isAlive !== true) {
+      // A QEMU that has never run is replaced.
+      if (guest?.isAlive !== true || (guest.startedAs === "primary" && guest.term === 0)) {
         this.#attached.guest = undefined;
         this.post({ tag: "started", found: "none", shape: null, generation });
         return;

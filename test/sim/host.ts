@@ -175,10 +175,6 @@ export class SimHost {
       }
       this.guest?.kill();
       this.guest = new SimGuest(this.#world, this, as);
-      if (as === "primary" && this.content === "Consistent") {
-        this.guest.term = this.#world.quorum.record?.term ?? 0;
-        this.#world.checks.checkStart(this, this.guest, "boot");
-      }
       const { guest } = this;
       engine.enter(() => {
         engine.attachGuest(guest);

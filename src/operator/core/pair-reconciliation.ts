@@ -61,7 +61,7 @@ import {
 import { planVmUpkeep } from "../../cluster/core/power/adopted-vm.ts";
 import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.ts";
 import { readRunStrategy } from "../../cluster/core/guest/run-strategy.ts";
-import { findBlockedStart, planColdStart } from "../../cluster/core/sides/cold-start-plan.ts";
+import { adviseOnLostOwner, findBlockedStart, planColdStart } from "../../cluster/core/sides/cold-start-plan.ts";
 import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
 import { planRestart } from "./adoption-restart.ts";
 import { planFirstStartNote } from "./first-start.ts";
@@ -274,6 +274,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     ],
     findings: {
       stalled,
+      remedy: adviseOnLostOwner(context, view),
       waitsFor: sides.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
       moving: rolePlan.message,
       work: work.message,

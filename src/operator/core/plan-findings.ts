@@ -12,6 +12,8 @@ export type Findings = {
   readonly stalled?: { readonly reason: StalledReason; readonly message: string } | undefined;
   /** The nodes whose agents report no content, or that of claims which their side no longer has. */
   readonly unknownContentOn?: readonly string[] | undefined;
+  /** What a user can do while no replica runs the VM. */
+  readonly remedy?: string | undefined;
   /** The pending step of a creation, as a phrase that follows "waiting for". */
   readonly waitsFor?: string | undefined;
   /** The waiting ends after this time, even if nothing else happens. */

@@ -102,7 +102,7 @@ function decideUnready(findings: Findings): Verdict<ReadyReason> {
   }
   return view === undefined || view.isNew
     ? { status: "False", reason: "Creating", message: formatWaiting(findings) ?? "being created" }
-    : { status: "False", reason: "NotRunning", message: formatNotRunning(view) };
+    : { status: "False", reason: "NotRunning", message: formatNotRunning(view, findings) };
 }
 
 /** The mode is that of the spec: the pair learns of it a moment later. */
@@ -210,7 +210,7 @@ function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Find
 const formatWaiting = ({ waitsFor }: Findings): string | undefined =>
   waitsFor === undefined ? undefined : `waiting for ${waitsFor}`;
 
-const formatNotRunning = (view: PairView): string => `no replica runs the VM (${formatSides(view)})`;
+const formatNotRunning = (view: PairView, { remedy }: Findings): string => `no replica runs the VM (${formatSides(view)})${remedy === undefined ? "" : `: ${remedy}`}`;
 
 function formatSides({ sides }: PairView): string {
   const messages = sides.map(({ node, isUnresponsive, report, state }) => {

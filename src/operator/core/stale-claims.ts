@@ -37,7 +37,9 @@ function listReplicaClaims(observed: Observed, view: PairView): readonly string[
 
 function mayBeCopied(view: PairView, side: PairSide): boolean {
   const copy = evaluateSideCopy(view, side);
-  return copy === "unknown" ? isUnprovable(side) && (view.isInSync || side === findOwnerSide(view)) : copy === "current";
+  return copy === "unknown"
+    ? isUnprovable(side) && (view.isInSync || side === findOwnerSide(view))
+    : copy === "current";
 }
 
 /** No proof will come from an agent before 0.3.0, or for a VM that was stopped under one. To wait would deny all its backups. */

@@ -166,6 +166,16 @@ test("a guest boots after a failback, and queries its vault under its original s
   expect(vault.hello).toBeUndefined();
 });
 
+test("a failback does not begin while the standby may still start the VM", async () => {
+  vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
+  vault.returnPoint = { number: 7, id: "last" };
+  host.assign(web);
+  host.script("web", { wants: "primary", isReadOnly: true });
+  await host.start();
+  await waitForMessage("restorePending");
+  expect((await host.guest("web"))?.qemu).toBeNull();
+});
+
 test("a guest that last ran elsewhere is not booted while the vault is unreachable", async () => {
   vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
   host.assign(web);

@@ -51,6 +51,8 @@ export type BootBlocker = Pick<GuestLocation, "by" | "reason"> & {
    * that the disks are restored. Resolves with false if the failback is cancelled or `signal` is aborted.
    */
   readonly restoreDisks?: ((qemu: FoundGuest, signal: AbortSignal) => Promise<boolean>) | undefined;
+  /** A restore or a failback has not begun, because the volumes were requested as read-only. */
+  readonly needsWrites?: boolean | undefined;
 };
 
 type Guest = FailbackState & {
@@ -255,24 +257,28 @@ export class CourierSupervisor {
    * unknown. On a plain host a failback completes before this resolves, which may take hours. Rejects with a
    * user-facing message if the disks hold an interrupted failback that cannot resume.
    */
-  async findOtherSite(guest: string): Promise<BootBlocker | undefined> {
+  async findOtherSite(guest: string, isReadOnly = false): Promise<BootBlocker | undefined> {
     await this.#failbacks.refreshMarker(guest);
     const entry = this.#guests.get(guest);
-    const site = entry === undefined ? undefined : await this.#queryBeforeBoot(guest, entry);
-    if (site?.restoreDisks === undefined) {
+    const site = entry === undefined ? undefined : await this.#queryBeforeBoot(guest, entry, isReadOnly);
+    if (site?.restoreDisks === undefined && site?.needsWrites !== true) {
       await this.#failbacks.assertDisksConsistent(guest);
     }
-    return site ?? this.#findRestore(guest);
+    return site ?? this.#findRestore(guest, isReadOnly);
   }
 
-  #findRestore(guest: string): BootBlocker | undefined {
+  #findRestore(guest: string, isReadOnly: boolean): BootBlocker | undefined {
     const snapshots = this.#snapshots.get(guest);
-    return snapshots?.needsVolumes() === true
-      ? { by: "the operator", reason: "a restore", restoreDisks: (qemu, signal) => snapshots.useVolumes(qemu, signal) }
-      : undefined;
+    if (snapshots?.needsVolumes() !== true) {
+      return undefined;
+    }
+    const blocker = { by: "the operator", reason: "a restore" };
+    return isReadOnly && snapshots.isRestoring
+      ? { ...blocker, needsWrites: true }
+      : { ...blocker, restoreDisks: (qemu, signal) => snapshots.useVolumes(qemu, signal, isReadOnly) };
   }
 
-  async #queryBeforeBoot(guest: string, entry: Guest): Promise<BootBlocker | undefined> {
+  async #queryBeforeBoot(guest: string, entry: Guest, isReadOnly: boolean): Promise<BootBlocker | undefined> {
     const location = await this.#queryLocation(guest, entry, BOOT_QUERY_TIMEOUT_MS).catch((error: unknown) => {
       const { log } = this.#options;
       const stored = readOtherSite({ guest, spec: entry.spec });
@@ -287,6 +293,9 @@ export class CourierSupervisor {
     const site = location === undefined ? null : this.#recordLocation(guest, location);
     if (site?.returnPoint === undefined) {
       return site ?? undefined;
+    }
+    if (isReadOnly) {
+      return { ...site, needsWrites: true };
     }
     const disks = entry.disks.flatMap((disk) => ("path" in disk ? [{ id: disk.id, path: disk.path }] : []));
     if (disks.length < entry.disks.length) {

@@ -211,13 +211,18 @@ export class GuestSnapshots {
     return decision === "withhold";
   }
 
+  get isRestoring(): boolean {
+    return this.#task?.action === "Restore";
+  }
+
   /** Performs the step `Disks`. Rejects when the step is over or `signal` is aborted, so that this QEMU is killed. */
-  async useVolumes(qemu: FoundGuest, signal: AbortSignal): Promise<never> {
+  async useVolumes(qemu: FoundGuest, signal: AbortSignal, isReadOnly: boolean): Promise<never> {
     const { recovery: spec, disks, guest } = this.#assignment;
     const task = this.#task;
     const ended = AbortSignal.any([signal, this.#step.signal]);
     forbidRunning(qemu);
-    if (spec !== undefined && task?.step === "Disks") {
+    // A restore may have replaced the task for which this QEMU was requested.
+    if (spec !== undefined && task?.step === "Disks" && !(isReadOnly && this.isRestoring)) {
       const { close, inPod, ...volumes } = await openPodVolumes(qemu, disks);
       const { recordPath, stateDirectory } = this.#options;
       const replica = { guest, stateDirectory, volumeSet: volumeSetOf(this.#assignment), disks: inPod };

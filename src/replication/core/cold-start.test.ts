@@ -62,6 +62,35 @@ describe("a standby", () => {
   });
 });
 
+const qemuReady: SideEvent = { tag: "guestReady", shape, holds: null };
+
+describe("an owner whose standby is in sync", () => {
+  const graceOver: SideEvent = { tag: "timerFired", timer: "coldGrace" };
+  const checked = (isUnbootable: boolean): SideEvent => ({ tag: "volumesChecked", isUnbootable, isLost: false });
+  const granted: SideEvent = {
+    tag: "quorumAnswered",
+    requestId: "n:3:runAlone",
+    outcome: { tag: "granted", changed: true, record: { ...stopped, version: 4, peerState: "Stale" } },
+  };
+  const takenOver = read({ version: 4, term: 2, owner: "b", peer: "a", peerState: "Stale" });
+
+  test.each<[string, readonly SideEvent[], string]>([
+    ["checks its volumes first", [read()], "startGuest"],
+    ["does not run without permission", [checked(false), qemuReady], "startGuest askQuorum"],
+    ["runs the QEMU that it has checked", [checked(false), qemuReady, granted], "startGuest askQuorum resumeGuest"],
+    [
+      "leaves the VM to it if they are unusable",
+      [checked(true), qemuReady, read(), takenOver],
+      "startGuest killGuest exit",
+    ],
+    ["leaves the VM to it if QEMU fails", [{ tag: "guestFailed" }], "startGuest exit"],
+    ["gives it up before a restore", [{ tag: "restorePending" }, granted], "startGuest askQuorum startGuest"],
+  ])("%s", (_, events, expected) => {
+    const tags = run("a", [graceOver, ...events]).effects.map(({ tag }) => tag);
+    expect(tags.filter((tag) => /^(start|resume|kill)Guest|askQuorum|exit/.test(tag)).join(" ")).toBe(expected);
+  });
+});
+
 test("an owner that has to wait keeps the record in sync, until the wait or the choice ends", () => {
   const waiting: readonly SideEvent[] = [
     { tag: "coldStartAsked", request: "Wait" },
@@ -69,6 +98,6 @@ test("an owner that has to wait keeps the record in sync, until the wait or the 
     read(),
   ];
   expect(run("a", waiting).requests).toEqual([]);
-  expect(run("a", [...waiting, { tag: "coldStartAsked" }]).requests).toEqual(["runAlone"]);
+  expect(run("a", [...waiting, { tag: "coldStartAsked" }, qemuReady]).requests).toEqual(["runAlone"]);
   expect(run("a", [...waiting, read({ version: 4, peerState: "Stale" })]).requests).toEqual(["runAlone"]);
 });

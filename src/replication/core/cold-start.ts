@@ -5,6 +5,8 @@
  * InSync in the term of the stop, the VM has not run since, and a standby that holds the end of that stop may request an ordinary
  * takeover. Both requests are made on the same version, so the quorum grants one of them. It needs no rule of its own for this.
  *
+ * The owner checks its volumes before `runAlone`, so that one that cannot boot leaves this choice open.
+ *
  * The standby then owns the VM but has only its disks, and its next engine boots them.
  */
 import type { QuorumRecord } from "./quorum-record.ts";

@@ -233,16 +233,16 @@ function boot(draft: Draft): Draft {
     .add({ tag: "startGuest", as: "primary" });
 }
 
+function runFromDisks(draft: Draft): Draft {
+  return enterAlone(draft, null).add({ tag: "resumeGuest" }, { tag: "openLinks", as: "dial" });
+}
+
 function whileBooting(draft: Draft, event: SideEvent): Draft {
   switch (event.tag) {
     case "volumesChecked":
       return event.isUnbootable || draft.side.coldStart === "Check" ? draft.set({ isUnbootable: true }) : draft;
     case "guestReady":
-      if (draft.side.isUnbootable === true) {
-        return draft;
-      }
-      enterAlone(draft, null);
-      return draft.add({ tag: "resumeGuest" }, { tag: "openLinks", as: "dial" });
+      return draft.side.isUnbootable === true ? draft : runFromDisks(draft);
     case "guestFailed":
       return draft.end("failed", "the VM could not be started");
     case "stopAsked":
@@ -799,34 +799,50 @@ function whileColdWaiting(draft: Draft, event: SideEvent, state: StateOf<"coldWa
   switch (event.tag) {
     case "timerFired":
       if (event.timer === "coldGrace") {
-        return requestBoot(draft);
+        return requestBoot(draft, state);
       }
       return state.requesting ? retryRequest(draft) : draft.add({ tag: "readRecord" });
     case "recordRead":
     case "recordUnread":
-      return state.requesting ? draft : requestBoot(draft.arm("look"));
+      return state.requesting ? draft : requestBoot(draft.arm("look"), state);
     case "coldStartAsked":
-      return state.requesting ? draft : requestBoot(draft);
+      return state.requesting ? draft : requestBoot(draft, state);
     case "quorumAnswered":
-      return isStaleResponse(draft, event) ? draft : onColdStartResponse(draft, event);
-    case "stopAsked":
-      return draft.end("stopped", "stop requested");
+      return isStaleResponse(draft, event) ? draft : onColdStartResponse(draft, event, state);
+    case "guestReady": {
+      const ready = { ...state, qemu: "ready" } as const;
+      return state.qemu === "starting" ? requestBoot(draft.becomePrimary(ready), ready) : draft;
+    }
+    case "restorePending":
+      return state.qemu === "starting"
+        ? requestRunAlone(draft.becomePrimary({ tag: "coldWaiting", requesting: true }))
+        : draft;
     default:
-      return draft;
+      return whileBooting(draft, event);
   }
 }
 
-/** Does nothing while the standby has priority. */
-function requestBoot(draft: Draft): Draft {
-  return draft.side.timers.includes("coldGrace") || defersColdStart(draft.side)
-    ? draft
-    : requestRunAlone(draft.becomePrimary({ tag: "coldWaiting", requesting: true }));
+/** Does nothing while the standby has priority. One that is in sync is given up only for volumes that can boot. */
+function requestBoot(draft: Draft, state: StateOf<"coldWaiting">): Draft {
+  const { timers, record, peer, isUnbootable } = draft.side;
+  if (
+    timers.includes("coldGrace") ||
+    defersColdStart(draft.side) ||
+    state.qemu === "starting" ||
+    isUnbootable === true
+  ) {
+    return draft;
+  }
+  return state.qemu === undefined && record?.peerState === "InSync" && record.peer === peer
+    ? draft.becomePrimary({ ...state, qemu: "starting" }).add({ tag: "startGuest", as: "primary" })
+    : requestRunAlone(draft.becomePrimary({ ...state, requesting: true }));
 }
 
-function onColdStartResponse(draft: Draft, event: QuorumResponseEvent): Draft {
+function onColdStartResponse(draft: Draft, event: QuorumResponseEvent, { qemu }: StateOf<"coldWaiting">): Draft {
   switch (event.outcome.tag) {
     case "granted":
-      return boot(draft.abandonRequest());
+      draft.abandonRequest();
+      return qemu === "ready" ? runFromDisks(draft.disarm("look")) : boot(draft);
     case "refused":
       if (isStillOwner(draft)) {
         return requestRunAlone(draft);

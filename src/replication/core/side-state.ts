@@ -101,8 +101,11 @@ export type PrimaryState =
       readonly requested: boolean;
       readonly lost: boolean;
     })
-  /** The owner's guest is gone and the record is InSync: a standby that has the memory gets priority. */
-  | { readonly tag: "coldWaiting"; readonly requesting: boolean }
+  /**
+   * The owner's guest is gone, and it has no permission to boot yet. While the record is InSync, a standby that has the memory gets
+   * priority, and then the volumes are checked through a `qemu` that has not run.
+   */
+  | { readonly tag: "coldWaiting"; readonly requesting: boolean; readonly qemu?: "starting" | "ready" }
   /** The peer has writes that these disks lack. The VM is paused until an override later than `overrideTerm` selects a replica. */
   | { readonly tag: "diverged"; readonly overrideTerm: number }
   /** Starting the guest from its own disks. */
@@ -170,7 +173,7 @@ export type Side = {
   /** Standby: its QEMU was given the final state of a switchover. It can run that state, but never receive another. */
   readonly hasLoaded?: boolean | undefined;
   readonly coldStart?: ColdStartRequest | undefined;
-  /** Owner: its volumes are Empty or Inconsistent (replica-record.ts). It stays `booting` until an override selects the peer. */
+  /** Owner: its volumes are Empty or Inconsistent (replica-record.ts). It waits until the peer owns the VM. */
   readonly isUnbootable?: boolean | undefined;
   readonly ask: PendingQuorumRequest | null;
   /** Links with a connection, in the order they came up. */
@@ -210,6 +213,8 @@ export type SideEvent =
       readonly stoppedTerm?: number | undefined;
     }
   /** Precedes `guestReady`. `isLost`: no disk has any of the VM's data. */
+  /** Instead of a QEMU: a restore or a failback is about to write to the volumes, which needs the permission to boot. */
+  | { readonly tag: "restorePending" }
   | { readonly tag: "volumesChecked"; readonly isUnbootable: boolean; readonly isLost: boolean }
   | { readonly tag: "guestFailed" }
   /** QEMU has exited, or the guest cannot continue because its disk or the engine's attachment failed. */

@@ -148,6 +148,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
     holds: orNull(anObject({ session: aLongText, epoch: aNumber })),
     stoppedTerm: optional(aNumber),
   },
+  restorePending: {},
   volumesChecked: { isUnbootable: aBoolean, isLost: aBoolean },
   guestFailed: {},
   guestDied: {},

@@ -53,6 +53,9 @@ export class AgentRequests {
         this.#parts.log.error({ reason: message.message }, "the VM could not be started");
         this.#parts.post({ tag: "guestFailed" });
         return;
+      case "restorePending":
+        this.#parts.post({ tag: "restorePending" });
+        return;
       case "guestDied":
         this.#onQemuExited(message.pid);
         return;

@@ -50,7 +50,8 @@ export class GuestLifecycle {
       await this.#parts.volumeGuard.completed;
       await this.#parts.volumes.release();
     }
-    this.#parts.options.sendToAgent({ tag: "guestWanted", as, fresh: true });
+    const isReadOnly = this.#parts.side.state.tag === "coldWaiting" || undefined;
+    this.#parts.options.sendToAgent({ tag: "guestWanted", as, fresh: true, isReadOnly });
   }
 
   /** Reuses the waiting QEMU of an earlier engine if it is as good as a new one. Returns whether it did. */

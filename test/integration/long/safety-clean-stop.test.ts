@@ -1,6 +1,6 @@
 /** The VM shuts down on A while it is protected. B is then told to start it, without an override. */
 import { expect, test } from "@jest/globals";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { present } from "../../../src/lib/assert.ts";
 import { requestStart } from "../../lab/agent-client.ts";
 import { sendGuestCommand } from "../../lab/guest-commands.ts";
@@ -65,6 +65,31 @@ test(
       const refusal = { type: "InSync", names: ["a may have run the VM since it stopped"] } as const;
       const { primary } = await cluster.waitForProblem("b", guest.name, refusal, waitTimeoutMs);
       expect(primary).toBeUndefined();
+    }),
+  3 * waitTimeoutMs,
+);
+
+test(
+  "the standby starts the VM after the primary has found its volume empty",
+  () =>
+    runGuestScenario({}, async (scenario) => {
+      const { cluster, guest } = scenario;
+      await stopCleanly(scenario);
+      const data = readDisk(scenario, "a");
+      writeFileSync(present(guest.specs.a.disks[0], "a disk").path, Buffer.alloc(data.length));
+      await start(scenario, "a", "start");
+      await cluster.waitForProblem(
+        "a",
+        guest.name,
+        { type: "InSync", names: ["is Empty", "start-here"] },
+        waitTimeoutMs,
+      );
+      expect(readDisk(scenario, "b").equals(data)).toBe(true);
+      await start(scenario, "b", "start-here");
+      await waitUntilOn(scenario, "b");
+      await waitForBoots(guest, 2);
+      await expectUnnoticed(scenario, () => Promise.resolve());
+      expect((await cluster.readGuest(guest.name)).report?.override).toBeUndefined();
     }),
   3 * waitTimeoutMs,
 );

@@ -26,6 +26,7 @@ import {
 } from "../guest/power-view.ts";
 import { needsOpenVolumes } from "../guest/snapshot-needs.ts";
 import { isCheckingVolumes } from "../sides/volume-check.ts";
+import { evaluateSideCopy } from "../guest/copy-state.ts";
 
 /** The restart of a VM that has powered itself off; see auto-restart.ts. `when` completes "it starts again". */
 export type PendingRestart =
@@ -133,8 +134,21 @@ function decideState(input: PowerInput, isHeld: boolean): PairPower["state"] {
 }
 
 /** A missing primary proves nothing: its engine may be restarting, or the standby taking over. */
-const hasNoGuest = ({ isNew, hasShutDown, primary, sides }: PairView): boolean =>
-  isNew || hasShutDown || primary?.report?.state === "booting" || !sides.some(hasLiveInstance);
+const hasNoGuest = (view: PairView): boolean =>
+  view.isNew || view.hasShutDown || isAboutToBoot(view) || !view.sides.some(hasLiveInstance);
+
+/** False while the owner still gives a standby the time to take over with the VM's memory. */
+function isAboutToBoot(view: PairView): boolean {
+  const { primary, notes } = view;
+  if (primary?.report?.state !== "coldWaiting") {
+    return primary?.report?.state === "booting";
+  }
+  return (
+    notes.coldStart !== undefined ||
+    primary.report.wantedShape !== undefined ||
+    evaluateSideCopy(view, primary) === "unusable"
+  );
+}
 
 /** The time counts from the request to the guest OS, so that a slow operator or agent does not shorten it. */
 function isGraceOver({ observed, view }: PowerInput): boolean {

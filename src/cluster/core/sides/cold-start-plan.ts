@@ -2,8 +2,8 @@
  * Node selection for the start of a stopped VM. The owner is preferred. After a clean stop the other replica starts it if the
  * owner cannot (replication/core/cold-start.ts).
  *
- * That choice ends when the owner asks the quorum for permission to boot, so the owner waits until its pod is scheduled. The
- * choice is only a request: if both replicas act on it, the quorum selects one.
+ * That choice ends when the owner asks the quorum for permission to boot, so the owner waits until its pod is scheduled, and
+ * has checked its volumes. The choice is only a request: if both replicas act on it, the quorum selects one.
  */
 import type { StalledReason } from "../../../api/conditions.ts";
 import type { PairPower } from "../../../api/power.ts";
@@ -12,11 +12,14 @@ import { isCold, isLost, type PairSide, type PairView, peerOf } from "../guest/p
 import { findOwnerSide, findRunningSide, hasLiveInstance, isSideDown, isStopRequested } from "../guest/power-view.ts";
 import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
-import { LOSS_GRACE_MS } from "../objects/node-eligibility.ts";
+import { isNodeReady, LOSS_GRACE_MS } from "../objects/node-eligibility.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findStartProblem } from "./start-check.ts";
 import { findSchedulerRefusal } from "../pair/unschedulable.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
+import { adviseOverride } from "./replica-choice.ts";
+import { findStartFailure } from "./start-failure.ts";
+import { isCheckingVolumes } from "./volume-check.ts";
 
 type ColdStartNote = GuestNotes["coldStart"];
 
@@ -41,9 +44,29 @@ function chooseNode(context: GuestContext, view: PairView): Pick<NonNullable<Col
   if (!mayHaveCleanStop(view, peer) || isBooting(view, owner)) {
     return { node: owner.node, mayClaim: true };
   }
-  const isPeerBetter =
-    findProblem(context, view, owner) !== undefined && findProblem(context, view, peer) === undefined;
+  const isOwnerBlocked = findProblem(context, view, owner) !== undefined || failsOnlyOn(context, view, owner);
+  const isPeerBetter = isOwnerBlocked && findProblem(context, view, peer) === undefined;
   return isPeerBetter ? { node: peer.node, mayClaim: true } : { node: owner.node, mayClaim: isScheduled(owner) };
+}
+
+/** True if the owner's pod does not start, as when its volume cannot be mounted. The two replicas then take turns. */
+function failsOnlyOn({ observed: { launchers, nowMs } }: GuestContext, view: PairView, owner: PairSide): boolean {
+  const { node = owner.node, since = "" } = view.notes.coldStart ?? {};
+  const fails = ({ vmi }: PairSide): boolean => vmi !== undefined && findStartFailure(launchers, vmi) !== undefined;
+  const elapsedMs = elapsedSince(Date.parse(since), nowMs);
+  const isPeersTurn = node === owner.node ? elapsedMs >= LOSS_GRACE_MS : elapsedMs < CLAIM_TIMEOUT_MS;
+  return isPeersTurn && fails(owner) && !fails(peerOf(view, owner));
+}
+
+/** True while the other replica is expected to start the VM in the owner's place. */
+export function isStartingOnPeer(context: GuestContext, view: PairView): boolean {
+  const next = planColdStart(context, view, view.pair.spec.power);
+  return (
+    next !== undefined &&
+    !isCheckingVolumes(view) &&
+    next.node !== findOwnerSide(view).node &&
+    elapsedSince(Date.parse(next.since), context.observed.nowMs) < CLAIM_TIMEOUT_MS
+  );
 }
 
 /** An unknown copy may try, because the quorum refuses it if the VM has run since. */
@@ -90,7 +113,19 @@ export function findBlockedStart(
   }
   const peer = peerOf(view, owner);
   const other = findProblem(context, view, peer) ?? `${peer.node}: its replica may lack the VM's last writes`;
-  return { reason: "StartBlocked", message: `the VM cannot start: ${problem}; ${other}` };
+  const advice = adviseOnLostOwner(context, view);
+  return {
+    reason: "StartBlocked",
+    message: `the VM cannot start: ${problem}; ${other}${advice === undefined ? "" : `; ${advice}`}`,
+  };
+}
+
+/** Names the remedies for a VM that waits for its owner's node. Undefined if that is Ready, because the VM may then run there. */
+export function adviseOnLostOwner(context: GuestContext, view: PairView): string | undefined {
+  const owner = findOwnerSide(view);
+  return findRunningSide(view) === undefined && isLost(owner, context.observed.nowMs) && !isNodeReady(owner.state.node)
+    ? `bring ${owner.node} back, which may have newer data; otherwise, once it is certain to be off, ${adviseOverride(context, view, owner)}`
+    : undefined;
 }
 
 /** Most causes are brief, especially after a node has booted. A VM that is not being started may still fail over. */

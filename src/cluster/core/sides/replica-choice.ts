@@ -86,8 +86,7 @@ function viewFormerReplica(
   const claims = listWritableClaims(context, side);
   const missing = claims.find(({ uid }) => !notes.some((note) => note.uid === uid));
   const written = notes.filter((note) => claims.some(({ uid }) => uid === note.uid));
-  const { content } =
-    written.find((note) => describeUnbootable(name, note.content) !== undefined) ?? written[0] ?? {};
+  const { content } = written.find((note) => describeUnbootable(name, note.content) !== undefined) ?? written[0] ?? {};
   return {
     side,
     retired: [...new Set([...written, ...notes].map(({ claim }) => claim))],

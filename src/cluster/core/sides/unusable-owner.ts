@@ -1,7 +1,10 @@
 /** An owner whose engine refuses to boot the VM, because its volumes are Empty or Inconsistent. */
-import type { PairView } from "../guest/pair-view.ts";
+import type { ReplicaContent } from "../../../api/replica-content.ts";
+import { isCold, type PairSide, type PairView } from "../guest/pair-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { adviseOverride, hasExaminedVolumes } from "./replica-choice.ts";
+import { evaluateSideCopy } from "../guest/copy-state.ts";
+import { isStartingOnPeer } from "./cold-start-plan.ts";
 
 /** Names the replica to select instead, if there is one. */
 export function findUnusableOwner(
@@ -9,8 +12,8 @@ export function findUnusableOwner(
   view: PairView,
 ): { readonly reason: "VolumeLost"; readonly message: string } | undefined {
   const { primary: owner } = view;
-  const content = owner?.report?.state === "booting" && hasExaminedVolumes(owner) ? owner.report.content : undefined;
-  if (owner === undefined || content === undefined || content.state === "Consistent") {
+  const content = owner && readRefusedContent(view, owner);
+  if (owner === undefined || content === undefined || isStartingOnPeer(context, view)) {
     return undefined;
   }
   const cause = `its replica on ${owner.node} is ${content.state}${content.message === undefined ? "" : ` (${content.message})`}`;
@@ -23,3 +26,9 @@ export function findUnusableOwner(
     message: `the VM does not boot, because ${cause}: ${adviseOverride(context, view, owner)}${repair}`,
   };
 }
+
+/** An unknown copy has not been refused yet. */
+const readRefusedContent = (view: PairView, owner: PairSide): ReplicaContent | undefined =>
+  isCold(owner) && hasExaminedVolumes(owner) && evaluateSideCopy(view, owner) === "unusable"
+    ? owner.report?.content
+    : undefined;
