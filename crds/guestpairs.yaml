@@ -2061,4 +2061,71 @@ spec:
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - node
+                retired:
+                  maxItems: 64
+                  type: array
+                  items:
+                    type: object
+                    properties:
+                      node:
+                        type: string
+                        minLength: 1
+                        maxLength: 63
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        description: The node of the retired replica.
+                      replica:
+                        type: string
+                        minLength: 1
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        description: The name of that replica's VMI.
+                      vmi:
+                        type: string
+                        minLength: 1
+                        maxLength: 64
+                        description: The UID of the VMI in which the VM ran when the operator requested this report.
+                      generation:
+                        type: object
+                        properties:
+                          term:
+                            type: integer
+                            minimum: 0
+                            description: The term of the quorum's record that the volumes belong to.
+                          isOwner:
+                            type: boolean
+                            description: Whether this replica was the primary in that term.
+                          recordVersion:
+                            type: integer
+                            minimum: 0
+                            description: The latest version of the record that the primary was known to have seen.
+                          termStartVersion:
+                            type: integer
+                            minimum: 0
+                            description: The first version that the primary saw in that term; 0 if unknown.
+                          syncedVersion:
+                            type: integer
+                            minimum: 0
+                            description: The version that last declared the replicas in sync in that term; 0 if none.
+                          overrideTerm:
+                            type: integer
+                            minimum: 0
+                            description: The term of the latest override; 0 if there was none.
+                        required:
+                          - term
+                          - isOwner
+                          - recordVersion
+                          - termStartVersion
+                          - syncedVersion
+                          - overrideTerm
+                        description: How far the VM's history had come when its volumes were last written.
+                    required:
+                      - node
+                      - replica
+                      - vmi
+                      - generation
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys:
+                    - node
+                  description: What nodes have stored about their retired replicas. It shows whether the primary
+                    continues their content.
               description: The reports of the agents.

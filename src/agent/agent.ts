@@ -464,7 +464,7 @@ export class Agent implements NodeControl {
       onChanged: () => {
         this.onGuestChanged(assignment.guest);
       },
-      findOtherSite: () => this.#couriers.findOtherSite(assignment.guest),
+      findOtherSite: (isReadOnly) => this.#couriers.findOtherSite(assignment.guest, isReadOnly),
     });
   }
 }

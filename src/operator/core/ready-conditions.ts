@@ -210,7 +210,8 @@ function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Find
 const formatWaiting = ({ waitsFor }: Findings): string | undefined =>
   waitsFor === undefined ? undefined : `waiting for ${waitsFor}`;
 
-const formatNotRunning = (view: PairView, { remedy }: Findings): string => `no replica runs the VM (${formatSides(view)})${remedy === undefined ? "" : `: ${remedy}`}`;
+const formatNotRunning = (view: PairView, { remedy }: Findings): string =>
+  `no replica runs the VM (${formatSides(view)})${remedy === undefined ? "" : `: ${remedy}`}`;
 
 function formatSides({ sides }: PairView): string {
   const messages = sides.map(({ node, isUnresponsive, report, state }) => {

@@ -1966,7 +1966,8 @@ spec:
                         description: "Replaced: the primary continues its content, so it is deleted once the new standby is
                           in sync. Diverged: it may have writes that the primary lacks. Detached:
                           its disk was detached. Unknown: there is no record of it. The last three
-                          stay until they are released."
+                          stay until they are released, unless the node of a Diverged volume proves
+                          it to be Replaced."
                       since:
                         description: When the volume was retired; absent if that is unknown.
                         type: string
