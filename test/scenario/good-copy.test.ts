@@ -124,6 +124,6 @@ test.each([
 ])("Ready names the override if only the standby's node is up after %s", async (_, commands) => {
   const world = await play({ source: "template" }, `${commands}; wait 10; skip 90; wait 5`);
   expect(world.findCondition("Ready")?.message).toMatch(/bring node-a back.*failover db -n shop --force-owner node-b/);
-  await world.play("override node-b; wait 15");
+  await world.play("force db node-b; wait 15");
   expect([findNode(world), world.oracle.violations]).toEqual(["node-b", []]);
 });

@@ -124,7 +124,7 @@ export function findBlockedStart(
 export function adviseOnLostOwner(context: GuestContext, view: PairView): string | undefined {
   const owner = findOwnerSide(view);
   return findRunningSide(view) === undefined && isLost(owner, context.observed.nowMs) && !isNodeReady(owner.state.node)
-    ? `bring ${owner.node} back, which may have newer data; otherwise, once it is certain to be off, ${adviseOverride(context, view, owner)}`
+    ? `bring ${owner.node} back, which may have newer data; otherwise, once it is certain to be off, ${adviseOverride(context, view, owner, { mayPeerBeUp: false })}`
     : undefined;
 }
 

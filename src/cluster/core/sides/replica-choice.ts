@@ -95,17 +95,26 @@ function viewFormerReplica(
   };
 }
 
-function formatChoice({ identity }: GuestContext, { side, retired, content }: ReplicaChoice): string {
+function formatChoice(
+  { identity }: GuestContext,
+  { side, retired, content }: ReplicaChoice,
+  mayPeerBeUp = true,
+): string {
   const name = `the ${retired === undefined ? "" : "retired "}replica on ${side.node}`;
   const age = content?.time === undefined ? "" : ` (data of ${content.time})`;
   const condition = isSideDown(side) ? ", once that node is back" : "";
-  return `${name}${age}${condition}: ${formatForceOwnerCommand(identity, side.node, { retired: retired?.[0], mayPeerBeUp: true })}`;
+  return `${name}${age}${condition}: ${formatForceOwnerCommand(identity, side.node, { retired: retired?.[0], mayPeerBeUp })}`;
 }
 
 const CHOICES_SHOWN_MAX = 2;
 
 /** Advises the overrides that would work, except one for `rejected`. */
-export function adviseOverride(context: GuestContext, view: PairView, rejected?: Pick<PairSide, "vmiName">): string {
+export function adviseOverride(
+  context: GuestContext,
+  view: PairView,
+  rejected?: Pick<PairSide, "vmiName">,
+  { mayPeerBeUp = true }: { readonly mayPeerBeUp?: boolean } = {},
+): string {
   const choices = listReplicaChoices(context, view).filter(
     ({ side, blocker }) => blocker === undefined && !isSameJson(side.vmiName, rejected?.vmiName),
   );
@@ -114,7 +123,7 @@ export function adviseOverride(context: GuestContext, view: PairView, rejected?:
     ? "no other replica has a complete copy, so restore the VM from a backup or a recovery point"
     : `select ${shown
         .slice(0, CHOICES_SHOWN_MAX)
-        .map((choice) => formatChoice(context, choice))
+        .map((choice) => formatChoice(context, choice, mayPeerBeUp || choice.retired !== undefined))
         .join("; or ")}`;
 }
 
