@@ -17,7 +17,7 @@ export const generationFields = struct({
 export const replicaContent = struct({
   state: state.describe(
     "Empty: a volume does not have the VM's data, because it is new, was lost, or belongs to something else. " +
-      "Inconsistent: a resync has begun and not ended. Consistent: the volumes hold the VM as it was at one time. " +
+      "Inconsistent: a resync has copied only some blocks. Consistent: the volumes hold the VM as it was at one time. " +
       "The VM boots only from a Consistent replica.",
   ),
   time: time()

@@ -1332,7 +1332,7 @@ spec:
                               - Inconsistent
                               - Consistent
                             description: "Empty: a volume does not have the VM's data, because it is new, was lost, or belongs
-                              to something else. Inconsistent: a resync has begun and not ended.
+                              to something else. Inconsistent: a resync has copied only some blocks.
                               Consistent: the volumes hold the VM as it was at one time. The VM
                               boots only from a Consistent replica."
                           time:
