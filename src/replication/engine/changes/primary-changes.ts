@@ -102,7 +102,8 @@ export class PrimaryChanges {
         () => true,
         () => false,
       );
-    const known = { positions: [...(received?.positions ?? []), position], changed: new Map(received?.changed) };
+    const positions = [...(received?.positions ?? []), position];
+    const known = { ...received, positions, changed: new Map(received?.changed) };
     this.#takenOver = (await firstWithin(BITMAPS_TIMEOUT_MS, [started])) === true ? known : undefined;
   }
 
@@ -173,10 +174,11 @@ export class PrimaryChanges {
       return this.#options.record.verify(this.#options.describe(disks), "primary");
     }
     if (guest.isIncoming) {
+      const known = disks.sizes.filter(({ id }) => this.#takenOver?.doubts?.has(id) !== true);
       const changed = new Map(
-        disks.sizes.map(({ id, bytes }) => [id, this.#takenOver?.changed.get(id) ?? new DirtyMap(bytes)]),
+        known.map(({ id, bytes }) => [id, this.#takenOver?.changed.get(id) ?? new DirtyMap(bytes)]),
       );
-      return this.#takenOver && { positions: this.#takenOver.positions, changed };
+      return this.#takenOver && { ...this.#takenOver, changed };
     }
     const changed = (this.#left?.disks ?? []).flatMap(({ id, stamp, changed: map }) =>
       stamp.identity === qemuIdOf(guest.found) && map !== undefined ? [[id, map] as const] : [],

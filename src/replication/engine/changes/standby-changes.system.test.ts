@@ -5,11 +5,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { UnmirroredWrites } from "../../../platform/qemu/unmirrored-writes.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import type { Generation } from "../../core/generation.ts";
 import type { Message } from "../../core/messages.ts";
+import { DiskChangeRecord } from "../disks/change-record.ts";
 import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
+import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
+import type { Guest } from "../guest/guest.ts";
+import { PrimaryChanges } from "./primary-changes.ts";
 import { StandbyChanges } from "./standby-changes.ts";
 import { type RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
 import { syncAndStamp } from "./volume-stamp.ts";
@@ -199,4 +204,31 @@ test("a former primary reports its own changes, and the part by which the disk h
     { tag: "changedRuns", session: "b", disk: 0, runs: [1, 1, 6, 2] },
     ...KNOWN,
   ]);
+});
+
+test.each([
+  ["an image has the received writes as its changes", false, 1],
+  ["a block device is compared, because its peer may be a reverted image", true, undefined],
+])("after a failover, %s", async (_, isDevice, expectedCount) => {
+  jest.spyOn(UnmirroredWrites.prototype, "startRecording").mockResolvedValue();
+  jest.spyOn(UnmirroredWrites.prototype, "collect").mockResolvedValue(true);
+  const { changes, disk, record } = await startEngine({ isDevice });
+  const progress = changes.beginSession("a", [disk]);
+  progress.onCommitted(5);
+  progress.beforeWrite({ tag: "diskZero", epoch: 6, payloadBytes: 24, disk: 0, offset: 0, bytes: 512 });
+  progress.onCommitted(6);
+  const received = changes.readReceived();
+  changes.reset();
+  await changes.close(false);
+
+  const options = { runDirectory: directory, record, generation: () => GENERATION, describe: () => [], log: silentLog };
+  const primary = new PrimaryChanges(options);
+  const found = { pid: process.pid, qemuRoot: "/", sharedDirectory: directory };
+  const guest = { found, disks: [], isIncoming: true } as unknown as Guest;
+  const disks = { sizes: [{ id: "disk", bytes: BYTES }], changes: new DiskChangeRecord([BYTES]) };
+  await primary.beforeTakeover(guest, [BYTES], { session: "a", epoch: 6, isWriter: false }, received);
+  primary.onMirrorsStarted(guest, disks as unknown as PrimaryDisks);
+  await primary.collected;
+  await record.discard();
+  expect(disks.changes.read(0)?.dirtyCount).toBe(expectedCount);
 });

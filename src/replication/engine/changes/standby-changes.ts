@@ -127,7 +127,10 @@ export class StandbyChanges {
     }
     const { id, disks, received } = this.#session;
     const changed = new Map(disks.map((disk, index) => [disk.id, received.read(index, disk.bytes)]));
-    return { positions: [{ session: id, epoch: received.sinceEpoch, isWriter: false }], changed };
+    // Writes to a device are not marked, and the former primary may have that disk as an image, with an activity log.
+    const devices = disks.filter((disk) => this.#options.describe(disk).isDevice);
+    const doubts = new Map(devices.map((disk) => [disk.id, "BlockDevice"] as const));
+    return { positions: [{ session: id, epoch: received.sinceEpoch, isWriter: false }], changed, doubts };
   }
 
   /** Reports the changes of each disk for which they are known since a position that the primary has too. */
