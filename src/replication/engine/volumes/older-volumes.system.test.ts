@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { record as quorumRecord } from "../../../../test/fixtures/replication/protocol-side.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
+import { FORCE_SOLE_USER } from "../../core/forced-store.ts";
 import { advanceAsOwner } from "../../core/generation.ts";
 import type { QuorumRecord } from "../../core/quorum-record.ts";
 import { GenerationStore } from "../disks/generation-store.ts";
@@ -162,6 +163,8 @@ describe.each([
     await (await boot()).work(1);
     provide(IMAGE);
     const override = { term: 9, who: "admin", why: "restore", at: "2026-01-01T00:00:00Z" };
+    const ofStore = { ...override, who: FORCE_SOLE_USER };
+    expect(await findRefusal({ record: { ...quorumRecord, term: 9, override: ofStore } })).toBeDefined();
     expect(await findRefusal({ record: { ...quorumRecord, term: 9, override } })).toBeUndefined();
   });
 });

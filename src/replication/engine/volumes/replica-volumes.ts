@@ -8,6 +8,7 @@ import { messageOf } from "../../../lib/failure.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
+import { FORCE_SOLE_USER } from "../../core/forced-store.ts";
 import type { Generation } from "../../core/generation.ts";
 import { deriveProvenance, type PrimarySerial, type Provenance } from "../../core/provenance.ts";
 import { deriveRecord, findEntry, hasOtherHistory, type ReplicaRecord } from "../../core/replica-record.ts";
@@ -152,11 +153,12 @@ export class ReplicaVolumes {
     return this.#isSelected ? new Map([...losses].filter(([, loss]) => loss !== "Outdated")) : losses;
   }
 
-  /** True if an override has selected these volumes since they were last used, as after a restore from a backup. */
+  /** True if a person has selected these volumes since they were last used, as after a restore from a backup. */
   get #isSelected(): boolean {
     const { owner, override } = this.#options.side().record ?? {};
     const { overrideTerm = 0 } = this.#inspection?.onNode?.generation ?? {};
-    return owner === this.#options.replica.node && override !== undefined && override.term > overrideTerm;
+    const isByPerson = override !== undefined && override.who !== FORCE_SOLE_USER;
+    return owner === this.#options.replica.node && isByPerson && override.term > overrideTerm;
   }
 
   /** The node's record has to stay, because it may be all that shows this. */
