@@ -19,7 +19,6 @@ import {
   decideRestoreBoot,
   findTaskResult,
   isRestoreIncomplete,
-  isRunningPrimary,
   type RestoreRecord,
 } from "../core/node/restore-state.ts";
 import { readRestoreRecord, writeRestoreRecord } from "../courier/restore-record.ts";
@@ -54,8 +53,6 @@ export class GuestSnapshots {
   #step = new AbortController();
   #courier: CourierRunner | undefined;
   #term = 0;
-  /** The latest task during which the VM ran here. */
-  #ranDuring: string | undefined;
   /** The latest grant that the vault has accepted during the step `Disks`. */
   #deliveredGrant: string | undefined;
 
@@ -112,7 +109,6 @@ export class GuestSnapshots {
 
   onEngineReport(report: Partial<EngineReport>): void {
     this.#term = Math.max(this.#term, report.term ?? 0);
-    this.#ranDuring = isRunningPrimary(report) ? this.#task?.id : this.#ranDuring;
     this.#store(applySyncReport(this.#record, this.#assignment.recovery, report));
   }
 
@@ -226,11 +222,8 @@ export class GuestSnapshots {
       const { close, inPod, ...volumes } = await openPodVolumes(qemu, disks);
       const { recordPath, stateDirectory } = this.#options;
       const replica = { guest, stateDirectory, volumeSet: volumeSetOf(this.#assignment), disks: inPod };
-      const wasRunning = this.#ranDuring === task.id;
-      const job = { ...volumes, task, term: this.#term, qemu, qmpPath: qemu.qmpPath, recordPath, replica, wasRunning };
+      const job = { ...volumes, task, term: this.#term, qemu, qmpPath: qemu.qmpPath, recordPath, replica };
       const courier = ended.aborted ? undefined : this.#startCourier(spec, job, ended);
-      // Nothing tracks the writes of a guest that somebody resumes by force.
-      this.#ranDuring = undefined;
       await watchForRun(qemu, ended);
       courier?.stop();
       close();

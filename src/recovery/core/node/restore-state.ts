@@ -29,7 +29,7 @@ export function decideRestoreBoot(record: RestoreRecord, spec: Spec): "boot" | "
   return isRestoreIncomplete(record, spec) ? "refuse" : "boot";
 }
 
-export const isRunningPrimary = ({ role, state }: Partial<EngineReport>): boolean =>
+const isRunningPrimary = ({ role, state }: Partial<EngineReport>): boolean =>
   role === "primary" && state !== "booting" && state !== "coldWaiting";
 
 /** Returns `record` itself if nothing changes. A standby may take over before its agent has seen it in sync. */
