@@ -57,7 +57,7 @@ export function findExpiryCondition(
 
 export type ValidityPeriod = { readonly notBeforeMs: number; readonly notAfterMs: number };
 
-export const isValidAt = ({ notBeforeMs, notAfterMs }: ValidityPeriod, nowMs: number): boolean =>
+export const isWithinValidity = ({ notBeforeMs, notAfterMs }: ValidityPeriod, nowMs: number): boolean =>
   notBeforeMs <= nowMs && nowMs < notAfterMs;
 
 /** Renewal comes well before the warning, so that a warning always means that renewal has failed. */

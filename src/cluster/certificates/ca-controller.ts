@@ -7,7 +7,14 @@
  * reads the winner's CA. A certificate is applied together with its key, and the last write wins.
  */
 import type { OwnerReference } from "../../api/object-meta.ts";
-import { isBackdatedBefore, planCa, planLeaf, type CaState, type CaTiming } from "./core/certificate-plan.ts";
+import {
+  isBackdatedBefore,
+  planCa,
+  planLeaf,
+  planRetainedLeaf,
+  type CaState,
+  type CaTiming,
+} from "./core/certificate-plan.ts";
 import type { Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
@@ -297,10 +304,7 @@ export class CaController {
       matchesSpec: secret.metadata.annotations?.[ISSUED_FOR_ANNOTATION] === encodeSubjectNames(leaf),
       hasCurrentBundle: readSecretText(secret, "ca.crt") === bundle,
     };
-    const action = await this.#planByBothClocks(
-      (atMs) => planLeaf(state, atMs),
-      state.hasCurrentBundle ? "none" : "replaceBundle",
-    );
+    const action = await this.#planByBothClocks((atMs) => planLeaf(state, atMs), planRetainedLeaf(state));
     if (action === "none" && hasOwners(secret, leaf)) {
       return secret;
     }

@@ -9,7 +9,7 @@
  * rotation breaks no connection. A replaced CA stays in the bundle until all its certificates have expired.
  */
 import { isFromFuture } from "../../../lib/elapsed.ts";
-import { isRenewalDue, isValidAt, type ValidityPeriod } from "../../../lib/certificate-expiry.ts";
+import { isRenewalDue, isWithinValidity, type ValidityPeriod } from "../../../lib/certificate-expiry.ts";
 
 export type CaTiming = {
   /** Time that a new CA spends in the bundle before it starts signing. */
@@ -88,14 +88,16 @@ export function planLeaf(state: LeafState, nowMs: number, jitter = 0): LeafActio
   if (isFromFuture(leaf.notBeforeMs, nowMs)) {
     return "issue";
   }
-  return state.hasCurrentBundle ? "none" : "replaceBundle";
+  return planRetainedLeaf(state);
 }
+
+export const planRetainedLeaf = (state: LeafState): LeafAction => (state.hasCurrentBundle ? "none" : "replaceBundle");
 
 /**
  * True if a holder retains its certificate because the new one is not valid by its clock. That ends with the last tenth of the
  * lifetime: if the clocks always differ, no new certificate is ever valid when it arrives.
  */
 export const shouldRetainLeaf = (held: ValidityPeriod, issued: ValidityPeriod, nowMs: number): boolean =>
-  !isValidAt(issued, nowMs) &&
-  isValidAt(held, nowMs) &&
+  !isWithinValidity(issued, nowMs) &&
+  isWithinValidity(held, nowMs) &&
   held.notAfterMs - nowMs > (held.notAfterMs - held.notBeforeMs) / 10;

@@ -1,7 +1,7 @@
 /** The holder of a certificate: requests its renewal, and verifies and stores the result. Its key never changes or leaves. */
 import { z } from "zod";
 import { present } from "../../../lib/assert.ts";
-import { isRenewalDue, isValidAt } from "../../../lib/certificate-expiry.ts";
+import { isRenewalDue, isWithinValidity } from "../../../lib/certificate-expiry.ts";
 import {
   type CertificateInfo,
   hasKey,
@@ -138,12 +138,13 @@ function fitsClock(grant: RenewalGrant, held: HeldCertificate, nowMs: number): b
   if (isJoining(held)) {
     return nowMs < granted.notAfterMs; // It has nothing to lose, and its invitation expires.
   }
-  const isBackdated = granted.notBeforeMs < own.notBeforeMs && isValidAt(own, nowMs) && isRenewalDue(granted, nowMs);
+  const isBackdated =
+    granted.notBeforeMs < own.notBeforeMs && isWithinValidity(own, nowMs) && isRenewalDue(granted, nowMs);
   return (
-    isValidAt(granted, nowMs) &&
+    isWithinValidity(granted, nowMs) &&
     !isBackdated &&
     !isRevoked(readRevocations(grant.bundle), granted) &&
-    readCertificates(grant.bundle).some((ca) => isValidAt(ca, nowMs) && isIssuedBy(grant.certPem, ca.pem))
+    readCertificates(grant.bundle).some((ca) => isWithinValidity(ca, nowMs) && isIssuedBy(grant.certPem, ca.pem))
   );
 }
 
