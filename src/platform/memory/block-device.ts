@@ -1,5 +1,5 @@
 /**
- * Block devices as VM disks: size, direct reads and zeroing.
+ * Block devices as VM disks: size and direct reads.
  *
  * Reads bypass the page cache because QEMU writes with O_DIRECT and, with io=native, asynchronously. When such a write
  * completes, the kernel invalidates the cached range again for files, but not for block devices. Data cached during the
@@ -8,8 +8,7 @@
 import { constants, fstatSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { pinDisk } from "../linux/pod-descriptors.ts";
-import { check, addressOf, fallocate, ioctl, posixFadvise, readErrno } from "./libc.ts";
-import { constants as system } from "node:os";
+import { check, addressOf, ioctl, posixFadvise } from "./libc.ts";
 
 /** Every device accepts this alignment of buffer, offset and length, except at its very end. */
 const ALIGNMENT = 4096;
@@ -73,19 +72,4 @@ export function allocateAligned(
   const allocation = allocate(bytes + ALIGNMENT);
   const start = (ALIGNMENT - Number(addressOf(allocation) % BigInt(ALIGNMENT))) % ALIGNMENT;
   return allocation.subarray(start, start + bytes);
-}
-
-/** Has the device zero the range itself, which is fast. Returns false if it cannot; the caller then writes zeros. */
-export function tryZeroRange(fd: number, offset: number, length: number): boolean {
-  const KEEP_SIZE_AND_PUNCH_HOLE = 3;
-  // SAFETY: integers only.
-  if (fallocate(fd, KEEP_SIZE_AND_PUNCH_HOLE, offset, length) === 0) {
-    return true;
-  }
-  const { EOPNOTSUPP, EINVAL } = system.errno;
-  if (readErrno() === EOPNOTSUPP || readErrno() === EINVAL) {
-    return false;
-  }
-  check(-1, "fallocate", "check the kernel log for device errors");
-  return false;
 }

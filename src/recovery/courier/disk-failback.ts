@@ -14,7 +14,8 @@ import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { present } from "../../lib/assert.ts";
 import { areUnmodified, readFileStamps } from "../../platform/linux/file-stamp.ts";
-import { openForReading, openForWriting, type OpenedDisk, tryZeroRange } from "../../platform/memory/block-device.ts";
+import { openForReading, openForWriting, type OpenedDisk } from "../../platform/memory/block-device.ts";
+import { planZeroing } from "../../platform/memory/disk-ranges.ts";
 import { readRunState } from "../../platform/qemu/qmp-query.ts";
 import type { TlsCredentials } from "../../platform/net/tls.ts";
 import { type DiskFrame, type PointDiskRef, VaultReader } from "../client/vault-reader.ts";
@@ -440,10 +441,8 @@ class PointWriter {
     for (const { offset, bytes } of runs) {
       const length = Math.min(bytes, this.#disk.bytes - offset);
       await this.#sampler?.examine(this.#disk.file, offset, ZEROS.subarray(0, length));
-      if (!tryZeroRange(this.#disk.file.fd, offset, length)) {
-        for (let at = 0; at < length; at += ZEROS.length) {
-          await this.#writeAt(offset + at, ZEROS.subarray(0, Math.min(ZEROS.length, length - at)));
-        }
+      for (const step of planZeroing(this.#disk, { offset, bytes: length })) {
+        await step();
       }
     }
   }
