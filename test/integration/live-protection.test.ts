@@ -1,5 +1,7 @@
 /** Real agents and QEMUs migrate a guest from an ordinary pod into Twinrun's shape. The operator and libvirt are fakes. */
 import { expect, test } from "@jest/globals";
+import { readFileSync } from "node:fs";
+import { present } from "../../src/lib/assert.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { findMemories } from "./migrated-memory.ts";
 import { MIGRATION_TIMEOUT_MS, runMigrationScenario } from "./migration-scenario.ts";
@@ -38,5 +40,25 @@ if (remedy !== undefined) {
       await scenario.waitForReplies();
       await cluster.podOf("b").end();
     }),
+  5 * MIGRATION_TIMEOUT_MS,
+);
+
+const firmware = { code: "/usr/share/OVMF/OVMF_CODE_4M.fd", variables: "/usr/share/OVMF/OVMF_VARS_4M.fd" };
+
+(remedy === undefined ? test : test.skip)(
+  "the target stores the UEFI variables before it can become the owner",
+  () =>
+    runMigrationScenario(
+      async (scenario) => {
+        const { a, b } = scenario.cluster.guest.specs;
+        const read = ({ options }: typeof a): Buffer => readFileSync(present(options.firmware, "firmware").variables);
+        expect(read(b).equals(read(a))).toBe(false);
+        await scenario.injectAt("b", "received", () => {
+          expect(read(b).equals(read(a))).toBe(true);
+        });
+        expect(await scenario.readOutcome()).toMatchObject({ phase: "Moved" });
+      },
+      { firmware, hasOwnQemu: true },
+    ),
   5 * MIGRATION_TIMEOUT_MS,
 );

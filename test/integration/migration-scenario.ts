@@ -16,7 +16,7 @@ import { provideImage } from "../lab/images.ts";
 import { startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { startWitnesses, waitForReplies, type Witness } from "../lab/load.ts";
-import { type PairHost, placeGuest } from "../lab/placement.ts";
+import { type GuestRequest, type PairHost, placeGuest } from "../lab/placement.ts";
 import { createPodCluster, type PodCluster, type PodPlane, type ObservedSide } from "../lab/pod-cluster.ts";
 import { expectNoClientErrors } from "./pod-scenario.ts";
 
@@ -126,7 +126,7 @@ export class MigrationScenario {
   }
 }
 
-export type MigrationScenarioOptions = {
+export type MigrationScenarioOptions = Pick<GuestRequest, "firmware"> & {
   /** `vhost` applies only to the ordinary QEMU. */
   readonly options?: Partial<GuestOptions>;
   /** Pods use the host's QEMU instead of the newest available build. */
@@ -137,11 +137,16 @@ export type MigrationScenarioOptions = {
 /** No client may lose a reply or its connection, whatever happens in `body`. */
 export function runMigrationScenario(
   body: (scenario: MigrationScenario) => Promise<void>,
-  { options = {}, hasOwnQemu = false, startPlane = () => startControlPlane() }: MigrationScenarioOptions = {},
+  {
+    options = {},
+    hasOwnQemu = false,
+    startPlane = () => startControlPlane(),
+    ...request
+  }: MigrationScenarioOptions = {},
 ): Promise<void> {
   return withLab({}, async (lab) => {
     const [plane, image] = await Promise.all([startPlane(lab), provideImage("busybox", () => undefined)]);
-    const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, options }, "a");
+    const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0, options, ...request }, "a");
     const build = (await provideQemuBuilds()).at(hasOwnQemu ? 0 : -1);
     const cluster = await createPodCluster(lab, plane, guest, { system: build?.system });
     try {

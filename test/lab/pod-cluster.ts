@@ -281,7 +281,9 @@ export class PodCluster {
     const spec = { ...this.guest.specs[host], nics, options: { ...this.guest.specs[host].options, vhost } };
     this.shapes.push(`${ordinary === undefined ? shape : "ordinary"} on ${host}`);
     writeFileSync(spec.serialLog, "", { flag: "a" });
-    const owned = [spec.serialLog, ...spec.disks.map(({ path }) => path)];
+    const { firmware } = spec.options;
+    const images = [...spec.disks.map(({ path }) => path), ...(firmware === undefined ? [] : [firmware.variables])];
+    const owned = [spec.serialLog, ...images];
     const devices = Object.values(this.#podDisks).flatMap((disk) => (disk.tag === "device" ? [disk.paths[host]] : []));
     [...owned, ...devices].forEach((path) => {
       chownSync(path, QEMU_USER, QEMU_USER);
@@ -310,7 +312,7 @@ export class PodCluster {
       prepare: spec.disks.flatMap(({ id, path }) => prepareDisk(id, path, this.#podDisks[id])).join("\n"),
       mounts: [
         spec.serialLog,
-        ...new Set(spec.disks.map(({ path }) => (this.#mountsVolumes ? dirname(path) : path))),
+        ...new Set(images.map((path) => (this.#mountsVolumes ? dirname(path) : path))),
         dirname(spec.image.kernel),
       ],
       prefix: ["ip", "netns", "exec", netns],

@@ -202,6 +202,7 @@ export class TargetMigrator {
     context.report({ phase: "Disks" });
     await qemu.startSwitch(await this.#switching.promise);
     await loaded;
+    await qemu.storeFirmware();
     this.#post({ tag: "loaded" });
   }
 

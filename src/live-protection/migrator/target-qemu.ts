@@ -13,6 +13,7 @@ import { connectPinned, removeEntry } from "../../platform/linux/pinned-files.ts
 import { pinDisk } from "../../platform/linux/pod-descriptors.ts";
 import type { OfferedDisk } from "../core/switch/link-messages.ts";
 import type { MigratorConfig } from "../../replication/core/migration-spec.ts";
+import { findFirmwareFiles, type FirmwareFiles, syncFirmwareFiles } from "../../platform/qemu/firmware-files.ts";
 import { compareMachineInventories, listMachineInventory } from "../../platform/qemu/machine-comparison.ts";
 import { type Machine, readMachine } from "../../platform/qemu/machine.ts";
 import { QmpClient } from "../../platform/qemu/qmp-client.ts";
@@ -31,6 +32,7 @@ export class TargetQemu {
   readonly #resized: ResizedNode[] = [];
   /** Writable block nodes for disks that are read-only to the guest. */
   readonly #writers: string[] = [];
+  #firmware: FirmwareFiles = {};
   #nics: Machine["nics"] = [];
 
   private constructor(pid: number, qmp: QmpClient, files: QemuFiles) {
@@ -64,6 +66,7 @@ export class TargetQemu {
     const [blocker] = blockers.length > 0 ? blockers : disks.flatMap((disk) => this.#fitSize(disk, offer));
     if (blocker === undefined) {
       this.#nics = machine.nics;
+      this.#firmware = findFirmwareFiles({ pid: this.#pid, qemuRoot: `/proc/${this.#pid}/root` });
       await this.#listen(disks, machine);
     }
     return blocker;
@@ -145,6 +148,17 @@ export class TargetQemu {
     for (const node of this.#writers) {
       await this.#qmp.execute("blockdev-del", { "node-name": node });
     }
+  }
+
+  /**
+   * Makes the loaded UEFI variables and TPM state durable, as the mirrors have done for the disks. QEMU writes the variables to
+   * their file only when the guest starts, which no client can see yet.
+   */
+  async storeFirmware(): Promise<void> {
+    if (this.#firmware.variables !== undefined) {
+      await this.start();
+    }
+    await syncFirmwareFiles(this.#firmware);
   }
 
   /** Runs the guest with its output buffered. Idempotent. */

@@ -143,6 +143,21 @@ export async function writeFirmwareState(files: FirmwareFiles, { variables, tpm 
   }
 }
 
+/** Makes durable what QEMU and swtpm have written. Both files may be new, so their directories are synced too. */
+export async function syncFirmwareFiles({ variables, tpm }: FirmwareFiles): Promise<void> {
+  const sync = async (name: string): Promise<void> => {
+    try {
+      const file = await pinFile(name).useUntilSettled((path) => open(path, constants.O_RDONLY | constants.O_NONBLOCK));
+      await file.sync().finally(() => file.close());
+    } catch (error) {
+      if (!hasErrorCode(error, "ENOENT")) {
+        throw error;
+      }
+    }
+  };
+  await Promise.all([variables, tpm].flatMap((name) => (name === undefined ? [] : [sync(name), sync(dirname(name))])));
+}
+
 /** In place, because QEMU has the file open, and would continue to write to one that was replaced. */
 async function overwriteVariables(path: string, content: Uint8Array): Promise<void> {
   const found = await stat(path);
