@@ -1,7 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
-import { buildSide, holding } from "../../../test/fixtures/replication/protocol-side.ts";
-import type { QuorumRecord } from "../core/quorum-record.ts";
+import { buildSide, holding, record as quorumRecord } from "../../../test/fixtures/replication/protocol-side.ts";
+import { advanceAsOwner, isRetiredBy } from "../core/generation.ts";
+import type { Override, QuorumRecord } from "../core/quorum-record.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { QuorumRequests, type QuorumRequestsOptions } from "./quorum-requests.ts";
 
@@ -40,4 +41,20 @@ test.each([
   requests.performers.readRecord({ tag: "readRecord" });
   await new Promise(setImmediate);
   expect([calls, problems.has("override")]).toEqual([expected, record !== forced]);
+});
+
+test.each([
+  ["without a conflict", new Map<string, string>(), false],
+  ["that its standby has refused as outdated", new Map([["generation", "b has writes that a has lost"]]), true],
+])("an override to a primary %s retires the standby only in a conflict", async (_what, problems, isRetired) => {
+  const generation = advanceAsOwner(undefined, quorumRecord);
+  let sent: Pick<Override, "basis"> = {};
+  const force = async (_guest: string, change: { override: typeof sent }) => {
+    sent = change.override;
+    return { tag: "unknown", why: "the connection ended" };
+  };
+  const side = () => ({ generation, state: { role: "primary", tag: "alone" } });
+  const options = { quorums: { force }, log: silentLog, problems, side } as unknown as QuorumRequestsOptions;
+  await new QuorumRequests(options).force(order, () => undefined);
+  expect(isRetiredBy({ ...generation, isOwner: false }, { ...sent, term: 9 })).toBe(isRetired);
 });

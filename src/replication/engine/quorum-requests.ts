@@ -1,4 +1,5 @@
 /** Quorum client of one side: sends its requests, and posts every response to the state machine as an event. */
+import { isPrimary } from "../core/side.ts";
 import type { ForceOwnerRequest } from "../core/assignment.ts";
 import type { QuorumRecord, QuorumRequest, QuorumName } from "../core/quorum-record.ts";
 import { findRecordConflict, type Generation } from "../core/generation.ts";
@@ -153,7 +154,8 @@ export class QuorumRequests {
     const { quorums, guest, peerNode, log, post, problems, side } = this.#options;
     const { term: reportedTerm, hasOtherVolumes = false, ...audit } = request;
     const { generation } = side();
-    const override = generation === undefined || hasOtherVolumes ? audit : { ...audit, basis: generation };
+    const basis = hasOtherVolumes ? undefined : this.#readBasis();
+    const override = basis === undefined ? audit : { ...audit, basis };
     const term = Math.max(reportedTerm, generation?.term ?? 0);
     const outcome = await quorums.force(guest, { tag: "force", peer: peerNode, term, override });
     if (outcome.tag === "granted") {
@@ -170,6 +172,13 @@ export class QuorumRequests {
     const why = outcome.tag === "unreachable" ? outcome.failure.message : outcome.tag;
     problems.set("override", `the override was not recorded: ${why}`);
     log.error({ override, outcome }, "the override was not recorded");
+  }
+
+  /** The generation of a primary that its peer has refused may not show what it lacks. Without a basis, that peer is retired. */
+  #readBasis(): Side["generation"] {
+    const side = this.#options.side();
+    const isRefused = this.#options.problems.has("generation") && isPrimary(side) && side.isRefusing !== true;
+    return isRefused ? undefined : side.generation;
   }
 
   #checkForOverride(record: QuorumRecord | undefined): void {
