@@ -93,9 +93,12 @@ const isOutdated = (entry: VolumeEntry, evidence: VolumeEvidence): boolean =>
 
 /**
  * True if, from some sample on, more than three in four are missing, and at least `countMin`. An older state may have a few of
- * them, because a write need not change a block.
+ * them, because a write need not change a block. Of a disk that was hardly written, all samples have to be missing.
  */
 export function lacksLastWrites(matches: readonly boolean[], countMin = DECISIVE_SAMPLES): boolean {
+  if (matches.length > 1 && !matches.includes(true)) {
+    return true;
+  }
   return matches.some((_, from) => {
     const missingCount = matches.slice(from).filter((isFound) => !isFound).length;
     return missingCount >= countMin && 4 * missingCount > 3 * (matches.length - from);

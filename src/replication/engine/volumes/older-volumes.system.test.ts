@@ -72,10 +72,10 @@ async function startEngine({ guest = "web", claim, record = quorumRecord }: Star
 async function boot(start: Start = {}) {
   const volumes = await startEngine(start);
   await volumes.markConsistent();
-  /** Writes one MiB of the disk. */
+  /** Writes to that MiB of the disk. */
   const write = (mib: number, data = randomBytes(MIB)): void => {
     overwrite(data, mib * MIB, start.guest);
-    volumes.recordWrite("data", mib * MIB, MIB, true);
+    volumes.recordWrite("data", mib * MIB, data.length, true);
   };
   /** The same, and then ten seconds pass. */
   const work = async (mib: number, data?: Buffer<ArrayBuffer>): Promise<void> => {
@@ -155,6 +155,23 @@ describe.each([
     const { volumes, write } = await boot();
     write(1);
     await volumes.close("stopped");
+    overwrite(IMAGE);
+    expect(await findRefusal()).toEqual(OLDER);
+  });
+
+  test("is not taken for the image if the VM has only written the same blocks again and again", async () => {
+    const { volumes, work } = await boot();
+    await work(1);
+    await work(1);
+    await volumes.close("stopped");
+    overwrite(IMAGE);
+    expect(await findRefusal()).toEqual(OLDER);
+  });
+
+  test("is not taken for the image if the VM has written only two blocks", async () => {
+    const { work } = await boot();
+    await work(1, randomBytes(4096));
+    await work(3, randomBytes(4096));
     overwrite(IMAGE);
     expect(await findRefusal()).toEqual(OLDER);
   });

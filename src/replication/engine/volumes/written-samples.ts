@@ -2,7 +2,7 @@
  * Samples of the blocks that were last written to a disk, by which replication/core/volume-loss.ts tells it from an older state.
  *
  * A sample that is overwritten just before a power loss makes a good disk look older. So a block is sampled only after it was
- * left alone for a while, and not again once its sample was withdrawn.
+ * left alone for a while, and for much longer once a sample of it was withdrawn.
  */
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
 import type { VolumeSample } from "../../core/replica-record.ts";
@@ -19,6 +19,8 @@ import {
 type Candidate = { readonly offset: number; tick: number };
 
 const QUIET_TICKS = 2;
+/** Longer than the interval at which a guest OS writes its cache back. */
+const BUSY_QUIET_TICKS = 40;
 const CANDIDATES_MAX = 32;
 /** A large write has a candidate at this interval. */
 const CANDIDATE_STRIDE_BYTES = 256 * 1024;
@@ -91,7 +93,7 @@ export class WrittenSamples {
 
   /** Call it when the VM has stopped, so that the next refresh samples its very last writes. */
   onVmStopped(): void {
-    this.#tick += QUIET_TICKS;
+    this.#tick += BUSY_QUIET_TICKS;
   }
 
   /** Call it before the VM continues without an engine. It is unlikely to overwrite all of the samples that have lasted longest. */
@@ -118,10 +120,11 @@ export class WrittenSamples {
     this.#setSamples(all.toSpliced(DECISIVE_SAMPLES, Math.max(0, all.length - VOLUME_SAMPLES_MAX)));
   }
 
-  readonly #isQuiet = ({ tick }: Candidate): boolean => this.#tick - tick >= QUIET_TICKS;
+  readonly #isQuiet = ({ offset, tick }: Candidate): boolean =>
+    this.#tick - tick >= (this.#busy.has(offset) ? BUSY_QUIET_TICKS : QUIET_TICKS);
 
   #addCandidate(offset: number): void {
-    if (!this.#busy.has(offset) && !this.#candidates.some((candidate) => candidate.offset === offset)) {
+    if (!this.#candidates.some((candidate) => candidate.offset === offset)) {
       this.#addedInTick += 1;
       this.#candidates = [...this.#candidates.slice(1 - CANDIDATES_MAX), { offset, tick: this.#tick }];
     }
