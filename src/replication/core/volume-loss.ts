@@ -89,13 +89,13 @@ function isForeignDevice(entry: VolumeEntry, { device, samples, written }: Volum
 }
 
 const isOutdated = (entry: VolumeEntry, evidence: VolumeEvidence): boolean =>
-  evidence.isBehindNode || lacksLastWrites(evidence.written, isOtherVolume(entry, evidence) ? 1 : DECISIVE_SAMPLES);
+  evidence.isBehindNode || isMissingLastWrites(evidence.written, isOtherVolume(entry, evidence) ? 1 : DECISIVE_SAMPLES);
 
 /**
  * True if, from some sample on, more than three in four are missing, and at least `countMin`. An older state may have a few of
  * them, because a write need not change a block. Of a disk that was hardly written, all samples have to be missing.
  */
-export function lacksLastWrites(matches: readonly boolean[], countMin = DECISIVE_SAMPLES): boolean {
+export function isMissingLastWrites(matches: readonly boolean[], countMin = DECISIVE_SAMPLES): boolean {
   if (matches.length > 1 && !matches.includes(true)) {
     return true;
   }

@@ -6,7 +6,7 @@
  */
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
 import type { VolumeSample } from "../../core/replica-record.ts";
-import { DECISIVE_SAMPLES, lacksLastWrites } from "../../core/volume-loss.ts";
+import { DECISIVE_SAMPLES, isMissingLastWrites } from "../../core/volume-loss.ts";
 import {
   alignToSample,
   matchWrittenSamples,
@@ -142,7 +142,7 @@ export class WrittenSamples {
     this.#samples = samples;
     const matches = this.#stored.map((sample) => samples.includes(sample));
     const need = matches.includes(false) ? "due" : "none";
-    this.#storeNeed = lacksLastWrites(matches) ? "required" : need;
+    this.#storeNeed = isMissingLastWrites(matches) ? "required" : need;
   }
 }
 
