@@ -1,0 +1,240 @@
+/** A volume or server that comes back refilled, reverted or renamed is not trusted for its records, and overwrites no good copy. */
+import { randomBytes } from "node:crypto";
+import { closeSync, fsyncSync, openSync, readFileSync, rmSync, symlinkSync, writeFileSync, writeSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "@jest/globals";
+import { present } from "../../../src/lib/assert.ts";
+import { buildSourceTree } from "../../e2e/releases.ts";
+import { createCluster } from "../../lab/cluster.ts";
+import { withLab } from "../../lab/hosts.ts";
+import { type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
+import { forceOwnerOnHost } from "../../lab/quorum-store.ts";
+import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
+import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+
+const CHECKOUT = join(import.meta.dirname, "../../..");
+const RELEASE_0_3_0 = "c0a902cc";
+const MIB = 2 ** 20;
+/** The image from which the VM's second disk was created. */
+const IMAGE = randomBytes(32 * MIB);
+const WRITTEN = Buffer.alloc(2 * MIB, 7);
+const TIMEOUT_MS = 3 * waitTimeoutMs;
+
+/** After `upgrade`, agents start from this checkout. */
+type Hosts = Scenario & { readonly upgrade: () => void };
+
+const diskOf = ({ guest }: Pick<Scenario, "guest">, host: PairHost): string =>
+  present(guest.specs[host].disks[1], "a disk").path;
+const hasWrites = (hosts: Hosts, host: PairHost): boolean =>
+  readFileSync(diskOf(hosts, host))
+    .subarray(MIB, MIB + WRITTEN.length)
+    .equals(WRITTEN);
+
+/** A multiboot header, then cli and hlt in a loop. The tests write through the VM's disk device, so they need not wait for an OS. */
+function createHaltingImage(directory: string) {
+  const words = Uint32Array.of(0x1badb002, 0x10000, -0x1baeb002, MIB, MIB, 0, 0, MIB + 32, 0xfdebf4fa);
+  const kernel = join(directory, "halt");
+  writeFileSync(kernel, Buffer.concat([Buffer.from(words.buffer)], 8192));
+  return { kernel, initrd: kernel };
+}
+
+function withHosts({ isBlock = false, release = "" }, body: (hosts: Hosts) => Promise<void>): Promise<void> {
+  return withLab({ volatileCaches: true }, async (lab) => {
+    const [sourceTree, earlier] = [join(lab.diskDirectory("q"), "installed"), join(lab.diskDirectory("q"), "earlier")];
+    const install = (tree: string): void => {
+      rmSync(sourceTree, { force: true });
+      symlinkSync(tree, sourceTree);
+    };
+    if (release !== "") {
+      buildSourceTree(release, earlier);
+    }
+    install(release === "" ? CHECKOUT : earlier);
+    const image = createHaltingImage(lab.diskDirectory("q"));
+    const request = { name: "guest", kind: "busybox", image, index: 0, disksCount: 2 } as const;
+    const guest = placeGuest(lab, { ...request, options: { secondMonitor: true, memoryMiB: 32 } }, "a");
+    for (const host of pairHosts) {
+      writeFileSync(diskOf({ guest }, host), host === "a" ? IMAGE : Buffer.alloc(IMAGE.length));
+      if (isBlock) {
+        lab.storageOf(host).addDevice(diskOf({ guest }, host));
+      }
+    }
+    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });
+    cluster.start();
+    await cluster.waitUntilProtected(waitTimeoutMs);
+    await body({ lab, cluster, guest, upgrade: () => install(CHECKOUT) });
+  });
+}
+
+/** The VM on A writes. Resolves when the standby has stored a position after that, so that no record lists the writes as missing. */
+async function write(hosts: Hosts): Promise<void> {
+  const { cluster, guest, lab } = hosts;
+  for (const request of [`write -P 7 ${MIB} ${WRITTEN.length}`, "flush"]) {
+    expect(await runHmp(hosts, "a", `qemu-io -d disk1-device/virtio-backend "${request}"`)).not.toMatch(/fail|error/i);
+  }
+  const readRecord = (): string =>
+    readFileSync(join(lab.diskDirectory("b"), guest.name, "guest@host-b.changes"), "utf8");
+  const readEpoch = (): string | undefined => /"epoch":\d+/.exec(readRecord())?.[0];
+  const before = readEpoch();
+  await cluster.waitFor("the standby's position", () => readEpoch() !== before && hasWrites(hosts, "b"), waitTimeoutMs);
+}
+
+async function powerOff({ cluster }: Hosts, host: PairHost): Promise<void> {
+  await cluster.powerOff(host);
+  await cluster.waitFor("the other host is alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
+}
+
+async function switchOver(hosts: Hosts, from: PairHost, to: PairHost): Promise<void> {
+  expect(await hosts.cluster.switchOver(from, hosts.guest.name)).toMatchObject({ accepted: true });
+  await waitUntilOn(hosts, to);
+}
+
+const waitForProblem = ({ cluster, guest }: Hosts, host: PairHost, ...names: string[]): Promise<unknown> =>
+  cluster.waitForProblem(host, guest.name, { type: "InSync", names }, waitTimeoutMs);
+
+async function waitForVerification({ cluster }: Hosts) {
+  const [view] = await cluster.waitFor(
+    "a verification",
+    ([now]) => now?.report?.verification?.last !== undefined,
+    waitTimeoutMs,
+  );
+  return view?.report?.verification?.last;
+}
+
+test(
+  "a standby's Block volume is compared if it was refilled from the VM's image, and left alone if it has other data",
+  () =>
+    withHosts({ isBlock: true }, async (hosts) => {
+      const { lab, cluster, guest } = hosts;
+      await write(hosts);
+      await powerOff(hosts, "b");
+      await lab.storageOf("b").refill(diskOf(hosts, "b"), IMAGE);
+      cluster.reassign(guest.name, { checkpoint: { resyncMiBPerSecond: 16 } });
+      cluster.powerOn("b");
+      const isExplained = ({ message }: { message: string }) =>
+        message.includes("comparing disk disk1, because the standby's");
+      const [view] = await cluster.waitFor(
+        "a resync",
+        ([now]) => now?.isProtected === true || now?.report?.conditions.some(isExplained) === true,
+        waitTimeoutMs,
+      );
+      cluster.reassign(guest.name, { checkpoint: {} });
+      await waitUntilOn(hosts, "a");
+      expect([hasWrites(hosts, "b"), view?.isProtected]).toEqual([true, false]);
+      expect(readResyncs(lab, "a").at(-1)).toMatchObject({
+        compared: ["disk1"],
+        reasons: { disk1: expect.any(String) },
+      });
+
+      const foreign = randomBytes(IMAGE.length);
+      await powerOff(hosts, "b");
+      await lab.storageOf("b").refill(diskOf(hosts, "b"), foreign);
+      cluster.powerOn("b");
+      await waitForProblem(hosts, "b", "disk1", "not overwritten");
+      expect(readFileSync(diskOf(hosts, "b")).equals(foreign)).toBe(true);
+    }),
+  TIMEOUT_MS,
+);
+
+test.each(["a switchover", "a power loss"])(
+  "a former primary whose server is reverted to a snapshot after %s gets the VM's later writes",
+  (event) =>
+    withHosts({}, async (hosts) => {
+      const { lab, cluster, guest } = hosts;
+      await waitForActivityLog(cluster, guest, "a");
+      const snapshot = await lab.storageOf("a").snapshot();
+      await write(hosts);
+      await (event === "a switchover" ? cluster.agents.a.stop() : undefined);
+      await powerOff(hosts, "a");
+      await lab.storageOf("a").revert(snapshot);
+      cluster.powerOn("a");
+      await waitUntilOn(hosts, "b");
+      expect(hasWrites(hosts, "a")).toBe(true);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "an owner whose server is reverted to a snapshot does not overwrite its standby",
+  () =>
+    withHosts({}, async (hosts) => {
+      const { lab, cluster, guest } = hosts;
+      const readSerial = (host: PairHost, pattern: RegExp): number =>
+        Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);
+      await waitForActivityLog(cluster, guest, "a");
+      const snapshot = await lab.storageOf("a").snapshot();
+      const serial = readSerial("a", /"serial":(\d+)/);
+      await write(hosts);
+      const isReported = (): boolean => readSerial("b", /"primary":{[^}]*"serial":(\d+)/) > serial;
+      await cluster.waitFor("the standby has stored the primary's serial", isReported, waitTimeoutMs);
+      lab.storageOf("b").sync();
+      await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+      await lab.storageOf("a").revert(snapshot);
+      pairHosts.forEach((host) => cluster.powerOn(host));
+      await waitForProblem(hosts, "a", "reverted", "force-owner", "host-b");
+      await forceOwnerOnHost(cluster, "b", guest.name, waitTimeoutMs);
+      await cluster.waitFor("B runs the VM", ([view]) => view?.sides.b?.report?.state === "alone", waitTimeoutMs);
+      expect(hasWrites(hosts, "b")).toBe(true);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "a verification does not repair from a replica that was not compared since its reboot, but repairs that one",
+  () =>
+    withHosts({}, async (hosts) => {
+      const { cluster, guest } = hosts;
+      const checkpoint = { verifyOnSchedule: false };
+      cluster.reassign(guest.name, { checkpoint });
+      await write(hosts);
+      await powerOff(hosts, "b");
+      cluster.powerOn("b");
+      await waitUntilOn(hosts, "a");
+      // As if the disk's cache had lost flushed writes.
+      const file = openSync(diskOf(hosts, "b"), "r+");
+      writeSync(file, IMAGE, MIB, WRITTEN.length, MIB);
+      fsyncSync(file);
+      closeSync(file);
+      await switchOver(hosts, "a", "b");
+      cluster.reassign(guest.name, { checkpoint, verify: "now" });
+      await cluster.waitFor("a result", ([view]) => view?.report?.verification?.percent === null, waitTimeoutMs);
+      expect(hasWrites(hosts, "a")).toBe(true);
+      await cluster.waitForProblem("b", guest.name, { type: "DisksHealthy", names: ["switch over"] }, waitTimeoutMs);
+      await switchOver(hosts, "b", "a");
+      expect(await waitForVerification(hosts)).toMatchObject({ differingBytes: WRITTEN.length, leftBytes: 0 });
+      expect(pairHosts.map((host) => hasWrites(hosts, host))).toEqual([true, true]);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "a standby that 0.3.0 has left stale is repaired after the upgrade, before a switchover",
+  () =>
+    withHosts({ release: RELEASE_0_3_0 }, async (hosts) => {
+      const { lab, cluster, guest } = hosts;
+      await waitForActivityLog(cluster, guest, "a");
+      const snapshot = await lab.storageOf("a").snapshot();
+      await write(hosts);
+      await powerOff(hosts, "a");
+      await lab.storageOf("a").revert(snapshot);
+      cluster.powerOn("a");
+      await waitUntilOn(hosts, "b");
+      await waitForActivityLog(cluster, guest, "b");
+      expect(hasWrites(hosts, "a")).toBe(false);
+
+      cluster.reassign(guest.name, { checkpoint: { resyncMiBPerSecond: 8 } }); // So that the verification takes a while.
+      await cluster.agents.a.stop();
+      await cluster.waitFor("B is alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
+      await cluster.agents.b.stop();
+      hosts.upgrade();
+      pairHosts.forEach((host) => cluster.startAgent(host));
+      await waitUntilOn(hosts, "b");
+      expect(await cluster.switchOver("b", guest.name)).toEqual({
+        accepted: false,
+        message: expect.stringContaining("verif"),
+      });
+      expect(await waitForVerification(hosts)).toMatchObject({ differingBytes: WRITTEN.length, leftBytes: 0 });
+      await switchOver(hosts, "b", "a");
+      expect(pairHosts.map((host) => hasWrites(hosts, host))).toEqual([true, true]);
+    }),
+  TIMEOUT_MS,
+);
