@@ -6,7 +6,7 @@ import type { RetiredReport } from "../api/retired-volumes.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../cluster/core/objects/guest-notes.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { GenerationStore } from "../replication/engine/disks/generation-store.ts";
-import { volumeSetOf } from "../replication/engine/volumes/record-files.ts";
+import { RecordFiles, volumeSetOf } from "../replication/engine/volumes/record-files.ts";
 import type { PairReporterOptions } from "./pair-reporter.ts";
 import { type RetiredPair, RetiredReporter } from "./retired-reporter.ts";
 
@@ -78,6 +78,16 @@ test("reports nothing on a node that was reinstalled, or has had another replica
   expect(await listWrites(buildPair("run-1"))).toEqual([]);
   await storeGeneration("web-new");
   expect(await listWrites(buildPair("run-1"), buildPair("run-1", report))).toEqual([]);
+});
+
+test("reports the last serial of the replica's primary", async () => {
+  await storeGeneration("web-old");
+  const serial = { lineage: "1/0/a", serial: 7 };
+  const provenance = { proof: "Compared", boot: "1", sharedSerial: 0, primary: serial } as const;
+  const volumeSet = volumeSetOf({ qemu: { tag: "pod", namespace: "shop", instance: "web-old" }, disks: [] });
+  const files = new RecordFiles({ guest: "web", node: "b", stateDirectory }, volumeSet);
+  await files.write({ version: 1, guest: "web", node: "b", serial: 1, state: "Consistent", provenance }, []);
+  expect(await listWrites(buildPair("run-1"))).toEqual([[{ ...report, serial }]]);
 });
 
 test("repeats a write that has failed", async () => {

@@ -8,10 +8,11 @@ import { parseNotes } from "../cluster/core/objects/guest-notes.ts";
 import type { KubeObject } from "../platform/kube/kube-object.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { GenerationStore } from "../replication/engine/disks/generation-store.ts";
-import { volumeSetOf } from "../replication/engine/volumes/record-files.ts";
+import { RecordFiles, volumeSetOf } from "../replication/engine/volumes/record-files.ts";
 import { listRetiredRequests, type RetiredRequest } from "./core/retired-requests.ts";
 import type { PairReporterOptions } from "./pair-reporter.ts";
 import { isSameJson } from "../lib/json-merge.ts";
+import { omitUndefined } from "../lib/omit-undefined.ts";
 
 export type RetiredPair = Pick<KubeObject, "metadata"> & {
   readonly spec?: { readonly guest?: string } | undefined;
@@ -80,8 +81,11 @@ export class RetiredReporter {
       ({ namespace, replica }) =>
         volumeSetOf({ qemu: { tag: "pod", namespace, instance: replica }, disks: [] }) === store.volumeSet,
     );
-    return generation === undefined || request === undefined
-      ? []
-      : [{ node, replica: request.replica, vmi: request.vmi, generation }];
+    if (generation === undefined || request === undefined || store.volumeSet === undefined) {
+      return [];
+    }
+    const record = await new RecordFiles({ guest, node, stateDirectory }, store.volumeSet).readOnNode();
+    const { replica, vmi } = request;
+    return [{ node, replica, vmi, generation, ...omitUndefined({ serial: record?.provenance?.primary }) }];
   }
 }

@@ -14,6 +14,14 @@ export const generationFields = struct({
   overrideTerm: counter().describe("The term of the latest override; 0 if there was none."),
 });
 
+/** See replication/core/provenance.ts. */
+export const serialFields = struct({
+  lineage: text(253).describe("The primary's term, override and volumes. Only serials of one lineage can be compared."),
+  serial: counter().describe(
+    "Grows while the VM writes to both replicas. It falls if the primary's server is reverted.",
+  ),
+});
+
 export const replicaContent = struct({
   state: state.describe(
     "Empty: a volume does not have the VM's data, because it is new, was lost, or belongs to something else. " +
@@ -40,6 +48,9 @@ export const replicaContent = struct({
   generation: generationFields
     .optional()
     .describe("How far the VM's history had come when the volumes were last written; absent if they never were."),
+  serial: serialFields
+    .optional()
+    .describe("How far a primary had come with its last standby; absent while it is protected."),
   volumes: atomicList(
     struct({
       name: text(253).describe("The name of the disk, or firmware.variables or firmware.tpm for the firmware state."),

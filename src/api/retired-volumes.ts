@@ -1,7 +1,7 @@
 /** Retired volumes: claims with data of a VM that no replica uses. Their status, their record, and the request to release them. */
 import { z } from "zod";
 import { atomicList, listByKey, objectName, oneOf, shortName, struct, text, time } from "./fields.ts";
-import { generationFields } from "./replica-content.ts";
+import { generationFields, serialFields } from "./replica-content.ts";
 
 /** Two replicas of the largest VM with their firmware state fit twice. */
 export const RETIRED_VOLUMES_MAX = 260;
@@ -57,9 +57,9 @@ export const retiredNote = retiredVolume.omit({ isUserOwned: true }).extend({
   continuedBy: z.object({ vmi: z.string(), cycle: z.number(), overrideAt: z.string().optional() }).optional(),
   /**
    * `basis`: the primary's generation when the replica was retired. `vmi`: the run of the VM for which the replica's node is
-   * requested to report. See cluster/core/sides/retired-review.ts.
+   * requested to report. `serial`: the lowest that the primary has reported since. See cluster/core/sides/retired-review.ts.
    */
-  review: z.object({ basis: generationFields, vmi: z.string().optional() }).optional(),
+  review: z.object({ basis: generationFields, vmi: z.string().optional(), serial: serialFields.optional() }).optional(),
 });
 
 export type RetiredNote = z.output<typeof retiredNote>;
@@ -69,6 +69,7 @@ const retiredReport = struct({
   replica: objectName().describe("The name of that replica's VMI."),
   vmi: uid.describe("The UID of the VMI in which the VM ran when the operator requested this report."),
   generation: generationFields.describe("How far the VM's history had come when its volumes were last written."),
+  serial: serialFields.optional().describe("The latest serial that it has received from a primary."),
 });
 
 export type RetiredReport = z.output<typeof retiredReport>;

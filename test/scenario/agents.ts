@@ -160,7 +160,7 @@ export class SimulatedAgents {
       const reports = listRetiredRequests(notes, node).flatMap(({ namespace, replica, vmi }) => {
         const stored = this.#replicas.get(encodeReplicaKey(pair.spec.guest, node, { namespace, name: replica }));
         return stored?.generation !== undefined && stored === this.#lastOfGuest.get(`${pair.spec.guest} ${node}`)
-          ? [{ node, replica, vmi, generation: stored.generation }]
+          ? [{ node, replica, vmi, generation: stored.generation, serial: stored.primarySerial }]
           : written.filter((report) => report.replica === replica && report.vmi === vmi);
       });
       return reports.slice(-1);

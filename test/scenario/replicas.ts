@@ -14,6 +14,7 @@ import {
   isRetiredBy,
   type PeerConflict,
 } from "../../src/replication/core/generation.ts";
+import type { PrimarySerial } from "../../src/replication/core/provenance.ts";
 import type { QuorumRecord } from "../../src/replication/core/quorum-record.ts";
 import { FIRMWARE_DISK, type Volume } from "./volumes.ts";
 
@@ -52,6 +53,10 @@ const isBlank = ({ content }: Volume): boolean => content.write === undefined &&
 export class SimulatedReplica {
   /** The volumes of the QEMU that was attached last. */
   volumes: readonly Volume[] = [];
+  /** A test lowers it for a server that is reverted to a snapshot. */
+  sharedSerial = 100;
+  /** The last one that this replica has received as a standby. */
+  primarySerial: PrimarySerial | undefined;
   readonly #node: string;
   readonly #environment: EngineEnvironment;
   #stored: Stored;
@@ -73,6 +78,10 @@ export class SimulatedReplica {
 
   get generation(): Generation | undefined {
     return this.#stored.generation;
+  }
+
+  get #serial(): PrimarySerial {
+    return { lineage: [this.generation?.term, this.generation?.overrideTerm].join("/"), serial: this.sharedSerial };
   }
 
   get #state(): ContentState {
@@ -175,6 +184,7 @@ export class SimulatedReplica {
   /** A second of a resync, as the standby. */
   follow(primary: SimulatedReplica, isComplete: boolean): void {
     this.#stored.generation = primary.generation && advanceAsStandby(this.generation, primary.generation, isComplete);
+    this.primarySerial = isComplete ? primary.#serial : this.primarySerial;
     this.#store(isComplete ? "Consistent" : "Inconsistent");
   }
 
@@ -231,7 +241,9 @@ export class SimulatedReplica {
       Inconsistent: "a resync has not ended",
       Consistent: undefined,
     };
-    return { state, time: state === stored ? time : undefined, message: messages[state], generation, volumes };
+    const isUnprotected = generation?.isOwner === true && generation.syncedVersion < generation.recordVersion;
+    const serial = isUnprotected ? this.#serial : undefined;
+    return { state, time: state === stored ? time : undefined, message: messages[state], generation, serial, volumes };
   }
 
   /** These replace the usual conditions of the same type. */

@@ -113,6 +113,19 @@ describe("a previous standby", () => {
     expect([scenario.retired, scenario.claimUids.length]).toEqual([[], 2]);
   });
 
+  test("stays if the primary's server was reverted, although the generations agree", async () => {
+    const scenario = await Scenario.start(TEMPLATE);
+    const primary = scenario.agents.replicaOf(scenario.cluster.listPairs()[0]?.spec.guest ?? "", "node-a");
+    await scenario.play("maintain node-b");
+    await scenario.until(() => scenario.retired.length > 0);
+    primary.sharedSerial -= 10;
+    await scenario.play("mute node-b; kill node-a; wait 30");
+    await scenario.protectedOn("node-a", "node-c");
+    primary.sharedSerial += 20;
+    await scenario.play("unmute node-b; wait 5");
+    expect(scenario.retired).toMatchObject([{ node: "node-b", reason: "Diverged" }]);
+  });
+
   test("stays if the primary has to boot after a fault during the copy, until its node has reported", async () => {
     const scenario = await Scenario.start(TEMPLATE);
     await scenario.play("maintain node-b");

@@ -1388,6 +1388,23 @@ spec:
                               - termStartVersion
                               - syncedVersion
                               - overrideTerm
+                          serial:
+                            description: How far a primary had come with its last standby; absent while it is protected.
+                            type: object
+                            properties:
+                              lineage:
+                                type: string
+                                minLength: 1
+                                maxLength: 253
+                                description: The primary's term, override and volumes. Only serials of one lineage can be compared.
+                              serial:
+                                type: integer
+                                minimum: 0
+                                description: Grows while the VM writes to both replicas. It falls if the primary's server is
+                                  reverted.
+                            required:
+                              - lineage
+                              - serial
                           volumes:
                             maxItems: 66
                             type: array

@@ -23,7 +23,7 @@ import {
 } from "./stored-volumes.ts";
 import { continuesPeer, isNewerThanRun, isStillContinued, readContinuation } from "./volume-disposal.ts";
 import { listSideVolumes } from "./volumes.ts";
-import { planReview, reviewDiverged } from "./retired-review.ts";
+import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
 
 type DiskVolume = { readonly disk: string; readonly volume: StoredVolume };
 type Verdict = Pick<RetiredNote, "reason" | "continuedBy" | "isNewest" | "content" | "review">;
@@ -35,7 +35,7 @@ export function planRetiredNote(
   leaving: readonly PairSide[],
 ): readonly RetiredNote[] {
   const { observed } = context;
-  const known = (view.notes.retired ?? []).flatMap((note) => updateNote(observed, view, note) ?? []);
+  const known = (view.notes.retired ?? []).flatMap((note) => updateNote(observed, view, noteSerial(view, note)) ?? []);
   const detached = listDetachedVolumes(context, view)
     .filter(({ volume }) => !known.some((note) => isNoteOf(note, volume)) && !isGivenBack(observed, view, volume))
     .map(({ side, isNewest, ...each }) =>
