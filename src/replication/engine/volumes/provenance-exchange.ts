@@ -1,4 +1,6 @@
 /** Exchanges the provenance of the replicas (replication/core/provenance.ts) with the peer, and stores what follows from it. */
+import { FORCE_SOLE_USER } from "../../core/forced-store.ts";
+import type { Generation } from "../../core/generation.ts";
 import type { Message } from "../../core/messages.ts";
 import {
   type ContentProof,
@@ -21,6 +23,14 @@ type ExchangeParts = {
   readonly problems: Pick<Problems, "recordSent">;
 };
 
+/** After force-sole the standby still has the generation from before, and no person has decided against its data. */
+function findSharedGeneration({ record }: Side, generation: Generation | undefined): Generation | undefined {
+  const override = record?.override;
+  const isForced =
+    override?.who === FORCE_SOLE_USER && override.term === generation?.term && generation.syncedVersion === 0;
+  return isForced ? override.basis : generation;
+}
+
 export class ProvenanceExchange {
   readonly #parts: ExchangeParts;
   #standbyProof: ContentProof | undefined;
@@ -42,7 +52,7 @@ export class ProvenanceExchange {
   complete(message: Message): Message {
     const { volumes } = this.#parts;
     if (message.tag === "hello") {
-      return { ...message, serial: volumes.readSerial(message.generation) };
+      return { ...message, serial: volumes.readSerial(findSharedGeneration(this.#parts.side, message.generation)) };
     }
     return message.tag === "welcome" ? { ...message, proof: volumes.provenance.proof } : message;
   }
