@@ -1,4 +1,4 @@
-/** What the state machine learns from a load check. test/contract/qemu-load-check.test.ts tests the scratch QEMU that is faked here. */
+/** What a load check reports. test/contract/qemu-load-check.test.ts tests the scratch QEMU that is faked here. */
 import { afterAll, beforeEach, expect, jest, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
