@@ -21,6 +21,25 @@
 {{- end }}
 {{- end -}}
 
+{{/*
+The same for an object that Argo CD and Flux must not prune, as in src/cluster/core/objects/gitops-tools.ts. Argo CD's options are
+lists, so those of commonAnnotations are appended.
+*/}}
+{{- define "twinrun.unprunedAnnotations" -}}
+{{- $common := (first .).Values.commonAnnotations | default dict -}}
+{{- $own := merge (dict "kustomize.toolkit.fluxcd.io/prune" "disabled") (rest . | first | default dict) -}}
+{{- range $name, $options := dict "sync-options" "Prune=false,Delete=false" "compare-options" "IgnoreExtraneous" -}}
+  {{- $key := print "argocd.argoproj.io/" $name -}}
+  {{- $_ := set $own $key (list $options (get $common $key) | compact | join ",") -}}
+{{- end -}}
+{{- include "twinrun.annotations" (list (first .) $own) -}}
+{{- end -}}
+
+{{/* The same for an object that Helm retains too. Takes a list with the root. */}}
+{{- define "twinrun.retainedAnnotations" -}}
+{{- include "twinrun.unprunedAnnotations" (list (first .) (dict "helm.sh/resource-policy" "keep")) -}}
+{{- end -}}
+
 {{/* The field imagePullSecrets of a pod, or nothing. Takes the root. */}}
 {{- define "twinrun.pullSecrets" -}}
 {{- with .Values.imagePullSecrets -}}

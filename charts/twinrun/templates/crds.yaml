@@ -1,8 +1,8 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.crds.install }}
 {{- $labels := include "twinrun.labels" (list . "") | indent 4 }}
-{{- $keep := ternary (dict "helm.sh/resource-policy" "keep") dict .Values.crds.keep }}
-{{- $metadata := printf "\nmetadata:\n  labels:\n%s%s\n" $labels (include "twinrun.annotations" (list . $keep)) }}
+{{- $annotations := include (ternary "twinrun.retainedAnnotations" "twinrun.annotations" .Values.crds.keep) (list .) }}
+{{- $metadata := printf "\nmetadata:\n  labels:\n%s%s\n" $labels $annotations }}
 {{- range $path, $text := .Files.Glob "files/crds/*.yaml" }}
 {{- $text = toString $text }}
 {{- if not $.Values.extendedStatus }}

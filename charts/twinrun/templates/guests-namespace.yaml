@@ -9,10 +9,6 @@ metadata:
     pod-security.kubernetes.io/enforce: {{ .Values.guests.podSecurity }}
     # Both replicas intentionally share a MAC address.
     mutatevirtualmachines.kubemacpool.io: ignore
-  annotations:
-    # May contain replicas from 0.1.0, so only an administrator deletes it.
-    helm.sh/resource-policy: keep
-    {{- with omit .Values.commonAnnotations "helm.sh/resource-policy" }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  # May contain replicas from 0.1.0, so only an administrator deletes it.
+  {{- include "twinrun.retainedAnnotations" (list .) }}
 {{- end }}

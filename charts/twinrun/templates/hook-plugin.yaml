@@ -20,14 +20,9 @@ metadata:
   name: twinrun
   labels:
     {{- include "twinrun.labels" (list . "hook") | nindent 4 }}
-  annotations:
-    # VMIs started with this Plugin can outlive the chart, and their QEMU aborts at the end of a live migration. Retaining the
-    # Plugin makes such a migration fail early on the target, where the hook rejects it or is missing.
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false,Delete=false
-    {{- with omit .Values.commonAnnotations "helm.sh/resource-policy" "argocd.argoproj.io/sync-options" }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+  # VMIs started with this Plugin can outlive the chart, and their QEMU aborts at the end of a live migration. Retaining the
+  # Plugin makes such a migration fail early on the target, where the hook rejects it or is missing.
+  {{- include "twinrun.retainedAnnotations" (list .) }}
 spec:
   # Evaluated for every VMI in the cluster, and an error would prevent that VMI from starting. Do not index the labels, which
   # fails for a missing key.

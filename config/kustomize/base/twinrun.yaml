@@ -964,7 +964,10 @@ metadata:
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: drpolicies.twinrun.dev
 spec:
   group: twinrun.dev
@@ -1291,7 +1294,10 @@ metadata:
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: guestpairs.twinrun.dev
 spec:
   group: twinrun.dev
@@ -3467,7 +3473,10 @@ metadata:
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: protectedvms.twinrun.dev
 spec:
   group: twinrun.dev
@@ -6676,7 +6685,10 @@ metadata:
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: splitsitepairs.twinrun.dev
 spec:
   group: twinrun.dev
@@ -6996,7 +7008,10 @@ metadata:
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
   annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
     helm.sh/resource-policy: keep
+    kustomize.toolkit.fluxcd.io/prune: disabled
   name: usagehistories.twinrun.dev
 spec:
   group: twinrun.dev
@@ -7714,6 +7729,11 @@ metadata:
     app.kubernetes.io/part-of: twinrun
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
+  # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7741,6 +7761,11 @@ metadata:
     app.kubernetes.io/part-of: twinrun
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
+  # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -7768,6 +7793,11 @@ metadata:
     app.kubernetes.io/part-of: twinrun
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
+  # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -8371,7 +8401,10 @@ spec:
         key: node-role.kubernetes.io/control-plane
         operator: Exists
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the type, and Argo CD would report that as drift.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           app.kubernetes.io/name: twinrun
@@ -8507,7 +8540,10 @@ spec:
         key: node-role.kubernetes.io/control-plane
         operator: Exists
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the type, and Argo CD would report that as drift.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           app.kubernetes.io/name: twinrun
@@ -8643,7 +8679,10 @@ spec:
         key: node-role.kubernetes.io/control-plane
         operator: Exists
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the type, and Argo CD would report that as drift.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           app.kubernetes.io/name: twinrun
@@ -8834,6 +8873,7 @@ spec:
 # Source: twinrun/templates/policies/crd-deletion.yaml
 # Blocks deletion of Twinrun's CRDs and namespaces while a VM is protected, because that would tear down its replicas. Evaluated
 # for each GuestPair. failurePolicy is Ignore, because the lookup fails once the CRD is gone.
+# A GitOps tool that pruned this policy would succeed with the denied deletion at its next attempt.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -8845,6 +8885,10 @@ metadata:
     app.kubernetes.io/part-of: twinrun
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -10064,6 +10108,10 @@ metadata:
     app.kubernetes.io/part-of: twinrun
     app.kubernetes.io/version: 0.4.0
     helm.sh/chart: twinrun-0.4.0
+  annotations:
+    argocd.argoproj.io/compare-options: IgnoreExtraneous
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   policyName: twinrun-crd-deletion
   paramRef:

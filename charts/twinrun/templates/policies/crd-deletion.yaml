@@ -5,13 +5,14 @@
 {{- $shared := ternary "twinrun-guests" .Values.guests.namespace $isAssumed }}
 # Blocks deletion of Twinrun's CRDs and namespaces while a VM is protected, because that would tear down its replicas. Evaluated
 # for each GuestPair. failurePolicy is Ignore, because the lookup fails once the CRD is gone.
+# A GitOps tool that pruned this policy would succeed with the denied deletion at its next attempt.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: twinrun-crd-deletion
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
-  {{- include "twinrun.annotations" (list .) }}
+  {{- include "twinrun.unprunedAnnotations" (list .) }}
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -43,7 +44,7 @@ metadata:
   name: twinrun-crd-deletion
   labels:
     {{- include "twinrun.labels" (list . "") | nindent 4 }}
-  {{- include "twinrun.annotations" (list .) }}
+  {{- include "twinrun.unprunedAnnotations" (list .) }}
 spec:
   policyName: twinrun-crd-deletion
   paramRef:

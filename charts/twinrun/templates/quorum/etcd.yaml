@@ -28,7 +28,8 @@ metadata:
   namespace: {{ $.Namespace | quote }}
   labels:
     {{- include "twinrun.labels" (list $ "etcd") | nindent 4 }}
-  {{- include "twinrun.annotations" (list $) }}
+  # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
+  {{- include "twinrun.unprunedAnnotations" (list $) }}
 spec:
   # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
@@ -140,7 +141,10 @@ spec:
         {{- end }}
       {{- include "twinrun.scheduling" (list "etcd" $etcd "requireApart" "preferControlPlane") | nindent 6 }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the type, and Argo CD would report that as drift.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         labels:
           {{- include "twinrun.selector" "etcd" | nindent 10 }}

@@ -169,7 +169,10 @@ spec:
       {{- include "twinrun.scheduling" (list "vault" $vault) | nindent 6 }}
   # Retained on uninstall, because it may have the only copy of another site's data.
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds the type, and Argo CD would report that as drift.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: points
       spec:
         accessModes: [ReadWriteOnce]
