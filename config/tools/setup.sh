@@ -36,15 +36,15 @@ modules_stamp=node_modules/.twinrun-lock-hash
 list_members() {
   case $1 in
     for-lint) echo modules shellcheck actionlint ;;
-    for-system) echo host-tools etcd-server lua5.4 nftables postgresql-contrib mariadb-server-core mariadb-client-core swtpm ;;
+    for-system) echo host-tools etcd-server lua5.4 postgresql-contrib mariadb-server-core mariadb-client-core swtpm ;;
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
     for-oldest-api) echo for-api oldest_api ;;
-    for-lab) echo for-hosts for-api npm nftables curl syslinux mtools pages kubernetes launcher ;;
+    for-lab) echo for-hosts for-api npm curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
     for-windows) echo for-hosts swtpm strace xorriso windows_guest ;;
     for-qemu10) echo qemu10 ;;
-    for-ovn) echo for-hosts for-api nftables ovn ;;
+    for-ovn) echo for-hosts for-api ovn ;;
     for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin strace qemu10 glibc launcher ;;
     for-browser) echo pages chromium openssl qemu-utils ;;
     for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
@@ -57,7 +57,7 @@ list_members() {
     for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace redis-server ;;
     for-kubevirt-upgrade) echo older_launcher ;;
     for-all) echo for-kubevirt-upgrade for-ovn for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
-    host-tools) echo modules shim git iproute2 procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
+    host-tools) echo modules shim git iproute2 nftables procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
     modules) has_modules || echo npm nodejs ;;

@@ -22,6 +22,7 @@ export const AGENT_PROGRAM = {
     "heartbeat-port": { value: "PORT", help: "the port for heartbeats between agents" },
     uplink: { value: "NAME", multiple: true, help: "an interface over which clients reach the VMs" },
     "no-derive-uplinks": { help: "without --uplink, do not watch the physical ports of each VM's bridges" },
+    "no-relax-conntrack": { help: "do not set the sysctl net.netfilter.nf_conntrack_tcp_be_liberal" },
     metrics: { value: "HOST:PORT", help: "the listen address for metrics" },
     "trace-directory": { value: "DIR", help: "the directory for engine traces" },
     "cache-directory": { value: "DIR", help: "the engines' compile cache (default: .cache in the run directory)" },

@@ -22,6 +22,7 @@ import type { AgentLock } from "./agent-lock.ts";
 import type { AssignmentSource } from "./assignments/assignment-source.ts";
 import { COURIER_MARKER } from "../recovery/agent/courier-runner.ts";
 import { CourierSupervisor } from "../recovery/agent/courier-supervisor.ts";
+import { ConntrackSetting } from "./conntrack-setting.ts";
 import { CpuWeight } from "./cpu-weight.ts";
 import { ENGINE_MARKER } from "./engine-process.ts";
 import { FaultRecorder } from "./fault-recorder.ts";
@@ -60,6 +61,7 @@ export type AgentOptions = {
   readonly heartbeatPort?: number | undefined;
   readonly uplinks: readonly string[];
   readonly derivesUplinks: boolean;
+  readonly relaxesConntrack: boolean;
   readonly hardware: {
     readonly stateDirectory: string;
     readonly ignored: readonly string[];
@@ -101,6 +103,7 @@ export class Agent implements NodeControl {
   readonly #mover: HardwareMover | undefined;
   readonly #couriers: CourierSupervisor;
   readonly #certificates: CertificateWatch;
+  readonly #conntrack: ConntrackSetting;
   #watchdogClient: WatchdogClient | undefined;
   #isStopping = false;
 
@@ -109,6 +112,7 @@ export class Agent implements NodeControl {
     this.#options = options;
     this.#settings = settings;
     this.#log = log;
+    this.#conntrack = new ConntrackSetting(log);
     this.#guests = this.#createRegistry();
     this.#metrics = new AgentMetrics(settings.node);
     this.#layerStats = new LayerStats({
@@ -220,6 +224,7 @@ export class Agent implements NodeControl {
     const weight = new CpuWeight(log);
     this.#engineCheckTimer = setInterval(() => {
       weight.raiseFor(this.#guests.runners.size);
+      this.#relaxConntrack();
       this.#guests.runners.forEach((runner) => runner.checkEngine());
     }, CHECK_ENGINES_MS);
     this.#watch.start();
@@ -427,6 +432,7 @@ export class Agent implements NodeControl {
     for (const action of planAssignmentChange(running, assignments)) {
       this.#guests.apply(action);
     }
+    this.#relaxConntrack();
     this.#heartbeats?.setPeers(assignments);
     // Faults use the names that the heartbeats know, which a renamed link keeps.
     const peers = this.#heartbeats?.listPeers() ?? [];
@@ -436,6 +442,12 @@ export class Agent implements NodeControl {
       this.#faults.retainLinks(guest, { links: links.map(({ name }) => name) });
     });
     this.#guests.removeUnassigned(new Set(assignments.map(({ guest }) => guest)));
+  }
+
+  #relaxConntrack(): void {
+    if (this.#options.relaxesConntrack && this.#guests.runners.size > 0) {
+      this.#conntrack.apply();
+    }
   }
 
   #createRegistry(): GuestRegistry {

@@ -278,8 +278,12 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     const agent = argsOf({ agent: { uplinks: ["eth0"] } }, "DaemonSet twinrun-agent");
     expect(parseFlags(AGENT_PROGRAM.flags, agent).uplink).toEqual(["eth0"]);
     expect(agent).not.toContain("--no-derive-uplinks");
-    const withoutUplinks = argsOf({ agent: { deriveUplinks: false } }, "DaemonSet twinrun-agent");
-    expect(parseFlags(AGENT_PROGRAM.flags, withoutUplinks)["no-derive-uplinks"]).toBe(true);
+    expect(agent).not.toContain("--no-relax-conntrack");
+    const optedOut = argsOf({ agent: { deriveUplinks: false, relaxConntrack: false } }, "DaemonSet twinrun-agent");
+    expect(parseFlags(AGENT_PROGRAM.flags, optedOut)).toMatchObject({
+      "no-derive-uplinks": true,
+      "no-relax-conntrack": true,
+    });
   });
 
   test("passes the prober settings to the operator, also with the values of a release without probers", () => {

@@ -28,6 +28,8 @@ import { lanBridge, lanIpam } from "../lab/kubernetes/network.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
 import type { GuestKind } from "../lab/guests.ts";
 import { provideImage } from "../lab/images.ts";
+import { RELAX_CONNTRACK } from "../lab/host-firewall.ts";
+import { runCommand } from "../lab/hosts.ts";
 import type { Release } from "./releases.ts";
 import type { SharedCluster, SharedOptions } from "./shared-cluster.ts";
 import { waitUntil } from "./wait-until.ts";
@@ -107,6 +109,9 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
     await lab.stop();
   });
   try {
+    for (const node of releases.length === 0 ? [] : lab.nodeNames) {
+      runCommand(["ip", "netns", "exec", lab.network.addressingOf(node).namespace, "sh", "-c", RELAX_CONNTRACK]);
+    }
     kubevirt = await startKubevirt({
       plane: lab.plane,
       launchers,

@@ -34,6 +34,7 @@ import { Failure } from "../../src/lib/failure.ts";
 import { collectOutput } from "./command-output.ts";
 import type { HostStorage } from "./host-storage.ts";
 import { deleteNamespace, listNamespaceProcesses, stopNamespaceProcesses } from "./namespace-processes.ts";
+import { addHostFirewall } from "./host-firewall.ts";
 
 export type HostName = "a" | "b" | "q" | "c";
 export type NetworkName = "guest" | "replication1" | "replication2" | "management";
@@ -472,6 +473,9 @@ function createHost(id: string, host: HostName): void {
     ]),
   );
   runBatch(netns, ["link set lo up", ...networks.flatMap((name) => listHostCommands(host, name))]);
+  if (host === "a" || host === "b") {
+    addHostFirewall(netns, guestBridge);
+  }
 }
 
 function listHostCommands(host: HostName, network: NetworkName): string[] {

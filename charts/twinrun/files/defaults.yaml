@@ -78,6 +78,7 @@ agent:
     first: 7100
     last: 8099
   uplinks: []
+  relaxConntrack: true
   handOverTimeoutMs: 20000
   surge: true
   stateDirectory: /var/lib/twinrun
