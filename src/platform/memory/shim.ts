@@ -125,6 +125,8 @@ export function findVhostDevice(pid: number, prefix = "/dev/vhost-"): string | u
   return listLinks(pid).find(({ link }) => link.startsWith(prefix))?.link;
 }
 
+export const hasMacvtap = (pid: number): boolean => listLinks(pid).some(({ link }) => /\/dev\/tap\d+/.test(link));
+
 /** Whether QEMU `pid` runs its guest with KVM. */
 export const usesKvm = (pid: number): boolean => listLinks(pid).some(({ link }) => link === "anon_inode:kvm-vm");
 

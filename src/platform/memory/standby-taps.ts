@@ -132,6 +132,12 @@ export function duplicateTap(pidfd: number, fdInQemu: number): number | undefine
   return undefined;
 }
 
+/** Whether QEMU's descriptor is open, and is not one whose writes the shim buffers. */
+export function isOtherThanTap(pid: number, fdInQemu: number): boolean {
+  const stats = statSync(`/proc/${pid}/fd/${fdInQemu}`, { throwIfNoEntry: false });
+  return stats !== undefined && !(stats.isCharacterDevice() && stats.rdev === TUN);
+}
+
 /** Whether packets on this tap of a QEMU begin with virtio's offload header. */
 export function hasOffloadHeader(pid: number, fdInQemu: number): boolean {
   const pidfd = openPidfd(pid);

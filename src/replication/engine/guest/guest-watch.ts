@@ -10,7 +10,14 @@ import type { DiskHealth } from "./disk-health.ts";
 import type { FaultReporter } from "./fault-reporter.ts";
 import type { Guest } from "./guest.ts";
 import type { Problems } from "./problems.ts";
-import { isTakingOver, canStandbyTakeOver, roleOf, stateName } from "./side-predicates.ts";
+import {
+  isAwaitingStandby,
+  isTakingOver,
+  canStandbyTakeOver,
+  roleOf,
+  sessionOf,
+  stateName,
+} from "./side-predicates.ts";
 import type { PowerRequest } from "../../core/assignment.ts";
 
 export type GuestWatchOptions = {
@@ -36,6 +43,9 @@ const SHUT_DOWN_MS_MAX = 300_000;
  */
 const WATCHDOG_EXIT_TIMEOUTS_MS: Readonly<Record<string, number>> = { poweroff: Infinity, shutdown: SHUT_DOWN_MS_MAX };
 
+/** Shorter than a resync, so that a primary that has dropped its standby is found without one. */
+const NIC_RETRY_MS = 10;
+
 export class GuestWatch {
   resetsCount = 0;
   readonly #options: GuestWatchOptions;
@@ -48,6 +58,8 @@ export class GuestWatch {
   #buttonPressedAtMs = -Infinity;
   /** The last change of devices that was reported, so that each change is reported once. */
   #reportedChange: string | undefined;
+  #haveNicsChanged = false;
+  #nicTimer: NodeJS.Timeout | undefined;
 
   constructor(options: GuestWatchOptions) {
     this.#options = options;
@@ -315,13 +327,36 @@ export class GuestWatch {
    */
   async checkDevices(): Promise<void> {
     const guest = this.#guest;
-    if (guest === undefined || guest.blockers.length > 0 || isTakingOver(this.#side)) {
+    if (guest === undefined || isTakingOver(this.#side)) {
       return;
     }
     try {
-      await this.verifyDevices(guest);
+      if (guest.blockers.length === 0) {
+        await this.verifyDevices(guest);
+      }
+      this.#haveNicsChanged = (await guest.haveNicBlockersChanged()) && this.#guest === guest;
     } catch (error) {
       this.#log.debug({ error }, "cannot query QEMU's devices");
+    }
+    this.#applyNicChange();
+  }
+
+  /**
+   * Restarts the engine once a NIC with unbuffered output was added or removed, because blockers are evaluated when it attaches.
+   * A primary drops its standby first, which would take the restart for a failure, and in HighAvailability reboot the VM.
+   */
+  #applyNicChange(): void {
+    const side = this.#side;
+    const session = sessionOf(side);
+    if (!this.#haveNicsChanged || this.#isOver || this.#guest === this.#exitingGuest) {
+      return;
+    }
+    clearTimeout(this.#nicTimer);
+    this.#nicTimer = setTimeout(() => this.#applyNicChange(), NIC_RETRY_MS).unref();
+    if (isAwaitingStandby(side) || (roleOf(side) === "standby" && !isTakingOver(side))) {
+      this.#options.restartEngine("a NIC whose output cannot be buffered was added or removed");
+    } else if (session !== undefined && roleOf(side) === "primary" && stateName(side) !== "handingOver") {
+      this.#options.post({ tag: "sessionFailed", session });
     }
   }
 }
