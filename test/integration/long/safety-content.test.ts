@@ -57,6 +57,10 @@ test(
       const disk = diskOf(scenario, "a");
       const { size } = statSync(disk);
       await writeNumber(scenario, NUMBER);
+      // A standby acknowledges a write before it has synced it, and here its copy is the only one that survives.
+      await waitForContent(scenario, "b", "Consistent");
+      await scenario.cluster.waitFor("the standby has the write", () => hasNumber(scenario, "b"), waitTimeoutMs);
+      execFileSync("sync", [diskOf(scenario, "b")]);
       const recreate = (): void => {
         rmSync(disk);
         writeFileSync(disk, "");
