@@ -910,7 +910,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     if (node === undefined || this.isOff(node)) {
       return;
     }
-    const name = `${vmi.metadata.namespace ?? ""}/${vmi.metadata.name}`;
+    const name = `${nameOf(vmi).namespace}/${vmi.metadata.name}`;
     if (vmi.metadata.deletionTimestamp !== undefined && !this.hasQemu(vmi)) {
       this.erase("VirtualMachineInstance", vmi.metadata);
       this.log("kubevirt", `${name} is gone`);

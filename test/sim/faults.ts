@@ -265,7 +265,7 @@ export class Faults {
     }
   }
 
-  /** Returns true if exactly one fault has hit a protected pair since that time, with none in the second before and none that lasts. */
+  /** True if exactly one fault has hit a protected pair since that time, with none in the second before and none that lasts. */
   hadSingleFaultSince(sinceMs: number): boolean {
     const { sinceProtected } = this;
     const isSingle = sinceProtected === 1 && this.#world.pairStore?.hasSlowDisk !== true;

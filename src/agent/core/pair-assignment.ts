@@ -91,11 +91,6 @@ export function planPair(
   const recordedTerm = readRecordedTerm(notes);
   const reports = status?.sides ?? [];
   const hadRecord = recordedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
-  const links = own.links.map(({ name, host }, index): Link => ({
-    name,
-    localHost: host,
-    peerHost: peer.links[index]?.host ?? "",
-  }));
   return {
     assignment: {
       guest,
@@ -103,7 +98,7 @@ export function planPair(
       peerNode: peer.node,
       firstPrimary: hadRecord ? peer.node : roles.primary,
       port,
-      links,
+      links: encodeLinks(own, peer),
       disks: spec.disks.map((id) => ({
         id,
         device: qemuDeviceOf(id),
@@ -147,6 +142,11 @@ export function planPair(
     },
   };
 }
+
+type LinkEnds = Pick<GuestPair["spec"]["sides"][number], "links">;
+
+const encodeLinks = (own: LinkEnds, peer: LinkEnds): Link[] =>
+  own.links.map(({ name, host }, index) => ({ name, localHost: host, peerHost: peer.links[index]?.host ?? "" }));
 
 const encodeClaims = (notes: GuestNotes | undefined, vmi: string): Pick<GuestAssignment, "claims"> =>
   omitUndefined({ claims: notes?.blockClaims?.[vmi] });

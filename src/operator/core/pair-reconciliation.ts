@@ -222,11 +222,8 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
   // Reinstated volumes stay different from the recorded ones, so that the VM does not boot from them before the override.
-  const claims = planClaimNotes(
-    context,
-    view,
-    retained.filter(({ node }) => node !== move.moved?.node || node === otherVolumesOn),
-  );
+  const recorded = retained.filter(({ node }) => node !== move.moved?.node || node === otherVolumesOn);
+  const claims = planClaimNotes(context, view, recorded);
   const leaving = view.sides.filter(({ node }) => node === replacement?.lost.node || node === move.moved?.node);
   const retired = planRetiredNote(context, view, leaving);
   const desired = encodePair(context, view, {

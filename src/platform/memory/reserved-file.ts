@@ -1,6 +1,6 @@
 /**
- * Atomic file replacement that works on a full file system, unless that is copy-on-write. A spare file of the same size is overwritten
- * in place, and then the two exchange their names. The file itself is never written, because a power loss could tear it.
+ * Atomic file replacement that works on a full file system, unless that is copy-on-write. A spare file of the same size is
+ * overwritten in place, and then the two exchange their names. The file itself is never written: a power loss could tear it.
  */
 import { constants } from "node:fs";
 import { open, rename, stat } from "node:fs/promises";

@@ -56,7 +56,7 @@ export function findVolumeLoss(
   if (identity !== undefined && identity !== encodeTag(replica, entry.id)) {
     return identity.startsWith(encodeTag(replica, "")) ? "Replaced" : "Foreign";
   }
-  const loss = evaluateSamples(entry, evidence) ?? evaluateRestored(evidence);
+  const loss = evaluateContent(entry, evidence);
   // The samples of a resync that lost power may all have been overwritten.
   const isSuspect = isOtherVolume(entry, evidence) || (loss !== undefined && !isHalfCopied(replica, entry));
   if (isSuspect && isForeignDevice(entry, evidence)) {
@@ -64,6 +64,9 @@ export function findVolumeLoss(
   }
   return loss ?? (isOutdated(entry, evidence) ? "Outdated" : undefined);
 }
+
+const evaluateContent = (entry: VolumeEntry, evidence: VolumeEvidence): VolumeLoss | undefined =>
+  evaluateSamples(entry, evidence) ?? evaluateRestored(evidence);
 
 const isHalfCopied = ({ state }: Pick<ReplicaRecord, "state">, { device }: VolumeEntry): boolean =>
   state === "Inconsistent" && device !== undefined;

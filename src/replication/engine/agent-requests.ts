@@ -50,8 +50,7 @@ export class AgentRequests {
         void this.#lifecycle.onGuestFound(message);
         return;
       case "guestFailed":
-        this.#parts.log.error({ reason: message.message }, "the VM could not be started");
-        this.#parts.post({ tag: "guestFailed" });
+        this.#onGuestFailed(message.message);
         return;
       case "restorePending":
         this.#parts.post({ tag: "restorePending" });
@@ -85,12 +84,10 @@ export class AgentRequests {
         this.#parts.post({ tag: "coldStartAsked", request: message.request });
         return;
       case "health":
-        this.#isNodeImpaired = message.isImpaired;
-        this.updateHealth();
+        this.#setNodeImpaired(message.isImpaired);
         return;
       case "linkShared":
-        this.#parts.linkShare = message.bytesPerSecond ?? undefined;
-        this.#parts.sessions.replication?.setLinkShare(this.#parts.linkShare);
+        this.#setLinkShare(message.bytesPerSecond ?? undefined);
         return;
       case "switchover":
         this.#onSwitchoverRequested(message.requestId);
@@ -114,6 +111,21 @@ export class AgentRequests {
         this.#onStopRequested(message.handOver);
         return;
     }
+  }
+
+  #onGuestFailed(reason: string): void {
+    this.#parts.log.error({ reason }, "the VM could not be started");
+    this.#parts.post({ tag: "guestFailed" });
+  }
+
+  #setNodeImpaired(isImpaired: boolean): void {
+    this.#isNodeImpaired = isImpaired;
+    this.updateHealth();
+  }
+
+  #setLinkShare(bytesPerSecond: number | undefined): void {
+    this.#parts.linkShare = bytesPerSecond;
+    this.#parts.sessions.replication?.setLinkShare(bytesPerSecond);
   }
 
   #onReleaseRequested(): void {

@@ -27,7 +27,7 @@ beforeAll(async () => {
   await primary.qmp.execute("xen-save-devices-state", { filename: join(directory, "state"), live: false });
   const waiting = [...extra, "-incoming", "defer", "-S"];
   standby = await GuestQemu.start({ build, machine: "q35", directory: runDirectory, extra: waiting });
-  guest = { found: { pid: standby.pid, qemuRoot: "/" }, machine: await readMachine(standby.qmp) } as Guest;
+  guest = { found: { pid: standby.pid, qemuRoot: "/" }, machine: await readMachine(standby.qmp) } as unknown as Guest;
 });
 
 afterAll(async () => {
