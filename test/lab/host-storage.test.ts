@@ -49,6 +49,8 @@ test(
       expect(read(lab)).toEqual(["xaa", "xaa", "xaa"]);
 
       lab.powerOn("a");
+      const bootId = "/proc/sys/kernel/random/boot_id";
+      expect(await lab.execute("a", ["cat", bootId])).not.toBe(readFileSync(bootId, "utf8"));
       await write(lab, 2);
       lab.storageOf("a").sync();
       await lab.powerOff("a");

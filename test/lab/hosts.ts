@@ -10,12 +10,13 @@
  * carrier go, no RST and no FIN gets out, exactly like a dead switch in between. Powering a host off cuts its ports first, then
  * kills everything in it and deletes the namespace with all its sockets: the dead host's kernel never sends another byte, and
  * the host that comes back knows nothing of its old connections. Its disk directory is kept, and its run directory is removed.
- * With `volatileCaches`, A and B also lose every write that was not synced (host-storage.ts).
+ * With `volatileCaches`, A and B also lose every write that was not synced (host-storage.ts), and return with a new boot ID.
  *
  * Nothing stays behind. A lab ends with `destroy`, on a signal as well; a lab whose process was killed with -9 is removed by
  * the next one that starts (or `node test/lab/hosts.ts clean`), which finds its state file and sees that its process is gone.
  */
 import { spawn, spawnSync, type ChildProcess, type StdioOptions } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import {
   existsSync,
   globSync,
@@ -178,11 +179,18 @@ export class Lab {
     assert(!this.isDestroyed, "the lab is destroyed");
     assert(this.isPoweredOn(host), `host ${host} is powered off`);
     this.#storages.get(host)?.powerOn();
-    return spawn("ip", ["netns", "exec", this.namespaceOf(host), ...command], {
-      detached: true,
-      stdio: options.stdio ?? ["ignore", "pipe", "pipe"],
-      env: { ...process.env, ...options.environment },
-    });
+    const bootId = this.#bootIdPath(host);
+    // `ip netns exec` gives each command a mount namespace of its own.
+    const withBootId = ["sh", "-c", 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', bootId];
+    return spawn(
+      "ip",
+      ["netns", "exec", this.namespaceOf(host), ...(existsSync(bootId) ? withBootId : []), ...command],
+      {
+        detached: true,
+        stdio: options.stdio ?? ["ignore", "pipe", "pipe"],
+        env: { ...process.env, ...options.environment },
+      },
+    );
   }
 
   /** Runs a short command on a host synchronously. Returns stdout, or throws with stderr. */
@@ -303,6 +311,9 @@ export class Lab {
     removeSwitchPorts(this.id, host);
     createHost(this.id, host);
     mkdirSync(this.runDirectory(host), { recursive: true });
+    if (this.#storages.has(host)) {
+      writeFileSync(this.#bootIdPath(host), `${randomUUID()}\n`);
+    }
     this.#poweredOff.delete(host);
     for (const [tap, queuesCount] of this.#taps.get(host) ?? []) {
       addTap(this.namespaceOf(host), tap, queuesCount);
@@ -319,6 +330,10 @@ export class Lab {
     this.#storages.forEach((storage) => storage.close());
     this.#destruction ??= removeLeftovers(this.#record);
     return this.#destruction;
+  }
+
+  #bootIdPath(host: HostName): string {
+    return `${this.runDirectory(host)}.boot-id`;
   }
 
   #setPorts(network: NetworkName, host: HostName | undefined, state: "disabled" | "forwarding"): void {
