@@ -35,6 +35,8 @@ export type GuestRequest = {
   readonly index: number;
   readonly nicsCount?: number;
   readonly disksCount?: number;
+  /** The size of each disk, instead of the default. */
+  readonly diskBytes?: readonly number[];
   /** The indexes of the disks that are Block volumes. Needs a lab with `volatileCaches`. */
   readonly blockDisks?: readonly number[];
   readonly options?: Partial<Omit<GuestOptions, "firmware">>;
@@ -90,7 +92,9 @@ function specifyGuest(lab: Lab, request: GuestRequest, host: PairHost): GuestSpe
     disks: Array.from({ length: disksCount }, (_, disk) => ({
       id: `disk${disk}`,
       path: join(directory, `disk${disk}.raw`),
-      sizeBytes: options.windows === true ? windowsDiskBytes : defaultDiskBytes[disk === 0 ? kind : "busybox"],
+      sizeBytes:
+        request.diskBytes?.[disk] ??
+        (options.windows === true ? windowsDiskBytes : defaultDiskBytes[disk === 0 ? kind : "busybox"]),
     })),
     serialLog: join(lab.logDirectory, `${name}-${host}.serial`),
     options: {

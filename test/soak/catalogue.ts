@@ -9,6 +9,8 @@ import { type FaultPair, pausingPairs, type PausingPair, nameOfPair, survivedPai
 import { quorumLossFaults, quorumLossRestarts } from "./quorum-loss.ts";
 import { resyncFaults, resyncRestarts } from "./resyncs.ts";
 import { restarts, type Restart } from "./restarts.ts";
+import { secondPowerLosses } from "./second-power-loss.ts";
+import { ownerVolumeRestarts, volumeFaults } from "./volume-faults.ts";
 
 export type Round =
   | { readonly tag: "single"; readonly name: FaultName; readonly fault: SoakFault }
@@ -46,6 +48,13 @@ const resyncs = [...Object.entries(resyncFaults).map(single), ...Object.entries(
 /** Fixed places for the same reason. */
 const RESYNC_ROUNDS: readonly number[] = [23, 26, 34, 42, 44, 48, 50];
 
+/** The rounds that put confirmed writes at risk on a disk. */
+const dataRounds = [
+  ...Object.entries(volumeFaults).map(single),
+  ...Object.entries({ ...secondPowerLosses, ...ownerVolumeRestarts }).map(restarting),
+];
+const DATA_ROUND_EVERY = 3;
+
 const storeRounds = [
   ...Object.entries(singleStoreFaults).map(single),
   ...survivedStorePairs.map(surviving),
@@ -55,7 +64,7 @@ const storeRounds = [
 /** A pair store survives most failures of the process on Q, and has no records there. */
 const diskStandstill = pausingPairs.filter(({ problem }) => problem.type !== "QuorumReachable").map(pausing);
 
-const common = [...plain, ...failPoints, ...survived, ...restartEntries, ...resyncs];
+const common = [...plain, ...failPoints, ...survived, ...restartEntries, ...resyncs, ...dataRounds];
 const all = new Map(
   [...common, ...standstill, ...quorumLosses, ...storeRounds].map(({ round }) => [round.name, round]),
 );
@@ -70,14 +79,6 @@ export const listRoundNames = (hasPairStore: boolean): readonly FaultName[] =>
 
 /** Crashes at a protocol step. They are numerous and similar. */
 export const failPointNames: ReadonlySet<FaultName> = new Set(failPoints.map(({ round }) => round.name));
-
-/** The rounds of a soak on plain disks: those above, and others that end in a resync without a disk fault. */
-export const plainDiskNames: readonly FaultName[] = [
-  ...resyncs.map(({ round }) => round.name),
-  ...["switchOver", "powerOffPrimary", "powerOffStandby", "powerOffBoth", "cutBothLinks", "isolatePrimary"],
-  ...["killPrimaryQemu", "killStandbyQemu", "killPrimaryEngine", "killStandbyEngine", "powerOffPrimaryAlone"],
-  ...["leasedPowerOffPrimary", "leasedKillPrimaryEngine", "switchOver+killStandbyEngine", "powerOffPrimaryDuringCopy"],
-];
 
 export function findRound(name: FaultName): Round {
   return present(all.get(name), `a fault named ${name}`);
@@ -109,8 +110,8 @@ const deckOf = (random: Random, entries: readonly Entry[]): Deck<Round> =>
   );
 
 /**
- * Every other round kills at a named step of the protocol; of the others every third is about two faults at once. With a pair store,
- * one of its own rounds comes before each of them.
+ * Every third round changes a volume or has a second power loss. Of the rest, every other one kills at a named step of the protocol,
+ * and a third of the others have two faults at once. With a pair store, one of its own rounds comes before each of them.
  */
 export class RoundPicker {
   readonly #tables: Deck<Deck<Round>>;
@@ -119,6 +120,9 @@ export class RoundPicker {
   readonly #resyncs: Deck<Round>;
   readonly #chosen: Deck<Round> | undefined;
   readonly #storeRounds: Deck<Round> | undefined;
+  readonly #dataRounds: Deck<Round>;
+  #drawsCount = 0;
+  /** Does not count data rounds. */
   #roundsCount = 0;
 
   /** `names` restricts the rounds to these, with equal weights. */
@@ -132,6 +136,7 @@ export class RoundPicker {
           );
     this.#failPoints = deckOf(random, failPoints);
     this.#quorumLosses = deckOf(random, quorumLosses);
+    this.#dataRounds = deckOf(random, dataRounds);
     this.#resyncs = deckOf(random, resyncs);
     this.#storeRounds = hasPairStore ? deckOf(random, storeRounds) : undefined;
     this.#tables = new Deck(random, [
@@ -143,10 +148,14 @@ export class RoundPicker {
   }
 
   draw(): Round {
-    this.#roundsCount += 1;
     if (this.#chosen !== undefined) {
       return this.#chosen.draw();
     }
+    this.#drawsCount += 1;
+    if (this.#drawsCount % DATA_ROUND_EVERY === 0) {
+      return this.#dataRounds.draw();
+    }
+    this.#roundsCount += 1;
     if (this.#storeRounds !== undefined && this.#roundsCount % 2 === 1) {
       return this.#storeRounds.draw();
     }

@@ -55,11 +55,18 @@ const failPoints: readonly FailPoint[] = [
   { side: "standby", steps: ["linkDown", "askQuorum"], victims: ["engine", "both"], trigger: "primaryEngineLost" },
 ];
 
+/** The steps that do not belong to a checkpoint or to a copy of memory. */
+const STEPS_OF_BOTH_MODES: ReadonlySet<string> = new Set([
+  ...["linkDown", "askQuorum", "quorumAnswered", "beginSync", "switchoverAsked"],
+  ...["startGuest", "guestReady", "linkUp", "beginReceiving"],
+]);
+
 const triggerTimeoutMs = 20_000;
 
 function planFailPoint(point: FailPoint, step: string, victim: string): SoakFault {
   return {
     weight: 1,
+    mode: STEPS_OF_BOTH_MODES.has(step) ? undefined : "FaultTolerant",
     duringCopy: false,
     describe: (primary) => {
       const host = point.side === "primary" ? primary : otherHost(primary);

@@ -1,9 +1,11 @@
 /** Soak fault definition: injection into a running pair, and healing. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Random } from "../../src/lib/random.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import type { Cluster } from "../lab/cluster.ts";
 import type { PairHost } from "../lab/placement.ts";
-import type { FaultyDisks } from "./faulty-disks.ts";
+import type { SoakClients } from "./clients.ts";
+import type { DiskKind, FaultyDisks } from "./faulty-disks.ts";
 
 /** A key of one of the fault tables in this directory. */
 export type FaultName = string;
@@ -11,6 +13,7 @@ export type FaultName = string;
 export type FaultContext = {
   readonly cluster: Cluster;
   readonly disks: FaultyDisks;
+  readonly clients: SoakClients;
   readonly guest: string;
   /** The host that currently runs `guest`. */
   readonly primary: PairHost;
@@ -25,7 +28,10 @@ export type InjectedFault = {
   readonly isHealedLast?: true;
 };
 
-export type SoakFault = {
+/** What a fault requires of its VM. */
+export type Requirements = { readonly mode?: AvailabilityMode | undefined; readonly disk?: DiskKind | undefined };
+
+export type SoakFault = Requirements & {
   /** Relative frequency within its table. */
   readonly weight: number;
   /** True if the pair survives it while the standby is not yet in sync. */

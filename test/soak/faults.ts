@@ -8,6 +8,7 @@ import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { type Cluster, type GuestView, hasProblem } from "../lab/cluster.ts";
 import type { DiskErrno } from "../lab/faulty-disk.ts";
 import { formatDial } from "../lab/guest-commands.ts";
@@ -245,22 +246,28 @@ async function requestFullResync({ cluster, guest }: FaultContext): Promise<Inje
   return { atMs };
 }
 
+/** Resolves when every VM is protected, and this one in `mode`. */
+export async function changeMode(cluster: Cluster, guest: string, mode: AvailabilityMode): Promise<void> {
+  if (cluster.modeOf(guest) === mode) {
+    return;
+  }
+  cluster.setMode(mode, guest);
+  const outputMode = mode === "FaultTolerant" ? "held" : "leased";
+  await cluster.waitFor(
+    `every VM is protected, ${guest} in ${mode} mode`,
+    (views) =>
+      views.every(
+        ({ name, isProtected, report }) => isProtected && (name !== guest || report?.outputMode === outputMode),
+      ),
+    MODE_MS,
+  );
+}
+
 /** Switches to HighAvailability mode until healed. */
 async function lowerLevel({ cluster, guest }: FaultContext): Promise<InjectedFault> {
-  const setMode = async (mode: "FaultTolerant" | "HighAvailability", outputMode: string): Promise<void> => {
-    cluster.setMode(mode, guest);
-    await cluster.waitFor(
-      `every VM is protected, ${guest} in ${mode} mode`,
-      (views) =>
-        views.every(
-          ({ name, isProtected, report }) => isProtected && (name !== guest || report?.outputMode === outputMode),
-        ),
-      MODE_MS,
-    );
-  };
   const atMs = Date.now();
-  await setMode("HighAvailability", "leased");
-  return { atMs, heal: () => setMode("FaultTolerant", "held"), isHealedLast: true };
+  await changeMode(cluster, guest, "HighAvailability");
+  return { atMs, heal: () => changeMode(cluster, guest, "FaultTolerant"), isHealedLast: true };
 }
 
 export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
@@ -388,30 +395,35 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
     inject: switchOver,
   },
   failPrimaryWrites: {
+    disk: "faulty",
     weight: 3,
     duringCopy: false,
     describe: (primary) => `a disk of the primary on ${label(primary)} fails writes`,
     inject: (context) => failWrites(context, context.primary, "EIO"),
   },
   failPrimaryReads: {
+    disk: "faulty",
     weight: 2,
     duringCopy: false,
     describe: (primary) => `a disk of the primary on ${label(primary)} fails reads`,
     inject: failPrimaryReads,
   },
   fillPrimaryVolume: {
+    disk: "faulty",
     weight: 1,
     duringCopy: false,
     describe: (primary) => `a volume of the primary on ${label(primary)} is full`,
     inject: (context) => failWrites(context, context.primary, "ENOSPC"),
   },
   slowPrimaryDisk: {
+    disk: "faulty",
     weight: 2,
     duringCopy: true,
     describe: (primary) => `a disk of the primary on ${label(primary)} is slow`,
     inject: (context) => slowDown(context, context.primary),
   },
   hangPrimaryDisk: {
+    disk: "faulty",
     weight: 1,
     duringCopy: true,
     durationMs: [1000, 10_000],
@@ -419,12 +431,14 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
     inject: (context) => hang(context, context.primary),
   },
   failStandbyWrites: {
+    disk: "faulty",
     weight: 3,
     duringCopy: true,
     describe: (primary) => `a disk of the standby on ${label(otherHost(primary))} fails writes`,
     inject: (context) => failWrites(context, otherHost(context.primary), "EIO"),
   },
   failStandbyReads: {
+    disk: "faulty",
     weight: 1,
     duringCopy: true,
     // Seen only while hashes are compared.
@@ -433,18 +447,21 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
       failDisk(disks.choose(guest, random), { operation: "read", errno: "EIO", on: otherHost(primary) }),
   },
   fillStandbyVolume: {
+    disk: "faulty",
     weight: 2,
     duringCopy: true,
     describe: (primary) => `a volume of the standby on ${label(otherHost(primary))} is full`,
     inject: (context) => failWrites(context, otherHost(context.primary), "ENOSPC"),
   },
   slowStandbyDisk: {
+    disk: "faulty",
     weight: 2,
     duringCopy: true,
     describe: (primary) => `a disk of the standby on ${label(otherHost(primary))} is slow`,
     inject: (context) => slowDown(context, otherHost(context.primary)),
   },
   hangStandbyDisk: {
+    disk: "faulty",
     weight: 1,
     duringCopy: true,
     durationMs: [1000, 10_000],
@@ -471,6 +488,7 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
     inject: requestFullResync,
   },
   lowerLevel: {
+    mode: "FaultTolerant",
     weight: 2,
     duringCopy: false,
     describe: () => "mode changed to HighAvailability and back",

@@ -1,29 +1,41 @@
 /**
- * Disks of the soak's VMs, with fault injection on either host. They stop and restart with their host.
+ * Disks of the soak's VMs. They stop and restart with their host.
  *
  * A disk with fault injection always reports the current time as that of its last write, so no stored change record matches it.
- * Resyncs from such records need plain disks.
+ * Those records are used with the other kinds: an image file on a file system volume, and a Block volume.
  */
+import { randomBytes } from "node:crypto";
+import { closeSync, ftruncateSync, openSync, writeSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
 import type { Random } from "../../src/lib/random.ts";
 import type { Cluster } from "../lab/cluster.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
-import type { Lab } from "../lab/hosts.ts";
+import { type Lab, runCommand } from "../lab/hosts.ts";
 import { pairHosts, type PairHost, type PlacedGuest } from "../lab/placement.ts";
 
+export type DiskKind = "faulty" | "image" | "device";
+
 export type PlacedDisk = {
+  readonly kind: DiskKind;
   readonly guest: string;
   readonly id: string;
   /** Device name inside the guest. */
   readonly device: string;
+  /** The paths that QEMU opens. */
+  readonly paths: Readonly<Record<PairHost, string>>;
+  /** The image from which the disk was first filled. */
+  readonly template: string;
   /** The files with the data. */
   readonly images: Readonly<Record<PairHost, string>>;
-  /** Undefined for a plain disk. */
   readonly faulty: Readonly<Record<PairHost, FaultyDisk>> | undefined;
 };
 
 export const faultyOn = ({ faulty }: PlacedDisk, host: PairHost): FaultyDisk =>
-  present(faulty, "a disk with fault injection: run this fault without --plain-disks")[host];
+  present(faulty, "a disk with fault injection")[host];
+
+/** A Block volume of each host that has the size of a VM's, and somebody else's data. */
+export const foreignDeviceOf = (lab: Lab, host: PairHost): string => join(lab.diskDirectory(host), "foreign-device");
 
 export class FaultyDisks {
   readonly all: readonly PlacedDisk[];
@@ -33,18 +45,22 @@ export class FaultyDisks {
   }
 
   /** Must be called before the disks of `guests` are opened. */
-  static async insert(lab: Lab, guests: readonly PlacedGuest[], arePlain = false): Promise<FaultyDisks> {
+  static async insert(
+    lab: Lab,
+    guests: readonly PlacedGuest[],
+    kinds: Readonly<Record<string, readonly DiskKind[]>>,
+  ): Promise<FaultyDisks> {
     const all: PlacedDisk[] = [];
-    for (const { name, specs } of guests) {
-      for (const [index, { id }] of specs.a.disks.entries()) {
-        const pathOn = (host: PairHost): string => present(specs[host].disks[index], `${id} on ${host}`).path;
-        const insert = (host: PairHost): Promise<FaultyDisk> => FaultyDisk.insert(lab, host, pathOn(host));
-        const faulty = arePlain ? undefined : { a: await insert("a"), b: await insert("b") };
-        const images = { a: faulty?.a.storePath ?? pathOn("a"), b: faulty?.b.storePath ?? pathOn("b") };
-        all.push({ guest: name, id, device: `vd${"abcdefgh".charAt(index)}`, images, faulty });
+    for (const guest of guests) {
+      for (const [index, kind] of present(kinds[guest.name], `the disks of ${guest.name}`).entries()) {
+        all.push(await placeDisk(lab, guest, index, kind));
       }
     }
     return new FaultyDisks(all);
+  }
+
+  find(guest: string, kind: DiskKind): PlacedDisk | undefined {
+    return this.all.find((disk) => disk.guest === guest && disk.kind === kind);
   }
 
   choose(guest: string, random: Random): PlacedDisk {
@@ -63,4 +79,37 @@ export class FaultyDisks {
   get pids(): ReadonlySet<number> {
     return new Set(this.all.flatMap(({ faulty }) => pairHosts.flatMap((host) => faulty?.[host].pid ?? [])));
   }
+}
+
+async function placeDisk(lab: Lab, { name, specs }: PlacedGuest, index: number, kind: DiskKind): Promise<PlacedDisk> {
+  const { id, path, sizeBytes } = present(specs.a.disks[index], "a disk on A");
+  const paths = { a: path, b: present(specs.b.disks[index], "a disk on B").path };
+  const template = join(lab.diskDirectory("c"), `${name}-${id}.raw`);
+  scatterData(path, "r+", sizeBytes);
+  runCommand(["cp", "--sparse=always", path, template]);
+  for (const host of pairHosts) {
+    const storage = lab.storageOf(host);
+    if (kind === "image") {
+      storage.addFileSystem(dirname(paths[host]));
+    } else if (kind === "device") {
+      storage.addDevice(paths[host]);
+      scatterData(foreignDeviceOf(lab, host), "w", sizeBytes);
+      storage.addDevice(foreignDeviceOf(lab, host));
+    }
+  }
+  const insert = (host: PairHost): Promise<FaultyDisk> => FaultyDisk.insert(lab, host, paths[host]);
+  const faulty = kind === "faulty" ? { a: await insert("a"), b: await insert("b") } : undefined;
+  const imageOn = (host: PairHost): string => faulty?.[host].storePath ?? lab.storageOf(host).contentOf(paths[host]);
+  const images = { a: imageOn("a"), b: imageOn("b") };
+  return { kind, guest: name, id, device: `vd${"abcdefgh".charAt(index)}`, paths, template, images, faulty };
+}
+
+/** Writes a random block to every MiB. Like the files of an operating system, most of them are never overwritten. */
+function scatterData(path: string, flag: "w" | "r+", sizeBytes: number): void {
+  const file = openSync(path, flag);
+  ftruncateSync(file, sizeBytes);
+  for (let offset = 0; offset < sizeBytes; offset += 2 ** 20) {
+    writeSync(file, randomBytes(4096), 0, 4096, offset);
+  }
+  closeSync(file);
 }

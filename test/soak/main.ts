@@ -6,23 +6,26 @@
  *
  * --faults draws from the named faults at random. --each runs each of them once, in order, and no other; the seed still chooses the
  * guest and how long a fault lasts.
- * --plain-disks leaves out the disks' fault injection, so that stored change records are used, and draws faults that end in a resync.
+ * --modes MODE,MODE sets the modes of the two VMs. By default they differ, and each mode gets --kills faults. With --each, the
+ * default is FaultTolerant for both.
  * --store pair puts the records on both hosts and the witness on Q, and adds their faults; see pair-store.ts.
- * --detection-ms replaces the detection timeout of 500 ms, with which a resync never ends on a host that is busy with other work.
+ * --source-tree DIRECTORY runs the agents, engines and quorum of another checkout, in which `make build` has run.
  * With --vault the guests also send recovery points, see points/soak-vault.ts.
  * DIRECTORY (build/soak) gets the traces of the engines, and the logs of everything. Exit status 1 after a violation.
  */
-import { mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { assert } from "../../src/lib/assert.ts";
-import { checkTraces, createCluster, quickFailover, type Cluster } from "../lab/cluster.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
+import { checkTraces, createCluster, type Cluster } from "../lab/cluster.ts";
+import { fillCodeCache } from "../lab/code-cache.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { pairHosts, placeGuest, type PlacedGuest } from "../lab/placement.ts";
 import { readResyncs } from "../lab/resyncs.ts";
-import { listRoundNames, plainDiskNames } from "./catalogue.ts";
+import { listRoundNames } from "./catalogue.ts";
 import { SoakClients } from "./clients.ts";
 import { FaultyDisks } from "./faulty-disks.ts";
 import { quorumVolumeBytes, quorumVolumeOf } from "./faults.ts";
@@ -37,9 +40,9 @@ const { values: flags } = parseArgs({
     faults: { type: "string" },
     each: { type: "string" },
     store: { type: "string", default: "file" },
-    "detection-ms": { type: "string", default: String(quickFailover.detectionTimeoutMs) },
+    modes: { type: "string" },
+    "source-tree": { type: "string" },
     vault: { type: "boolean", default: false },
-    "plain-disks": { type: "boolean", default: false },
     json: { type: "string" },
     directory: { type: "string", default: "build/soak" },
   },
@@ -47,8 +50,15 @@ const { values: flags } = parseArgs({
 const seed = Number(flags.seed ?? Math.floor(Math.random() * 1_000_000));
 const killsMax = Number(flags.kills ?? 30);
 const each = flags.each?.split(",");
-const arePlain = flags["plain-disks"];
-const faults = flags.faults?.split(",") ?? (arePlain && each === undefined ? plainDiskNames : undefined);
+const faults = flags.faults?.split(",");
+const modes = flags.modes?.split(",") ?? (each === undefined ? ["FaultTolerant", "HighAvailability"] : []);
+const isMode = (mode: string): mode is AvailabilityMode => mode === "FaultTolerant" || mode === "HighAvailability";
+assert(modes.every(isMode) && [0, 2].includes(modes.length), "--modes takes two of FaultTolerant and HighAvailability");
+const sourceTree = flags["source-tree"] === undefined ? undefined : resolve(flags["source-tree"]);
+assert(
+  sourceTree === undefined || existsSync(join(sourceTree, "build/twinrun-shim.so")),
+  "--source-tree takes a checkout in which `make build` has run",
+);
 assert(each === undefined || (flags.kills ?? faults) === undefined, "use --each without --kills and --faults");
 assert(flags.store === "file" || flags.store === "pair", "--store is file or pair");
 const { store } = flags;
@@ -71,9 +81,20 @@ async function placeGuests(lab: Lab): Promise<PlacedGuest[]> {
   const image = await provideImage("busybox", log);
   // A QEMU that goes through the page cache never gets past a flush that failed (src/replication/engine/disks/io-error-retry.ts).
   const options = { directDisk: true, secondMonitor: true };
-  const rich = { disksCount: 2, nicsCount: 2, options: { ...options, vcpuCount: 2, display: true } };
+  // Disks that most resyncs compare are small. The image is not, because an activity log is used only if it marks a small part.
+  const [small, large] = [24 * 2 ** 20, 128 * 2 ** 20];
+  const rich = {
+    disksCount: 2,
+    diskBytes: [large, small],
+    nicsCount: 2,
+    options: { ...options, vcpuCount: 2, display: true },
+  };
   return [
-    placeGuest(lab, { name: "plain", kind: "busybox", image, index: 0, options: { ...options, rereads: "vda" } }, "a"),
+    placeGuest(
+      lab,
+      { name: "plain", kind: "busybox", image, index: 0, diskBytes: [small], options: { ...options, rereads: "vda" } },
+      "a",
+    ),
     placeGuest(lab, { name: "rich", kind: "busybox", image, index: 1, ...rich }, "a"),
   ];
 }
@@ -83,18 +104,27 @@ async function runSoak(lab: Lab, signal: AbortSignal): Promise<boolean> {
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(traceDirectory, { recursive: true });
   const guests = await placeGuests(lab);
-  const disks = await FaultyDisks.insert(lab, guests, arePlain);
+  const disks = await FaultyDisks.insert(lab, guests, { plain: ["faulty"], rich: ["image", "device"] });
   lab.mountVolume(quorumVolumeOf({ lab }), quorumVolumeBytes);
   const options = { guests, firstPrimary: "a", store, traceDirectory, environment } as const;
   const cluster = await createCluster(lab, {
     ...options,
-    failover: { detectionTimeoutMs: Number(flags["detection-ms"]) },
+    failover: { detectionTimeoutMs: undefined },
+    ...(sourceTree === undefined ? {} : { sourceTree }),
   });
+  guests.forEach(({ name }, index) => cluster.setMode(modes.filter(isMode)[index] ?? "FaultTolerant", name));
+  const saveLogs = (): void => {
+    cluster.saveLogs(join(directory, "logs"));
+    log(`logs and traces are in ${directory}`);
+  };
+  // After a signal, the lab is removed before the soak ends.
+  signal.addEventListener("abort", saveLogs);
   try {
     return await soakCluster(cluster, disks, signal);
   } finally {
-    cluster.saveLogs(join(directory, "logs"));
-    log(`logs and traces are in ${directory}`);
+    if (!signal.aborted) {
+      saveLogs();
+    }
   }
 }
 
@@ -104,8 +134,7 @@ async function soakCluster(cluster: Cluster, disks: FaultyDisks, signal: AbortSi
   await Promise.all(cluster.guests.map((guest) => waitForGuest(guest, 300_000)));
   await cluster.waitUntilProtected(300_000);
   const vault = flags.vault ? await SoakVault.start(cluster, seed, log) : undefined;
-  const clients = new SoakClients(cluster);
-  clients.start();
+  const clients = new SoakClients(cluster, disks);
   // The first comparison pauses the VMs. A client that connects meanwhile tries twice, and the guest resets its second connection.
   await clients.waitForProgress(300_000);
   const outcome = await new Soak({ cluster, disks, clients, killsMax, seed, log, signal, faults, each }).run();
@@ -113,15 +142,15 @@ async function soakCluster(cluster: Cluster, disks: FaultyDisks, signal: AbortSi
   const kinds = Object.entries(Object.groupBy(resyncs, ({ disks: kind }) => kind));
   log(`resyncs: ${kinds.map(([kind, all = []]) => `${all.length} ${kind}`).join(", ")}`);
   log("stopping the clients and verifying all acknowledged writes");
-  const missingOnDisk = await clients.stop();
   const isComplete = outcome.violation === undefined && !signal.aborted;
+  const missingOnDisk = await (isComplete ? clients.stop() : clients.abandon());
   const wrongPoints = vault !== undefined && isComplete ? await vault.finish() : [];
   await cluster.stop();
   return report(outcome, clients, [...missingOnDisk, ...wrongPoints]);
 }
 
 async function report(outcome: SoakOutcome, clients: SoakClients, missingOnDisk: readonly string[]): Promise<boolean> {
-  const traces = await checkTraces(join(directory, "traces"));
+  const traces = await checkTraces(join(directory, "traces"), sourceTree);
   const seconds = Math.round((Date.now() - startedAtMs) / 1000);
   const summary = summarizeSoak(outcome, clients.results, { seed, seconds, missingOnDisk, traces });
   const path = flags.json ?? join(directory, "result.json");
@@ -135,21 +164,22 @@ async function report(outcome: SoakOutcome, clients: SoakClients, missingOnDisk:
   });
   missingOnDisk.slice(0, 10).forEach(log);
   log(
-    `${passed ? "passed" : "FAILED"}: ${summary.faultsInjected} faults, ${verdicts.replies} replies, lost ${verdicts.lost}, ` +
+    `${passed ? "passed" : "FAILED"}: ${summary.faultsInjected} faults (${summary.faultsByMode.FaultTolerant} FaultTolerant, ` +
+      `${summary.faultsByMode.HighAvailability} HighAvailability), ${verdicts.replies} replies, lost ${verdicts.lost}, ` +
       `duplicated ${verdicts.duplicated}, reordered ${verdicts.reordered}, broken ${verdicts.broken}, ` +
       `${verdicts.survived} of ${verdicts.connections} connections survived, ${summary.disksCompared} disk and ` +
       `${summary.memoriesCompared} memory comparisons (median ${summary.memoryComparisonMs.p50Ms} ms); ` +
-      `${clients.repliesBeforeReboot} replies before expected reboots, all on disk`,
+      `${clients.rebootsCount} expected reboots`,
   );
   if (!passed) {
-    log(
-      each === undefined && !arePlain && !process.argv.includes("--detection-ms")
-        ? `again: make soak KILLS=${killsMax} SEED=${seed} STORE=${store}`
-        : `again: node test/soak/main.ts ${process.argv.slice(2).join(" ")} --seed ${seed}`,
-    );
+    log(`again: node test/soak/main.ts ${process.argv.slice(2).join(" ")} --seed ${seed}`);
   }
   return passed;
 }
 
-const isGood = await withLab({ log }, runSoak);
+// Most rounds start processes. The test runner provides the cache itself.
+if (process.env["NODE_COMPILE_CACHE"] === undefined) {
+  Object.assign(process.env, await fillCodeCache(resolve("build/soak-code-cache")));
+}
+const isGood = await withLab({ log, volatileCaches: true }, runSoak);
 process.exitCode = isGood ? 0 : 1;

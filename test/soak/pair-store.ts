@@ -201,7 +201,6 @@ async function rebootLastServer(context: FaultContext): Promise<InjectedFault> {
 export const storeRestarts: Readonly<Record<string, Restart>> = {
   blackoutWithoutWitness: {
     weight: 1,
-    mode: "FaultTolerant",
     faults: ["powerOffWitness", "powerOffPrimary", "powerOffStandby"],
     describe: () => "power off of both hosts and the witness, which does not return with them",
     inject: (context) => rebootWithoutWitness(context, pairHosts),
@@ -209,7 +208,6 @@ export const storeRestarts: Readonly<Record<string, Restart>> = {
   },
   rebootLastServer: {
     weight: 1,
-    mode: "FaultTolerant",
     faults: ["powerOffStandby", "powerOffWitness", "powerOffPrimary"],
     describe: (primary) =>
       `${label(otherHost(primary))} is lost, and ${label(primary)} reboots while the witness is down`,

@@ -63,7 +63,6 @@ const whileRunning = (loss: Loss): SoakFault => ({
 
 const withPowerLoss = (loss: Loss): Restart => ({
   weight: 1,
-  mode: "FaultTolerant",
   faults: [loss === "lost" ? "loseQuorumStore" : "restoreQuorumStore", "powerOffPrimary", "powerOffStandby"],
   describe: () => `the quorum's store is ${loss}, and both hosts lose power`,
   inject: async (context) => {

@@ -22,6 +22,7 @@ const kill = (change: Partial<RoundResult>): RoundResult => ({
 const good: SoakOutcome = {
   kills: [kill({})],
   faultsCount: 1,
+  faultsByMode: { FaultTolerant: 1, HighAvailability: 0 },
   violation: undefined,
   disksComparedCount: 3,
   memoriesComparedCount: 2,

@@ -11,6 +11,7 @@ export type SoakReport = {
   readonly passed: boolean;
   readonly seed: number;
   readonly faultsInjected: number;
+  readonly faultsByMode: SoakOutcome["faultsByMode"];
   readonly seconds: number;
   readonly violation: Violation | null;
   /** Acknowledged writes that are missing from the disks at the end. */
@@ -54,6 +55,7 @@ export function summarizeSoak(
     passed: isGood && clientFaults.length === 0 && rest.missingOnDisk.length === 0 && rest.traces.accepted,
     ...rest,
     faultsInjected: outcome.faultsCount,
+    faultsByMode: outcome.faultsByMode,
     violation: outcome.violation ?? null,
     clients,
     disksCompared: outcome.disksComparedCount,

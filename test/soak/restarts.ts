@@ -5,12 +5,11 @@
 import type { Problem } from "../lab/cluster.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
-import { type FaultName, label, type FaultContext, type InjectedFault } from "./fault.ts";
+import { type FaultName, label, type FaultContext, type InjectedFault, type Requirements } from "./fault.ts";
 import { plainFaults, type PlainFaultName } from "./faults.ts";
 
-export type Restart = {
+export type Restart = Requirements & {
   readonly weight: number;
-  readonly mode: "FaultTolerant" | "HighAvailability";
   /** The constituent faults, in order. */
   readonly faults: readonly FaultName[];
   readonly describe: (primary: PairHost) => string;
@@ -42,7 +41,7 @@ const self = (primary: PairHost): PairHost => primary;
 /** The problem that the side with an incomplete copy reports. */
 const ownerIsDown = (owner: PairHost): Problem => ({ type: "InSync", reason: "Unprotected", names: [nodeName(owner)] });
 
-async function powerOffBoth(
+export async function powerOffBoth(
   { cluster, disks }: FaultContext,
   isPeerFirst: boolean,
   primary: PairHost,
@@ -88,8 +87,9 @@ function leased(fault: PlainFaultName, bootsOn?: (primary: PairHost) => PairHost
   return {
     weight: 1,
     mode: "HighAvailability",
+    disk: plainFaults[fault].disk,
     faults: [fault],
-    describe: (primary) => `in HighAvailability mode: ${plainFaults[fault].describe(primary)}`,
+    describe: plainFaults[fault].describe,
     inject: plainFaults[fault].inject,
     ...(bootsOn === undefined ? {} : { bootsOn }),
   };
@@ -98,7 +98,6 @@ function leased(fault: PlainFaultName, bootsOn?: (primary: PairHost) => PairHost
 export const restarts: Readonly<Record<RestartName, Restart>> = {
   powerOffBoth: {
     weight: 2,
-    mode: "FaultTolerant",
     faults: ["powerOffPrimary", "powerOffStandby"],
     describe: () => "power off of both hosts",
     inject: (context) => powerOffBoth(context, false, context.primary),
@@ -106,7 +105,6 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
   },
   powerOffBothPeerFirst: {
     weight: 1,
-    mode: "FaultTolerant",
     faults: ["powerOffPrimary", "powerOffStandby"],
     describe: (primary) => `power off of both hosts, ${label(otherHost(primary))} comes back first`,
     inject: (context) => powerOffBoth(context, true, context.primary),

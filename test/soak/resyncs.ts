@@ -15,10 +15,11 @@ const placedOf = ({ cluster, guest }: FaultContext): PlacedGuest =>
   );
 
 /** An agent that is stopped hands its VMs over first. */
-async function reboot({ cluster, disks }: FaultContext, host: PairHost): Promise<InjectedFault> {
+export async function reboot({ cluster, disks }: FaultContext, host: PairHost): Promise<InjectedFault> {
   const atMs = Date.now();
   await cluster.agents[host].stop();
   await cluster.pairStore?.servers[host].stop();
+  cluster.lab.storageOf(host).sync();
   await cluster.powerOff(host);
   return { atMs, heal: () => disks.powerOn(cluster, host) };
 }
@@ -76,7 +77,6 @@ export const resyncFaults = {
 export const resyncRestarts: Readonly<Record<string, Restart>> = {
   stopAndStart: {
     weight: 1,
-    mode: "FaultTolerant",
     faults: ["stopAndStart"],
     describe: () => "clean stop and start",
     inject: async (context) => {

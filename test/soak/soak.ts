@@ -2,31 +2,31 @@
  * Soak test: injects faults repeatedly, and checks for data loss after each.
  *
  * A round starts with all VMs protected, and injects one or two random faults at a random time, sometimes followed by
- * another during the resync. Then all VMs must be protected again in bounded time; the clients, which never reconnect,
- * must have seen no fault; the replicas' disks must match, as must their memory, which is compared after each takeover
- * and periodically; and no orphan process may remain. A VM that is expected to pause must do so and report why. One
- * that is expected to reboot must retain all acknowledged writes. The first violation ends the run, because later
- * results would prove nothing.
+ * another during the resync. Then all VMs must be protected again in bounded time; both replicas must have every write
+ * that a client saw confirmed; the clients, which never reconnect, must have seen no fault; the replicas' disks must
+ * match, as must their memory, which is compared after each takeover and periodically; and no orphan process may remain.
+ * A VM that is expected to pause must do so and report why. A VM may reboot only if its mode and the faults allow that
+ * (targets.ts). The first violation ends the run, because later results would prove nothing.
  *
  * The seed determines the faults and their planned times, but not the host's timing.
  */
-import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
+import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import type { Cluster, GuestView, Takeover } from "../lab/cluster.ts";
 import { type LatencyStats, summarizeLatencies } from "../lab/clients/latency-stats.ts";
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
 import { duringCopy, findRound, type Round, RoundPicker } from "./catalogue.ts";
-import type { SoakClients } from "./clients.ts";
+import { countBootsOn, type SoakClients } from "./clients.ts";
 import { type FaultName, sleepRandom, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
 import type { FaultyDisks } from "./faulty-disks.ts";
-import { plainFaults } from "./faults.ts";
-import { storeFaults } from "./pair-store.ts";
+import { changeMode } from "./faults.ts";
 import type { FaultPair } from "./pairs.ts";
 import { findSurvival, type Survival } from "./survival.ts";
+import { chooseTarget, listMayReboot, pairedFaults } from "./targets.ts";
 
 export type RoundResult = {
   /** Sequence number of the round's last fault. */
@@ -50,6 +50,7 @@ export type SoakOptions = {
   readonly cluster: Cluster;
   readonly disks: FaultyDisks;
   readonly clients: SoakClients;
+  /** The number of faults for each mode that a VM has at the start. */
   readonly killsMax: number;
   readonly seed: number;
   /** Restricts the faults to these. The default is all. */
@@ -63,6 +64,8 @@ export type SoakOptions = {
 export type SoakOutcome = {
   readonly kills: readonly RoundResult[];
   readonly faultsCount: number;
+  /** A fault counts for the mode of its VM, and for that of another VM whose protection it has interrupted. */
+  readonly faultsByMode: Readonly<Record<AvailabilityMode, number>>;
   readonly violation: Violation | undefined;
   readonly disksComparedCount: number;
   readonly memoriesComparedCount: number;
@@ -84,8 +87,8 @@ const compareAttemptsMax = 5;
 const progressTimeoutMs = 30_000;
 /** Rounds between memory comparisons when there is no takeover. */
 const COMPARE_MEMORY_EVERY = 4;
-
-const pairedFaults = { ...plainFaults, ...storeFaults };
+/** Rounds after which the VMs exchange their modes, so that each kind of disk is used in both. */
+const EXCHANGE_MODES_EVERY = 10;
 
 export class Soak {
   readonly #options: SoakOptions;
@@ -93,12 +96,16 @@ export class Soak {
   readonly #picker: RoundPicker;
   readonly #kills: RoundResult[] = [];
   #faultsCount = 0;
+  readonly #faultsByMode = { FaultTolerant: 0, HighAvailability: 0 };
+  /** The mode of each VM, unless a round requires the other. */
+  readonly #modes: AvailabilityMode[];
   #disksComparedCount = 0;
   readonly #memoryComparisonsMs: number[] = [];
   #current = "";
 
   constructor(options: SoakOptions) {
     this.#options = options;
+    this.#modes = options.cluster.guests.map(({ name }) => options.cluster.modeOf(name));
     this.#random = new Random(options.seed);
     this.#picker = new RoundPicker(this.#random, options.faults, options.cluster.pairStore !== undefined);
   }
@@ -115,6 +122,7 @@ export class Soak {
     return {
       kills: this.#kills,
       faultsCount: this.#faultsCount,
+      faultsByMode: this.#faultsByMode,
       violation,
       disksComparedCount: this.#disksComparedCount,
       memoriesComparedCount: this.#memoryComparisonsMs.length,
@@ -126,7 +134,7 @@ export class Soak {
   get #progress(): { readonly done: number; readonly total: number } {
     const { each, killsMax } = this.#options;
     return each === undefined
-      ? { done: this.#faultsCount, total: killsMax }
+      ? { done: Math.min(...this.#modes.map((mode) => this.#faultsByMode[mode])), total: killsMax }
       : { done: this.#kills.length, total: each.length };
   }
 
@@ -147,21 +155,33 @@ export class Soak {
   }
 
   async #runRound(): Promise<RoundResult> {
-    const { cluster, disks } = this.#options;
+    const { cluster, disks, clients } = this.#options;
     const random = this.#random;
-    const guest = present(cluster.guests[random.below(cluster.guests.length)], "a guest").name;
     const named = this.#options.each?.[this.#kills.length];
     const round = named === undefined ? this.#picker.draw() : findRound(named);
-    this.#current = `${round.name} (${guest})`;
+    const guest = await this.#prepareTarget(round);
+    const target = `${guest}, ${cluster.modeOf(guest)}`;
+    this.#current = `${round.name} (${target})`;
     // A slow machine may have lost its protection by itself while we slept.
     const views = await cluster.waitUntilRedundant(protectTimeoutMs);
     const primary = present(views.find(({ name }) => name === guest)?.primary, `a primary of ${guest}`);
-    const done = await this.#inject(round, { cluster, disks, guest, primary, random });
+    const context = { cluster, disks, clients, guest, primary, random };
+    const rebootsBefore = clients.countReboots(guest);
+    clients.allowReboots(listMayReboot(round, context));
+    const done = await this.#inject(round, context);
     this.#faultsCount += done.faults.length;
     // An agent's status is stale right after a fault.
     await sleep(settleMs);
     await cluster.waitUntilProtected(protectTimeoutMs);
+    await clients.waitForProgress(progressTimeoutMs);
+    clients.forbidReboots();
     const { atMs } = done;
+    const affected = cluster.guests.filter(
+      ({ name }) => name === guest || cluster.listTransitions(name, atMs).length > 0,
+    );
+    for (const mode of new Set(affected.map(({ name }) => cluster.modeOf(name)))) {
+      this.#faultsByMode[mode] += done.faults.length;
+    }
     const takeover = pairHosts
       .map((host) => cluster.findTakeover(host, guest, atMs))
       .find((found) => found !== undefined);
@@ -169,13 +189,31 @@ export class Soak {
       number: this.#faultsCount,
       round: round.name,
       guest,
-      survival: findSurvival(cluster, guest, atMs),
+      survival: clients.countReboots(guest) > rebootsBefore ? "booted" : findSurvival(cluster, guest, atMs),
       ...done,
-      says: `${done.says} (${guest})`,
+      says: `${done.says} (${target})`,
       takeover,
       protectedAfterMs: findProtectedAgain(cluster, atMs) - atMs,
       checkedAtMs: Date.now(),
     };
+  }
+
+  /** Chooses the round's VM, and gives every VM its mode for the round. */
+  async #prepareTarget(round: Round): Promise<string> {
+    const { cluster, disks } = this.#options;
+    this.#current = `a change of mode before ${round.name}`;
+    if ((this.#kills.length + 1) % EXCHANGE_MODES_EVERY === 0) {
+      this.#modes.reverse();
+    }
+    const candidates = cluster.guests.map(({ name }, index) => {
+      const mode = present(this.#modes[index], "a mode");
+      return { name, mode, faultsCount: this.#faultsByMode[mode] };
+    });
+    const target = chooseTarget(round, candidates, disks, this.#random);
+    for (const { name, mode } of candidates) {
+      await changeMode(cluster, name, name === target.name ? target.mode : mode);
+    }
+    return target.name;
   }
 
   #inject(round: Round, context: FaultContext): Promise<Injection> {
@@ -286,32 +324,16 @@ export class Soak {
     { restart }: Extract<Round, { readonly tag: "restart" }>,
     context: FaultContext,
   ): Promise<Injection> {
-    const { clients, cluster } = this.#options;
     const { guest, primary } = context;
-    const level = restart.mode === "HighAvailability" ? await plainFaults.lowerLevel.inject(context) : undefined;
-    const lost = await clients.stop();
-    let atMs = 0;
-    const missing = await clients.runThroughReboot(async () => {
-      const to = restart.bootsOn?.(primary);
-      const bootsBefore = to === undefined ? 0 : this.#countBoots(guest, to);
-      const injected = await restart.inject(context);
-      ({ atMs } = injected);
-      await this.#waitForOutage(restart, context);
-      await injected.heal?.();
-      if (to !== undefined) {
-        await this.#waitForBoot(guest, to, bootsBefore);
-      }
-      await cluster.waitUntilProtected(protectTimeoutMs);
-    });
-    if (lost.length > 0 || missing.length > 0) {
-      throw new Error([...lost, ...missing].join("; "));
+    const to = restart.bootsOn?.(primary);
+    const bootsBefore = to === undefined ? 0 : this.#countBoots(guest, to);
+    const { atMs, heal } = await restart.inject(context);
+    await this.#waitForOutage(restart, context);
+    await heal?.();
+    if (to !== undefined) {
+      await this.#waitForBoot(guest, to, bootsBefore);
     }
-    await level?.heal?.();
-    clients.start();
-    await clients.waitForProgress(bootTimeoutMs);
-    const faults = level === undefined ? restart.faults : ["lowerLevel", ...restart.faults];
-    const done = { faults, says: restart.describe(primary), atMs };
-    return restart.bootsOn === undefined ? done : { ...done, survival: "booted" };
+    return { faults: restart.faults, says: restart.describe(primary), atMs };
   }
 
   /** Waits until the fault has taken effect, so that healing cannot prevent the reboot. */
@@ -336,12 +358,11 @@ export class Soak {
 
   /** Counts a VM's completed boots on a host. */
   #countBoots(guest: string, host: PairHost): number {
-    const { specs } = present(
+    const placed = present(
       this.#options.cluster.guests.find(({ name }) => name === guest),
       guest,
     );
-    const output = readFileSync(specs[host].serialLog, { encoding: "latin1", flag: "a+" });
-    return output.split("twinrun: guest ready").length - 1;
+    return countBootsOn(placed, host);
   }
 
   async #waitForBoot(guest: string, host: PairHost, before: number): Promise<void> {
@@ -354,7 +375,7 @@ export class Soak {
 
   /** Injects a survivable fault once the resync has started. */
   async #injectDuringCopy(guest: string): Promise<readonly FaultName[]> {
-    const { cluster, disks, faults } = this.#options;
+    const { cluster, disks, clients, faults } = this.#options;
     const seen: GuestView[] = await cluster.waitFor(
       `${guest} is being copied, or protected again`,
       (views) => views.some(({ name, report }) => name === guest && isCopyingOrDone(report?.state)),
@@ -370,16 +391,20 @@ export class Soak {
       return [];
     }
     const allowed = duringCopy.filter(
-      ({ name, fault }) => (faults?.includes(name) ?? true) && isSpared(seen, view, fault.powersOff?.(primary)),
+      ({ name, fault }) =>
+        (faults?.includes(name) ?? true) &&
+        (fault.disk === undefined || disks.find(guest, fault.disk) !== undefined) &&
+        isSpared(seen, view, fault.powersOff?.(primary)),
     );
     if (allowed.length === 0) {
       return [];
     }
-    const { name, fault } = present(allowed[this.#random.below(allowed.length)], "a fault");
+    const round = present(allowed[this.#random.below(allowed.length)], "a fault");
+    const { name, fault } = round;
+    const context = { cluster, disks, clients, guest, primary, random: this.#random };
+    clients.allowReboots(listMayReboot(round, context));
     this.#options.log(`     and during the copy: ${fault.describe(primary)}`);
-    const injected = await injectIfPresent(() =>
-      fault.inject({ cluster, disks, guest, primary, random: this.#random }),
-    );
+    const injected = await injectIfPresent(() => fault.inject(context));
     if (injected?.heal !== undefined) {
       await sleepRandom(this.#random, fault.durationMs);
       await injected.heal();
@@ -390,8 +415,9 @@ export class Soak {
   /** Checks the invariants of protected VMs, at the start and after each round. */
   async #check(runRound?: RoundResult): Promise<Violation | undefined> {
     const { clients } = this.#options;
-    if (clients.faultsCount > 0) {
-      return this.#buildViolation("a client saw a fault (its result says which)");
+    const lost = await clients.listLostWrites();
+    if (lost.length > 0) {
+      return this.#buildViolation(lost.join("\n"));
     }
     const mustCompareMemory = runRound?.takeover !== undefined || this.#kills.length % COMPARE_MEMORY_EVERY === 0;
     const [unequalDisk, unequalMemory, orphans] = await Promise.all([
@@ -410,14 +436,16 @@ export class Soak {
   async #compareMemories(): Promise<string | undefined> {
     const { cluster } = this.#options;
     const found = await Promise.all(
-      cluster.guests.map(async ({ name }) => {
-        const { differing, ms } = await compareMemory(cluster, name);
-        this.#memoryComparisonsMs.push(ms);
-        const [first] = differing;
-        return first === undefined
-          ? undefined
-          : `${name}: ${differing.length} pages of its memory differ, the first in ${first.block} at byte ${first.offset}`;
-      }),
+      cluster.guests
+        .filter(({ name }) => cluster.modeOf(name) === "FaultTolerant")
+        .map(async ({ name }) => {
+          const { differing, ms } = await compareMemory(cluster, name);
+          this.#memoryComparisonsMs.push(ms);
+          const [first] = differing;
+          return first === undefined
+            ? undefined
+            : `${name}: ${differing.length} pages of its memory differ, the first in ${first.block} at byte ${first.offset}`;
+        }),
     );
     return found.find((unequal) => unequal !== undefined);
   }

@@ -1,7 +1,7 @@
 /**
  * Protocol of a client process. Options are JSON in the first argument. Over Node's IPC channel the client sends
- * `progress` four times a second, accepts `"stop"`, sends one `result` or `failed`, and exits. It also exits when the
- * channel closes.
+ * `progress` four times a second, accepts `"stop"` and `"abandon"`, sends one `result` or `failed`, and exits. It also
+ * exits when the channel closes.
  */
 import type { ClientSession, ClientProgress, ClientResult } from "./client-session.ts";
 
@@ -17,8 +17,8 @@ export async function runClientProcess<Reply>(
   createSession: (options: unknown) => ClientSession<Reply>,
 ): Promise<void> {
   const session = createSession(JSON.parse(process.argv[2] ?? "{}"));
-  process.on("message", () => {
-    session.stop();
+  process.on("message", (message) => {
+    session[message === "abandon" ? "abandon" : "stop"]();
   });
   process.on("disconnect", () => {
     process.exit(1);

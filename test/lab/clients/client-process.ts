@@ -26,7 +26,7 @@ export class Client {
   readonly kind: keyof ClientOptions;
   readonly #child: ChildProcess;
   readonly #result: Promise<ClientResult>;
-  #progress: ClientProgress = { repliesCount: 0, faultsCount: 0 };
+  #progress: ClientProgress = { repliesCount: 0, faultsCount: 0, acknowledged: [] };
   #stderr = "";
 
   constructor(kind: keyof ClientOptions, child: ChildProcess) {
@@ -54,10 +54,10 @@ export class Client {
     return this.#result;
   }
 
-  stop(): Promise<ClientResult> {
+  stop(how: "stop" | "abandon" = "stop"): Promise<ClientResult> {
     if (this.#child.connected) {
       // If the client is dying, the exit handler reports it.
-      this.#child.send("stop", () => undefined);
+      this.#child.send(how, () => undefined);
     }
     return this.#result;
   }

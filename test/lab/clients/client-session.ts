@@ -49,6 +49,8 @@ export type ClientSessionOptions = {
   readonly gapMs: number;
   /** File for all samples as "EPOCH_MS LATENCY_MS" lines; empty to disable. */
   readonly samplesPath: string;
+  /** Does not verify if all connections have failed, after which the guest may be down for long. */
+  readonly verifiesOnlyAtStop?: boolean;
 };
 
 export const defaultSessionOptions: ClientSessionOptions = {
@@ -62,7 +64,12 @@ export const defaultSessionOptions: ClientSessionOptions = {
 
 export type Gap = { readonly connection: number; readonly startedAtMs: number; readonly ms: number };
 
-export type ClientProgress = { readonly repliesCount: number; readonly faultsCount: number };
+export type ClientProgress = {
+  readonly repliesCount: number;
+  readonly faultsCount: number;
+  /** The last acknowledged number of each connection. */
+  readonly acknowledged: readonly number[];
+};
 
 export type ClientResult = {
   readonly connectionsCount: number;
@@ -95,7 +102,9 @@ export class ClientSession<Reply> {
   readonly #acknowledged: number[];
   readonly #faulty = new Set<number>();
   #longestGap: Gap | null = null;
+  #connections: readonly ReplyConnection<Reply>[] = [];
   #stopping = false;
+  #isAbandoned = false;
   #startedAtMs = 0;
 
   constructor(protocol: ClientProtocol<Reply>, options: ClientSessionOptions) {
@@ -105,7 +114,7 @@ export class ClientSession<Reply> {
   }
 
   get progress(): ClientProgress {
-    return { repliesCount: this.#latenciesMs.length, faultsCount: this.#faulty.size };
+    return { repliesCount: this.#latenciesMs.length, faultsCount: this.#faulty.size, acknowledged: this.#acknowledged };
   }
 
   /** Stops after the requests in flight have completed. */
@@ -113,19 +122,28 @@ export class ClientSession<Reply> {
     this.#stopping = true;
   }
 
+  /** Stops at once and verifies nothing, for a guest that has lost its connections in a reboot. */
+  abandon(): void {
+    this.stop();
+    this.#isAbandoned = true;
+    this.#connections.forEach((opened) => opened.abandon());
+  }
+
   async run(): Promise<ClientResult> {
     const all = this.#acknowledged.map((_, connection) => connection);
     const connections = await Promise.all(all.map((connection) => this.#protocol.open(connection)));
+    this.#connections = connections;
     this.#startedAtMs = clientClockMs();
     await Promise.all(connections.map((opened, connection) => this.#runConnection(opened, connection)));
     const endedAtMs = clientClockMs();
     // Give duplicate replies time to arrive.
-    await sleep(500);
+    await sleep(this.#isAbandoned ? 0 : 500);
     for (const [connection, opened] of connections.entries()) {
       this.#checkLeftovers(opened, connection);
       opened.close();
     }
-    for (const connection of all) {
+    const isVerified = !this.#isAbandoned && (this.#stopping || this.#options.verifiesOnlyAtStop !== true);
+    for (const connection of isVerified ? all : []) {
       await this.#verify(connection);
     }
     if (this.#options.samplesPath !== "") {

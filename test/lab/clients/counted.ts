@@ -22,33 +22,46 @@ export type CountedOptions = Partial<ClientSessionOptions> & {
   readonly connectTimeoutMs?: number;
   /** Connections are numbered from here; two clients of one guest must not share a number. */
   readonly firstConnection?: number;
+  /** Sends multiples of this odd number, which spreads the writes over the connection's sectors. */
+  readonly stride?: number;
+  /** Writes of earlier clients on each connection. This one continues their numbers, so that old data cannot hide a lost write. */
+  readonly earlierCounts?: readonly number[];
 };
 
 export function createCountedSession(options: CountedOptions): ClientSession<string> {
   const { host, memoryOnly = false, disksCount = 1, connectTimeoutMs, firstConnection = 0 } = options;
+  const { stride = 1, earlierCounts = [] } = options;
+  const countOf = (connection: number, number: number): number => (earlierCounts[connection] ?? 0) + number;
+  const encodeOn = (connection: number) => (number: number) => countOf(connection, number) * stride;
   const open = async (connection: number): Promise<ReplyConnection<string>> => {
     const port = (memoryOnly ? guestPorts.echo : guestPorts.synced) + firstConnection + connection;
     return new ReplyConnection(await connectToGuest(host, port, connectTimeoutMs), parseLine);
   };
   const verify = async (connection: number, acknowledged: number): Promise<ReplyVerdict | undefined> => {
-    const range = syncedRange(firstConnection + connection, acknowledged, disksCount);
+    const range = syncedRange(firstConnection + connection, encodeOn(connection)(acknowledged), disksCount);
     const sectors = await readGuestSectors(host, range.disk, range.firstSector, range.sectorsCount);
-    return findMissingNumber(sectors, firstConnection + connection, acknowledged);
+    return findMissingNumber(sectors, firstConnection + connection, countOf(connection, acknowledged), stride);
   };
   return new ClientSession(
     {
       open,
-      encodeRequest: (_, number) => `${number}\n`,
-      checkResult: (_, number, reply) => checkCountedReply(number, reply, memoryOnly),
+      encodeRequest: (connection, number) => `${encodeOn(connection)(number)}\n`,
+      checkResult: (connection, number, reply) => checkCountedReply(number, reply, memoryOnly, encodeOn(connection)),
       ...(memoryOnly ? {} : { verify }),
     },
     { ...defaultSessionOptions, ...options },
   );
 }
 
-/** Exported for its test. */
-export function checkCountedReply(number: number, reply: string, memoryOnly: boolean): ReplyVerdict | undefined {
-  const expected = memoryOnly ? String(number) : `${number} ${number} ${number === 1 ? "-" : number - 1}`;
+/** Exported for its test. `encode` returns the number that was sent for a request. */
+export function checkCountedReply(
+  number: number,
+  reply: string,
+  memoryOnly: boolean,
+  encode: (number: number) => number = (same) => same,
+): ReplyVerdict | undefined {
+  const sent = encode(number);
+  const expected = memoryOnly ? String(sent) : `${sent} ${number} ${number === 1 ? "-" : encode(number - 1)}`;
   if (reply === expected) {
     return undefined;
   }
@@ -57,8 +70,8 @@ export function checkCountedReply(number: number, reply: string, memoryOnly: boo
   if (replyNumber === undefined || Number.isNaN(replyNumber)) {
     return { kind: "wrong", detail };
   }
-  if (replyNumber !== number) {
-    return { kind: replyNumber < number ? "duplicated" : "reordered", detail };
+  if (replyNumber !== sent) {
+    return { kind: replyNumber < sent ? "duplicated" : "reordered", detail };
   }
   return { kind: (count ?? number) > number ? "duplicated" : "lost", detail };
 }

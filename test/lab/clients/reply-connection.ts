@@ -61,6 +61,11 @@ export class ReplyConnection<Reply> {
     });
   }
 
+  /** Gives up the reply that is awaited. */
+  abandon(): void {
+    this.#markBroken("abandoned by the client");
+  }
+
   close(): void {
     this.#closing = true;
     this.#socket.destroy();

@@ -32,8 +32,16 @@ export function findNewestNumber(sectors: Buffer, connection: number): number {
   return Math.max(...numbers);
 }
 
-/** Reports acknowledged numbers missing from their sectors. `sectors` begins at the connection's first sector. */
-export function findMissingNumber(sectors: Buffer, connection: number, acknowledged: number): ReplyVerdict | undefined {
+/**
+ * Reports acknowledged numbers missing from their sectors. `sectors` begins at the connection's first sector. The numbers are the
+ * first `acknowledged` multiples of `stride`.
+ */
+export function findMissingNumber(
+  sectors: Buffer,
+  connection: number,
+  acknowledged: number,
+  stride = 1,
+): ReplyVerdict | undefined {
   const { sectorsEach, sectorBytes } = syncedLayout;
   const textOf = (number: number): string => {
     const start = (number % sectorsEach) * sectorBytes;
@@ -41,13 +49,19 @@ export function findMissingNumber(sectors: Buffer, connection: number, acknowled
   };
   // One unacknowledged number may have overwritten the oldest.
   const oldest = Math.max(1, acknowledged - sectorsEach + 2);
-  const numbers = Array.from({ length: Math.max(0, acknowledged - oldest + 1) }, (_, index) => oldest + index);
-  const missing = numbers.filter((number) => textOf(number) !== `${connection} ${number}`);
+  const numbers = Array.from(
+    { length: Math.max(0, acknowledged - oldest + 1) },
+    (_, index) => (oldest + index) * stride,
+  );
+  // A client that still writes may have reused more sectors since its count was read.
+  const isPresent = (number: number): boolean =>
+    [number, number + sectorsEach * stride].some((each) => textOf(number) === `${connection} ${each}`);
+  const missing = numbers.filter((number) => !isPresent(number));
   const [first] = missing;
   if (first === undefined) {
     return undefined;
   }
-  const found = textOf(first) === "" ? "nothing" : `"${textOf(first).slice(0, 40)}"`;
+  const found = textOf(first) === "" ? "nothing" : JSON.stringify(textOf(first).slice(0, 40));
   // These details distinguish a local hole, a lost tail and a short read.
   const extent = `${missing.length} of ${numbers.length} are missing up to ${missing.at(-1) ?? first}`;
   const read = `${Math.floor(sectors.length / sectorBytes)} sectors were read`;
@@ -60,8 +74,9 @@ export function findMissingInImage(
   imagePaths: readonly string[],
   connection: number,
   acknowledged: number,
+  stride = 1,
 ): ReplyVerdict | undefined {
-  const { disk, firstSector, sectorsCount } = syncedRange(connection, acknowledged, imagePaths.length);
+  const { disk, firstSector, sectorsCount } = syncedRange(connection, acknowledged * stride, imagePaths.length);
   const path = imagePaths[disk === "vda" ? 0 : 1] ?? "";
   const sectors = Buffer.alloc(sectorsCount * syncedLayout.sectorBytes);
   const file = openSync(path, "r");
@@ -70,5 +85,5 @@ export function findMissingInImage(
   } finally {
     closeSync(file);
   }
-  return findMissingNumber(sectors, connection, acknowledged);
+  return findMissingNumber(sectors, connection, acknowledged, stride);
 }
