@@ -8,12 +8,13 @@ import { ProvenanceExchange } from "./provenance-exchange.ts";
 
 const inSync: QuorumRecord = { ...record, peerState: "InSync" };
 const alone: QuorumRecord = { ...inSync, version: inSync.version + 1, peerState: "Stale" };
-const request = {
+const request: QuorumRequest = {
   guest: record.guest,
-  node: record.owner,
+  by: record.owner,
+  expectedVersion: inSync.version,
   requestId: "1",
   change: { tag: "runAlone" },
-} as QuorumRequest;
+};
 const forced = applyStoreOverride({ before: inSync, request, record: alone }, "2026-03-01T10:00:00Z");
 
 const serialOf =
