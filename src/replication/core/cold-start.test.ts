@@ -83,6 +83,16 @@ describe("an owner whose standby is in sync", () => {
       [checked(true), qemuReady, read(), takenOver],
       "startGuest killGuest exit",
     ],
+    [
+      "passes the agent's checks again after an outage of the quorum",
+      [checked(false), qemuReady, { ...granted, outcome: { tag: "unreachable" } }, granted],
+      "startGuest askQuorum startGuest",
+    ],
+    [
+      "passes them again after it had to wait",
+      [{ tag: "coldStartAsked", request: "Wait" }, checked(false), qemuReady, { tag: "coldStartAsked" }],
+      "startGuest startGuest",
+    ],
     ["leaves the VM to it if QEMU fails", [{ tag: "guestFailed" }], "startGuest exit"],
     ["gives it up before a restore", [{ tag: "restorePending" }, granted], "startGuest askQuorum startGuest"],
   ])("%s", (_, events, expected) => {

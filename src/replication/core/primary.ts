@@ -810,7 +810,7 @@ function whileColdWaiting(draft: Draft, event: SideEvent, state: StateOf<"coldWa
     case "quorumAnswered":
       return isStaleResponse(draft, event) ? draft : onColdStartResponse(draft, event, state);
     case "guestReady": {
-      const ready = { ...state, qemu: "ready" } as const;
+      const ready = defersColdStart(draft.side) ? dropQemu(state) : ({ ...state, qemu: "ready" } as const);
       return state.qemu === "starting" ? requestBoot(draft.becomePrimary(ready), ready) : draft;
     }
     case "restorePending":
@@ -838,20 +838,23 @@ function requestBoot(draft: Draft, state: StateOf<"coldWaiting">): Draft {
     : requestRunAlone(draft.becomePrimary({ ...state, requesting: true }));
 }
 
-function onColdStartResponse(draft: Draft, event: QuorumResponseEvent, { qemu }: StateOf<"coldWaiting">): Draft {
+function onColdStartResponse(draft: Draft, event: QuorumResponseEvent, state: StateOf<"coldWaiting">): Draft {
   switch (event.outcome.tag) {
     case "granted":
       draft.abandonRequest();
-      return qemu === "ready" ? runFromDisks(draft.disarm("look")) : boot(draft);
+      return state.qemu === "ready" ? runFromDisks(draft.disarm("look")) : boot(draft);
     case "refused":
       if (isStillOwner(draft)) {
         return requestRunAlone(draft);
       }
       return fence(draft); // Taken over: the next engine is the standby.
     default:
-      return draft.arm("retry");
+      return draft.becomePrimary(dropQemu(state)).arm("retry");
   }
 }
+
+/** The agent checks for each new QEMU that no other site runs the VM. After a wait that is out of date, so it is replaced. */
+const dropQemu = ({ tag, requesting }: StateOf<"coldWaiting">): StateOf<"coldWaiting"> => ({ tag, requesting });
 
 /**
  * Requests permission to run without a standby. If the record names a different peer, the pair was recreated: the same
