@@ -50,7 +50,7 @@ export const replicaContent = struct({
     .describe("How far the VM's history had come when the volumes were last written; absent if they never were."),
   serial: serialFields
     .optional()
-    .describe("How far a primary had come with its last standby; absent while it is protected."),
+    .describe("How far the primary had come with its last standby, as this replica knows it; absent while in sync."),
   volumes: atomicList(
     struct({
       name: text(253).describe("The name of the disk, or firmware.variables or firmware.tpm for the firmware state."),

@@ -63,6 +63,13 @@ describe("a replica that was replaced while its node was off", () => {
     expect([world.isReady, world.vm?.status?.term, listRetired(world)]).toEqual([true, 3, ["Diverged node-b"]]);
   });
 
+  test("stays if it has seen a reverted primary boot, but had no QEMU to refuse it", async () => {
+    const world = await play(setup, "power P off; power S off; wait 8; cordon S");
+    world.scenario.agents.replicaOf(world.pair?.spec.guest ?? "", "node-a").sharedSerial -= 10;
+    await world.play("power P on; power S on; wait 25; power S off; wait 10; skip 80; wait 15; power S on; wait 10");
+    expect([world.isReady, listRetired(world)]).toEqual([true, ["Diverged node-b"]]);
+  });
+
   test("stays if an override has followed", async () => {
     const override = "power P off; power S off; wait 8; power S on; wait 10; override S; wait 10; power P on; wait 25";
     const world = await play(setup, LATE_STANDBY, override, "power node-b on; wait 10");

@@ -242,7 +242,8 @@ export class SimulatedReplica {
       Consistent: undefined,
     };
     const isUnprotected = generation?.isOwner === true && generation.syncedVersion < generation.recordVersion;
-    const serial = isUnprotected ? this.#serial : undefined;
+    const received = generation?.isOwner === false ? this.primarySerial : undefined;
+    const serial = isUnprotected ? this.#serial : received;
     return { state, time: state === stored ? time : undefined, message: messages[state], generation, serial, volumes };
   }
 

@@ -1389,7 +1389,8 @@ spec:
                               - syncedVersion
                               - overrideTerm
                           serial:
-                            description: How far a primary had come with its last standby; absent while it is protected.
+                            description: How far the primary had come with its last standby, as this replica knows it; absent
+                              while in sync.
                             type: object
                             properties:
                               lineage:

@@ -10,6 +10,7 @@ import type { ReplicaContent } from "../../../api/replica-content.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { findPeerConflict } from "../../../replication/core/generation.ts";
+import { hasGoneBack } from "../../../replication/core/provenance.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide, readPower } from "../guest/power-view.ts";
@@ -49,15 +50,21 @@ export function isTemporary(observed: Observed, { sides }: PairView, volume: Sto
 /** True if the VM runs, and has every acknowledged write that the other side's volumes have. */
 export function continuesPeer(observed: Observed, view: PairView): boolean {
   const primary = findRunningSide(view);
-  const doubt = findGenerationConflict(view) ?? findOutdatedRecord(view) ?? explainStaleReport(view, observed);
-  if (primary === undefined || doubt !== undefined) {
+  if (primary === undefined || findDoubt(observed, view) !== undefined) {
     return false;
   }
   if (view.isInSync || (hasTakenOver(primary) && !isForced(view, primary))) {
     return true;
   }
-  return hasSeenBoot(view, primary) && reportsNoConflict(view, primary);
+  return hasSeenBoot(view, primary) && reportsNoConflict(view, primary) && !isReverted(view, primary);
 }
+
+const findDoubt = (observed: Observed, view: PairView): unknown =>
+  findGenerationConflict(view) ?? findOutdatedRecord(view) ?? explainStaleReport(view, observed);
+
+/** A server that was reverted to a snapshot may have the same generation. The peer's engine refuses it only once it has a QEMU. */
+const isReverted = (view: PairView, primary: PairSide): boolean =>
+  hasGoneBack(peerOf(view, primary).report?.content?.serial, primary.report?.content?.serial);
 
 /** A VMI that was started as a standby runs the VM only if it was in sync with the side that ran it before. */
 const hasTakenOver = ({ vmi }: PairSide): boolean =>
