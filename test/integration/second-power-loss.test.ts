@@ -40,6 +40,7 @@ function listMissing({ guest }: Pair, host: PairHost, numbers: readonly number[]
 let lastNumber = 1000;
 
 test.each([
+  ["FaultTolerant", "failover", "got the grant"],
   ["FaultTolerant", "failover", "resumed the VM"],
   ["FaultTolerant", "switchover", "got the grant"],
   ["HighAvailability", "failover", "got the grant"],
