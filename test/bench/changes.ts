@@ -24,6 +24,8 @@ const changedBytes = 64 * MIB;
 const timeoutMs = 600_000;
 /** A failover that the benchmark does not cause would invalidate it. */
 const failover = { detectionTimeoutMs: 5000 };
+/** The verification after a reboot would count as the next resync's reads. */
+const checkpoint = { verifyOnSchedule: false };
 
 type Pair = { readonly cluster: Cluster; readonly guest: PlacedGuest; readonly primary: PairHost };
 
@@ -88,7 +90,7 @@ export function measureChanges(bench: Bench): Promise<BenchResult[]> {
     // Direct I/O leaves nothing in the page cache, where a read would not be counted.
     const guest = bench.place(lab, "busybox", "changes", { options: { directDisk: true } });
     fillDisks(guest, dataBytes);
-    const cluster = await bench.protect(lab, [guest], { failover });
+    const cluster = await bench.protect(lab, [guest], { checkpoint, failover });
     const results = [measureRecordMemory()];
     for (const interruption of interruptions) {
       const result = await measureInterruption(cluster, guest, interruption, dataBytes);

@@ -29,7 +29,7 @@ export const waitTimeoutMs = accelerator.name === "kvm" ? 900_000 : 180_000;
 export type Scenario = { readonly lab: Lab; readonly cluster: Cluster; readonly guest: PlacedGuest };
 export type ScenarioGuest = Partial<GuestRequest> &
   Pick<LabOptions, "volatileCaches"> &
-  Pick<ClusterOptions, "mode" | "installation" | "failover" | "uplinks" | "environment" | "store"> & {
+  Pick<ClusterOptions, "mode" | "installation" | "checkpoint" | "failover" | "uplinks" | "environment" | "store"> & {
     /** Runs when disks and configuration exist, before any process starts. */
     readonly prepare?: (scenario: Scenario) => Promise<void> | void;
   };
@@ -39,6 +39,7 @@ export async function runGuestScenario(
   {
     mode = "FaultTolerant",
     installation,
+    checkpoint = {},
     failover = {},
     uplinks = [],
     environment = {},
@@ -56,6 +57,7 @@ export async function runGuestScenario(
       guests: [guest],
       firstPrimary: "a",
       mode,
+      checkpoint,
       failover,
       uplinks,
       environment,

@@ -110,13 +110,13 @@ async function expectEqualDisks(cluster: PodCluster): Promise<void> {
             await expectEqualDisks(cluster);
           }
 
-          // After a switchover, only the disks of the new pod are compared.
+          // After a switchover, the device is compared too, because a new QEMU has opened it.
           const term = ((await cluster.readPair())[primary]?.term ?? 0) + 1;
           primary = otherHost(primary);
           await cluster.patchPair({ spec: { roles: { term, primary: nodeName(primary) } } });
           await cluster.waitUntilProtected(primary, waitTimeoutMs / 4);
           expect(readResyncs(lab, primary).at(-1)?.disks).toBe("changes");
-          expect(readResyncs(lab, primary).at(-1)?.compared).not.toContain("disk1");
+          expect(readResyncs(lab, primary).at(-1)?.compared).toContain("disk1");
           await expectEqualDisks(cluster);
 
           // The engine exits with the agent, and the other side takes over. Its disks are raw and stay so.

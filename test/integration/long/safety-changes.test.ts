@@ -48,6 +48,8 @@ function overwrite(path: string, fromMib: number, countMib: number): void {
 const withPair = sharePair({
   disksCount: 2,
   options: { secondMonitor: true },
+  // The verification after a reboot would count as a resync's reads, and repair what that has missed.
+  checkpoint: { verifyOnSchedule: false },
   prepare: (scenario) => {
     overwrite(pathOf(scenario, "a"), 0, DATA_MIB);
     truncateSync(pathOf(scenario, "b"), DATA_MIB * MIB);
