@@ -15,9 +15,12 @@ export const stampImage = (
   writtenAtMs: isInPod ? stats.mtimeMs : stats.ctimeMs,
 });
 
+/** A restore or failback reaches a pod's volumes through descriptors of the agent. */
+const isOfPod = (name: string): boolean => findPodPid(name) !== undefined || /^\/proc\/\d+\/fd\/\d+$/.test(name);
+
 /** Null for a block device, whose node records no writes. */
 export function encodeFileStamp(name: string, stats: Stats): string | null {
-  const { identity, writtenAtMs } = stampImage(stats, findPodPid(name) !== undefined);
+  const { identity, writtenAtMs } = stampImage(stats, isOfPod(name));
   return stats.isFile() ? `${identity} ${stats.size} ${writtenAtMs}` : null;
 }
 
