@@ -207,7 +207,13 @@ export class SimEngine {
     });
   }
 
+  #checkContent(): void {
+    const { node, content } = this.#host;
+    this.#world.checks.expect(content === "Consistent", `${node} runs the guest on volumes that are ${content}`);
+  }
+
   #checkBoot({ record }: Side): void {
+    this.#checkContent();
     const { guest } = this.#attached;
     if (guest !== undefined) {
       guest.term = record?.term ?? 0;
@@ -282,8 +288,7 @@ export class SimEngine {
       },
       pauseGuest: () => this.#attached.guest?.stop(),
       resumeGuest: () => {
-        const { node, content } = this.#host;
-        this.#world.checks.expect(content === "Consistent", `${node} runs the guest on volumes that are ${content}`);
+        this.#checkContent();
         this.#attached.guest?.resume();
       },
       announceGuest: ignore, // Simulated clients reach the guest wherever it is.
