@@ -400,8 +400,8 @@ spec:
                       maxLength: 16
                       pattern: ^([1-9][0-9]?w|([1-9][0-9]*[mhd])+)$
                     verifyOnSchedule:
-                      description: "If false, the standby is verified only on request (kubectl twinrun verify). Default:
-                        true."
+                      description: "If false, the standby is verified only on request (kubectl twinrun verify), or if it
+                        may be stale. Default: true."
                       type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
