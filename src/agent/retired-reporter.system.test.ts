@@ -6,7 +6,8 @@ import type { RetiredReport } from "../api/retired-volumes.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../cluster/core/objects/guest-notes.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { GenerationStore } from "../replication/engine/disks/generation-store.ts";
-import { RecordFiles, volumeSetOf } from "../replication/engine/volumes/record-files.ts";
+import { RecordFiles } from "../replication/engine/volumes/record-files.ts";
+import { volumeSetOf } from "../replication/engine/volumes/record-reader.ts";
 import type { PairReporterOptions } from "./pair-reporter.ts";
 import { type RetiredPair, RetiredReporter } from "./retired-reporter.ts";
 

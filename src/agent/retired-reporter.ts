@@ -8,7 +8,7 @@ import { parseNotes } from "../cluster/core/objects/guest-notes.ts";
 import type { KubeObject } from "../platform/kube/kube-object.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { GenerationStore } from "../replication/engine/disks/generation-store.ts";
-import { RecordFiles, volumeSetOf } from "../replication/engine/volumes/record-files.ts";
+import { nodeRecordPathOf, readReplicaRecord, volumeSetOf } from "../replication/engine/volumes/record-reader.ts";
 import { listRetiredRequests, type RetiredRequest } from "./core/retired-requests.ts";
 import type { PairReporterOptions } from "./pair-reporter.ts";
 import { isSameJson } from "../lib/json-merge.ts";
@@ -84,7 +84,7 @@ export class RetiredReporter {
     if (generation === undefined || request === undefined || store.volumeSet === undefined) {
       return [];
     }
-    const record = await new RecordFiles({ guest, node, stateDirectory }, store.volumeSet).readOnNode();
+    const record = await readReplicaRecord(nodeRecordPathOf({ guest, node, stateDirectory }, store.volumeSet));
     const { replica, vmi } = request;
     return [{ node, replica, vmi, generation, ...omitUndefined({ serial: record?.provenance?.primary }) }];
   }

@@ -13,7 +13,7 @@ import type { MarkedFailbackSpec } from "../core/wire/failback-marker.ts";
 import { CHANGED_BLOCKS_HEADER_FILE } from "../../replication/core/journal/source-port.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
 import { removeFinalPoint } from "../../replication/engine/journal/final-point-file.ts";
-import { volumeSetOf } from "../../replication/engine/volumes/record-files.ts";
+import { volumeSetOf } from "../../replication/engine/volumes/record-reader.ts";
 import { CourierRunner } from "./courier-runner.ts";
 import { forbidRunning, hasLeftPrelaunch, watchForRun } from "./pod-hold.ts";
 import { openPodVolumes, type PodVolumes } from "./pod-volumes.ts";

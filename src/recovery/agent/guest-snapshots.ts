@@ -11,7 +11,7 @@ import type { EngineReport, FoundGuest, GuestAssignment } from "../../replicatio
 import type { CourierReport, RecoverySpec } from "../../replication/core/journal/recovery-spec.ts";
 import type { RestoreJob, SnapshotProgress, SnapshotTask } from "../../replication/core/journal/snapshot-task.ts";
 import { SOURCE_SOCKET } from "../../replication/core/journal/source-port.ts";
-import { volumeSetOf } from "../../replication/engine/volumes/record-files.ts";
+import { volumeSetOf } from "../../replication/engine/volumes/record-reader.ts";
 import { VaultReader } from "../client/vault-reader.ts";
 import { encodeSnapshotList } from "../core/node/courier-status.ts";
 import {

@@ -11,7 +11,7 @@ import { issueShared } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
 import { OwnerVolumes } from "../../../test/fixtures/replication/owner-volumes.ts";
 import type { SnapshotTask } from "../../replication/core/journal/snapshot-task.ts";
-import { volumeSetOf } from "../../replication/engine/volumes/record-files.ts";
+import { volumeSetOf } from "../../replication/engine/volumes/record-reader.ts";
 import { readRestoreRecord } from "./restore-record.ts";
 
 jest.setTimeout(300_000);

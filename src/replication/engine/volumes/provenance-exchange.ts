@@ -12,14 +12,17 @@ import { PROVENANCE_REVISION } from "../../core/revision.ts";
 import type { Side } from "../../core/side-state.ts";
 import { engineOf } from "../../core/standby-refusal.ts";
 import { linkOf, sessionOf } from "../guest/side-predicates.ts";
-import type { Links } from "../session/links.ts";
 import type { Problems } from "../guest/problems.ts";
 import type { ReplicaVolumes } from "./replica-volumes.ts";
 
 type ExchangeParts = {
   readonly side: Side;
   readonly volumes: Pick<ReplicaVolumes, "content" | "provenance" | "updateProvenance" | "readSerial">;
-  readonly links: Pick<Links, "connection" | "send" | "closeLink">;
+  readonly links: {
+    connection(link: string): { readonly revision: number } | undefined;
+    send(link: string, message: Message): void;
+    closeLink(link: string): void;
+  };
   readonly problems: Pick<Problems, "recordSent">;
 };
 

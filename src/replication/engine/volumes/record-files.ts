@@ -2,34 +2,28 @@
  * The files of a replica's record (replication/core/replica-record.ts): IMAGE.replica beside each image, and one in the node's
  * state directory. A pod can change its directories at any time, so no link is followed there.
  */
-import { createHash } from "node:crypto";
-import { constants, type Stats } from "node:fs";
-import { lstat, mkdir, open, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
+import type { Stats } from "node:fs";
+import { lstat, mkdir, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
+import { messageOf } from "../../../lib/failure.ts";
 import { syncPath, TEMPORARY_SUFFIX } from "../../../platform/linux/atomic-file.ts";
 import { pinEntry } from "../../../platform/linux/pinned-path.ts";
 import { replaceReservedFile } from "../../../platform/memory/reserved-file.ts";
 import type { EngineConfig } from "../../core/assignment.ts";
-import { aReplicaRecord, type ReplicaRecord } from "../../core/replica-record.ts";
+import type { ReplicaRecord } from "../../core/replica-record.ts";
+import {
+  isAbsenceError,
+  nodeRecordPathOf,
+  readReplicaRecord,
+  REPLICA_RECORD_BYTES_MAX,
+  REPLICA_SUFFIX,
+} from "./record-reader.ts";
 
 export type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "qemu" | "stateDirectory">;
 type Image = { readonly name: string; readonly path: string };
 
-const SUFFIX = ".replica";
-const FILE_BYTES_MAX = 256 * 1024;
 /** For each volume, and once for the rest of the record. An entry with all its samples is smaller. */
 const RESERVED_BYTES = 4096;
-const ABSENT_CODES = ["ENOENT", "ENOTDIR", "ENAMETOOLONG"];
-
-class RecordFailure extends Failure<{ readonly code: "ReplicaRecordUnreadable"; readonly path: string }> {}
-
-/** Distinguishes the sets of volumes that a VM has had on one node, such as a retired one and its successor. */
-export function volumeSetOf({ qemu, disks: [first] }: Pick<Replica, "qemu" | "disks">): string {
-  const directory = first !== undefined && "path" in first ? dirname(first.path) : "";
-  const place = qemu.tag === "pod" ? `${qemu.namespace}/${qemu.instance ?? ""}` : directory;
-  return createHash("sha256").update(place).digest("hex").slice(0, 12);
-}
 
 export class RecordFiles {
   readonly #nodePath: string;
@@ -37,23 +31,23 @@ export class RecordFiles {
 
   constructor(replica: Omit<Replica, "disks" | "qemu">, volumeSet: string) {
     this.#restoredPath = join(replica.stateDirectory, "generations", `${replica.guest}@${replica.node}.restored`);
-    this.#nodePath = join(dirname(this.#restoredPath), `${replica.guest}@${replica.node}.${volumeSet}${SUFFIX}`);
+    this.#nodePath = nodeRecordPathOf(replica, volumeSet);
   }
 
   readOnNode(): Promise<ReplicaRecord | undefined> {
-    return readRecord(this.#nodePath);
+    return readReplicaRecord(this.#nodePath);
   }
 
   readBeside(imagePath: string): Promise<ReplicaRecord | undefined> {
-    return readRecord(imagePath + SUFFIX);
+    return readReplicaRecord(imagePath + REPLICA_SUFFIX);
   }
 
   /** The node's readable records of other VMs, and of this VM's other sets of volumes. */
   async readOthers(): Promise<readonly ReplicaRecord[]> {
     const directory = dirname(this.#nodePath);
     const paths = (await readdir(directory).catch(() => [])).map((name) => join(directory, name));
-    const others = paths.filter((path) => path.endsWith(SUFFIX) && path !== this.#nodePath);
-    const records = await Promise.all(others.map((path) => readRecord(path).catch(() => undefined)));
+    const others = paths.filter((path) => path.endsWith(REPLICA_SUFFIX) && path !== this.#nodePath);
+    const records = await Promise.all(others.map((path) => readReplicaRecord(path).catch(() => undefined)));
     return records.filter((record) => record !== undefined);
   }
 
@@ -100,7 +94,7 @@ export class RecordFiles {
     if ((await mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined) {
       await syncPath(dirname(directory));
     }
-    const reservedBytes = Math.min(FILE_BYTES_MAX, RESERVED_BYTES * (1 + (record.volumes?.length ?? 0)));
+    const reservedBytes = Math.min(REPLICA_RECORD_BYTES_MAX, RESERVED_BYTES * (1 + (record.volumes?.length ?? 0)));
     await replaceReservedFile(this.#nodePath, `${JSON.stringify(record)}\n`, reservedBytes);
   }
 }
@@ -108,7 +102,7 @@ export class RecordFiles {
 /** Undefined if the entry is absent. Rejects if that is unknown, as after an I/O error. */
 const statEntry = (path: string): Promise<Stats | undefined> =>
   lstat(path).catch((error: unknown) => {
-    if (ABSENT_CODES.some((code) => hasErrorCode(error, code))) {
+    if (isAbsenceError(error)) {
       return undefined;
     }
     throw error;
@@ -125,7 +119,7 @@ async function removeDurably(path: string): Promise<void> {
 /** Returns why the record beside an image could not be written, as on a full volume. Rejects if an older one may remain. */
 function replaceOrRemove(imageName: string, record: ReplicaRecord): Promise<string | undefined> {
   return pinEntry(imageName).useUntilSettled(async (imagePath) => {
-    const path = imagePath + SUFFIX;
+    const path = imagePath + REPLICA_SUFFIX;
     if ((await statEntry(path)) === undefined) {
       await lstat(imagePath); // Rejects if the volume was unmounted, with the image and its older record.
     }
@@ -139,41 +133,7 @@ function replaceOrRemove(imageName: string, record: ReplicaRecord): Promise<stri
       return undefined;
     } catch (error) {
       await removeDurably(path);
-      return `${imageName}${SUFFIX}: ${messageOf(error)}`;
+      return `${imageName}${REPLICA_SUFFIX}: ${messageOf(error)}`;
     }
   });
-}
-
-async function readRecord(name: string): Promise<ReplicaRecord | undefined> {
-  try {
-    return parseRecord(await pinEntry(name).useUntilSettled(readRegularFile));
-  } catch (error) {
-    if (ABSENT_CODES.some((code) => hasErrorCode(error, code))) {
-      return undefined;
-    }
-    const message = `${name} cannot be read (${messageOf(error)}): repair the volume, or remove the file`;
-    throw new RecordFailure({ code: "ReplicaRecordUnreadable", path: name }, message, { cause: error });
-  }
-}
-
-async function readRegularFile(path: string): Promise<string> {
-  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  try {
-    const found = await file.stat();
-    if (!found.isFile() || found.size > FILE_BYTES_MAX) {
-      throw new Error(`it is not a regular file of at most ${FILE_BYTES_MAX} bytes`);
-    }
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(found.size), 0, found.size, 0);
-    return buffer.toString("utf8", 0, bytesRead);
-  } finally {
-    await file.close();
-  }
-}
-
-function parseRecord(text: string): ReplicaRecord {
-  try {
-    return aReplicaRecord(JSON.parse(text), "record");
-  } catch (cause) {
-    throw new Error("it is not a replica record of version 1", { cause });
-  }
 }

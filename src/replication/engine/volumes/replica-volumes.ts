@@ -15,7 +15,8 @@ import { deriveRecord, findEntry, hasOtherHistory, type ReplicaRecord } from "..
 import type { Side } from "../../core/side-state.ts";
 import { describeContent, type VolumeLoss } from "../../core/volume-loss.ts";
 import type { GenerationStore } from "../disks/generation-store.ts";
-import { RecordFiles, type Replica, volumeSetOf } from "./record-files.ts";
+import { RecordFiles, type Replica } from "./record-files.ts";
+import { volumeSetOf } from "./record-reader.ts";
 import { inspectMarkedVolumes } from "./restored-volumes.ts";
 import type { Inspection } from "./volume-inspection.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
