@@ -34,7 +34,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [safety, hosts, contracts, hosts-extended]
+        shard: [safety, hosts, hosts-setups, contracts, hosts-extended]
     uses: ./.github/workflows/make.yml
     with:
       target: shard

@@ -6,7 +6,7 @@ import { applyCutoff, formatSelection, type Selection, selectShards, selectSuite
 
 const ALWAYS = ["test", "model", "safety", "core"];
 const FOR_DATA = ["hosts", "system-recovery", "api-safety"];
-const OTHERS = ["api", "system", "clients", "contracts"];
+const OTHERS = ["hosts-setups", "api", "system", "clients", "contracts"];
 
 const listSelected = (selections: readonly Selection[]): string[] =>
   selections.filter(({ isSelected }) => isSelected).map(({ shard }) => shard.name);
@@ -15,7 +15,7 @@ test.each<[string[], string[]]>([
   [[], []],
   [["README.md", "docs/development/testing.md"], []],
   [["src/ui/web/live.tsx"], ["api", "system", "clients"]],
-  [["src/replication/engine/volume-guard.ts"], [...FOR_DATA, "api", "system", "contracts"]],
+  [["src/replication/engine/volume-guard.ts"], [...FOR_DATA, "hosts-setups", "api", "system", "contracts"]],
   [["charts/twinrun/values.yaml"], ["api-safety", "api", "system", "clients"]],
   [
     ["test/console/pages.test.ts", "test/contract/qmp.test.ts"],
