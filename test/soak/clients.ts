@@ -128,13 +128,15 @@ export class SoakClients {
   async listLostWrites(): Promise<readonly string[]> {
     const confirmed = [...this.#writers].map(([guest, writer]) => ({ guest, counts: countConfirmed(writer) }));
     await this.#cluster.waitUntilProtected(STALL_MS);
-    for (const deadlineMs = Date.now() + APPLY_TIMEOUT_MS; ; await sleep(200)) {
+    const deadlineMs = Date.now() + APPLY_TIMEOUT_MS;
+    for (;;) {
       const lost = confirmed.flatMap(({ guest, counts }) =>
         pairHosts.flatMap((host) => this.#listMissing(guest, host, counts)),
       );
       if (lost.length === 0 || Date.now() > deadlineMs) {
         return lost;
       }
+      await sleep(200);
     }
   }
 

@@ -34,8 +34,10 @@ async function prepareMoment(
   const pid = present((await cluster.readGuest(guest)).sides[standby]?.enginePid, "the standby's engine");
   await cluster.armFailPoint(standby, guest, `${moment} engine`);
   return async () => {
-    for (const deadlineMs = Date.now() + STEP_TIMEOUT_MS; readStartTime(pid) !== undefined; await sleep(5)) {
+    const deadlineMs = Date.now() + STEP_TIMEOUT_MS;
+    while (readStartTime(pid) !== undefined) {
       assert(Date.now() < deadlineMs, `fail point not reached: ${moment} of the standby never came`);
+      await sleep(5);
     }
   };
 }
