@@ -125,7 +125,8 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
         const watchdog = { runbookUrl: "https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md" };
         // A vault that is added after the upgrade is new.
         const defaults = { compatibilityVersion: version, vault: { limitNamespaces: true } };
-        const reused = flag === "--reuse-values" && commit.startsWith("377fd027") ? { vault, watchdog } : {};
+        const changed = { "377fd027": { vault, watchdog }, e31a8035: { watchdog } }[commit] ?? {};
+        const reused = flag === "--reuse-values" ? changed : {};
         for (const values of [{}, added]) {
           helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
           const upgraded = readManifest();
