@@ -21,7 +21,10 @@ The installed revision has its record in the ConfigMap twinrun-defaults, so the 
   {{- if $operator -}}
     {{- /* Only these two releases have no record. */ -}}
     {{- $version = dig "labels" "helm.sh/chart" "" $operator.metadata | contains "-0.1.0" | ternary "0.1.0" "0.2.0" -}}
-  {{- else if and .Release.IsUpgrade (not $isOffline) -}}
+  {{- else if $isOffline -}}
+    {{- /* Never raise this: the manifests may be for an installation that 0.3.0 rendered from the same values. */ -}}
+    {{- $version = "0.3.0" -}}
+  {{- else if .Release.IsUpgrade -}}
     {{- fail "Deployment twinrun-operator is missing: set compatibilityVersion to the installed release" -}}
   {{- end -}}
 {{- end -}}
