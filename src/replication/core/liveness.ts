@@ -83,10 +83,10 @@ export function echoedAtMs(liveness: Liveness, link: string, heartbeat: { readon
   return liveness[link]?.sent.find(({ sequence }) => sequence === heartbeat.echo)?.atMs;
 }
 
-/** Discounts time in which this process was stalled and could not receive anything. */
-export function discountStall(liveness: Liveness, stallMs: number): Liveness {
+/** Discounts time in which this process was stalled and could not receive anything. A link may already have been read since. */
+export function discountStall(liveness: Liveness, stallMs: number, nowMs: number): Liveness {
   const adjusted = Object.entries(liveness).map(([link, state]) => {
-    return [link, { ...state, lastSeenAtMs: state.lastSeenAtMs + stallMs }] as const;
+    return [link, { ...state, lastSeenAtMs: Math.min(nowMs, state.lastSeenAtMs + stallMs) }] as const;
   });
   return Object.fromEntries(adjusted);
 }

@@ -108,7 +108,7 @@ export class Heartbeats {
     this.#isPeerStalled = false;
     const stalledMs = this.#measurePeerStall(this.#lastSeenAtMs);
     if (stalledMs > 0) {
-      this.#liveness = discountStall(this.#liveness, stalledMs);
+      this.#liveness = discountStall(this.#liveness, stalledMs, this.#lastSeenAtMs);
     }
   }
 
@@ -178,7 +178,7 @@ export class Heartbeats {
     this.#tickedAtMs = nowMs;
     if (lateMs > 0) {
       // This process was stalled (an overloaded host, a debugger), which does not count as silence of the peer.
-      this.#liveness = discountStall(this.#liveness, lateMs);
+      this.#liveness = discountStall(this.#liveness, lateMs, nowMs);
     }
     if (Object.values(this.#liveness).some(({ lastSeenAtMs }) => nowMs - lastSeenAtMs <= 1.5 * heartbeatMs)) {
       this.#options.onPeerAlive();

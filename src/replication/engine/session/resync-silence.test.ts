@@ -22,8 +22,9 @@ function start(first: SideState) {
     return () => (task.isCancelled = true);
   };
   const lostAtMs: Record<string, number> = {};
+  let frozenMs = 0;
   const heartbeats = new Heartbeats({
-    time: { nowMs: () => clock.nowMs, after, afterReading: after },
+    time: { nowMs: () => clock.nowMs + frozenMs, after, afterReading: after },
     send: nothing,
     onSilent: (link) => (lostAtMs[link] = clock.nowMs),
     onEchoed: nothing,
@@ -37,7 +38,12 @@ function start(first: SideState) {
   };
   enter(first);
   LINKS.forEach((link) => heartbeats.add(link));
-  return { heartbeats, lostAtMs, enter, pass };
+  /** This process gets no CPU, and then reads what has arrived before its timers run. */
+  const freeze = (ms: number): void => {
+    frozenMs += ms;
+    LINKS.forEach((link) => heartbeats.recordReceived(link));
+  };
+  return { heartbeats, lostAtMs, enter, pass, freeze };
 }
 
 test.each([
@@ -83,5 +89,21 @@ test("a silence that began during the copy counts in full once clients wait", ()
   enter(declaring);
   expect(heartbeats.isPeerStalled).toBe(false);
   pass(timing.heartbeatMs);
+  expect(Object.keys(lostAtMs)).toEqual(LINKS);
+});
+
+test("a stall of the peer is recognized right after one of this process", () => {
+  const { heartbeats, lostAtMs, pass, freeze } = start(receiving);
+  freeze(1_500);
+  pass(timing.heartbeatMs + 1);
+  heartbeats.recordReceived("one");
+  pass(3_000);
+  expect(lostAtMs).toEqual({});
+});
+
+test("a stall of this process does not delay the detection of a later failure", () => {
+  const { lostAtMs, pass, freeze } = start(holding);
+  freeze(10_000);
+  pass(timing.standbySilenceMs + 2 * timing.heartbeatMs);
   expect(Object.keys(lostAtMs)).toEqual(LINKS);
 });
