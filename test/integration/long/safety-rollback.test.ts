@@ -1,12 +1,11 @@
 /** Upgrades and rollbacks with the real engines of earlier releases: what each release wrote reaches the other replica. */
-import { readFileSync, rmSync, symlinkSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "@jest/globals";
 import { listEarlierReleases } from "../../../config/release/tags.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readProcText } from "../../../src/platform/linux/linux-process.ts";
-import { buildSourceTree } from "../../e2e/releases.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
 import { queryGuest, sendGuestCommand } from "../../lab/guest-commands.ts";
@@ -17,29 +16,22 @@ import { nodeName } from "../../lab/lab-certificates.ts";
 import { type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
 import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
 import { expectUnnoticed, runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+import { buildEarlierRelease, type InstalledRelease, installOnHosts, sourceTreeOf } from "../installed-release.ts";
 
-const CHECKOUT = join(import.meta.dirname, "../../..");
 const MIB = 2 ** 20;
 const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").ref;
 const LAST_WITHOUT_CHANGE_RECORDS = "e31a8035";
 
-type Release = "current" | "earlier";
-
 /** `install` selects the release of the agents that start from then on. */
-type Hosts = Scenario & { readonly install: (release: Release) => void };
+type Hosts = Scenario & { readonly install: (release: InstalledRelease) => void };
 
 const pathOf = ({ guest }: Scenario, host: PairHost, disk: number): string =>
   present(guest.specs[host].disks[disk], "a disk").path;
 
-function withHosts(commit: string, first: Release, body: (hosts: Hosts) => Promise<void>): Promise<void> {
+function withHosts(commit: string, first: InstalledRelease, body: (hosts: Hosts) => Promise<void>): Promise<void> {
   return withLab({}, async (lab) => {
-    const [sourceTree, earlier] = [join(lab.diskDirectory("q"), "installed"), join(lab.diskDirectory("q"), "earlier")];
-    buildSourceTree(commit, earlier);
-    const install: Hosts["install"] = (release) => {
-      rmSync(sourceTree, { force: true });
-      symlinkSync(release === "earlier" ? earlier : CHECKOUT, sourceTree);
-    };
-    install(first);
+    buildEarlierRelease(lab, commit);
+    const sourceTree = installOnHosts(lab, first);
     const image = await provideImage("busybox", () => undefined);
     const request = { name: "guest", kind: "busybox", image, index: 0, disksCount: 2 } as const;
     const guest = placeGuest(lab, { ...request, options: { secondMonitor: true } }, "a");
@@ -48,7 +40,7 @@ function withHosts(commit: string, first: Release, body: (hosts: Hosts) => Promi
     await cluster.waitUntilProtected(waitTimeoutMs);
     await waitForGuest(guest, waitTimeoutMs);
     await waitForActivityLog(cluster, guest, "a");
-    await body({ lab, cluster, guest, install });
+    await body({ lab, cluster, guest, install: (release) => installOnHosts(lab, release) });
   });
 }
 
@@ -61,13 +53,12 @@ async function write(hosts: Hosts, mib: number, host: PairHost = "a"): Promise<v
   }
 }
 
-async function expectRelease({ lab, cluster, guest }: Hosts, host: PairHost, release: Release): Promise<void> {
+async function expectRelease({ lab, cluster, guest }: Hosts, host: PairHost, release: InstalledRelease): Promise<void> {
   const pid = present((await cluster.readGuest(guest.name)).sides[host]?.enginePid, "an engine");
-  const tree = release === "earlier" ? join(lab.diskDirectory("q"), "earlier") : CHECKOUT;
-  expect(readProcText(`/proc/${pid}/cmdline`)).toContain(join(tree, "src/main/engine.ts"));
+  expect(readProcText(`/proc/${pid}/cmdline`)).toContain(join(sourceTreeOf(lab, release), "src/main/engine.ts"));
 }
 
-async function waitUntilAlone(hosts: Hosts, release: Release, host: PairHost = "a"): Promise<void> {
+async function waitUntilAlone(hosts: Hosts, release: InstalledRelease, host: PairHost = "a"): Promise<void> {
   await hosts.cluster.waitFor(
     `the VM runs alone on ${host}`,
     ([view]) => view?.sides[host]?.report?.state === "alone",

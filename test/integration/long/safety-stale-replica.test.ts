@@ -1,18 +1,17 @@
 /** A volume or server that comes back refilled, reverted or renamed is not trusted for its records, and overwrites no good copy. */
 import { randomBytes } from "node:crypto";
-import { closeSync, fsyncSync, openSync, readFileSync, rmSync, symlinkSync, writeFileSync, writeSync } from "node:fs";
+import { closeSync, fsyncSync, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
-import { buildSourceTree } from "../../e2e/releases.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { withLab } from "../../lab/hosts.ts";
 import { type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
 import { forceOwnerOnHost } from "../../lab/quorum-store.ts";
 import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
 import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+import { buildEarlierRelease, installOnHosts } from "../installed-release.ts";
 
-const CHECKOUT = join(import.meta.dirname, "../../..");
 const RELEASE_0_3_0 = "c0a902cc";
 const MIB = 2 ** 20;
 /** The image from which the VM's second disk was created. */
@@ -20,12 +19,9 @@ const IMAGE = randomBytes(32 * MIB);
 const WRITTEN = Buffer.alloc(2 * MIB, 7);
 const TIMEOUT_MS = 3 * waitTimeoutMs;
 
-/** After `upgrade`, agents start from this checkout. */
-type Hosts = Scenario & { readonly upgrade: () => void };
-
 const diskOf = ({ guest }: Pick<Scenario, "guest">, host: PairHost): string =>
   present(guest.specs[host].disks[1], "a disk").path;
-const hasWrites = (hosts: Hosts, host: PairHost): boolean =>
+const hasWrites = (hosts: Scenario, host: PairHost): boolean =>
   readFileSync(diskOf(hosts, host))
     .subarray(MIB, MIB + WRITTEN.length)
     .equals(WRITTEN);
@@ -38,17 +34,12 @@ function createHaltingImage(directory: string) {
   return { kernel, initrd: kernel };
 }
 
-function withHosts({ isBlock = false, release = "" }, body: (hosts: Hosts) => Promise<void>): Promise<void> {
+function withHosts({ isBlock = false, release = "" }, body: (hosts: Scenario) => Promise<void>): Promise<void> {
   return withLab({ volatileCaches: true }, async (lab) => {
-    const [sourceTree, earlier] = [join(lab.diskDirectory("q"), "installed"), join(lab.diskDirectory("q"), "earlier")];
-    const install = (tree: string): void => {
-      rmSync(sourceTree, { force: true });
-      symlinkSync(tree, sourceTree);
-    };
     if (release !== "") {
-      buildSourceTree(release, earlier);
+      buildEarlierRelease(lab, release);
     }
-    install(release === "" ? CHECKOUT : earlier);
+    const sourceTree = installOnHosts(lab, release === "" ? "current" : "earlier");
     const image = createHaltingImage(lab.diskDirectory("q"));
     const request = { name: "guest", kind: "busybox", image, index: 0, disksCount: 2 } as const;
     const guest = placeGuest(lab, { ...request, options: { secondMonitor: true, memoryMiB: 32 } }, "a");
@@ -61,12 +52,12 @@ function withHosts({ isBlock = false, release = "" }, body: (hosts: Hosts) => Pr
     const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });
     cluster.start();
     await cluster.waitUntilProtected(waitTimeoutMs);
-    await body({ lab, cluster, guest, upgrade: () => install(CHECKOUT) });
+    await body({ lab, cluster, guest });
   });
 }
 
 /** The VM on A writes. Resolves when the standby has stored a position after that, so that no record lists the writes as missing. */
-async function write(hosts: Hosts): Promise<void> {
+async function write(hosts: Scenario): Promise<void> {
   const { cluster, guest, lab } = hosts;
   for (const request of [`write -P 7 ${MIB} ${WRITTEN.length}`, "flush"]) {
     expect(await runHmp(hosts, "a", `qemu-io -d disk1-device/virtio-backend "${request}"`)).not.toMatch(/fail|error/i);
@@ -78,20 +69,20 @@ async function write(hosts: Hosts): Promise<void> {
   await cluster.waitFor("the standby's position", () => readEpoch() !== before && hasWrites(hosts, "b"), waitTimeoutMs);
 }
 
-async function powerOff({ cluster }: Hosts, host: PairHost): Promise<void> {
+async function powerOff({ cluster }: Scenario, host: PairHost): Promise<void> {
   await cluster.powerOff(host);
   await cluster.waitFor("the other host is alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
 }
 
-async function switchOver(hosts: Hosts, from: PairHost, to: PairHost): Promise<void> {
+async function switchOver(hosts: Scenario, from: PairHost, to: PairHost): Promise<void> {
   expect(await hosts.cluster.switchOver(from, hosts.guest.name)).toMatchObject({ accepted: true });
   await waitUntilOn(hosts, to);
 }
 
-const waitForProblem = ({ cluster, guest }: Hosts, host: PairHost, ...names: string[]): Promise<unknown> =>
+const waitForProblem = ({ cluster, guest }: Scenario, host: PairHost, ...names: string[]): Promise<unknown> =>
   cluster.waitForProblem(host, guest.name, { type: "InSync", names }, waitTimeoutMs);
 
-async function waitForVerification({ cluster }: Hosts) {
+async function waitForVerification({ cluster }: Scenario) {
   const [view] = await cluster.waitFor(
     "a verification",
     ([now]) => now?.report?.verification?.last !== undefined,
@@ -225,7 +216,7 @@ test(
       await cluster.agents.a.stop();
       await cluster.waitFor("B is alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
       await cluster.agents.b.stop();
-      hosts.upgrade();
+      installOnHosts(hosts.lab, "current");
       pairHosts.forEach((host) => cluster.startAgent(host));
       await waitUntilOn(hosts, "b");
       expect(await cluster.switchOver("b", guest.name)).toEqual({
