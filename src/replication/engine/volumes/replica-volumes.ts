@@ -4,6 +4,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { EngineContent } from "../../core/engine-content.ts";
+import { encodeTime } from "../../../lib/encode-time.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
@@ -331,7 +332,7 @@ export class ReplicaVolumes {
     this.#trackers.forEach(({ written }) => written.tick());
     const isCurrent = this.#record.state === "Consistent" && hasCurrentData(this.#options.side());
     if (isCurrent) {
-      this.#record = { ...this.#record, time: formatNow() };
+      this.#record = { ...this.#record, time: encodeTime(Date.now()) };
     }
     if (!this.#isMaintaining) {
       this.#isMaintaining = true;
@@ -370,7 +371,7 @@ export class ReplicaVolumes {
   #createRecord(state: ReplicaRecord["state"]): ReplicaRecord {
     const { guest, node } = this.#options.replica;
     const serial = Math.max(this.#record?.serial ?? 0, this.#inspection?.onNode?.serial ?? 0);
-    return { version: 1, guest, node, serial, state, time: formatNow(), provenance: this.provenance };
+    return { version: 1, guest, node, serial, state, time: encodeTime(Date.now()), provenance: this.provenance };
   }
 
   /** Begins to track the volumes, if necessary. Those that are new or were lost get a new identity. */
@@ -390,7 +391,7 @@ export class ReplicaVolumes {
       return new VolumeTracker(this.#options.replica, volume, entry);
     };
     this.#trackers ??= new Map(this.#inspection?.volumes.map((volume) => [volume.name, createTracker(volume)]));
-    const time = state === "Inconsistent" && this.#record?.state === state ? this.#record.time : formatNow();
+    const time = state === "Inconsistent" && this.#record?.state === state ? this.#record.time : encodeTime(Date.now());
     this.#record = { ...this.#createRecord(state), time };
     this.#record = this.#encode();
   }
@@ -463,8 +464,6 @@ export class ReplicaVolumes {
     this.#problem = undefined;
   }
 }
-
-const formatNow = (): string => new Date().toISOString().replace(/\.\d+/, "");
 
 function hasCurrentData({ state }: Pick<Side, "state">): boolean {
   if (state.tag === "holding") {

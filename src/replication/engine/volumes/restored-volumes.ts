@@ -3,6 +3,7 @@
  * VM@NODE.restored. It gets an ordinary replica record at once, so that a later loss of it is noticed like any other.
  */
 import { randomUUID } from "node:crypto";
+import { encodeTime } from "../../../lib/encode-time.ts";
 import { statPinned } from "../../../platform/linux/pinned-files.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { deriveProvenance } from "../../core/provenance.ts";
@@ -40,7 +41,7 @@ export async function recordRestoredVolumes(
       node: replica.node,
       serial: Math.max(onNode?.serial ?? 0, record?.serial ?? 0) + 1,
       state: "Consistent",
-      time: new Date().toISOString().replace(/\.\d+/, ""),
+      time: encodeTime(Date.now()),
       generation: onNode?.generation,
       provenance: deriveProvenance(undefined, "none"),
       volumes: entries,
