@@ -359,8 +359,9 @@ const commandTable = {
       "Compares hashes of both replicas' memory and disks, taken at the same checkpoints. In " +
         "HighAvailability the standby has no copy of the memory, so only the disks are compared. It uses a fifth of " +
         "a CPU at most, and the VM stays protected.",
-      "Differences are recopied immediately, compared again, and recorded as a fault of the standby's node; the " +
-        "exit status is then 1. The comparison also runs every 7 days; see spec.checkpoint.verifyEvery.",
+      "Differences give exit status 1. They are recopied, compared again, and recorded as a fault of the standby's node. " +
+        "If the standby's disks are better proven than the primary's, they stay as they are, and DisksHealthy tells you " +
+        "how to choose. The comparison also runs every 7 days; see spec.checkpoint.verifyEvery.",
     ],
     examples: [
       { line: "verify web", summary: "compare, and wait for the result" },
