@@ -15,6 +15,15 @@ export type EngineStopOptions = {
 /** Grace period after `keepGuest` for the engine to get the quorum's response and detach from QEMU, before it is killed. */
 const KEEP_GUEST_MS = 5_000;
 
+const RUNNING_STATES: readonly string[] = ["alone", "syncing", "declaring", "protected", "arbitrating", "handingOver"];
+
+/**
+ * How to stop an engine in `state` that another one replaces at once; undefined if it can simply be killed. A primary first gives up
+ * its standby, which would otherwise take over, and removes its mirrors, which would block the VM's writes.
+ */
+export const planEngineReplacement = (state = ""): EngineStopOptions | undefined =>
+  RUNNING_STATES.includes(state) ? { timeoutMs: 0, guest: "stay" } : undefined;
+
 /** Stops the engine. `ended` must resolve when it has exited. */
 export async function stopEngine(
   engine: EngineProcess,

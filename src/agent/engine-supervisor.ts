@@ -222,10 +222,14 @@ export class EngineSupervisor {
     }
   }
 
-  /** Replaces the engine without a backoff. */
-  restart(): void {
+  /** Replaces the engine without a backoff. Without `stopOptions` it is killed, which its standby takes for a failure. */
+  restart(stopOptions?: EngineStopOptions): void {
     this.#skipBackoff = this.#engine !== undefined;
-    this.#engine?.kill();
+    if (stopOptions === undefined) {
+      this.#engine?.kill();
+    } else {
+      void this.#stopEngine(stopOptions);
+    }
     if (this.#state === "migrating") {
       this.startEngine();
     }
@@ -242,13 +246,17 @@ export class EngineSupervisor {
     this.#state = "stopping";
     this.#options.supply.cancel();
     await this.#options.migration.stop(stopOptions.timeoutMs);
+    await this.#stopEngine(stopOptions);
+    await this.#options.supply.settled;
+    this.#state = "stopped";
+  }
+
+  async #stopEngine(stopOptions: EngineStopOptions): Promise<void> {
     const engine = this.#engine;
     if (engine !== undefined) {
       const ended = new Promise<void>((resolve) => this.#exitWaiters.add(resolve));
       await stopEngine(engine, ended, stopOptions, this.#log);
     }
-    await this.#options.supply.settled;
-    this.#state = "stopped";
   }
 
   removeEndedFile(): void {

@@ -29,7 +29,7 @@ import type { GuestLocation } from "../replication/core/journal/recovery-spec.ts
 import type { Log } from "../platform/telemetry/log.ts";
 import { BootGate } from "./boot-gate.ts";
 import type { EngineProcess } from "./engine-process.ts";
-import type { EngineStopOptions } from "./engine-stop.ts";
+import { type EngineStopOptions, planEngineReplacement } from "./engine-stop.ts";
 import type { EngineView } from "../monitoring/agent/layer-stats.ts";
 import { findFreezeTarget } from "../recovery/freeze/freeze-target.ts";
 import { GuestFreezer } from "../recovery/freeze/guest-freezer.ts";
@@ -293,7 +293,9 @@ export class GuestRunner {
   /** Applies an assignment that needs a new engine. QEMU keeps running. */
   restartEngine(assignment: GuestAssignment): void {
     this.#assignment = assignment;
-    this.#supervisor.restart();
+    const state = this.#supervisor.report?.state;
+    this.#log.info({ state }, "replacing the engine, because its assignment has changed");
+    this.#supervisor.restart(planEngineReplacement(state));
     this.#supervisor.reconcilePower();
   }
 

@@ -149,3 +149,28 @@ test.each(["FaultTolerant", "HighAvailability"] as const)(
   },
   2 * waitTimeoutMs,
 );
+
+test.each([
+  ["FaultTolerant", 7600],
+  ["HighAvailability", 7601],
+] as const)(
+  "a guest in %s stays where it runs when its links change, also if the primary learns of it first",
+  async (mode, port) => {
+    await expectSurvival(
+      async ({ cluster, guest, primary, standby }) => {
+        const running = (await cluster.readGuest(guest.name)).sides[primary];
+        cluster.reassign(guest.name, { checkpoint: {}, port }, [primary]);
+        await cluster.waitFor(
+          "a new engine runs the guest",
+          ([view]) => view?.report?.state === "alone" && view.sides[primary]?.enginePid !== running?.enginePid,
+          waitTimeoutMs,
+        );
+        cluster.reassign(guest.name, { checkpoint: {}, port }, [standby]);
+        const [view] = await cluster.waitUntilProtected(waitTimeoutMs);
+        expect(view).toMatchObject({ primary, sides: { [primary]: { qemu: { pid: running?.qemu?.pid } } } });
+      },
+      { mode },
+    );
+  },
+  2 * waitTimeoutMs,
+);
