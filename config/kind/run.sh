@@ -102,8 +102,9 @@ connect_nodes() {
       ip address flush dev eth1
       ip link add br1 up type bridge
       ip link set eth1 master br1
-      # With br_netfilter, the rule that masquerades traffic from pods would also rewrite bridged frames.
-      sysctl --ignore --write net.bridge.bridge-nf-call-iptables=0'
+      # Bridged frames pass the rules of kube-proxy, as on a server. Only kind masquerades packets of any source.
+      sysctl --ignore --write net.bridge.bridge-nf-call-iptables=1
+      iptables --wait --table nat --insert POSTROUTING --out-interface br1 --jump ACCEPT'
     docker exec --interactive "$node" tar -xzf - -C /opt/cni/bin ./bridge ./static <$state/cni-plugins.tgz
   done
 }

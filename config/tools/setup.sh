@@ -40,7 +40,7 @@ list_members() {
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
     for-oldest-api) echo for-api oldest_api ;;
-    for-lab) echo for-hosts for-api npm curl syslinux mtools pages kubernetes launcher ;;
+    for-lab) echo for-hosts for-api iptables npm curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
     for-windows) echo for-hosts swtpm strace xorriso windows_guest ;;
     for-qemu10) echo qemu10 ;;
@@ -87,6 +87,7 @@ requirements=(
   "losetup mount"
   "ip iproute2"
   "nft nftables"
+  "iptables iptables"
   "openssl openssl"
   "shellcheck shellcheck"
   "qemu-system-x86_64 qemu-system-x86"

@@ -72,6 +72,12 @@ async function request({ platform, guest }: FaultContext, annotation: string, no
   await platform.cluster.patch(ref, { metadata: { annotations: { [annotation]: node } } });
 }
 
+export const requestedSwitchover: ClusterFault = {
+  what: "[switchover-requested] a user asks for a switchover",
+  ends: "elsewhere",
+  inject: (context) => request(context, requestAnnotations.switchoverTo, context.standby),
+};
+
 export async function cyclePower({ lab }: Platform, node: string): Promise<void> {
   await lab.powerOff(node);
   await sleep(5_000);
@@ -140,11 +146,7 @@ export const coreFaults: readonly ClusterFault[] = [
     ends: "there",
     inject: (context) => cyclePower(context.platform, findThird(context)),
   },
-  {
-    what: "[switchover-requested] a user asks for a switchover",
-    ends: "elsewhere",
-    inject: (context) => request(context, requestAnnotations.switchoverTo, context.standby),
-  },
+  requestedSwitchover,
   {
     what: "a user asks for a failover",
     ends: "elsewhere",

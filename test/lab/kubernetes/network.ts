@@ -14,7 +14,6 @@
 import { spawnSync } from "node:child_process";
 import { type AddressPlan, addressPlans, ipFamilies, primaryPlan } from "./addresses.ts";
 import { farPortOf, DelayedLink, farBridgeOf } from "./delayed-link.ts";
-import { addHostFirewall } from "../host-firewall.ts";
 import { LabFailure, runBatch, runCommand, disableIpv6 } from "../hosts.ts";
 
 export type NetworkName = "management" | "replication" | "lan";
@@ -185,7 +184,6 @@ export class LabNetwork {
       `link set ${lanBridge} up`,
       `link set lan-port master ${lanBridge}`,
     ]);
-    addHostFirewall(addressing.namespace, lanBridge);
   }
 
   /** Lets the node's pods reach this machine, which has no routes to them, under the node's address; until the node boots again. */

@@ -340,7 +340,6 @@ const kubeletConfig = (id: string): object => ({
 const proxyConfig = (name: string): object => ({
   apiVersion: "kubeproxy.config.k8s.io/v1alpha1",
   kind: "KubeProxyConfiguration",
-  mode: "nftables",
   hostnameOverride: name,
   clusterCIDR: addressPlans.map(({ podRange }) => podRange).join(),
   clientConnection: { kubeconfig: "/var/lib/lab/proxy-kubeconfig" },
