@@ -101,6 +101,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly scheduler = new SimulatedScheduler(this);
   readonly presets = new SimulatedPresets();
   #counter = 0;
+  readonly #protectedVmNames: string[] = [];
   readonly #secondSuffixes = new Set<string>();
   /** Kinds whose creation is refused, or patch-KIND for a patch, with the server's words. */
   readonly refusals = new Map<string, string>();
@@ -274,15 +275,24 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return [...new Set([...this.#objects.values()].map(({ kind }) => kind))];
   }
 
+  /** A guest is named after its ProtectedVM's name and the first eight digits of its UID, so those differ between namesakes. */
+  #createUid({ kind, metadata: { name } }: Stored): string {
+    const namesakes = kind === "ProtectedVM" ? this.#protectedVmNames.filter((each) => each === name).length : 0;
+    if (kind === "ProtectedVM") {
+      this.#protectedVmNames.push(name);
+    }
+    this.#counter += 1;
+    return `${String(namesakes).padStart(8, "0")}-0000-4000-8000-${String(this.#counter).padStart(12, "0")}`;
+  }
+
   put(object: Stored): Stored {
     const before = this.get(object.kind, object.metadata);
-    this.#counter += before === undefined ? 1 : 0;
     const hasSameSpec = JSON.stringify(before?.spec) === JSON.stringify(object.spec);
     const stored: Stored = {
       ...object,
       metadata: {
         creationTimestamp: this.iso(),
-        uid: `00000000-0000-4000-8000-${String(this.#counter).padStart(12, "0")}`,
+        uid: before === undefined ? this.#createUid(object) : undefined,
         generation: 1,
         ...before?.metadata,
         ...object.metadata,
