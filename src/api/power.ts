@@ -19,6 +19,12 @@ const gracePeriodSeconds = counter()
   .optional()
   .describe("The time in seconds that the guest OS has to shut down before it is powered off.");
 
+/** How `status.power.message` names a stop that neither the spec nor a restart has requested. Clients recognize it by these words. */
+export const stopCauses = {
+  guestOs: "because its guest OS shut down",
+  virtualMachine: "through its VirtualMachine",
+} as const;
+
 export const powerStatus = struct({
   phase: oneOf(["Stopping", "Stopped", "Starting"]).describe("The progress of the stop or restart."),
   message: text(1_024).describe("Why the VM is stopped, or what the operation is waiting for."),

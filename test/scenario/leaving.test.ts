@@ -5,6 +5,7 @@ import { claimNameOf } from "../../src/cluster/core/guest/guest-source.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { PresetScenario } from "./preset-scenario.ts";
+import { mayBeRunning } from "../../src/ui/core/unprotect-request.ts";
 
 const web = { namespace: "shop", name: "web" };
 const KEEP = "annotate web twinrun.dev/keep-vm true; wait 1";
@@ -63,7 +64,28 @@ function describeMachine(spec: Json | undefined): Json {
   return { firmware, devices, claims: listClaims(spec) };
 }
 
+test("a released VM can be protected again", async () => {
+  const protect = "apply web ref=web nodes=node-a,node-b; wait 25";
+  const scenario = await LeavingScenario.start(`vm web stopped; ${protect}`);
+  const before = scenario.listNames("GuestPair");
+  await scenario.play(`${STOP}; delete web; wait 15; ${protect}`);
+  expect(scenario.readCondition("Ready")).toMatchObject({ reason: "Protected" });
+  expect(scenario.listNames("GuestPair")).not.toEqual(before);
+});
+
 describe("a VM from a template that is kept", () => {
+  test.each([
+    ...[1, 2, 3, 4, 5, 6].map((seconds) => `twinrun restart web; wait ${seconds}`),
+    ...[STOP, `${STOP}; twinrun start web; wait 1`, "shutdown node-a; wait 15"],
+  ])("runs if the prompt has said so, after %s", async (commands) => {
+    const scenario = await LeavingScenario.withOptions();
+    await scenario.play(`${KEEP}; ${commands}`);
+    const isAnnounced = mayBeRunning(present(scenario.cluster.readStored("shop/web"), "the ProtectedVM"));
+    await scenario.play("delete web; wait 30");
+    const runStrategy = isAnnounced ? "RerunOnFailure" : "Halted";
+    expect(scenario.list("VirtualMachine")).toMatchObject([{ spec: { runStrategy } }]);
+  });
+
   test.each([
     ["runs", "", "node-a", "RerunOnFailure"],
     ["runs on its second replica", FAILOVER, "node-b", "RerunOnFailure"],

@@ -1,4 +1,5 @@
 /** The options of an unprotect, which are annotations of the ProtectedVM, and their outcome. Shared by the CLI and the console. */
+import { stopCauses } from "../../api/power.ts";
 import { formatReleasedRestart } from "../../api/remedies.ts";
 import { CONVERT_ANNOTATION, RESTART_ON_RELEASE_ANNOTATION } from "../../api/unprotect-options.ts";
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
@@ -21,8 +22,14 @@ export const willConvert = (vm: ProtectedVmView): boolean => isFromInlineTemplat
 
 export const willRestart = (vm: ProtectedVmView): boolean => isAdopted(vm) && isSet(vm, RESTART_ON_RELEASE_ANNOTATION);
 
-export const mayBeRunning = (vm: ProtectedVmView): boolean =>
-  findVmCondition(vm, "Ready")?.reason !== "NotRunning" && vm.status?.power?.phase !== "Stopped";
+/** False if the VM is off and stays off. The operator completes a restart, or the boot after a failure, before it releases the VM. */
+export function mayBeRunning(vm: ProtectedVmView): boolean {
+  const power = vm.status?.power;
+  if (power === undefined) {
+    return findVmCondition(vm, "Ready")?.reason !== "NotRunning" || findVmCondition(vm, "Running")?.reason === "Down";
+  }
+  return vm.spec?.runState !== "Stopped" && !Object.values(stopCauses).some((cause) => power.message.includes(cause));
+}
 
 /** Returns the patch to send before the deletion, if any. */
 export function encodeUnprotectOptions(

@@ -1,5 +1,5 @@
 /** The status and events of a stop or start. */
-import type { PairPower, PowerStatus } from "../../../api/power.ts";
+import { type PairPower, type PowerStatus, stopCauses } from "../../../api/power.ts";
 import type { PlannedEvent } from "../guest/plan-types.ts";
 import { hasLasted, type PowerInput } from "./power-state.ts";
 import {
@@ -19,7 +19,7 @@ function formatCause({ observed, hold }: PowerInput, { stoppedBy }: PairPower): 
     return hold;
   }
   if (stoppedBy !== undefined) {
-    return stoppedBy === "GuestOS" ? "because its guest OS shut down" : "through its VirtualMachine";
+    return stoppedBy === "GuestOS" ? stopCauses.guestOs : stopCauses.virtualMachine;
   }
   return isStoppedBySpec(observed) ? "because spec.runState is Stopped" : "for a restart";
 }
