@@ -8,6 +8,9 @@ export const CONVERT_ANNOTATION = "twinrun.dev/keep-vm";
 /** On a ProtectedVM that adopts a VirtualMachine: "true" restarts a running VM once it is released. */
 export const RESTART_ON_RELEASE_ANNOTATION = "twinrun.dev/restart-on-release";
 
+/** "true" lifts the chart's deletion protection from the labelled object. It skips none of the operator's checks. */
+export const ALLOW_DELETE_LABEL = "twinrun.dev/allow-delete";
+
 /** Clients wait for this before they delete, because an operator of an earlier release would ignore the annotation. */
 export const convertsTo = objectName().describe(
   `The VirtualMachine that takes over the VM's disks when the ProtectedVM is deleted. Present only with the annotation ${CONVERT_ANNOTATION}.`,

@@ -112,6 +112,7 @@ import { LOCAL_ANNOTATION, nameOf, SimulatedCluster, SYSTEM } from "./cluster.ts
 import type { VaultState } from "./vault.ts";
 import { listDataCommands } from "./data-commands.ts";
 import { listPowerCommands } from "./power.ts";
+import { ALLOW_DELETE_LABEL } from "../../src/api/unprotect-options.ts";
 
 class SimulatedCrash extends Error {}
 
@@ -793,7 +794,9 @@ export class OperatorScenario {
 
   #delete(name: string): void {
     this.#cluster.log("person", `deletes ProtectedVM ${name}`);
-    this.#cluster.remove("ProtectedVM", { namespace: NAMESPACE, name });
+    const ref = { namespace: NAMESPACE, name };
+    this.#cluster.patch("ProtectedVM", ref, { metadata: { labels: { [ALLOW_DELETE_LABEL]: "true" } } });
+    this.#cluster.remove("ProtectedVM", ref);
   }
 
   #deleteInstance(prefix: string): void {

@@ -20,6 +20,7 @@ import { isTerminating, type VirtualMachine } from "../objects/cluster-objects.t
 import { isUnmanagedVmi } from "../sides/adoption.ts";
 import { readRunStrategy, restartsAutomatically } from "../guest/run-strategy.ts";
 import { hasLiveInstance, isStopRequested, readPower } from "../guest/power-view.ts";
+import { dependsOnOwnVmi } from "../sides/joint-deletion.ts";
 
 export type KubevirtRequest = {
   readonly action?: "stop" | "restart" | "start" | undefined;
@@ -106,16 +107,21 @@ function classify({ spec, status }: VirtualMachine, own: PairSide, view: PairVie
 export const isStartPending = ({ virtualMachine }: Observed, side: PairSide): boolean =>
   side.isVirtualMachine && virtualMachine !== undefined && listRequests(virtualMachine)[0]?.action === "Start";
 
-/** KubeVirt's finalizer on a deleted VirtualMachine waits for the VMI, which the chart's policy does not let KubeVirt delete. */
-export function planDeletedVmInstance({ virtualMachine, findVmi, guest }: Observed): readonly Action[] {
-  if (virtualMachine === undefined || !isTerminating(virtualMachine)) {
+const awaitsVmi = ({ metadata: { finalizers = [] } }: VirtualMachine): boolean =>
+  finalizers.includes("kubevirt.io/virtualMachineControllerFinalize") && !finalizers.includes("orphan");
+
+/**
+ * KubeVirt's finalizer on a deleted VirtualMachine waits for the VMI, which the chart's policy does not let KubeVirt delete. The
+ * VirtualMachine's volumes follow, so the VMI stays while they may have the only current data.
+ */
+export function planDeletedVmInstance(observed: Observed): readonly Action[] {
+  const { virtualMachine, findVmi, guest } = observed;
+  if (virtualMachine === undefined || !isTerminating(virtualMachine) || !awaitsVmi(virtualMachine)) {
     return [];
   }
-  const { namespace = "", name, finalizers = [] } = virtualMachine.metadata;
-  const isAwaited =
-    finalizers.includes("kubevirt.io/virtualMachineControllerFinalize") && !finalizers.includes("orphan");
+  const { namespace = "", name } = virtualMachine.metadata;
   const vmi = findVmi({ namespace, name });
-  return isAwaited && vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest)
+  return vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest) && !dependsOnOwnVmi(observed)
     ? [deleteInstance(vmi, "its VirtualMachine was deleted")]
     : [];
 }

@@ -58,6 +58,7 @@ import { findOwnerSide, findRunningSide, isStopRequested, readPower, isStoppedBy
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 import { awaitsVolumeCheck, hasUncheckedVolumes } from "./volume-check.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
+import { mayBeJointDeletion, planMoveWithdrawal } from "./joint-deletion.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
 
@@ -197,9 +198,9 @@ function guardRestore(observed: Observed, view: PairView): DeletionStep | undefi
   return mayDiscard(observed) ? planDiscard(observed, view) : { tag: "handBack", node: owner.node, message };
 }
 
-function awaitConsent(observed: Observed, reason: string): DeletionStep {
+function awaitConsent(observed: Observed, reason: string, actions: readonly Action[] = []): DeletionStep {
   const stalled = describeLastCopy(observed, reason);
-  return { tag: "remove", actions: [], message: stalled.message, stalled };
+  return { tag: "remove", actions, message: stalled.message, stalled };
 }
 
 function guardUncopiedWrites(observed: Observed, view: PairView): DeletionStep | undefined {
@@ -222,7 +223,7 @@ function planLastCopy(observed: Observed, view: PairView, context: GuestContext 
   // A user who names the owner repairs the record.
   const forced = parseOverrideRequest(observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner]);
   return forced === undefined
-    ? awaitConsent(observed, reason)
+    ? awaitConsent(observed, reason, planMoveWithdrawal(view))
     : { tag: "handBack", node: forced.node, message: reason };
 }
 
@@ -346,7 +347,17 @@ function planHandBackToVm(observed: Observed, guest: string, view: PairView): De
   if (own === undefined || virtualMachine === undefined || own.report?.role === "released") {
     return planPairDeletion(view);
   }
-  return planStopped(observed, view, { own, virtualMachine }) ?? planStarted(virtualMachine, view, { own, guest });
+  return (
+    planStopped(observed, view, { own, virtualMachine }) ??
+    postponeMoveBack(observed, view, own) ??
+    planStarted(virtualMachine, view, { own, guest })
+  );
+}
+
+function postponeMoveBack(observed: Observed, view: PairView, own: PairSide): HandBack | undefined {
+  const { node } = findRunningSide(view) ?? own;
+  const message = `the VM runs on ${node} and is about to move back to ${own.node}, where its VirtualMachine is`;
+  return node !== own.node && mayBeJointDeletion(observed) ? { tag: "handBack", node, message } : undefined;
 }
 
 /** If it were released now, a VM that is being stopped would boot, and one that is off for a restart would stay off. */
