@@ -99,7 +99,7 @@ export const PROTECTED_VM_REASONS = {
     "FailoverBlocked",
     /** Volumes, VMIs and the pair are being created. Nothing runs yet, except the source VMI of a live protection. */
     "Creating",
-    /** The guest runs and its standby is receiving a full copy. */
+    /** The guest runs and its standby is being resynced. */
     "Synchronising",
     /** The guest runs without a standby: one was lost, or none could be created. */
     "Unprotected",
@@ -132,9 +132,9 @@ export const PROTECTED_VM_REASONS = {
     "PlannedWorkPaused",
     /** Volumes, VMIs or the pair are being created, or recreated elsewhere after a loss. */
     "Creating",
-    /** The standby is receiving a full copy. */
+    /** The standby is being resynced. */
     "Synchronising",
-    /** The full copy cannot finish until the guest dirties less memory. */
+    /** The resync cannot finish until the guest dirties less memory. */
     "NotConverging",
     /** The guest moves to the other side, planned or not. */
     "ChangingSides",
@@ -215,7 +215,7 @@ export const PROTECTED_VM_REASONS = {
   InSync: [
     /** The standby holds every acknowledged epoch. */
     "Protected",
-    /** A full copy is in progress. */
+    /** A resync is in progress. */
     "Synchronising",
     /** The guest dirties memory faster than it can be replicated. */
     "NotConverging",

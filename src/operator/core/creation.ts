@@ -134,7 +134,7 @@ function planPair(context: GuestContext, placement: Placed): PartialPlan {
   const recordDeletions = hadPair ? [planRecordDeletion(context)] : [];
   return {
     actions: [...recordDeletions, { tag: "applyPair", pair }],
-    findings: { waitsFor: "the GuestPair" },
+    findings: { waitsFor: "the replicas to be created" },
     events: [{ type: "Normal", reason: "Placed", message: `the VM starts on ${first}, its standby on ${second}` }],
   };
 }

@@ -39,6 +39,7 @@ import { nameConvertedVm } from "../../cluster/core/sides/converted-vm.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
 import { describeOwnPause, reportSwitchoverFailure } from "../../cluster/core/pair/failed-switchovers.ts";
+import { formatSyncMessage } from "../../cluster/core/guest/engine-states.ts";
 
 type OptionalType = "RecoveryPointFresh" | "ObjectiveMet" | "StoreRedundant";
 type Verdicts = {
@@ -54,20 +55,19 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const allFindings = addRefusal(findings, observed);
   const switchoverFailure = reportSwitchoverFailure(observed, view);
   const stale = explainStaleReport(view, observed);
-  const { ready, running } = decideState(allFindings, { recovery, stale, mode: observed.protectedVm.spec.mode });
+  const { protectedVm } = observed;
+  const { ready, running } = decideState(allFindings, { recovery, stale, mode: protectedVm.spec.mode });
+  const pause = describeOwnPause(observed, switchoverFailure);
   const redundancy = findRedundancy(observed);
   const verdicts: Verdicts = {
     Ready: limitByRedundancy(ready, redundancy),
-    Reconciling: decideReconciling(
-      { ...allFindings, pause: describeOwnPause(observed, switchoverFailure) },
-      ready.reason,
-    ),
+    Reconciling: decideReconciling({ ...allFindings, pause }, ready.reason),
     Stalled: decideStalled(allFindings),
     ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
-    ComponentsHealthy: addHardwareVerdict(evaluateComponents(faults, observed.protectedVm), hardwareFaults),
+    ComponentsHealthy: addHardwareVerdict(evaluateComponents(faults, protectedVm), hardwareFaults),
     PlacementMet: evaluatePlacement(observed, view, group),
   };
-  const { generation } = observed.protectedVm.metadata;
+  const { generation } = protectedVm.metadata;
   const { previous, nowMs } = observed;
   // Retained after the pair is deleted, so that the quorum record can be deleted too.
   const quorum = observed.pair === undefined ? previous?.quorum : observed.pair.spec.quorum;
@@ -179,6 +179,7 @@ function listGuestVerdicts(view: PairView | undefined, observed: Observed): Gues
   const verdicts = Object.fromEntries(entries) as GuestVerdicts;
   return {
     ...verdicts,
+    InSync: { ...verdicts.InSync, message: formatSyncMessage(verdicts.InSync.message) },
     QuorumReachable: addPeerFailure("QuorumReachable", verdicts.QuorumReachable, view),
     DisksHealthy: addPeerFailure("DisksHealthy", verdicts.DisksHealthy, view),
     LinksHealthy: evaluateRoundTrip(verdicts.LinksHealthy, report, observed),

@@ -10,6 +10,7 @@ import { findFailoverProblem } from "./failover-readiness.ts";
 import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "./plan-findings.ts";
 import { findRunningSide } from "../../cluster/core/guest/power-view.ts";
+import { describeEngineState, formatSyncMessage, readSyncCause } from "../../cluster/core/guest/engine-states.ts";
 
 /** The VM has run before, but the operator has no GuestPair whose reports it can use. */
 const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [
@@ -98,7 +99,11 @@ function decideUnready(findings: Findings): Verdict<ReadyReason> {
     return { status: "False", reason: "Stalled", message: stalled.message };
   }
   if (view?.isInTransition === true) {
-    return { status: "False", reason: "ChangingSides", message: `the engines are changing (${formatSides(view)})` };
+    return {
+      status: "False",
+      reason: "ChangingSides",
+      message: `waiting for a replica to report that it runs the VM (${formatSides(view)})`,
+    };
   }
   return view === undefined || view.isNew
     ? { status: "False", reason: "Creating", message: formatWaiting(findings) ?? "being created" }
@@ -131,9 +136,7 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
 
 function formatResync(reported: string): string {
   const comparisons = findComparisons(reported);
-  return comparisons === undefined
-    ? "its standby is receiving a full copy"
-    : `its standby is being resynced: ${comparisons}`;
+  return `its standby is being resynced${comparisons === undefined ? "" : `: ${comparisons}`}`;
 }
 
 function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findings): Verdict<ReadyReason> {
@@ -178,7 +181,7 @@ const isUpgradingMode = ({ mode }: ModeView, { report }: PairSide): boolean =>
 /** Whether the guest boots again after the loss of its side, or resumes with its memory. */
 export const rebootsOnFailover = (mode: ProtectedVmSpec["mode"]): boolean => mode === "HighAvailability";
 
-function decideAlone(primary: PairSide, findings: Findings, found: string | undefined): Verdict<ReadyReason> {
+function decideAlone(primary: PairSide, findings: Findings, found = ""): Verdict<ReadyReason> {
   const { node } = primary;
   if (isHandingOver(primary)) {
     return {
@@ -187,12 +190,9 @@ function decideAlone(primary: PairSide, findings: Findings, found: string | unde
       message: `the VM is moving from ${node} to its other node`,
     };
   }
-  // The engine's message begins with its state, which this message already names.
-  const why =
-    findings.stalled?.message ??
-    formatWaiting(findings) ??
-    found?.replace(/^this (?:side|replica) is alone(: |$)/, "") ??
-    "";
+  // This message already says "alone", so only another state is worth naming.
+  const reported = primary.report?.state === "alone" ? readSyncCause(found) : formatSyncMessage(found);
+  const why = findings.stalled?.message ?? formatWaiting(findings) ?? reported;
   const message = `${formatLocation(primary)} alone${why === "" ? "" : `: ${why}`}`;
   return { status: "False", reason: "Unprotected", message };
 }
@@ -215,7 +215,8 @@ const formatNotRunning = (view: PairView, { remedy }: Findings): string =>
 
 function formatSides({ sides }: PairView): string {
   const messages = sides.map(({ node, isUnresponsive, report, state }) => {
-    const why = isUnresponsive ? (state.blocker ?? "unavailable") : (report?.trouble ?? report?.state ?? "no report");
+    const reported = report === undefined ? "no report" : (report.trouble ?? describeEngineState(report.state));
+    const why = isUnresponsive ? (state.blocker ?? "unavailable") : reported;
     return `${node}: ${why}`;
   });
   return messages.join("; ");
@@ -259,7 +260,7 @@ function decideSettled({ pause, renewalBlocked, deferred }: Findings): Verdict<P
 function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
   const waiting = formatWaiting(findings);
   if (ready === "Synchronising") {
-    return { status: "True", reason: "Synchronising", message: "the standby is receiving a full copy" };
+    return { status: "True", reason: "Synchronising", message: "the standby is being resynced" };
   }
   if (ready === "NotConverging") {
     return { status: "True", reason: ready, message: "waiting for the VM to change less of its memory" };

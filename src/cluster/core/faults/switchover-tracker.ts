@@ -4,6 +4,7 @@
  */
 import type { SideSwitchoverFailure } from "../../../api/switchover-failure.ts";
 import type { EngineReport, EngineTransition } from "../../../replication/core/assignment.ts";
+import { readSyncCause } from "../guest/engine-states.ts";
 
 /** A state that loads can still crash QEMU once the VM runs. */
 const CRASH_WITHIN_MS = 30_000;
@@ -72,9 +73,8 @@ export function encodeSwitchoverFailure(
   return { outcome, at: now, term, rolesTerm, count, message: message.slice(0, MESSAGE_LENGTH_MAX) };
 }
 
-/** The engine's message begins with its state. */
 function readReason({ conditions }: Pick<EngineReport, "conditions">): string {
   const message = conditions.find(({ type }) => type === "InSync")?.message ?? "";
-  const reason = message.replace(/^this (?:side|replica) is \w+(: |$)/, "");
+  const reason = readSyncCause(message);
   return reason === "" ? "the standby was lost" : reason;
 }

@@ -7,8 +7,8 @@ import type { GuestContext } from "../pair/pair-spec.ts";
 import { planSideInstance } from "./side-instance.ts";
 
 const hookImage = "registry.example/twinrun-hook:2";
-const waiting = textWith("VirtualMachineInstance shop/web");
-const blame = (...names: readonly string[]): object => textWith("VirtualMachineInstance shop/web", "sidecar", names);
+const waiting = textWith("VMI shop/web");
+const blame = (...names: readonly string[]): object => textWith("VMI shop/web", "sidecar", names);
 
 test.each([
   { when: "none", sidecars: [], message: waiting },

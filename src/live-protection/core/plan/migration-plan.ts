@@ -71,7 +71,7 @@ function planArrival({ observed, identity, migration }: MigrationContext, source
   const { view, note, target, sourceReport } = migration;
   const waitsFor =
     sourceReport?.phase === "Moved" || view.primary === undefined
-      ? `an engine to attach to the VM on ${target.node}`
+      ? `the agent on ${target.node} to connect to the VM`
       : `the agent on ${migration.source.node} to stop the VM's original VMI`;
   const findings = { waitsFor, liveProtection: reportMoved(observed, migration) };
   if (source === undefined) {

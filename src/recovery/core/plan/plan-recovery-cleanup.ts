@@ -21,7 +21,7 @@ export function planRecoveryCleanup(
   const vmi = observed.findVmi({ namespace, name });
   if (vmi !== undefined && belongsToRecovery(vmi, origin)) {
     const actions = isTerminating(vmi) ? [] : [deleteInstance(vmi, "its test is over")];
-    return { actions, waitsFor: `the deletion of VirtualMachineInstance ${name}` };
+    return { actions, waitsFor: `the deletion of VMI ${name}` };
   }
   const remaining = recovery.disks.flatMap((disk) => {
     const filler = fillerOf(identity, observed.settings.namespace, disk);
