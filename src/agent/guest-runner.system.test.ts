@@ -148,7 +148,7 @@ test.each([
   runner.reconfigure(buildAssignment({ recovery }));
   jest.advanceTimersByTime(20_000);
   jest.useRealTimers();
-  runner.setHealth(true);
+  runner.setHealth("down");
   await until("the engine has received all messages", () => listReceived("health")[0]);
   expect(listReceived("superseded")).toMatchObject(sent);
 });

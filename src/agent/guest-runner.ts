@@ -21,6 +21,7 @@ import {
   type EngineTransition,
   type GuestAssignment,
   type ForceOwnerRequest,
+  type UplinkHealth,
 } from "../replication/core/assignment.ts";
 import type { Fault } from "../replication/core/faults.ts";
 import type { QuorumName } from "../replication/core/quorum-record.ts";
@@ -65,7 +66,7 @@ export class GuestRunner {
   readonly #migration: GuestMigration;
   readonly #supervisor: EngineSupervisor;
   readonly #siteFailover: SiteFailover;
-  #isImpaired = false;
+  #uplinks: UplinkHealth = "up";
   /** The link share last sent to the engine. */
   #linkShare: number | undefined;
   #quorum: readonly Endpoint[];
@@ -191,9 +192,9 @@ export class GuestRunner {
     }
   }
 
-  setHealth(isImpaired: boolean): void {
-    this.#isImpaired = isImpaired;
-    this.#send({ tag: "health", isImpaired });
+  setHealth(uplinks: UplinkHealth): void {
+    this.#uplinks = uplinks;
+    this.#send({ tag: "health", uplinks });
   }
 
   /** Sets the engine's bandwidth limit; undefined means unlimited. */
@@ -417,16 +418,12 @@ export class GuestRunner {
         this.#onMessage(engine, message);
       }
     };
-    engine.send({
-      tag: "configure",
-      config: this.#configOf(),
-      found: this.#supply.found ?? null,
-    });
+    engine.send({ tag: "configure", config: this.#configOf(), found: this.#supply.found ?? null });
     if (this.#isReleasing) {
       engine.send({ tag: "release" });
     }
-    if (this.#isImpaired) {
-      engine.send({ tag: "health", isImpaired: true });
+    if (this.#uplinks !== "up") {
+      engine.send({ tag: "health", uplinks: this.#uplinks });
     }
     if (this.#linkShare !== undefined) {
       engine.send({ tag: "linkShared", bytesPerSecond: this.#linkShare });

@@ -7,7 +7,7 @@ import { isTrue } from "../api/conditions.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { isUsableForPeer, needsUplinkHandOver } from "./core/uplink-hand-over.ts";
-import { stepUplinks, type UplinkWatch } from "./core/uplink-watch.ts";
+import { evaluateUplinks, stepUplinks, type UplinkWatch } from "./core/uplink-watch.ts";
 import { DerivedUplinks } from "./derived-uplinks.ts";
 import type { FaultRecorder } from "./fault-recorder.ts";
 import type { GuestRunner } from "./guest-runner.ts";
@@ -114,14 +114,17 @@ export class UplinkMonitor {
     if (JSON.stringify(seen) === JSON.stringify(watched.seen)) {
       return;
     }
+    const health = evaluateUplinks(uplinks);
+    if (health !== evaluateUplinks(watched.seen?.uplinks ?? [])) {
+      runner.setHealth(health);
+    }
     watched.seen = seen;
     faults.retainLinks(guest, { uplinks: uplinks.map(({ name }) => name) });
-    const isUp = uplinks.every(({ up }) => up);
+    const isUp = health === "up";
     if (isUp !== watched.isUp) {
       watched.isUp = isUp;
       watched.sinceMs = nowMs;
       log.warn({ guest, uplinks }, isUp ? "every uplink is up again" : "an uplink is down");
-      runner.setHealth(!isUp);
     }
     if (problem !== undefined) {
       log.warn({ guest }, `cannot derive an uplink, because ${problem}: configure this node's uplinks`);

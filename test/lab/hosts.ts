@@ -274,6 +274,15 @@ export class Lab {
     this.#setCable(network, host, "up");
   }
 
+  /** Stops or starts all of the host's interfaces from inside, as its network service does. */
+  setInterfaces(host: HostName, state: "up" | "down"): void {
+    const networks = networkNames.filter((name) => members[name].includes(host));
+    runBatch(
+      this.namespaceOf(host),
+      networks.map((network) => `link set ${deviceName[network]} ${state}`),
+    );
+  }
+
   #setCable(network: NetworkName, host: HostName, state: "up" | "down"): void {
     runCommand(["ip", "-netns", switchName(this.id), "link", "set", portName(host, network), state]);
   }

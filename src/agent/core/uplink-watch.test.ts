@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { stepUplinks, type UplinkWatch } from "./uplink-watch.ts";
+import { evaluateUplinks, stepUplinks, type UplinkWatch } from "./uplink-watch.ts";
 
 /** Polls four times a second, like the agent; each part lasts the given number of milliseconds. */
 function watch(parts: readonly (readonly [ms: number, up: boolean])[]): readonly string[] {
@@ -26,4 +26,13 @@ test("an uplink that is down for longer than a flap is out of service, and in se
       [11_000, true],
     ]),
   ).toEqual(["11250 ms: uplink/lan repaired", "12750 ms: uplink/lan faulted", "25250 ms: uplink/lan repaired"]);
+});
+
+test.each([
+  [[], "up"],
+  [[true, true], "up"],
+  [[true, false], "degraded"],
+  [[false, false], "down"],
+])("uplinks whose states are %j count as %s", (states, expected) => {
+  expect(evaluateUplinks(states.map((up, index) => ({ name: `eth${index}`, up })))).toBe(expected);
 });

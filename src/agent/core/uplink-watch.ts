@@ -1,6 +1,7 @@
 /** Debounced fault detection for a guest's uplinks on this node. */
 import { FLAP_MS } from "./uplink-hand-over.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
+import type { UplinkHealth } from "../../replication/core/assignment.ts";
 
 export type ObservedUplink = { readonly name: string; readonly up: boolean };
 /** An uplink's state, and the time of its last change. */
@@ -24,6 +25,13 @@ export function stepUplinks(
     return { name, up, sinceMs, isReported: wasReported || isDue };
   });
   return { watch: after, events };
+}
+
+export function evaluateUplinks(uplinks: readonly ObservedUplink[]): UplinkHealth {
+  if (uplinks.every(({ up }) => up)) {
+    return "up";
+  }
+  return uplinks.some(({ up }) => up) ? "degraded" : "down";
 }
 
 function encodeEvent(node: string, { name, up }: ObservedUplink): FaultEvent {

@@ -1,5 +1,5 @@
 /** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
-import type { AgentMessage, ForceOwnerRequest, FoundGuest, PowerRequest } from "../core/assignment.ts";
+import type { AgentMessage, ForceOwnerRequest, FoundGuest, PowerRequest, UplinkHealth } from "../core/assignment.ts";
 import { findOverrideRefusal } from "../core/override-refusal.ts";
 import type { ExitReason } from "../core/side-state.ts";
 import { limitsOf } from "./session/heartbeats.ts";
@@ -84,7 +84,7 @@ export class AgentRequests {
         this.#parts.post({ tag: "coldStartAsked", request: message.request });
         return;
       case "health":
-        this.#setNodeImpaired(message.isImpaired);
+        this.#setUplinkHealth(message.uplinks);
         return;
       case "linkShared":
         this.#setLinkShare(message.bytesPerSecond ?? undefined);
@@ -118,8 +118,9 @@ export class AgentRequests {
     this.#parts.post({ tag: "guestFailed" });
   }
 
-  #setNodeImpaired(isImpaired: boolean): void {
-    this.#isNodeImpaired = isImpaired;
+  #setUplinkHealth(uplinks: UplinkHealth): void {
+    this.#isNodeImpaired = uplinks !== "up";
+    this.#parts.cutOffGuard.isCutOff = uplinks === "down";
     this.updateHealth();
   }
 

@@ -8,11 +8,13 @@ import { step } from "../core/side.ts";
 import type { QuorumReading, RequestOutcome } from "../quorum/client/quorum-connection.ts";
 import type { QuorumSelector } from "../quorum/client/quorum-selector.ts";
 import type { Log } from "../../platform/telemetry/log.ts";
+import type { CutOffGuard } from "./cut-off-guard.ts";
 
 export type QuorumRequestsOptions = {
   readonly guest: string;
   readonly peerNode: string;
   readonly quorums: Pick<QuorumSelector, "submit" | "read" | "move" | "force">;
+  readonly cutOffGuard?: CutOffGuard;
   readonly log: Log;
   readonly side: () => Side;
   readonly storeGeneration: (generation: Generation | undefined) => Promise<void>;
@@ -59,6 +61,19 @@ export class QuorumRequests {
   }
 
   async request(request: QuorumRequest): Promise<void> {
+    const { cutOffGuard, side, log, post } = this.#options;
+    const blocker = cutOffGuard?.findBlocker(request.change, side());
+    if (blocker === undefined) {
+      return this.#submit(request);
+    }
+    if (blocker !== this.#undecidedReason) {
+      log.warn({ change: request.change.tag }, blocker);
+    }
+    this.#undecidedReason = blocker;
+    post({ tag: "quorumAnswered", requestId: request.requestId, outcome: { tag: "unreachable" } });
+  }
+
+  async #submit(request: QuorumRequest): Promise<void> {
     const outcome = await this.#options.quorums.submit(request);
     const isDecided = outcome.tag === "granted" || outcome.tag === "refused";
     if (isDecided) {
@@ -79,6 +94,7 @@ export class QuorumRequests {
   tick(): void {
     const side = this.#options.side();
     this.#ticks += 1;
+    this.#options.cutOffGuard?.tick(side);
     const isDue = awaitsOverride(side) || (this.#ticks % POLL_TICKS === 0 && POLLED_STATES.has(side.state.tag));
     if (isDue && !this.#isPolling) {
       void this.#poll();
