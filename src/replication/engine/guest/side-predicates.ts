@@ -1,5 +1,5 @@
 /** Accessors and predicates for the state of a side: its role, its session, and what it may do. */
-import type { EngineReport } from "../../core/assignment.ts";
+import type { EngineReport, OutputMode } from "../../core/assignment.ts";
 import type { Side } from "../../core/side-state.ts";
 
 export function stateName(side: Side): string {
@@ -20,6 +20,15 @@ export function linkOf({ state }: Side): string | null {
 
 export function sessionOf({ state }: Side): string | undefined {
   return "session" in state ? state.session : undefined;
+}
+
+/**
+ * The output mode for the status, whose readers take `held` to mean that a failover keeps the VM's memory. After a change from
+ * HighAvailability the gate holds earlier than that: the standby has the memory only with the first checkpoint.
+ */
+export function reportedOutputModeOf({ state }: Side, gate: OutputMode): OutputMode {
+  const isMemoryMissing = state.tag === "protected" && state.epochs.acked < state.epochs.first;
+  return gate === "held" && isMemoryMissing ? "leased" : gate;
 }
 
 /** True if the quorum knows of a standby that could take over. */
