@@ -39,7 +39,7 @@ import { nameConvertedVm } from "../../cluster/core/sides/converted-vm.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
 import { describeOwnPause, reportSwitchoverFailure } from "../../cluster/core/pair/failed-switchovers.ts";
-import { formatSyncMessage } from "../../cluster/core/guest/engine-states.ts";
+import { formatSyncMessage } from "../../replication/core/engine-states.ts";
 
 type OptionalType = "RecoveryPointFresh" | "ObjectiveMet" | "StoreRedundant";
 type Verdicts = {

@@ -10,7 +10,7 @@ import { findFailoverProblem } from "./failover-readiness.ts";
 import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "./plan-findings.ts";
 import { findRunningSide } from "../../cluster/core/guest/power-view.ts";
-import { describeEngineState, formatSyncMessage, readSyncCause } from "../../cluster/core/guest/engine-states.ts";
+import { describeEngineState, formatSyncMessage, readSyncCause } from "../../replication/core/engine-states.ts";
 
 /** The VM has run before, but the operator has no GuestPair whose reports it can use. */
 const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [

@@ -4,7 +4,7 @@
  */
 import type { SideSwitchoverFailure } from "../../../api/switchover-failure.ts";
 import type { EngineReport, EngineTransition } from "../../../replication/core/assignment.ts";
-import { readSyncCause } from "../guest/engine-states.ts";
+import { readSyncCause } from "../../../replication/core/engine-states.ts";
 
 /** A state that loads can still crash QEMU once the VM runs. */
 const CRASH_WITHIN_MS = 30_000;

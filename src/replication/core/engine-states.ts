@@ -1,5 +1,5 @@
 /** Translation of an engine's states into the manual's words. Engines report the names from their state machine. */
-import type { Side } from "../../../replication/core/side-state.ts";
+import type { Side } from "./side-state.ts";
 
 const DESCRIPTIONS: Readonly<Record<string, string>> = {
   starting: "starting",
