@@ -37,10 +37,16 @@ const done = ({ metadata }: ProtectedVmView, state: string): WaitStep => ({
   message: `${metadata.name} ${state}`,
 });
 
-const waiting = (vm: ProtectedVmView): WaitStep => ({
-  tag: "waiting",
-  message: vm.status?.power?.message ?? findVmCondition(vm, "Ready")?.message ?? "waiting for the operator",
-});
+/** While the VM is off, Ready continues the power message with what the operator is waiting for. */
+function waiting(vm: ProtectedVmView): WaitStep {
+  const ready = findVmCondition(vm, "Ready")?.message ?? "waiting for the operator";
+  const power = vm.status?.power?.message ?? "";
+  return { tag: "waiting", message: ready.startsWith(power) ? ready : power };
+}
+
+/** Ready says nothing about a pending pause or resume, because the VM stays protected. */
+const waitingForKubeVirt = (vm: ProtectedVmView, verb: "pause" | "resume"): WaitStep =>
+  isRunning(vm) ? { tag: "waiting", message: `waiting for KubeVirt to ${verb} the VM` } : waiting(vm);
 
 const UNACCEPTED: WaitStep = { tag: "waiting", message: "waiting for the operator" };
 
@@ -95,7 +101,7 @@ const RULES: Readonly<Record<PowerAction, PowerRule>> = {
     findReached: (vm) => (isPaused(vm) && isSetTo(vm, "Paused") ? "is already paused" : undefined),
     findBlocker: requireRunning,
     runState: "Paused",
-    evaluate: (vm) => (isPaused(vm) ? done(vm, "is paused") : waiting(vm)),
+    evaluate: (vm) => (isPaused(vm) ? done(vm, "is paused") : waitingForKubeVirt(vm, "pause")),
   },
   resume: {
     label: "Resume",
@@ -104,7 +110,7 @@ const RULES: Readonly<Record<PowerAction, PowerRule>> = {
     findBlocker: requireRunning,
     runState: "Running",
     request: powerAnnotations.resume,
-    evaluate: (vm) => (isRunning(vm) && !isPaused(vm) ? done(vm, "has resumed") : waiting(vm)),
+    evaluate: (vm) => (isRunning(vm) && !isPaused(vm) ? done(vm, "has resumed") : waitingForKubeVirt(vm, "resume")),
   },
 };
 

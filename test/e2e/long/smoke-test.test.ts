@@ -41,6 +41,8 @@ describeOnCluster(import.meta.filename)("the smoke test", () => {
         "Read",
         "ProtectAgain",
         "VerifyAgain",
+        "Pause",
+        "Resume",
         "Tracking",
         "Cleanup",
       ]) {

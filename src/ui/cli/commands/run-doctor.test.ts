@@ -8,7 +8,7 @@ import { buildSampleCluster, changeSample } from "../../../../test/console/sampl
 import { FakeApiServer, type FakeObject } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
-import { requestAnnotations, VERIFY_ANNOTATION } from "../../../api/requests.ts";
+import { powerAnnotations, requestAnnotations, VERIFY_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { listTemplateBlockers, formatBlockers } from "../../../cluster/core/objects/template-blockers.ts";
 import { plainPalette } from "../../../lib/colors.ts";
@@ -73,12 +73,13 @@ function operate(plan: (vm: FakeObject) => Json): void {
   }, 20);
 }
 
-function fakeCluster({ differingBytes = 0, reboots = false } = {}): void {
+function fakeCluster({ differingBytes = 0, reboots = false, pauses = true } = {}): void {
   const guest = { memory: "--------", disk: "--------" };
   const sides = ["node-b", "node-c"].map((node) => ({ node, vmi: { namespace: "empty", name: node } }));
   const conditions = [
     buildCondition("Ready", "True", "Protected", ""),
     buildCondition("InSync", "True", "Protected", ""),
+    buildCondition("Running", "True", "Running", ""),
   ];
   operate((vm) => {
     if (readText(vm, "metadata", "annotations", requestAnnotations.failoverFrom) !== undefined) {
@@ -87,10 +88,11 @@ function fakeCluster({ differingBytes = 0, reboots = false } = {}): void {
     }
     const request = readText(vm, "metadata", "annotations", VERIFY_ANNOTATION);
     const last = { asked: request, epoch: 1, comparedBytes: 8192, differingBytes, leftBytes: 0, unknownBytes: 0 };
+    const guestState = pauses && readText(vm, "spec", "runState") === "Paused" ? "Paused" : null;
     return {
-      metadata: { annotations: { [requestAnnotations.failoverFrom]: null } },
+      metadata: { annotations: { [requestAnnotations.failoverFrom]: null, [powerAnnotations.resume]: null } },
       spec: parseProtectedVm({ ...vm, status: {} }, "the VM").spec,
-      status: { conditions, primary: sides[0], standby: sides[1], verification: { last } },
+      status: { conditions, guestState, primary: sides[0], standby: sides[1], verification: { last } },
     };
   });
   api.onStream = () => (socket) => {
@@ -107,7 +109,18 @@ function fakeCluster({ differingBytes = 0, reboots = false } = {}): void {
 test("the smoke test passes step by step, and deletes its VM", async () => {
   fakeCluster();
   const { status, steps } = await doctor(SMOKE_TEST);
-  const checks = ["Protect", "Write", "Verify", "Failover", "Read", "ProtectAgain", "VerifyAgain", "Cleanup"];
+  const checks = [
+    "Protect",
+    "Write",
+    "Verify",
+    "Failover",
+    "Read",
+    "ProtectAgain",
+    "VerifyAgain",
+    "Pause",
+    "Resume",
+    "Cleanup",
+  ];
   expect(steps.map((step) => step.split(":")[0])).toEqual(checks.map((check) => `ok ${check}`));
   expect([status, findVm()]).toEqual([0, undefined]);
 });
@@ -119,6 +132,14 @@ test.each([
   fakeCluster(fault);
   const { status, steps } = await doctor(SMOKE_TEST);
   expect(steps).toContainEqual(textWith(message, varying(/(smoke-test-)?\b[\da-f]{8}\b/g)));
+  expect([status, findVm()]).toEqual([1, undefined]);
+});
+
+test("the smoke test fails if KubeVirt does not pause the VM", async () => {
+  fakeCluster({ pauses: false });
+  api.onStream = () => 404;
+  const { status, steps } = await doctor(`${SMOKE_TEST} --timeout 5s`);
+  expect(steps).toContainEqual(expect.stringMatching(/^failure Pause: .*waiting for KubeVirt to pause the VM/));
   expect([status, findVm()]).toEqual([1, undefined]);
 });
 

@@ -1,9 +1,10 @@
-/** Steps of the smoke test. They use the same requests as `verify`, `failover` and `serial`. */
+/** Steps of the smoke test. They use the same requests as `verify`, `failover`, `pause`, `resume` and `serial`. */
 import { randomUUID } from "node:crypto";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { offerFailover } from "../../core/confirmations.ts";
+import { offerPower, type PowerAction } from "../../core/power-changes.ts";
 import { decideVerification, encodeVerify, hasDiffered } from "../../core/verify-request.ts";
 import type { Finding } from "../../doctor/core/findings.ts";
 import { TOKEN_LENGTH } from "../../doctor/core/smoke-test-guest.ts";
@@ -34,6 +35,9 @@ export function listSmokeTestSteps(session: Session, vm: VmName): readonly Smoke
     { check: "Read", run: read },
     { check: "ProtectAgain", run: () => waitUntilProtected(session, vm) },
     { check: "VerifyAgain", run: () => verify(session, vm) },
+    // Only these steps make the operator call KubeVirt's subresource API.
+    { check: "Pause", run: () => changePower(session, vm, "pause") },
+    { check: "Resume", run: () => changePower(session, vm, "resume") },
   ];
 }
 
@@ -106,4 +110,18 @@ async function failOver(session: Session, { namespace, name }: VmName): Promise<
     return isStale ? { tag: "waiting", message: "waiting for the standby to become the primary" } : step;
   };
   return passed(await waitForVm(session, { namespace, name, timeoutHint: TIMEOUT_HINT, decide }));
+}
+
+async function changePower(session: Session, vm: VmName, action: PowerAction): Promise<Outcome> {
+  const offer = offerPower(await readVm(session, vm.namespace, vm.name), action);
+  if (offer.refused !== undefined) {
+    throw new CliFailure("Refused", offer.refused);
+  }
+  const options = { ...session.call, fieldManager: CLI_FIELD_MANAGER };
+  await session.cluster.patch({ kind: kinds.protectedVm, ...vm }, offer.patch, options);
+  const decide: VmWaitOptions["decide"] = (current) =>
+    current === undefined
+      ? { tag: "refused", message: "the ProtectedVM was deleted meanwhile" }
+      : offer.evaluate(current);
+  return passed(await waitForVm(session, { ...vm, timeoutHint: TIMEOUT_HINT, decide }));
 }
