@@ -57,7 +57,7 @@ const verification = {
   },
   refusal: {
     at: "2026-01-31T08:01:00Z",
-    message: "there is no standby in sync to compare (this replica is syncing): try again once the VM is protected",
+    message: "there is no standby in sync to compare: try again once the VM is protected",
   },
 };
 const group = "shop";
@@ -69,11 +69,12 @@ const vms = [
     status: {
       lastFailover,
       verification,
-      disks: [{ name: "system", syncPercent: 63.7 }],
+      disks: [{ name: "system", syncPercent: 99 }],
+      resync: { percent: 63.7, leftBytes: 2 ** 30 },
       checkpoint: undefined,
     },
     conditions: [
-      buildCondition("Ready", "False", "Synchronising", "the standby is receiving a full copy"),
+      buildCondition("Ready", "False", "Synchronising", "the standby is being resynced"),
       buildCondition("InSync", "False", "Synchronising", "63 % of memory and disks"),
     ],
   }),

@@ -33,7 +33,8 @@ export function formatMigrationProgress(vm: ProtectedVmView): string | undefined
   return phase === "Switch" ? `the VM is paused, ${message}` : `${message}${formatCopied(migration)}`;
 }
 
-function formatCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
+/** Formats the percentage and the estimate as a suffix. */
+export function formatCopied({ percent, secondsLeft }: Pick<LiveProtectionStatus, "percent" | "secondsLeft">): string {
   const rest = secondsLeft === undefined ? "" : `, about ${formatAge(secondsLeft * 1_000)} left`;
   return percent === undefined ? rest : `: ${Math.floor(percent)} %${rest}`;
 }

@@ -2,6 +2,7 @@
 import { encodeOverrideRequest, type OverrideRequest, requestAnnotations } from "../../api/requests.ts";
 import { countOccurrences, type KubeEvent } from "../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { formatProgressStep } from "./progress-step.ts";
 
 /** Progress of an operation. `message` is shown whenever it changes. */
 export type WaitStep = { readonly tag: "waiting" | "done" | "refused"; readonly message: string };
@@ -104,7 +105,7 @@ const hasRebooted = ({ switchoverFailure: failure, term }: ProtectedVmView["stat
 function formatWaiting(vm: ProtectedVmView): string {
   const reconciling = findVmCondition(vm, "Reconciling");
   return reconciling?.status === "True" && reconciling.message !== undefined && reconciling.message !== ""
-    ? reconciling.message
+    ? formatProgressStep(vm, "Reconciling", reconciling.message)
     : "waiting for the operator";
 }
 

@@ -32,15 +32,9 @@ export function findMigration({ status }: ProtectedVmView): LiveProtectionStatus
   return live?.phase === "Moved" || live?.phase === "Refused" ? undefined : live;
 }
 
-/** Returns the progress of the current migration or resync, or else of the disk that is furthest behind. */
-export function findSyncPercent(vm: ProtectedVmView): number | undefined {
-  const { disks = [], resync } = vm.status ?? {};
-  const copy = findMigration(vm) ?? resync;
-  if (copy !== undefined) {
-    return copy.percent;
-  }
-  return disks.length === 0 ? undefined : Math.min(...disks.map(({ syncPercent }) => syncPercent));
-}
+/** Returns the progress of the current migration or resync. The disks' percentages are no substitute: they count unchanged data. */
+export const findSyncPercent = (vm: ProtectedVmView): number | undefined =>
+  (findMigration(vm) ?? vm.status?.resync)?.percent;
 
 /** Lists the actual nodes, falling back to the requested ones. */
 export function listNodes(vm: ProtectedVmView): readonly string[] {

@@ -44,3 +44,12 @@ test("a full resync request stays pending while only the guest's memory is copie
   watch.start(1_000);
   expect(watch.mustRestart).toBe(true);
 });
+
+test("a copy does not report the progress of the previous one", () => {
+  const watch = new ResyncWatch(undefined);
+  watch.onCaptured();
+  watch.start(1_000);
+  expect(watch.percent).toBe(0);
+  watch.resetPercent();
+  expect(watch.progress).toBeUndefined();
+});

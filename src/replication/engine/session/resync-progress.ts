@@ -49,6 +49,7 @@ export class ResyncWatch {
   /** Call when a copy is scheduled. */
   resetPercent(): void {
     this.#percent = 0;
+    this.#progress = undefined;
   }
 
   /** Call when a copy starts, which satisfies all earlier requests. */
@@ -57,6 +58,7 @@ export class ResyncWatch {
   }
 
   start(leftBytes: number): void {
+    this.#percent = 0;
     this.#progress = startProgress(leftBytes, monotonicMs());
   }
 

@@ -8,6 +8,7 @@ import {
   formatMigrationResult,
   formatMigrationProgress,
 } from "../../core/live-progress.ts";
+import { formatProgressStep } from "../../core/progress-step.ts";
 import type { WaitStep } from "../../core/requests.ts";
 import { findVmCondition, isStatusBehind, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import type { Invocation } from "../shell/command-line.ts";
@@ -35,7 +36,7 @@ export function decideReady(vm: ProtectedVmView | undefined): WaitStep {
     return findSwitchBackStep(vm) ?? { tag: "done", message: `protected: ${formatConditionText(ready)}` };
   }
   if (stalled?.status !== "True") {
-    return findStoppedStep(vm) ?? { tag: "waiting", message: formatMigrationProgress(vm) ?? formatCreation(vm) };
+    return findStoppedStep(vm) ?? { tag: "waiting", message: formatProgress(vm) };
   }
   return isRemedyPending(vm)
     ? { tag: "waiting", message: "waiting for the operator" }
@@ -65,13 +66,11 @@ function isRemedyPending(vm: ProtectedVmView): boolean {
   return isStatusBehind(vm) || isStartRetried || (awaitsRestart(vm) && (isRestartAllowed(vm) || isRetried));
 }
 
-function formatCreation(vm: ProtectedVmView): string {
-  const message = findVmCondition(vm, "Ready")?.message ?? "waiting for the operator";
-  // The disks have a percentage even while there is no standby.
-  const percent = vm.status?.resync?.percent;
-  const current = percent === undefined ? message : `${message} (disks ${Math.floor(percent)}%)`;
+function formatProgress(vm: ProtectedVmView): string {
+  const message = formatMigrationProgress(vm) ?? findVmCondition(vm, "Ready")?.message;
+  const current = message === undefined ? "waiting for the operator" : formatProgressStep(vm, "Ready", message);
   const migrationResult = formatMigrationResult(vm);
-  return migrationResult === undefined ? current : `${migrationResult}; ${current}`;
+  return migrationResult === undefined ? current : `${current}; ${migrationResult}`;
 }
 
 /** Appends suggested commands to the final step of a live protection. */
