@@ -38,6 +38,32 @@ describePages("the console's views", (browser) => {
     expect(await page.getByText("No VM would stop").count()).toBe(0);
   });
 
+  test("a latency above its limit is marked", async () => {
+    const { page } = await browser().openPage("machines/shop/web");
+    const tile = page.locator(".tw-metric", { hasText: "Added latency" });
+    const report = (p99Ms: number): void =>
+      changeSample(browser().api, "ProtectedVM", "web", {
+        spec: { checkpoint: { maxAddedLatencyMs: 50 } },
+        status: { checkpoint: { addedLatency: { p99Ms } } },
+      });
+    report(889);
+    await tile.getByText("p99 889 ms, above the limit of 50 ms").waitFor();
+    expect(await tile.locator(".tw-mark--needsAttention").count()).toBe(1);
+    report(50);
+    await tile.getByText("p99 50 ms, limit 50 ms").waitFor();
+    expect(await tile.locator(".tw-mark").count()).toBe(0);
+  });
+
+  test("the overview shows a pair store's witness", async () => {
+    const { page } = await browser().openPage("machines");
+    await visit(page, "Overview");
+    const message = "The pair survives the loss of node-b, but not of node-a. Cause on node-a: the witness is down.";
+    const conditions = [{ type: "StoreRedundant", status: "False", reason: "NotRedundant", message }];
+    changeSample(browser().api, "ProtectedVM", "web", { status: { conditions } });
+    await page.locator(".tw-metric", { hasText: "Witness unavailable" }).getByText(message).waitFor();
+    expect(await listDefects(page)).toEqual([]);
+  });
+
   test("the timeline is drawn also on a page that was opened before the VM ran", async () => {
     const { api } = browser();
     const web = findSample(api, "ProtectedVM", "web");

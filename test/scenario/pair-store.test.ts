@@ -1,5 +1,6 @@
 /** The status of a VM whose record is in a pair store, from the reports of the store's servers. */
 import { expect, test } from "@jest/globals";
+import type { StoreRedundancy } from "../../src/cluster/core/guest/plan-types.ts";
 import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { known } from "../../src/lib/known.ts";
@@ -24,6 +25,13 @@ const paired: PairStoreReport = {
 const sole: PairStoreReport = { ...paired, standing: "Sole", claimants: [], isPeerConnected: false };
 const onLastLink: PairStoreReport = { ...paired, witness: { kind: "none", isReachable: true } };
 
+async function protectWith(redundancy: StoreRedundancy): Promise<ProtectedVmView> {
+  const scenario = new OperatorScenario();
+  scenario.cluster.storeRedundancy = redundancy;
+  await scenario.run(["node node-a", "node node-b", "apply web nodes=node-a,node-b", "wait 42"].join("\n"));
+  return present(scenario.cluster.listKind("ProtectedVM")[0], "a VM") as ProtectedVmView;
+}
+
 test.each<[string, PairStoreReport[], [ready: string, reason: string, level: string, text: string]]>([
   ["both servers are paired", [paired, paired], ["True Protected", "Redundant", "note", "loss of either server"]],
   [
@@ -34,11 +42,8 @@ test.each<[string, PairStoreReport[], [ready: string, reason: string, level: str
   ["one link is left without a witness", [onLastLink], ["True Protected", "AtRisk", "warning", "the last link"]],
   ["no server answers", [], ["Unknown NotReported", "NotReported", "failure", "no server of the pair store answers"]],
 ])("when %s, the status, the console and doctor agree", async (_, reports, [ready, reason, level, text]) => {
-  const scenario = new OperatorScenario();
   const redundancy = evaluateRedundancy(reports, undefined);
-  scenario.cluster.storeRedundancy = redundancy;
-  await scenario.run(["node node-a", "node node-b", "apply web nodes=node-a,node-b", "wait 42"].join("\n"));
-  const vm = present(scenario.cluster.listKind("ProtectedVM")[0], "a VM") as ProtectedVmView;
+  const vm = await protectWith(redundancy);
   const conditions = Object.fromEntries((vm.status?.conditions ?? []).map((each) => [each.type, each]));
   const message = expect.stringContaining(text);
 
@@ -49,6 +54,17 @@ test.each<[string, PairStoreReport[], [ready: string, reason: string, level: str
   expect(`${sentence} ${remedy}`).toContain(text);
   expect(listQuorumUses([vm])).toMatchObject([{ redundancy: { reason } }]);
   expect(checkPairStore(known(redundancy), "twinrun")).toMatchObject({ level, message });
+});
+
+test("while the witness is down, the console and doctor recommend restoring it", async () => {
+  const witness = { kind: "quorum", isReachable: false, problem: "the witness does not respond" } as const;
+  const redundancy = evaluateRedundancy([{ ...sole, isPeerConnected: true, witness }], undefined);
+  const remedy = "restore the witness, or the access of node-a to it";
+  expect(checkPairStore(known(redundancy), "twinrun")).toMatchObject({ level: "failure", remedy });
+  expect(summarizeProtection(await protectWith(redundancy))).toMatchObject({
+    sentence: expect.stringContaining(witness.problem),
+    remedy,
+  });
 });
 
 test("a wrong configuration is reported beside what a working pair survives", () => {

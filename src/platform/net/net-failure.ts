@@ -69,6 +69,23 @@ export function parseNetFailure(error: unknown, target: Target): NetFailure {
 const UNREACHABLE = new Set(["ETIMEDOUT", "EHOSTUNREACH", "ENETUNREACH", "ENOTFOUND", "EAI_AGAIN"]);
 const RESET = new Set(["ECONNRESET", "EPIPE", "ECONNABORTED"]);
 
+const NO_RESPONSE: readonly NetFailureDetail["code"][] = [
+  "ConnectRefused",
+  "ConnectTimedOut",
+  "HandshakeTimedOut",
+  "HostUnreachable",
+  "ConnectionLost",
+];
+
+/** True for the errors between which the attempts to reach a dead peer alternate. Takes a {@link NetFailure} or an error from Node. */
+export function isPeerDownError(error: unknown): boolean {
+  if (error instanceof NetFailure) {
+    return NO_RESPONSE.includes(error.detail.code);
+  }
+  const code = readErrorCode(error);
+  return code === "ECONNREFUSED" || UNREACHABLE.has(code) || RESET.has(code);
+}
+
 function socketFailure(code: string, error: unknown, { host, port }: Target): NetFailure | undefined {
   const options = { cause: error };
   if (UNREACHABLE.has(code)) {

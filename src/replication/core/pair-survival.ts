@@ -53,6 +53,12 @@ function describeCause({ node, peerNode, claimants, isPeerConnected, witness, pr
   return `If this lasts, check the disks, and that ${suspect} reaches the same witness as the other server.`;
 }
 
+/** Takes a message of {@link evaluateSurvival}, and returns the remedy if it names the witness as the cause. */
+export function findWitnessRemedy(message: string): string | undefined {
+  const node = /Cause on (\S+): /.exec(message)?.[1];
+  return node === undefined ? undefined : `restore the witness, or the access of ${node} to it`;
+}
+
 function describeSplitBrain({ isPeerConnected }: PairStoreReport, isOnLastLink: boolean): string {
   if (!isPeerConnected) {
     return "There is no witness: if the other server is only cut off, both may be running the VMs (split brain).";

@@ -29,7 +29,11 @@ const cases: readonly (readonly [string, ProtectedVmView, object])[] = [
           : each,
       ),
     }),
-    { tone: "needsAttention", word: "Failover blocked", remedy: "no replica answers" },
+    {
+      tone: "needsAttention",
+      word: "Failover blocked",
+      remedy: expect.stringMatching(/^restore the quorum.*QuorumReachable/),
+    },
   ],
   [
     "a copy under way",
@@ -84,6 +88,19 @@ describe("protection summary", () => {
       );
     },
   );
+
+  test("the unchanged part of a disk is not the progress of a resync that has yet to begin", () => {
+    const vm = buildVmView({ conditions: [notReady], status: { disks: [{ name: "system", syncPercent: 99 }] } });
+    expect(summarizeProtection(vm).sentence).toBe("web runs on node-a alone.");
+  });
+
+  test("the advice for a lost quorum record is shown in full", () => {
+    const conditions = [
+      buildCondition("Ready", "False", "FailoverBlocked", ""),
+      buildCondition("QuorumReachable", "False", "RecordLost", "force the owner"),
+    ];
+    expect(summarizeProtection(buildVmView({ conditions })).remedy).toBe("force the owner");
+  });
 
   test("a pair whose standby has no uplink cannot fail over", () => {
     const conditions = [buildCondition("Ready", "False", "FailoverBlocked", "repair that uplink")];

@@ -2,6 +2,7 @@
 import { isTrue } from "../../api/conditions.ts";
 import { isPausedForFailback } from "../../api/failback.ts";
 import { formatAge } from "../../lib/age.ts";
+import { findWitnessRemedy } from "../../replication/core/pair-survival.ts";
 import { formatMigrationProgress } from "./live-progress.ts";
 import { findSyncPercent, findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { explainVmState, findVmState } from "./vm-state.ts";
@@ -120,14 +121,26 @@ function describeGuest(vm: ProtectedVmView, remedy: string | undefined): Descrip
 
 type Description = Pick<ProtectionSummary, "tone" | "word" | "sentence"> & { readonly remedy?: string | undefined };
 
+/** The condition's own message has a network error for each of the quorum's servers. */
+const QUORUM_REMEDY = "restore the quorum, or the network to it. The VM's condition QuorumReachable has the details";
+
 function describeBlocked(vm: ProtectedVmView): Description {
+  const describe = (ending: string, remedy: string | undefined): Description => ({
+    tone: "needsAttention",
+    word: "Failover blocked",
+    sentence: `${vm.metadata.name} is running and in sync, but cannot fail over${ending}`,
+    remedy,
+  });
   const quorum = findVmCondition(vm, "QuorumReachable");
-  const [cause, remedy] =
-    quorum?.status === "False"
-      ? [" while the quorum is unreachable", quorum.message]
-      : ["", findVmCondition(vm, "Ready")?.message];
-  const sentence = `${vm.metadata.name} is running and in sync, but cannot fail over${cause}.`;
-  return { tone: "needsAttention", word: "Failover blocked", sentence, remedy };
+  if (quorum?.status === "False") {
+    return describe(
+      " while the quorum is unreachable.",
+      quorum.reason === "Unreachable" ? QUORUM_REMEDY : quorum.message,
+    );
+  }
+  const store = findVmCondition(vm, "StoreRedundant")?.message ?? "";
+  const remedy = findWitnessRemedy(store);
+  return remedy === undefined ? describe(".", findVmCondition(vm, "Ready")?.message) : describe(`. ${store}`, remedy);
 }
 
 function describeProtected(vm: ProtectedVmView): Description {

@@ -2,6 +2,9 @@
 import type { KubeCondition } from "../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatHostPort } from "../../lib/host-port.ts";
+import { findWitnessRemedy } from "../../replication/core/pair-survival.ts";
+import type { ConditionSummary } from "./condition-summary.ts";
+import { toSentence } from "./protection-summary.ts";
 
 export type QuorumUse = {
   /** Addresses of the active quorum; empty for the installation's default quorum. */
@@ -39,4 +42,23 @@ export function listQuorumUses(vms: readonly ProtectedVmView[]): readonly Quorum
     .toSorted(
       (one, other) => other.disconnected.length - one.disconnected.length || (one.addresses < other.addresses ? -1 : 1),
     );
+}
+
+const REDUNDANCY_WORDS: Readonly<Record<string, string>> = {
+  Redundant: "Redundant",
+  AtRisk: "At risk",
+  NotRedundant: "Not redundant",
+};
+
+/** The state of the pair store and its witness; undefined if no VM uses one. */
+export function summarizePairStore(vms: readonly ProtectedVmView[]): ConditionSummary | undefined {
+  const reported = vms.flatMap((vm) => findVmCondition(vm, "StoreRedundant") ?? []);
+  const worst = reported.find(({ reason }) => reason !== "Redundant") ?? reported[0];
+  if (worst === undefined) {
+    return undefined;
+  }
+  const { reason = "", message = "" } = worst;
+  const word =
+    findWitnessRemedy(message) === undefined ? (REDUNDANCY_WORDS[reason] ?? "Unknown") : "Witness unavailable";
+  return { tone: reason === "Redundant" ? "good" : "needsAttention", word, sentence: toSentence(message) };
 }

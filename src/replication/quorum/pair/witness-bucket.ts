@@ -12,6 +12,7 @@ import { messageOf } from "../../../lib/failure.ts";
 import type { S3Connection } from "../../../platform/net/s3-client.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
 import type { ViewClaim, Witness } from "./witness.ts";
+import { isPeerDownError } from "../../../platform/net/net-failure.ts";
 
 export type WitnessBucket = { readonly endpoint: string; readonly bucket: string; readonly prefix: string };
 
@@ -95,7 +96,9 @@ export class BucketWitness implements Witness {
   #explain(error: unknown): string {
     const status = (error as S3Error).$metadata?.httpStatusCode;
     const remedy = REMEDIES[status ?? 0] ?? "check the store, its address and certificate, and the network";
-    return `${this.#name} cannot be used (${messageOf(error)}): ${remedy}`;
+    // An outage has one text, because every change of it rewrites the status of all VMs.
+    const isDown = isPeerDownError(error) || ["AbortError", "TimeoutError"].includes((error as S3Error).name ?? "");
+    return `${this.#name} cannot be used (${isDown ? "it does not respond" : messageOf(error)}): ${remedy}`;
   }
 
   /** False if the object exists. */

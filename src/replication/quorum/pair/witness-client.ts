@@ -1,5 +1,6 @@
 /** Client of a witness server (witness-service.ts). It stays connected, so that a claim costs one round trip. */
 import type { Endpoint } from "../../../lib/endpoint.ts";
+import { isPeerDownError } from "../../../platform/net/net-failure.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { QUORUM_TIMING } from "../client/quorum-connection.ts";
 import { QuorumLink } from "../client/quorum-link.ts";
@@ -8,6 +9,12 @@ import type { ViewClaim, Witness } from "./witness.ts";
 
 /** A witness may be a small machine behind a slow WAN link. */
 const TIMEOUT_MS = 3_000;
+
+/** An outage has one text, because every change of it rewrites the status of all VMs. */
+export const explainWitnessFailure = (failure: Error): string =>
+  isPeerDownError(failure)
+    ? "it does not respond; check that it runs, and its log, its address and the network"
+    : failure.message;
 
 export class ServerWitness implements Witness {
   readonly kind = "quorum";
@@ -27,7 +34,7 @@ export class ServerWitness implements Witness {
     const { endpoint, failure, isHealthy } = this.#link;
     const name = `${endpoint.host} port ${endpoint.port}`;
     if (!isHealthy) {
-      return `the witness at ${name} cannot be used: ${failure?.message ?? "it has not responded yet"}`;
+      return `the witness at ${name} cannot be used: ${failure === undefined ? "it has not responded yet" : explainWitnessFailure(failure)}`;
     }
     return this.id === undefined ? `${name} is not a witness: run it with --store witness:DIRECTORY` : undefined;
   }

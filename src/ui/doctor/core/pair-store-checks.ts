@@ -1,6 +1,7 @@
 /** Doctor's check of the pair store: repeats which failures it survives, as the operator has found. */
 import type { PairStoreData } from "../../../api/pair-store.ts";
 import type { Known } from "../../../lib/known.ts";
+import { findWitnessRemedy } from "../../../replication/core/pair-survival.ts";
 import { failure, type Finding, note, unknownFinding, warning } from "./findings.ts";
 
 const CHECK = "QuorumStore";
@@ -10,9 +11,9 @@ export function checkPairStore(state: Known<PairStoreData>, namespace: string): 
     return unknownFinding(CHECK, state, "report on the pair store");
   }
   const { reason, message = "" } = state.value;
-  const remedy = `kubectl get pods -n ${namespace} -l 'app.kubernetes.io/component in (pair-store,operator)' -o wide`;
+  const listPods = `kubectl get pods -n ${namespace} -l 'app.kubernetes.io/component in (pair-store,operator)' -o wide`;
   if (reason === "Redundant") {
     return note(CHECK, message); // Passed checks are listed only on request.
   }
-  return (reason === "AtRisk" ? warning : failure)(CHECK, message, remedy);
+  return (reason === "AtRisk" ? warning : failure)(CHECK, message, findWitnessRemedy(message) ?? listPods);
 }

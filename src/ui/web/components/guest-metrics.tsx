@@ -6,6 +6,7 @@ import { hasPolicy, formatRecoveryPoint } from "../../core/recovery-text.ts";
 import { formatVerifyOutcome, formatVerified } from "../../core/verification-text.ts";
 import { formatAge, formatAgeOf } from "../../../lib/age.ts";
 import { round } from "../../../lib/round.ts";
+import { StateMark } from "./state-mark.tsx";
 import "./guest-metrics.css";
 
 type MetricTileProps = {
@@ -14,9 +15,17 @@ type MetricTileProps = {
   readonly unit?: string;
   readonly note: string;
   readonly isWide?: boolean;
+  readonly needsAttention?: boolean;
 };
 
-export function MetricTile({ label, value, unit, note, isWide = false }: MetricTileProps): ReactNode {
+export function MetricTile({
+  label,
+  value,
+  unit,
+  note,
+  isWide = false,
+  needsAttention = false,
+}: MetricTileProps): ReactNode {
   return (
     <div className={isWide ? "tw-metric tw-metric--wide" : "tw-metric"}>
       <dt>{label}</dt>
@@ -25,7 +34,10 @@ export function MetricTile({ label, value, unit, note, isWide = false }: MetricT
           {value}
           {unit !== undefined && <small> {unit}</small>}
         </span>
-        <span className="tw-metric__note">{note}</span>
+        <span className={needsAttention ? "tw-metric__note tw-metric__note--bad" : "tw-metric__note"}>
+          {needsAttention && <StateMark tone="needsAttention" />}
+          {note}
+        </span>
       </dd>
     </div>
   );
@@ -118,13 +130,16 @@ function CheckpointTiles({ vm }: { readonly vm: ProtectedVmView }): ReactNode {
   }
   const { addedLatency, perSecond, dirtyPagesP50 } = checkpoint;
   const limit = vm.spec?.checkpoint?.maxAddedLatencyMs;
+  const isExceeded = limit !== undefined && addedLatency.p99Ms > limit;
+  const limitNote = limit === undefined ? "" : `, ${isExceeded ? "above the limit of" : "limit"} ${limit} ms`;
   return (
     <>
       <MetricTile
         label="Added latency"
         value={round(addedLatency.p50Ms)}
         unit="ms"
-        note={`p99 ${round(addedLatency.p99Ms)} ms${limit === undefined ? "" : `, limit ${limit} ms`}`}
+        note={`p99 ${round(addedLatency.p99Ms)} ms${limitNote}`}
+        needsAttention={isExceeded}
       />
       <MetricTile
         label="Checkpoints"

@@ -3,10 +3,12 @@ import type { ReactNode } from "react";
 import type { Node } from "../../../cluster/core/objects/object-views.ts";
 import { findVmCondition } from "../../../cluster/core/objects/vm-views.ts";
 import { formatVmTotals, type SummarizedVm } from "../../core/protection-summary.ts";
+import { summarizePairStore } from "../../core/quorum-summary.ts";
 import { rankServices } from "../../core/service-summary.ts";
 import { useAlertsWithIncidents } from "../alerts-context.tsx";
 import { AlertCoverage, AlertList, useAlertTotals } from "../components/alert-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
+import { MetricTile } from "../components/guest-metrics.tsx";
 import { NoVms } from "../components/no-vms.tsx";
 import { OtherClusters } from "../components/other-clusters.tsx";
 import { classOfFeeds, PageHead, summaryIfLive } from "../components/page-head.tsx";
@@ -51,6 +53,7 @@ function Totals({ machines }: { readonly machines: readonly SummarizedVm[] }): R
   const nodes = useFeed<Node>("Node");
   const unprotected = useUnprotectedVms().objects.length;
   const vms = machines.map(({ vm }) => vm);
+  const store = summarizePairStore(vms);
   const active = machines.filter(({ summary }) => summary.tone !== "off");
   const others = [
     [machines.length - active.length, "stopped"],
@@ -83,6 +86,15 @@ function Totals({ machines }: { readonly machines: readonly SummarizedVm[] }): R
           .flatMap((vm) => findVmCondition(vm, "RecoveryPointFresh") ?? [])
           .map(({ status }) => status === "True")}
       />
+      {store !== undefined && (
+        <MetricTile
+          label="Pair store and witness"
+          value={store.word}
+          note={store.sentence}
+          isWide
+          needsAttention={store.tone !== "good"}
+        />
+      )}
     </dl>
   );
 }
