@@ -20,6 +20,7 @@ import { elapsedSince } from "../lib/elapsed.ts";
 import type { SpecExpander } from "../cluster/informers/spec-expander.ts";
 import { type CachedExpansion, EXPANSION_RETRY_MS, refreshExpansion } from "./expansion-cache.ts";
 import { findPendingPresets } from "../cluster/core/resize/pending-change.ts";
+import { explainWebhookOutage } from "./core/webhook-outage.ts";
 
 /** State of a ProtectedVM that is carried from one reconcile to the next. */
 export type ReconcileMemo = {
@@ -70,6 +71,7 @@ type ReconcileState = {
   status: ProtectedVmStatus | undefined;
   statusAtMs: number | undefined;
   refusal: string | undefined;
+  webhookOutage?: string | undefined;
   expansion?: CachedExpansion | undefined;
   pendingExpansion?: CachedExpansion | undefined;
   readonly recordedEvents: Map<string, number>;
@@ -146,6 +148,7 @@ export class ProtectedVmReconciler {
     }
     const [{ observed, plan }, state] = [planned, this.#getState(key)];
     const statusAfterMs = await this.#report(observed, state, plan);
+    state.webhookOutage = undefined;
     try {
       for (const action of plan.actions) {
         log.info({ protectedVm: key, ...describe(action) }, "performing an action");
@@ -157,10 +160,13 @@ export class ProtectedVmReconciler {
         log.debug({ protectedVm: key, why: error.message }, "the plan is stale; replanning");
         return OUTDATED_RECHECK_MS;
       }
+      state.webhookOutage = findWebhookOutage(error); // The retry reports it.
       return await this.#refuse(key, isReduced, error);
     }
     state.refusal = undefined;
-    const delays = [plan.recheckAfterMs, statusAfterMs, state.expansion && EXPANSION_RETRY_MS];
+    // The status that was just written still names an outage that has ended.
+    const correctAfterMs = observed.webhookOutage === undefined ? undefined : OUTDATED_RECHECK_MS;
+    const delays = [plan.recheckAfterMs, statusAfterMs, correctAfterMs, state.expansion && EXPANSION_RETRY_MS];
     const soonestMs = Math.min(...delays.map((ms) => ms ?? Infinity));
     return Number.isFinite(soonestMs) ? soonestMs : undefined;
   }
@@ -188,6 +194,7 @@ export class ProtectedVmReconciler {
         return Object.assign(observed, {
           expansion: state.expansion?.result,
           pendingExpansion: state.pendingExpansion?.result,
+          webhookOutage: state.webhookOutage,
         });
       }
     }
@@ -257,6 +264,11 @@ export class ProtectedVmReconciler {
     return Math.min(REFUSED_RECHECK_MS, laterMs ?? Infinity);
   }
 }
+
+const findWebhookOutage = (error: unknown): string | undefined =>
+  error instanceof KubeFailure && error.detail.code === "ServerTrouble"
+    ? explainWebhookOutage(error.detail.says)
+    : undefined;
 
 type Description = { readonly action: string; readonly object?: string };
 

@@ -40,6 +40,7 @@ import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
 import { describeOwnPause, reportSwitchoverFailure } from "../../cluster/core/pair/failed-switchovers.ts";
 import { formatSyncMessage } from "../../replication/core/engine-states.ts";
+import { addWebhookOutage } from "./webhook-outage.ts";
 
 type OptionalType = "RecoveryPointFresh" | "ObjectiveMet" | "StoreRedundant";
 type Verdicts = {
@@ -55,13 +56,13 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
   const allFindings = addRefusal(findings, observed);
   const switchoverFailure = reportSwitchoverFailure(observed, view);
   const stale = explainStaleReport(view, observed);
-  const { protectedVm } = observed;
-  const { ready, running } = decideState(allFindings, { recovery, stale, mode: protectedVm.spec.mode });
+  const { protectedVm, webhookOutage } = observed;
+  const { ready, running } = decideState(allFindings, { recovery, stale, mode: protectedVm.spec.mode, webhookOutage });
   const pause = describeOwnPause(observed, switchoverFailure);
   const redundancy = findRedundancy(observed);
   const verdicts: Verdicts = {
     Ready: limitByRedundancy(ready, redundancy),
-    Reconciling: decideReconciling({ ...allFindings, pause }, ready.reason),
+    Reconciling: addWebhookOutage(decideReconciling({ ...allFindings, pause }, ready.reason), webhookOutage, "False"),
     Stalled: decideStalled(allFindings),
     ...listGuestVerdicts(stale === undefined ? view : undefined, observed),
     ComponentsHealthy: addHardwareVerdict(evaluateComponents(faults, protectedVm), hardwareFaults),

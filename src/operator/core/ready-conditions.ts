@@ -11,6 +11,7 @@ import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "./plan-findings.ts";
 import { findRunningSide } from "../../cluster/core/guest/power-view.ts";
 import { describeEngineState, formatSyncMessage, readSyncCause } from "../../replication/core/engine-states.ts";
+import { addWebhookOutage } from "./webhook-outage.ts";
 
 /** The VM has run before, but the operator has no GuestPair whose reports it can use. */
 const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [
@@ -25,17 +26,18 @@ type StateContext = {
   /** Why the primary's report cannot be trusted. */
   readonly stale: string | undefined;
   readonly mode: ProtectedVmSpec["mode"];
+  readonly webhookOutage?: string | undefined;
 };
 
 export function decideState(
   findings: Findings,
-  { recovery, stale, mode }: StateContext,
+  { recovery, stale, mode, webhookOutage }: StateContext,
 ): { readonly ready: Verdict<ReadyReason>; readonly running: Verdict } {
   const { view, stalled } = findings;
   const elsewhere = decideElsewhere(findings, recovery);
   const isElsewhere = elsewhere !== undefined || isPausedForFailback(findings.recovery?.return);
   const reported = elsewhere ?? decideReady(findings, mode);
-  const ready = isElsewhere ? reported : discardIfStale(reported, stale);
+  const ready = addWebhookOutage(isElsewhere ? reported : discardIfStale(reported, stale), webhookOutage, "True");
   const unreported =
     view === undefined && WITHOUT_REPORTS.includes(stalled?.reason)
       ? "no agent reports on the VM; see the condition Stalled"
