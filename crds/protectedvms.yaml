@@ -107,9 +107,9 @@ spec:
                     host the VM boots on the other node, with every acknowledged write; planned
                     maintenance moves it live."
                 virtualMachineTemplate:
-                  description: A VM that exists only under protection, described like a VirtualMachine. After the
-                    first start of the VM the template can change only while the VM is shut down,
-                    and its volumes cannot change. Use hardware to resize it.
+                  description: A VM that exists only under protection, described like a VirtualMachine. An edit takes
+                    effect at the next restart. Its claims cannot change after the first start. Use
+                    hardware to resize it.
                   type: object
                   properties:
                     spec:
@@ -3197,3 +3197,5 @@ spec:
                   description: The results of spec.monitoring, updated at most every ten seconds; absent without
                     probes.
               description: The observed state of the VM.
+              default:
+                observedGeneration: 0

@@ -307,3 +307,5 @@ spec:
                   type: number
                   minimum: 0
               description: The state of the two sites.
+              default:
+                observedGeneration: 0

@@ -4,6 +4,7 @@
  * It is shared by the CRD, the RBAC rules, the CLI and the console.
  */
 import { z } from "zod";
+import { readPath } from "../lib/json-merge.ts";
 import { objectName, struct, time } from "./fields.ts";
 import { encodeStructural, type SchemaNode } from "./structural.ts";
 
@@ -114,9 +115,16 @@ function encodeRoot({ description, spec, status }: CustomResource): SchemaNode {
       kind: { type: "string" },
       metadata: { type: "object" },
       spec: encodeStructural(spec),
-      status: encodeStructural(status),
+      status: encodeStatusSchema(status),
     },
   };
+}
+
+/** Tools that follow kstatus take an object without a status for ready, so a new one starts behind its generation. */
+function encodeStatusSchema(status: z.ZodType): SchemaNode {
+  const schema = encodeStructural(status);
+  const hasGeneration = readPath(schema, "properties", "observedGeneration") !== undefined;
+  return hasGeneration ? { ...schema, default: { observedGeneration: 0 } } : schema;
 }
 
 export const OPERATOR_FIELD_MANAGER = "twinrun-operator";

@@ -21,4 +21,5 @@ export type ObjectMeta = {
   readonly labels?: Readonly<Record<string, string>> | undefined;
   readonly annotations?: Readonly<Record<string, string>> | undefined;
   readonly ownerReferences?: readonly OwnerReference[] | undefined;
+  readonly managedFields?: readonly Readonly<Record<string, unknown>>[] | undefined;
 };

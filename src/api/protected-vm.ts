@@ -2,7 +2,7 @@
  * ProtectedVM: a virtual machine and its requested level of availability.
  *
  * The schema and its CEL rules validate a single object. The chart's admission policies (one-protection.yaml,
- * guest-template.yaml) reject a second protection of a VirtualMachine and a template change of a running guest.
+ * guest-template.yaml) reject a second protection of a VirtualMachine and template changes that cannot wait for a restart.
  * Preconditions that change over time (the VirtualMachine exists, two nodes are eligible) are reported in the condition
  * Stalled (conditions.ts, StalledReason).
  *
@@ -186,8 +186,8 @@ const baseSpec = struct({
   virtualMachineTemplate: guestTemplate
     .optional()
     .describe(
-      "A VM that exists only under protection, described like a VirtualMachine. After the first start of the VM " +
-        "the template can change only while the VM is shut down, and its volumes cannot change. Use hardware to resize it.",
+      "A VM that exists only under protection, described like a VirtualMachine. An edit takes effect at the " +
+        "next restart. Its claims cannot change after the first start. Use hardware to resize it.",
     ),
   virtualMachineRef: virtualMachineRef.optional(),
   recoverFrom: recoverFrom.optional(),

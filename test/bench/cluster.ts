@@ -171,7 +171,7 @@ async function watchPhases(
   await Promise.all(all.map((each) => each.synced()));
   const earlier = new Set(pods.keys());
   vms.onChange(({ after }) => {
-    if (after?.metadata.name === guest && after.status !== undefined) {
+    if (after?.metadata.name === guest && after.status?.conditions !== undefined) {
       onPhase("seen");
       if (isReady(after)) {
         onPhase("ready");

@@ -1013,7 +1013,7 @@ async function waitForPolicies(): Promise<void> {
       await requestAsAdmin("DELETE", `${own}/one`);
     });
 
-    test("changes the template of a running VM, or the volumes of a stopped one", async () => {
+    test("changes what a running VM's next standby would get, or the volumes of a stopped one", async () => {
       const own = `${twinrun}/namespaces/${shop}/protectedvms`;
       const volumes = [{ name: "system", dataVolume: { name: "web" } }];
       const created = buildProtectedVm(buildTemplate({ volumes }));
@@ -1042,14 +1042,25 @@ async function waitForPolicies(): Promise<void> {
         /twinrun-guest-template.*kubectl twinrun resize/,
         /twinrun-guest-template.*kubectl twinrun stop/,
       ];
-      expectRefused(await change(larger), runningError);
+      const annotate = (key: string): Promise<ApiResponse> => {
+        const template = { metadata: { labels: { version: "2" }, annotations: { [key]: "true" } } };
+        const body = { spec: { virtualMachineTemplate: { spec: { template } } } };
+        return send(tenant, "PATCH", `${own}/shelf?dryRun=All`, { body, type: jsonMergePatch });
+      };
+      const init = { name: "init", cloudInitNoCloud: { userData: "#cloud-config" } };
+      expectSuccess(await change(larger));
+      expectSuccess(await annotate("example.org/checked"));
+      expectRefused(await annotate("kubevirt.io/placePCIDevicesOnRootComplex"), runningError);
+      expectRefused(await change({ volumes: [...volumes, init] }), runningError);
+      expectRefused(await change({}, { preference: { name: "alpine" } }), runningError);
+      expectRefused(await change({ domain: { firmware: { bootloader: { efi: {} } } } }), runningError);
       expectRefused(await change({ domain: { devices: { tpm: {} } } }), runningError);
       expectRefused(await change(renamed), volumesError);
       expectRefused(await change({}, { dataVolumeTemplates: [{ metadata: { name: "data" } }] }), volumesError);
       const others = { metadata: { labels: { a: "b" } }, spec: { mode: "HighAvailability" } };
       expectSuccess(await send(tenant, "PATCH", `${own}/shelf?dryRun=All`, { body: others, type: jsonMergePatch }));
       await setStatus(ready("NotRunning"));
-      expectSuccess(await change({ ...larger, volumes: [...volumes, { name: "scratch", emptyDisk: {} }] }));
+      expectSuccess(await change({ ...larger, volumes: [...volumes, init, { name: "scratch", emptyDisk: {} }] }));
       expectRefused(await change(renamed), volumesError);
       await requestAsAdmin("DELETE", `${own}/shelf`);
     });

@@ -19,7 +19,7 @@ import { present } from "../../src/lib/assert.ts";
 import { drPolicyRows } from "../fixtures/api/dr-policy-rows.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { buildReportedSide, guestPairRows } from "../fixtures/api/guest-pair-rows.ts";
-import { validateWithZod } from "../fixtures/api/validators.ts";
+import { omitInitialStatus, validateWithZod } from "../fixtures/api/validators.ts";
 import { protectedVmRows } from "../fixtures/api/protected-vm-rows.ts";
 import { listRefusedVariants } from "../fixtures/api/object-variants.ts";
 import type { Refusal } from "../fixtures/api/resource-rows.ts";
@@ -441,7 +441,7 @@ const findTaken = (expected: string): ResourceObject =>
 
 /** The object without the metadata that the server adds. */
 function contentOf(object: unknown): unknown {
-  const { apiVersion, kind, spec, status } = object as ResourceObject;
+  const { apiVersion, kind, spec, status } = omitInitialStatus(object) as ResourceObject;
   return JSON.parse(JSON.stringify({ apiVersion, kind, spec, status }));
 }
 

@@ -107,6 +107,21 @@ describe.each(["adopted", "template"])("a VM (%s)", (kind) => {
     expect(scenario.hardware).toMatchObject({ phase: "Applied" });
   });
 
+  test.each([
+    ["cannot be protected", devices({ disks: [{ name: "system", lun: {} }] }), "NotProtectable"],
+    ["fits no node", { domain: { memory: { guest: "2Ti" } } }, "NotStalled"],
+  ])("gets new standbys, and is not restarted, after an edit that %s", async (_, edit, reason) => {
+    const scenario = await PinScenario.start(kind);
+    scenario.editInstance(edit);
+    await scenario.replaceReplicas(() => expect(JSON.stringify(scenario.replicas)).not.toMatch(/"lun"|2Ti/));
+    expect(scenario.readCondition("Stalled")).toMatchObject({ reason });
+    const { uids } = scenario;
+    await scenario.play(restart);
+    expect(scenario.uids).toEqual(uids);
+    expect(scenario.lines.join()).toContain("the VM could not start again");
+    scenario.expectProtected();
+  });
+
   test("keeps the address of a disk after an edit, until it is restarted", async () => {
     const scenario = await PinScenario.start(kind);
     scenario.editInstance(movedDisk);

@@ -1280,6 +1280,8 @@ spec:
                   minimum: 0
                   maximum: 100
               description: The state of the recovery points.
+              default:
+                observedGeneration: 0
 ---
 # Source: twinrun/templates/crds.yaml
 # Generated from src/api by make generate: change it there.
@@ -3583,9 +3585,9 @@ spec:
                     host the VM boots on the other node, with every acknowledged write; planned
                     maintenance moves it live."
                 virtualMachineTemplate:
-                  description: A VM that exists only under protection, described like a VirtualMachine. After the
-                    first start of the VM the template can change only while the VM is shut down,
-                    and its volumes cannot change. Use hardware to resize it.
+                  description: A VM that exists only under protection, described like a VirtualMachine. An edit takes
+                    effect at the next restart. Its claims cannot change after the first start. Use
+                    hardware to resize it.
                   type: object
                   properties:
                     spec:
@@ -6673,6 +6675,8 @@ spec:
                   description: The results of spec.monitoring, updated at most every ten seconds; absent without
                     probes.
               description: The observed state of the VM.
+              default:
+                observedGeneration: 0
 ---
 # Source: twinrun/templates/crds.yaml
 # Generated from src/api by make generate: change it there.
@@ -6996,6 +7000,8 @@ spec:
                   type: number
                   minimum: 0
               description: The state of the two sites.
+              default:
+                observedGeneration: 0
 ---
 # Source: twinrun/templates/crds.yaml
 # Generated from src/api by make generate: change it there.
@@ -9403,8 +9409,8 @@ spec:
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-template.yaml
-# Keeps both replicas identical: a template change under a running VM would reach only the next replica created. A stopped VM's
-# template may change, except for its volumes, because renamed volumes would be recreated empty.
+# Denies the template changes that cannot wait for a restart. All others do, because the operator creates each replica from the
+# template with which the VM was started. Claims cannot change even while it is stopped: renamed volumes would be recreated empty.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -9445,6 +9451,26 @@ spec:
       expression: >-
         variables.after.template.spec.?volumes.orValue([]).filter(each, has(each.persistentVolumeClaim) || has(each.dataVolume))
         .map(each, each.name + ' ' + each.?persistentVolumeClaim.?claimName.orValue('') + each.?dataVolume.?name.orValue(''))
+    # The operator does not store cloud-init data or KubeVirt's annotations, so they would reach the next standby. The others decide
+    # which claims are replicated, and whether the VM retains its keys, which no unattended restart may change.
+    - name: fixed
+      expression: >-
+        [variables.before, variables.after].map(vm, {
+        'cloud-init volumes':
+        dyn(vm.template.spec.?volumes.orValue([]).filter(each, has(each.cloudInitNoCloud) || has(each.cloudInitConfigDrive))),
+        'the list of CD-ROMs and read-only disks': dyn(vm.template.spec.domain.?devices.?disks.orValue([])
+        .filter(each, has(each.cdrom) || each.?disk.?readonly.orValue(false)).map(each, each.name)),
+        'domain.devices.tpm': dyn(vm.template.spec.domain.?devices.?tpm.orValue(null)),
+        'domain.firmware.bootloader': dyn(vm.template.spec.domain.?firmware.?bootloader.orValue(null)),
+        'preference': dyn(vm.?preference.orValue(null))})
+    - name: annotations
+      expression: "[variables.before, variables.after].map(vm, vm.template.?metadata.?annotations.orValue({}))"
+    - name: changed
+      expression: >-
+        variables.fixed[0].filter(part, variables.fixed[0][part] != variables.fixed[1][part])
+        + (variables.annotations[0].filter(key, variables.annotations[0][?key] != variables.annotations[1][?key])
+        + variables.annotations[1].filter(key, !(key in variables.annotations[0])))
+        .filter(key, key.contains('kubevirt.io/')).map(key, 'annotation ' + string(key))
     - name: isDown
       expression: >-
         oldObject.status.?conditions.orValue([]).exists(each, each.type == 'Ready' && each.reason == 'NotRunning')
@@ -9456,11 +9482,11 @@ spec:
         spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
         for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM
       reason: Forbidden
-    - expression: variables.isDown || variables.after == variables.before
-      message: >-
-        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match:
+    - expression: variables.isDown || variables.changed == []
+      messageExpression: >-
+        'spec.virtualMachineTemplate: ' + variables.changed.join(', ') + ' cannot change while the VM is running:
         for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
-        ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again
+        ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/machine-deletion.yaml

@@ -26,6 +26,7 @@ import { summarizeInstance } from "../core/objects/instance-summary.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-topology.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
+import { ORIGINAL_ANNOTATION } from "../core/guest/original-spec.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
 import { PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
@@ -77,7 +78,10 @@ export function trimVirtualMachine(object: RawObject): VirtualMachine {
     changedBlockTracking: changedBlockTracking && { state: changedBlockTracking.state },
     conditions: trimmed,
   };
-  return { apiVersion, kind, metadata, spec, status };
+  // See overridden-fields.ts.
+  const isAdopted = metadata.annotations?.[ORIGINAL_ANNOTATION] !== undefined;
+  const managedFields = isAdopted ? object.metadata.managedFields : undefined;
+  return { apiVersion, kind, metadata: { ...metadata, managedFields }, spec, status };
 }
 
 const trimMetadata = ({ metadata }: KubeObject): KubeObject["metadata"] => {

@@ -19,6 +19,7 @@ import { type PartialPlan, planCreation, planUnprotectable } from "./creation.ts
 import {
   findAnySource,
   findSource,
+  findSourceBlocker,
   type GuestSource,
   type SourceChoice,
 } from "../../cluster/core/guest/guest-source.ts";
@@ -54,6 +55,8 @@ import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
 import { encodeId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
+import { applyReferenceGrace } from "./reference-grace.ts";
+import { planFieldRelease } from "../../cluster/core/guest/overridden-fields.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem, reportConnections } from "../../cluster/core/guest/guest-networks.ts";
 import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
@@ -146,13 +149,32 @@ function planStalled(
   view: PairView | undefined,
   stalled: NonNullable<Findings["stalled"]>,
 ): PartialPlan {
-  if (view !== undefined) {
+  const known = findAnySource(observed);
+  if (stalled.reason !== "NotProtectable" || known.tag !== "found") {
+    return view === undefined
+      ? { actions: [], findings: { stalled }, events: [] }
+      : planPowerOnly(observed, view, stalled);
+  }
+  const context = { observed, source: known.source, identity };
+  return view === undefined
+    ? planUnprotectable(context, stalled)
+    : planRefusedEdit(pinContext(context, view), view, stalled);
+}
+
+/** If only an edit that waits for a restart cannot be protected, the machine that runs still gets its replicas. */
+function planRefusedEdit(
+  context: GuestContext,
+  view: PairView,
+  stalled: NonNullable<Findings["stalled"]>,
+): PartialPlan {
+  const { observed, source, pendingEdit } = context;
+  if (pendingEdit === undefined || findSourceBlocker(observed, source) !== undefined) {
     return planPowerOnly(observed, view, stalled);
   }
-  const known = findAnySource(observed);
-  return stalled.reason === "NotProtectable" && known.tag === "found"
-    ? planUnprotectable({ observed, source: known.source, identity }, stalled)
-    : { actions: [], findings: { stalled }, events: [] };
+  const plan = planPaired(context, view);
+  const refused = { ...stalled, message: `correct or revert the edit of the template, with which ${stalled.message}` };
+  const unknownContentOn = listUnknownContentNodes(context, view);
+  return { ...plan, findings: { ...plan.findings, unknownContentOn, stalled: plan.findings.stalled ?? refused } };
 }
 
 /** Deletion depends on the status, so it also waits until the status has the outcome of a failback. */
@@ -198,9 +220,10 @@ function planFinalizer(metadata: ObjectMeta, { uid }: GuestIdentity): readonly A
 function buildPlan(
   observed: Observed,
   actions: readonly Action[],
-  findings: Findings,
+  found: Findings,
   events: readonly PlannedEvent[] = [],
 ): Plan {
+  const findings = applyReferenceGrace(observed, found);
   const recovery = reportRecovery(observed, findings.view);
   const status = planStatus(observed, findings, recovery);
   const clear = planClear(observed, findings.faults);
@@ -210,6 +233,7 @@ function buildPlan(
       ...actions,
       ...planDeletedVmInstance(observed),
       ...planOverrideExpiry(observed, findings.view),
+      ...planFieldRelease(observed, actions),
     ]),
     status,
     events: [...clear.events, ...events],

@@ -314,3 +314,5 @@ spec:
                   minimum: 0
                   maximum: 100
               description: The state of the recovery points.
+              default:
+                observedGeneration: 0

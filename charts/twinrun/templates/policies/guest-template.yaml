@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# Keeps both replicas identical: a template change under a running VM would reach only the next replica created. A stopped VM's
-# template may change, except for its volumes, because renamed volumes would be recreated empty.
+# Denies the template changes that cannot wait for a restart. All others do, because the operator creates each replica from the
+# template with which the VM was started. Claims cannot change even while it is stopped: renamed volumes would be recreated empty.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -38,6 +38,26 @@ spec:
       expression: >-
         variables.after.template.spec.?volumes.orValue([]).filter(each, has(each.persistentVolumeClaim) || has(each.dataVolume))
         .map(each, each.name + ' ' + each.?persistentVolumeClaim.?claimName.orValue('') + each.?dataVolume.?name.orValue(''))
+    # The operator does not store cloud-init data or KubeVirt's annotations, so they would reach the next standby. The others decide
+    # which claims are replicated, and whether the VM retains its keys, which no unattended restart may change.
+    - name: fixed
+      expression: >-
+        [variables.before, variables.after].map(vm, {
+        'cloud-init volumes':
+        dyn(vm.template.spec.?volumes.orValue([]).filter(each, has(each.cloudInitNoCloud) || has(each.cloudInitConfigDrive))),
+        'the list of CD-ROMs and read-only disks': dyn(vm.template.spec.domain.?devices.?disks.orValue([])
+        .filter(each, has(each.cdrom) || each.?disk.?readonly.orValue(false)).map(each, each.name)),
+        'domain.devices.tpm': dyn(vm.template.spec.domain.?devices.?tpm.orValue(null)),
+        'domain.firmware.bootloader': dyn(vm.template.spec.domain.?firmware.?bootloader.orValue(null)),
+        'preference': dyn(vm.?preference.orValue(null))})
+    - name: annotations
+      expression: "[variables.before, variables.after].map(vm, vm.template.?metadata.?annotations.orValue({}))"
+    - name: changed
+      expression: >-
+        variables.fixed[0].filter(part, variables.fixed[0][part] != variables.fixed[1][part])
+        + (variables.annotations[0].filter(key, variables.annotations[0][?key] != variables.annotations[1][?key])
+        + variables.annotations[1].filter(key, !(key in variables.annotations[0])))
+        .filter(key, key.contains('kubevirt.io/')).map(key, 'annotation ' + string(key))
     - name: isDown
       expression: >-
         oldObject.status.?conditions.orValue([]).exists(each, each.type == 'Ready' && each.reason == 'NotRunning')
@@ -49,10 +69,10 @@ spec:
         spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
         {{ include "twinrun.remedy.resize" . }}
       reason: Forbidden
-    - expression: variables.isDown || variables.after == variables.before
-      message: >-
-        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match:
-        {{ include "twinrun.remedy.stoppedChange" . | wrap 110 | indent 8 | trim }}
+    - expression: variables.isDown || variables.changed == []
+      messageExpression: >-
+        'spec.virtualMachineTemplate: ' + variables.changed.join(', ') + ' cannot change while the VM is running:
+        {{ include "twinrun.remedy.stoppedChange" . | wrap 110 | indent 8 | trim }}'
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -2,7 +2,7 @@
 import { locationAnnotations } from "../../../api/requests.ts";
 import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
 import type { PairView } from "../guest/pair-view.ts";
-import type { Action, Observed } from "../guest/plan-types.ts";
+import { type Action, type Observed, patchesVm } from "../guest/plan-types.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { patchAnyVersion, planManualStrategy } from "../sides/adoption.ts";
 import { decideIdleStrategy, restartsAutomatically } from "../guest/run-strategy.ts";
@@ -12,8 +12,7 @@ import { findRunningSide } from "../guest/power-view.ts";
 /** Waits for a pass in which no `other` action patches the VirtualMachine. */
 export function planVmUpkeep(observed: Observed, view: PairView, other: readonly Action[]): readonly Action[] {
   const vm = findAdoptedVm(observed);
-  const isPatched = other.some((action) => action.tag === "patchObject" && action.kind === "VirtualMachine");
-  if (vm?.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined || isPatched) {
+  if (vm?.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined || other.some(patchesVm)) {
     return [];
   }
   return restartsAutomatically(vm.spec) && decideIdleStrategy(vm, view) === "Manual"

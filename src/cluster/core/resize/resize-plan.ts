@@ -4,7 +4,7 @@ import { readText } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import type { PairView } from "../guest/pair-view.ts";
-import type { Action, PlannedEvent } from "../guest/plan-types.ts";
+import { type Action, patchesVm, type PlannedEvent } from "../guest/plan-types.ts";
 import { buildResizedSpec, planVmRewrite } from "../guest/resized-spec.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
@@ -51,8 +51,6 @@ export function planResize(context: GuestContext, view: PairView): ResizePlan {
     status: { phase, ...omitUndefined({ message: message?.slice(0, 2_048) }), ...describeHardware(context, view) },
   };
 }
-
-const patchesVm = (action: Action): boolean => action.tag === "patchObject" && action.kind === "VirtualMachine";
 
 /**
  * A refusal ends a pass, so a resize waits for one without other actions. The exception is a patch of the VirtualMachine,

@@ -6,7 +6,7 @@
  * needs a clean stop, and a guest OS may fail to shut down.
  */
 import { identifyGuest } from "../guest/guest-identity.ts";
-import { findAnySource, type GuestSource } from "../guest/guest-source.ts";
+import { findSource, type GuestSource } from "../guest/guest-source.ts";
 import { findSwitchoverBlocker, isSwitchingOver, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide, isStopRequested } from "../guest/power-view.ts";
@@ -59,20 +59,29 @@ function findVolumeProblem(context: GuestContext, view: PairView, side: PairSide
 
 /** A VM that does not run, or is being stopped already, has nothing to lose. Edits that wait for a restart count. */
 export function checkRestart(observed: Observed, view: PairView, next?: GuestSource): RestartCheck {
-  const [side, choice] = [findRunningSide(view), findAnySource(observed)];
-  if (isStopRequested(view) || choice.tag !== "found") {
+  const choice = findSource(observed);
+  if (isStopRequested(view)) {
     return { tag: "possible" };
+  }
+  if (choice.tag === "stalled") {
+    return choice.reason === "NotProtectable" && findRunningSide(view) !== undefined
+      ? { tag: "blocked", message: `the VM could not start again: ${choice.message}` }
+      : { tag: "possible" };
   }
   if (view.isInTransition || isSwitchingOver(view)) {
     return { tag: "moving" };
   }
-  const context = { observed, source: choice.source, identity: identifyGuest(observed) };
+  return checkSides({ observed, source: choice.source, identity: identifyGuest(observed) }, view, next);
+}
+
+function checkSides(context: GuestContext, view: PairView, next: GuestSource | undefined): RestartCheck {
+  const side = findRunningSide(view);
   const problem = side && findStartProblem(context, view, side, { next });
   if (side === undefined || problem === undefined) {
     return { tag: "possible" };
   }
   const peer = peerOf(view, side);
-  const other = findStartProblem(context, view, peer, { next }) ?? findMoveProblem(observed, view, peer);
+  const other = findStartProblem(context, view, peer, { next }) ?? findMoveProblem(context.observed, view, peer);
   return other === undefined
     ? { tag: "needsSwitchover", cause: `the VM could not start again on ${problem}` }
     : { tag: "blocked", message: `the VM could not start again: ${problem}; ${other}` };
