@@ -60,3 +60,23 @@ data:
       end
     end
     return health
+  # Replaces the built-in check, which sees only the first replica of an adopted VirtualMachine. That one is paused as a standby.
+  resource.customizations.health.kubevirt.io_VirtualMachine: |
+    if obj.metadata.deletionTimestamp ~= nil then
+      return { status = "Progressing", message = "deletion is in progress" }
+    end
+    local node = (obj.metadata.annotations or {})["twinrun.dev/primary-node"]
+    if node ~= nil then
+      return { status = "Healthy", message = "the VM runs on " .. node }
+    end
+    local status, conditions = obj.status or {}, {}
+    for _, condition in ipairs(status.conditions or {}) do
+      conditions[condition.type] = condition.status == "True"
+    end
+    local health = { status = "Progressing", message = status.printableStatus or "waiting for KubeVirt" }
+    if conditions.Paused or (conditions.Ready == false and not status.created) then
+      health.status = "Suspended"
+    elseif conditions.Ready then
+      health.status = "Healthy"
+    end
+    return health

@@ -133,4 +133,24 @@ const withPower = (phase: string): Json => ({
   ])("of GuestPairs %s", (_what, object, health) => {
     expect(healthOf("GuestPair", { metadata, ...object })).toBe(health);
   });
+
+  const [ready, unready] = ["True", "False"].map((status) => ({ type: "Ready", status }));
+  const paused = {
+    printableStatus: "Paused",
+    created: true,
+    conditions: [unready, { type: "Paused", status: "True" }],
+  };
+  const elsewhere = { annotations: { "twinrun.dev/primary-node": "b" } };
+
+  test.each<[string, Json]>([
+    ["Progressing: waiting for KubeVirt", {}],
+    ["Progressing: Starting", { status: { printableStatus: "Starting", created: true, conditions: [unready] } }],
+    ["Healthy: Running", { status: { printableStatus: "Running", created: true, conditions: [ready] } }],
+    ["Suspended: Stopped", { status: { printableStatus: "Stopped", conditions: [unready] } }],
+    ["Suspended: Paused", { status: paused }],
+    ["Healthy: the VM runs on b", { metadata: elsewhere, status: paused }],
+    ["Progressing: deletion is in progress", { metadata: { ...elsewhere, deletionTimestamp: "2026-01-31T08:30:00Z" } }],
+  ])("of a VirtualMachine %s", (health, object) => {
+    expect(healthOf("VirtualMachine", { metadata, ...object })).toBe(health);
+  });
 });
