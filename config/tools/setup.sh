@@ -14,6 +14,7 @@
 #   kubernetes     the same, and the programs of a node
 #   oldest_api     the control plane of the oldest supported Kubernetes
 #   helm           only Helm
+#   helm4          Helm 4 in addition, for the shard gitops; requires micromamba
 #   actionlint     the linter for GitHub workflows; requires micromamba
 #   kvm            the disk of an emulated host that provides KVM, built from qemu10
 #   seaweedfs      an S3 server with Object Lock, for the tests of a vault's copies; requires micromamba
@@ -40,6 +41,7 @@ list_members() {
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
     for-oldest-api) echo for-api oldest_api ;;
+    for-helm4) echo for-api helm4 ;;
     for-lab) echo for-hosts for-api iptables npm curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
     for-windows) echo for-hosts swtpm strace xorriso windows_guest ;;
@@ -56,7 +58,7 @@ list_members() {
     for-demo) echo for-lab for-debian-guest ;;
     for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace redis-server ;;
     for-kubevirt-upgrade) echo older_launcher ;;
-    for-all) echo for-kubevirt-upgrade for-ovn for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api ;;
+    for-all) echo for-kubevirt-upgrade for-ovn for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api helm4 ;;
     host-tools) echo modules shim git iproute2 nftables procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
@@ -68,7 +70,7 @@ list_members() {
     debian_guest | launcher | older_launcher) echo modules bootstrap ;;
     qemu10 | ovn) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
-    control_plane | kubernetes | oldest_api | helm | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
+    control_plane | kubernetes | oldest_api | helm | helm4 | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
     *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the usage in $0" ;;
   esac
 }
@@ -381,6 +383,24 @@ setup_helm() {
   bash test/lab/kubernetes/build.sh helm >/dev/null
 }
 
+setup_helm4() {
+  local version place
+  version=$(sed -n 's/^helm4=//p' test/lab/kubernetes/conda-forge.env)
+  place=$cache/helm-$version
+  if [ -x "$place/bin/helm" ]; then
+    return
+  fi
+  if ! command -v micromamba >/dev/null; then
+    report "Helm 4 was not installed: install micromamba, or provide it as \$TWINRUN_KUBERNETES_DIR/helm4"
+    return
+  fi
+  report "installing Helm $version"
+  rm -rf "$place" "$place.packages"
+  run_logged helm4 micromamba create --yes --quiet --no-deps --root-prefix "$place.packages" --prefix "$place" \
+    --override-channels --channel conda-forge "kubernetes-helm=$version"
+  rm -rf "$place.packages"
+}
+
 setup_actionlint() {
   local place=$cache/actionlint
   if command -v actionlint >/dev/null || [ -x "$place/bin/actionlint" ] || ! command -v micromamba >/dev/null; then
@@ -422,7 +442,7 @@ take_turns() {
 
 run_step() {
   case $1 in
-    packages | actionlint | seaweedfs | minio | glibc | modules | shim | pages) take_turns "setup_$1" ;;
+    packages | helm4 | actionlint | seaweedfs | minio | glibc | modules | shim | pages) take_turns "setup_$1" ;;
     *) "setup_$1" ;;
   esac
 }
@@ -465,4 +485,4 @@ if is_needed modules && ! has_modules; then
   run_step modules
 fi
 run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
-run_in_parallel older_launcher kvm ovn windows_guest helm actionlint
+run_in_parallel older_launcher kvm ovn windows_guest helm helm4 actionlint

@@ -14,7 +14,8 @@ export type ProgramName =
   | "kubelet"
   | "kube-proxy"
   | "kubectl"
-  | "helm";
+  | "helm"
+  | "helm4";
 
 export class ProgramsMissing extends Failure<{
   readonly code: "ProgramsMissing";
@@ -37,9 +38,10 @@ export function findPrograms(names: readonly ProgramName[]): Programs {
 export function findRemedy(names: readonly ProgramName[]): string | undefined {
   const found = findPrograms(names);
   const missing = names.filter((name) => !found.has(name));
-  const toBuild = missing.filter((name) => name !== "etcd");
+  const toBuild = missing.filter((name) => name !== "etcd" && name !== "helm4");
   const remedies = [
     ...(missing.includes("etcd") ? ["make for-api"] : []),
+    ...(missing.includes("helm4") ? ["make for-helm4"] : []),
     ...(toBuild.length > 0 ? [`make lab-binaries PROGRAMS="${toBuild.join(" ")}"`] : []),
   ];
   return missing.length === 0 ? undefined : `missing ${missing.join(", ")}: run ${remedies.join(" and ")}`;
@@ -68,6 +70,8 @@ function listCandidates(name: ProgramName): string[] {
       return [...named(), ...inPath, ...listAssets(name), fromConda("current"), built];
     case "helm":
       return [...named(), ...inPath, fromConda("helm"), built];
+    case "helm4":
+      return [...named(), join(cachePath(), `helm-${readPin("helm4")}/bin/helm`)];
     default:
       return usesOldestKubernetes()
         ? [...named("oldest"), fromConda("oldest")]
@@ -81,7 +85,7 @@ function usesOldestKubernetes(): boolean {
   return release === "oldest";
 }
 
-type Pin = "current" | "oldest" | "helm";
+type Pin = "current" | "oldest" | "helm" | "helm4";
 
 export function readPin(pin: Pin): string {
   return present(parseEnv(readFileSync(join(import.meta.dirname, "conda-forge.env"), "utf8"))[pin], pin);
