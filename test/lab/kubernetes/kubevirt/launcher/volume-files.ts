@@ -9,6 +9,8 @@ import {
   mkdirSync,
   openSync,
   readFileSync,
+  statfsSync,
+  statSync,
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
@@ -23,6 +25,13 @@ type VolumeStatus = {
 };
 
 const mib = 1024 * 1024;
+/** CDI's default. Without CDI, KubeVirt uses 0.055. */
+const fileSystemOverhead = 0.06;
+/**
+ * KubeVirt has no such limit. The claim of a smaller imported or recovered disk has extra space, into which KubeVirt enlarges it,
+ * and a failback then refuses the shorter original.
+ */
+const enlargedBytesMin = 512 * mib;
 
 /** Returns the formats of the images underneath containerDisks. */
 export function writeVolumeFiles(vmi: Vmi): ImageFormats {
@@ -55,7 +64,7 @@ function writeEmptyDisk(volume: string, bytes: number): void {
 function writeVolumeFile(vmi: Vmi, volume: VmiVolume): void {
   if (volume.persistentVolumeClaim !== undefined || volume.dataVolume !== undefined) {
     if (!isBlockVolume(vmi, volume.name) && !isHotpluggable(volume)) {
-      writeSparseFile(diskPathOf(volume.name), () => readClaimBytes(vmi, volume.name));
+      prepareImage(diskPathOf(volume.name), () => readClaimBytes(vmi, volume.name));
     }
   } else if (volume.emptyDisk !== undefined) {
     writeEmptyDisk(volume.name, parseQuantity(volume.emptyDisk.capacity));
@@ -71,9 +80,25 @@ function readClaimBytes(vmi: Vmi, name: string): number {
   return parseQuantity(info?.requests?.storage ?? "");
 }
 
-/** Leaves an existing disk unchanged. */
-function writeSparseFile(path: string, readBytes: () => number): void {
+/** As KubeVirt does in every new pod, also a standby's. A preallocated image stays preallocated. */
+function enlargeImage(path: string, claimBytes: number): void {
+  const { size, blocks } = statSync(path);
+  const { bavail, bsize } = statfsSync(path);
+  const allocatedBytes = blocks * 512;
+  const usableBytes = Math.min(claimBytes, allocatedBytes + bavail * bsize);
+  const bytes = Math.floor(((1 - fileSystemOverhead) * usableBytes) / mib) * mib;
+  if (bytes > size) {
+    const preallocation = `--preallocation=${allocatedBytes >= size ? "falloc" : "off"}`;
+    execFileSync("qemu-img", ["resize", "-q", "-f", "raw", preallocation, path, String(bytes)], { stdio: "inherit" });
+  }
+}
+
+/** Creates a sparse image that fills its claim, or enlarges an existing one. */
+export function prepareImage(path: string, readBytes: () => number): void {
   if (existsSync(path)) {
+    if (statSync(path).size >= enlargedBytesMin) {
+      enlargeImage(path, readBytes());
+    }
     return;
   }
   const bytes = readBytes();
