@@ -42,7 +42,7 @@ describe.each(builds)("$name", (build) => {
     const record = (write: UnmirroredWrite): void => {
       found.push(write);
     };
-    expect(await unseen.collect(record)).toBe(false); // Recording was never started.
+    expect(await unseen.collect(record)).toEqual([0]); // Recording was never started.
     await guest.waitForTick(guest.lastTick() + 5);
 
     const path = join(directory, "nbd");
@@ -56,7 +56,7 @@ describe.each(builds)("$name", (build) => {
       exportName: "disk0",
       isTargetFull: () => target.isFull,
     });
-    expect(await unseen.collect(record)).toBe(true);
+    expect(await unseen.collect(record)).toEqual([]);
     expect(found).toEqual([{ disk: 0, offset: 0, bytes: 64 * 1024 }]);
     await unseen.rotate();
     await guest.waitForTick(guest.lastTick() + 5);
@@ -80,9 +80,23 @@ describe.each(builds)("$name", (build) => {
       const exported = { type: "nbd", id, "node-name": "disk0", name: id, writable: false, bitmaps: [name] } as const;
       await guest.qmp.execute("block-export-add", exported);
     }
-    expect(await unseen.collect(() => {})).toBe(!isExported);
-    expect(await unseen.collect(() => {})).toBe(true);
+    expect(await unseen.collect(() => {})).toEqual(isExported ? [0] : []);
+    expect(await unseen.collect(() => {})).toEqual([]);
     expect(await countBitmaps()).toBe(1);
+  });
+
+  test("the writes of a disk are reported although another has no bitmap", async () => {
+    const path = join(directory, "unseen.sock");
+    const disks = [
+      { node: "disk0-file", bytes: 512 },
+      { node: "disk0", bytes: statSync(guest.diskPath).size },
+    ];
+    const unseen = new UnmirroredWrites(guest.qmp, { own: path, inQemu: path }, disks);
+    await unseen.startRecording();
+    await guest.waitForTick(guest.lastTick() + 5);
+    const found: UnmirroredWrite[] = [];
+    expect(await unseen.collect((write) => found.push(write))).toEqual([0]);
+    expect(found).toEqual([{ disk: 1, offset: 0, bytes: 64 * 1024 }]);
   });
 
   test("a disk whose size QEMU does not know yet has no bitmap, which would crash QEMU", async () => {
@@ -91,9 +105,9 @@ describe.each(builds)("$name", (build) => {
     expect(await countBitmaps()).toBe(1);
     await watch(bytes + 1024 * 1024).startRecording();
     expect(await countBitmaps()).toBe(0);
-    expect(await watch(bytes + 1024 * 1024).collect(() => {})).toBe(false);
+    expect(await watch(bytes + 1024 * 1024).collect(() => {})).toEqual([0]);
     await watch(bytes).startRecording();
-    expect(await watch(bytes + 1024 * 1024).collect(() => {})).toBe(false);
+    expect(await watch(bytes + 1024 * 1024).collect(() => {})).toEqual([0]);
     await watch(bytes).startRecording();
     await watch(bytes + 1024 * 1024).rotate();
     expect(await countBitmaps()).toBe(0);

@@ -8,7 +8,7 @@
  * Contract:
  * - `startRecording` starts recording, or continues it. It may be called before a state is loaded, because bitmaps survive the load.
  * - `collect` requires running mirrors. It reports the writes since the previous engine's first `startRecording`, and starts over.
- *   It returns false if they are unknown.
+ *   It returns the indexes of the disks whose writes are unknown.
  * - `rotate` is called periodically while the mirrors run, and drops the writes from before the previous call.
  *
  * A disk whose size differs from QEMU's view has no bitmap, because QEMU would abort at the first write beyond its end.
@@ -63,21 +63,23 @@ export class UnmirroredWrites {
     }
   }
 
-  collect(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
+  collect(onFound: (write: UnmirroredWrite) => void): Promise<readonly number[]> {
     return this.#withServer(() => this.#collect(onFound));
   }
 
-  async #collect(onFound: (write: UnmirroredWrite) => void): Promise<boolean> {
+  async #collect(onFound: (write: UnmirroredWrite) => void): Promise<readonly number[]> {
     await this.#stopStaleServer();
     const found = await this.#list();
     const remaining = await this.#add(found);
-    const isKnown = found.every(({ names, sizeMatches, isComplete }) => sizeMatches && names.length > 0 && isComplete);
-    if (isKnown) {
-      (await this.#read(found.map(({ names }) => names[0] ?? ""))).forEach(onFound);
+    const oldest = found.map(({ names, sizeMatches, isComplete }) =>
+      sizeMatches && isComplete ? names[0] : undefined,
+    );
+    if (oldest.some((name) => name !== undefined)) {
+      (await this.#read(oldest)).forEach(onFound);
     }
     // The old bitmaps go only after the caller knows their writes, because this process may end at any moment.
     await this.#remove(remaining, 0);
-    return isKnown;
+    return oldest.flatMap((name, disk) => (name === undefined ? [disk] : []));
   }
 
   async rotate(): Promise<void> {
@@ -154,14 +156,17 @@ export class UnmirroredWrites {
     }
   }
 
-  async #read(names: readonly string[]): Promise<readonly UnmirroredWrite[]> {
+  async #read(names: readonly (string | undefined)[]): Promise<readonly UnmirroredWrite[]> {
     removeEntry(this.#socket.own);
     const address = { type: "unix", data: { path: this.#socket.inQemu } } as const;
     await this.#qmp.execute("nbd-server-start", { addr: address, "max-connections": 1 });
     try {
       const writes: UnmirroredWrite[] = [];
       for (const [disk, { node, bytes }] of this.#disks.entries()) {
-        const name = names[disk] ?? "";
+        const name = names[disk];
+        if (name === undefined) {
+          continue;
+        }
         const id = `${PREFIX}${disk}`;
         await this.#qmp.execute("block-dirty-bitmap-disable", { node, name });
         const exported = { type: "nbd", id, "node-name": node, name: id, writable: false, bitmaps: [name] } as const;

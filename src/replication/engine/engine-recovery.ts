@@ -193,7 +193,8 @@ export class EngineRecovery {
         () => sleep(MIRRORS_RETRY_MS, false),
       );
     }
-    return (await this.#unmirroredWrites?.collect(mark)) ?? false;
+    const unknownDisks = await this.#unmirroredWrites?.collect(mark);
+    return unknownDisks?.length === 0;
   };
 
   /** Undefined if there is no QEMU, or recovery points are disabled. */

@@ -160,10 +160,13 @@ export class PrimaryChanges {
     }
     await this.#removeRunFile();
     const { bitmaps, indexes } = openTrackedBitmaps(tracked);
-    const isKnown = await bitmaps.collect(({ disk, offset, bytes }) => {
+    const unknownDisks = await bitmaps.collect(({ disk, offset, bytes }) => {
       disks.changes.mark(indexes[disk] ?? -1, offset, bytes);
     });
-    if (!isKnown && (hasRun || !isFirst)) {
+    if (isFirst && hasRun) {
+      // A disk that was resized under a waiting QEMU has no bitmap, which casts no doubt on the others.
+      unknownDisks.forEach((disk) => disks.changes.distrustDisk(indexes[disk] ?? -1));
+    } else if (!isFirst && unknownDisks.length > 0) {
       disks.changes.distrust();
     }
   }

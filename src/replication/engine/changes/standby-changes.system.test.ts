@@ -211,7 +211,7 @@ test.each([
   ["a block device is compared, because its peer may be a reverted image", true, undefined],
 ])("after a failover, %s", async (_, isDevice, expectedCount) => {
   jest.spyOn(UnmirroredWrites.prototype, "startRecording").mockResolvedValue();
-  jest.spyOn(UnmirroredWrites.prototype, "collect").mockResolvedValue(true);
+  jest.spyOn(UnmirroredWrites.prototype, "collect").mockResolvedValue([]);
   const { changes, disk, record } = await startEngine({ isDevice });
   const progress = changes.beginSession("a", [disk]);
   progress.onCommitted(5);
@@ -231,4 +231,26 @@ test.each([
   await primary.collected;
   await record.discard();
   expect(disks.changes.read(0)?.dirtyCount).toBe(expectedCount);
+});
+
+test("a disk without a bitmap is the only one that is compared after a takeover, but not after a lost mirror", async () => {
+  jest.spyOn(UnmirroredWrites.prototype, "startRecording").mockResolvedValue();
+  jest.spyOn(UnmirroredWrites.prototype, "collect").mockResolvedValue([0]);
+  const { record } = await startEngine();
+  const options = { runDirectory: directory, record, generation: () => GENERATION, describe: () => [], log: silentLog };
+  const primary = new PrimaryChanges(options);
+  const found = { pid: process.pid, qemuRoot: "/", sharedDirectory: directory };
+  const sizes = ["cdrom", "grown", "data"].map((id) => ({ id, bytes: BYTES, isReadOnly: id === "cdrom" }));
+  const guest = { found, disks: sizes, isIncoming: true } as unknown as Guest;
+  const changes = new DiskChangeRecord([BYTES, BYTES, BYTES]);
+  const disks = { sizes, changes } as unknown as PrimaryDisks;
+  const listKnown = async (): Promise<string[]> => {
+    primary.onMirrorsStarted(guest, disks);
+    await primary.collected;
+    await record.discard();
+    return sizes.filter((_, index) => changes.isKnown(index)).map(({ id }) => id);
+  };
+  await primary.beforeTakeover(guest, [BYTES, BYTES, BYTES], { session: "a", epoch: 6, isWriter: false });
+  expect(await listKnown()).toEqual(["cdrom", "data"]);
+  expect(await listKnown()).toEqual([]);
 });

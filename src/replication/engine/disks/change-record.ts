@@ -5,6 +5,7 @@
  * Each disk has two maps. Writes are marked in the newer one, and the older one is dropped once the standby has confirmed
  * the epoch in which the newer one began.
  */
+import { present } from "../../../lib/assert.ts";
 import type { ChangePosition } from "../../core/change-position.ts";
 import { DirtyMap } from "./dirty-map.ts";
 
@@ -78,6 +79,11 @@ export class DiskChangeRecord {
     for (const disk of this.#disks) {
       disk.state = "unknown";
     }
+  }
+
+  /** Makes the first session compare one disk. Call it before that session: later, a position may already vouch for the disk. */
+  distrustDisk(disk: number): void {
+    present(this.#disks[disk], "a recorded disk").state = "unknown";
   }
 
   mark(disk: number, offset: number, bytes: number): void {
