@@ -1,6 +1,6 @@
 /** Invitations of a cluster's CA. `kubectl twinrun invite` stores each in a Secret, and the operator records its use there. */
 import type { Cluster } from "../../platform/kube/cluster.ts";
-import { kindOf } from "../../platform/kube/kube-object.ts";
+import { kindOf, type KubeObject } from "../../platform/kube/kube-object.ts";
 import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
 import type { Invitation } from "../../platform/net/renewal/invitation.ts";
 import type { OpenInvitation } from "../../platform/net/renewal/issuer.ts";
@@ -8,11 +8,22 @@ import { encodeData, MANAGED_LABELS, readSecretText, type SecretObject } from ".
 
 const nameOf = ({ service, name }: PeerIdentity): string => `twinrun-invitation-${service}-${name}`;
 
-/** The empty `usedBy` resets that of an earlier invitation. */
-export const encodeInvitationSecret = (namespace: string, invitation: Invitation): SecretObject => ({
+/**
+ * The Secret is owned by the ConfigMap with the CA's certificate, so that an uninstallation deletes both. The empty `usedBy` resets
+ * that of an earlier invitation.
+ */
+export const encodeInvitationSecret = (
+  { metadata: { namespace, name, uid = "" } }: KubeObject,
+  invitation: Invitation,
+): SecretObject => ({
   apiVersion: "v1",
   kind: "Secret",
-  metadata: { name: nameOf(invitation.identity), namespace, labels: MANAGED_LABELS },
+  metadata: {
+    name: nameOf(invitation.identity),
+    namespace,
+    labels: MANAGED_LABELS,
+    ownerReferences: [{ apiVersion: "v1", kind: "ConfigMap", name, uid }],
+  },
   type: "Opaque",
   data: encodeData({
     secret: invitation.secret,

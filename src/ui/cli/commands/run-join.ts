@@ -22,26 +22,32 @@ type BundleMap = KubeObject & { readonly data?: Readonly<Record<string, string>>
 const NAME_LENGTH_MAX = 63;
 
 export async function runInvite(session: Session): Promise<number> {
-  const { cluster, terminal, call, invocation, systemNamespace: namespace } = session;
+  const { cluster, terminal, call, invocation } = session;
   const [role, name = ""] = invocation.names;
   const service = CLUSTER_INVITED_SERVICES.find((each) => each === role);
   if (service === undefined || !isPeerName(name) || name.length > NAME_LENGTH_MAX) {
     const roles = CLUSTER_INVITED_SERVICES.join(", ");
     throw usageError(`invite needs one of ${roles}, and a name of up to ${NAME_LENGTH_MAX} of a-z, 0-9, "-" and "."`);
   }
-  const map = await findObject<BundleMap>(session, { kind: kindOf("v1", "ConfigMap"), namespace, name: "twinrun-ca" });
-  const caPem = map?.data?.["ca.crt"];
-  if (caPem === undefined) {
-    throw usageError(
-      `there is no ConfigMap ${namespace}/twinrun-ca yet: wait for the operator, or set --system-namespace`,
-    );
-  }
+  const { map, caPem } = await readCaBundle(session);
   const invitation = createInvitation({ service, name }, caPem);
-  await cluster.apply(encodeInvitationSecret(namespace, invitation), CLI_FIELD_MANAGER, call);
+  await cluster.apply(encodeInvitationSecret(map, invitation), CLI_FIELD_MANAGER, call);
   terminal.print([encodeInvitation(invitation)]);
   const inCluster = service === "site" ? ", or to `kubectl twinrun join SECRET` in its cluster" : "";
   terminal.log(`Within two hours, pass this line to \`twinrun join --dir DIR\` at the ${service}${inCluster}.`);
   return 0;
+}
+
+async function readCaBundle(session: Session): Promise<{ readonly map: BundleMap; readonly caPem: string }> {
+  const namespace = session.systemNamespace;
+  const map = await findObject<BundleMap>(session, { kind: kindOf("v1", "ConfigMap"), namespace, name: "twinrun-ca" });
+  const caPem = map?.data?.["ca.crt"];
+  if (map === undefined || caPem === undefined) {
+    throw usageError(
+      `there is no ConfigMap ${namespace}/twinrun-ca yet: wait for the operator, or set --system-namespace`,
+    );
+  }
+  return { map, caPem };
 }
 
 export async function runJoin(session: Session): Promise<number> {
