@@ -133,7 +133,9 @@ Other objects:
       - Label of a snapshot, clone or export. Allows the copy of a stale claim. See docs/guides/backup-restore.md.
     allow-delete:
       - "true"
-      - Label of a replica's VMI or pod. Allows its deletion while the VM runs in it.
+      - >-
+        Label that allows the deletion of the VMI or pod in which a VM runs, of a ProtectedVM, of its VirtualMachine, claims and
+        namespace, or of the vault's namespace. See docs/guides/protect.md.
     rotate-authority:
       - TEXT
       - Annotation of a CA Secret. Any value starts a CA rotation. See docs/guides/ca-rotation.md.

@@ -19,7 +19,7 @@ const gracePeriodSeconds = counter()
   .optional()
   .describe("The time in seconds that the guest OS has to shut down before it is powered off.");
 
-/** How `status.power.message` names a stop that neither the spec nor a restart has requested. Clients recognize it by these words. */
+/** How `status.power.message` names a stop that neither the spec nor a restart has requested. Clients match these words. */
 export const stopCauses = {
   guestOs: "because its guest OS shut down",
   virtualMachine: "through its VirtualMachine",

@@ -70,8 +70,8 @@ async function checkUninstall(flags: Flags): Promise<Finding[]> {
   }
   const retainHint = flags["keep-by"];
   const remedy =
-    "delete them first (kubectl delete protectedvms --all --namespace ...): adopted VirtualMachines keep running, VMs from a " +
-    `template are stopped and lose their disks${retainHint === undefined ? "" : `; to keep the chart instead: ${retainHint}`}`;
+    "end their protection first (kubectl twinrun unprotect NAME -n NAMESPACE --keep-vm --restart), which leaves ordinary " +
+    `VirtualMachines${retainHint === undefined ? "" : `; to keep the chart instead: ${retainHint}`}`;
   return [
     {
       isOk: false,

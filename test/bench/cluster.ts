@@ -38,6 +38,7 @@ import { listLoads, type LoadName, loads } from "./moves.ts";
 import { type BenchResult, quantilesOf } from "./row.ts";
 import { type Interval, longestWaitIn, readClientSamples, type TimedSample } from "./samples.ts";
 import { summarizeSwitchovers } from "./switchover.ts";
+import { removeConfirmed } from "../../src/ui/console/confirmed-deletion.ts";
 
 const guests = ["one", "two", "three"] as const;
 const nodes = ["node-a", "node-b"] as const;
@@ -109,7 +110,7 @@ async function measureOn(bench: Bench, platform: Platform): Promise<BenchResult[
 
 async function removeGuests(platform: Platform): Promise<void> {
   for (const guest of guests) {
-    await platform.cluster.remove({ kind: kinds.vm, namespace: tenantNamespace, name: guest });
+    await removeConfirmed(platform.cluster, { kind: kinds.vm, namespace: tenantNamespace, name: guest });
   }
   for (const guest of guests) {
     while ((await platform.readProtectedVm(guest)) !== undefined) {

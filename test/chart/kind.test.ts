@@ -128,7 +128,7 @@ test("the chart and the sample use exactly the images that are loaded, and a fai
   const { status, output } = runFaults({ IMAGE_REGISTRY });
   expect(status).toBe(1);
   expect(output).toContain('failed: the demo completes "Create a protected VM"');
-  expect(read("calls")).toMatch(/support-bundle.*\nkubectl delete protectedvm/);
+  expect(read("calls")).toMatch(/support-bundle.*\nkubectl label protectedvm.*\nkubectl delete protectedvm/);
   expect(() => parseCommandLine(findCall("kubectl twinrun support-bundle").slice(2))).not.toThrow();
 
   const chart = templateChart({ vault: optionalParts.vault }, "--set", findCall("helm install").at(-1) ?? "");

@@ -1172,6 +1172,7 @@ async function waitForPolicies(): Promise<void> {
     kubectl("create", "role", "vms", "--verb=create", "--resource=virtualmachines.kubevirt.io");
     kubectl("create", "rolebinding", "vms", "--role=vms", "--user=vm-owner");
     expectSuccess(await send(administrator, "POST", vms, { body }));
+    kubectl("label", "virtualmachine", "restored", "twinrun.dev/allow-delete=true");
     expect(kubectl("delete", "virtualmachine", "restored")).toContain(byPolicy("machine-deletion"));
     expectRefused(await send({ user: "vm-owner" }, "POST", vms, { body }), byPolicy("guest-marks"));
   });

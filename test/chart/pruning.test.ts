@@ -46,6 +46,16 @@ describeWith(["helm"], import.meta.filename)("GitOps tools", () => {
     ]);
   });
 
+  test("retain the deletion protection, and Helm retains that of the vault", () => {
+    const objects = renderAll({ admissionPolicies: { denyVmDeletion: true } });
+    const guards = objects.filter(({ metadata }) => /(vm|data|vault)-deletion$/.test(metadata.name));
+    expect(guards.map(isExempt)).toEqual(Array<boolean>(8).fill(true));
+    expect(listNames(guards.filter(isRetainedByHelm))).toEqual([
+      "ValidatingAdmissionPolicy twinrun-vault-deletion",
+      "ValidatingAdmissionPolicyBinding twinrun-vault-deletion",
+    ]);
+  });
+
   test("get the user's sync options together with the exemption", () => {
     const objects = renderAll({ commonAnnotations: { [SYNC_OPTIONS]: "ServerSideApply=true" } });
     const options = objects.filter(isRetainedByHelm).map(({ metadata }) => metadata.annotations?.[SYNC_OPTIONS]);

@@ -36,6 +36,7 @@ import {
 import { Narrator } from "./narrator.ts";
 import { Shell } from "./shell.ts";
 import { SilenceProbe } from "./silence-probe.ts";
+import { formatProtectedVmDeletion } from "./deletion-command.ts";
 
 export const guest = "shop";
 export const address = "10.77.0.61";
@@ -246,7 +247,7 @@ const labStarts: Readonly<Record<LabLayout, { readonly headline: string; readonl
   },
 };
 
-export const deleteGuestCommand = `kubectl delete protectedvm/${guest} --namespace ${tenantNamespace} --ignore-not-found`;
+export const deleteGuestCommand = formatProtectedVmDeletion(tenantNamespace, guest);
 
 /**
  * Runs a chapter on the lab. Reports a failed check or aborted step and sets exit status 1. `cleanupCommand` removes the

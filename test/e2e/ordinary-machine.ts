@@ -11,6 +11,7 @@ import { kubectl } from "./kubectl.ts";
 import { NodeProcess } from "./node-processes.ts";
 import { type Platform, tenantNamespace } from "./platform.ts";
 import { waitUntil } from "./wait-until.ts";
+import { removeConfirmed } from "../../src/ui/console/confirmed-deletion.ts";
 
 export type MachineOptions = Pick<ManifestOptions, "name" | "address" | "memoryMiB" | "firmware">;
 
@@ -133,7 +134,7 @@ export class OrdinaryMachine {
     const { cluster } = this.#platform;
     const ref = refOf(kind, this.name);
     if ((await cluster.read(ref)) !== undefined) {
-      await cluster.remove(ref);
+      await removeConfirmed(cluster, ref);
     }
     await waitUntil(`the ${ref.kind.kind} ${this.name} is gone`, async () => (await cluster.read(ref)) === undefined);
   }

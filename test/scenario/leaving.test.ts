@@ -6,6 +6,7 @@ import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import { PresetScenario } from "./preset-scenario.ts";
 import { mayBeRunning } from "../../src/ui/core/unprotect-request.ts";
+import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 
 const web = { namespace: "shop", name: "web" };
 const KEEP = "annotate web twinrun.dev/keep-vm true; wait 1";
@@ -80,7 +81,7 @@ describe("a VM from a template that is kept", () => {
   ])("runs if the prompt has said so, after %s", async (commands) => {
     const scenario = await LeavingScenario.withOptions();
     await scenario.play(`${KEEP}; ${commands}`);
-    const isAnnounced = mayBeRunning(present(scenario.cluster.readStored("shop/web"), "the ProtectedVM"));
+    const isAnnounced = mayBeRunning(scenario.cluster.readStored("shop/web") as ProtectedVmView);
     await scenario.play("delete web; wait 30");
     const runStrategy = isAnnounced ? "RerunOnFailure" : "Halted";
     expect(scenario.list("VirtualMachine")).toMatchObject([{ spec: { runStrategy } }]);

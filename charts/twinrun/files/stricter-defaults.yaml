@@ -110,3 +110,9 @@ vault.guardGiveBack:
   default: true
   earlier: false
   effect: removing a VM's DRPolicy, or a vault's stop --give-back, resumes the VM even if another cluster runs it
+admissionPolicies.denyVmDeletion:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks
+  when: [admissionPolicies.enabled]

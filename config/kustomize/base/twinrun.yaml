@@ -299,6 +299,7 @@ data:
     {
       "admissionPolicies.denyHarvesterBackups": true,
       "admissionPolicies.denyPrimaryDeletion": true,
+      "admissionPolicies.denyVmDeletion": false,
       "admissionPolicies.requireRequester": true,
       "admissionPolicies.restrictEdits": true,
       "agent.deriveUplinks": true,
@@ -319,7 +320,12 @@ data:
       "vault.requireConsent": true
     }
   retained: |
-    {}
+    {
+      "admissionPolicies.denyVmDeletion": {
+        "default": true,
+        "effect": "renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks"
+      }
+    }
 ---
 # Source: twinrun/templates/monitoring/dashboard.yaml
 apiVersion: v1
@@ -9490,8 +9496,8 @@ spec:
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/machine-deletion.yaml
-# Deleting a protected VirtualMachine removes only one replica. This policy only warns, because a denial would block the deletion
-# of namespaces and GitOps applications. The operator guards the last copy.
+# Deleting a protected VirtualMachine removes only one replica. This policy warns of that, for the deletions that
+# twinrun-vm-deletion does not deny. The operator guards the last copy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -11,6 +11,7 @@ import type { AccessSource } from "../../platform/kube/access.ts";
 import { type Known, known } from "../../lib/known.ts";
 import { readIncidents } from "../doctor/watchdog-pod.ts";
 import { listVaultVms } from "../doctor/vault-vms.ts";
+import { removeConfirmed } from "./confirmed-deletion.ts";
 
 const FIELD_MANAGER = "twinrun-console";
 const TIMEOUT_MS = 20_000;
@@ -90,7 +91,7 @@ async function send(cluster: Cluster, request: Extract<CallRequest, { kind: stri
     }
     case "remove": {
       const { name, uid } = request;
-      await cluster.remove({ kind, namespace, name }, { timeoutMs: TIMEOUT_MS, uid });
+      await removeConfirmed(cluster, { kind, namespace, name }, { ...options, uid });
       return {};
     }
     case "list":

@@ -20,6 +20,7 @@ import { ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { RELEASE_VOLUMES_ANNOTATION } from "../../api/retired-volumes.ts";
 import { SNAPSHOT_REQUEST_ANNOTATION } from "../../api/snapshot-request.ts";
+import { ALLOW_DELETE_LABEL } from "../../api/unprotect-options.ts";
 
 const OMITTED_KEYS = new Set<string>([
   "kubectl.kubernetes.io/last-applied-configuration",
@@ -29,6 +30,7 @@ const OMITTED_KEYS = new Set<string>([
   ...Object.values(powerAnnotations),
   ...Object.values(lastRequestAnnotations),
   ...Object.values(locationAnnotations),
+  ALLOW_DELETE_LABEL,
   CHANGE_TASK_ANNOTATION,
   CHANGING_LABEL,
   DISCARD_DISKS_ANNOTATION,

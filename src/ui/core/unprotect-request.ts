@@ -22,7 +22,7 @@ export const willConvert = (vm: ProtectedVmView): boolean => isFromInlineTemplat
 
 export const willRestart = (vm: ProtectedVmView): boolean => isAdopted(vm) && isSet(vm, RESTART_ON_RELEASE_ANNOTATION);
 
-/** False if the VM is off and stays off. The operator completes a restart, or the boot after a failure, before it releases the VM. */
+/** False if the VM is off and stays off. The operator completes a restart, or the boot after a failure, before a release. */
 export function mayBeRunning(vm: ProtectedVmView): boolean {
   const power = vm.status?.power;
   if (power === undefined) {

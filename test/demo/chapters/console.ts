@@ -149,4 +149,9 @@ async function waitForKey({ narrator }: ClusterDemo): Promise<void> {
   stdin.setRawMode(false).pause();
 }
 
-await runChapter(run, `kubectl delete --filename ${inLab(FILE)} --ignore-not-found`);
+// The label fails for an object that the user has deleted, and is still set on the others.
+const fileFlag = `--filename ${inLab(FILE)}`;
+await runChapter(
+  run,
+  `kubectl label ${fileFlag} twinrun.dev/allow-delete=true; kubectl delete ${fileFlag} --ignore-not-found`,
+);

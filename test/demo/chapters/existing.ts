@@ -26,6 +26,7 @@ import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { type Check, createAbortedCheck, concludeDemo, concludeOnSignal } from "../checks.ts";
 import { Narrator } from "../narrator.ts";
 import { Shell } from "../shell.ts";
+import { formatProtectedVmDeletion } from "../deletion-command.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const { GUEST, ADDRESS, CLIENT, IMAGE_REGISTRY, HELM_ARGS } = process.env;
@@ -280,8 +281,7 @@ async function run(): Promise<readonly Check[]> {
   return [{ description, isMet: fault === null, observed: fault ?? "" }];
 }
 
-const cleanUp = (): Promise<void> =>
-  shell.show(`kubectl delete protectedvm ${name} ${namespaceFlag} --ignore-not-found --timeout 5m`);
+const cleanUp = (): Promise<void> => shell.show(`${formatProtectedVmDeletion(namespace, name)} --timeout 5m`);
 
 /** Runs before the cleanup, which deletes the VM's status and the logs of its pods. */
 async function saveSupportBundle(): Promise<void> {

@@ -8,7 +8,7 @@ import { readText } from "../../../src/lib/json-merge.ts";
 import { buildMachine } from "../../e2e/guest-manifests.ts";
 import { tenantNamespace } from "../../e2e/platform.ts";
 import type { Check } from "../checks.ts";
-import { address, type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
+import { address, type ClusterDemo, deleteGuestCommand, guest, runChapter } from "../cluster-demo.ts";
 
 const namespaceFlag = `--namespace ${tenantNamespace}`;
 /** Long enough for pgbench to outlast the takeover. */
@@ -56,7 +56,4 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   return [moved, ...(await demo.evaluate())];
 }
 
-const cleanupCommands = ["protectedvm", "vm"].map(
-  (kind) => `kubectl delete ${kind}/${guest} ${namespaceFlag} --ignore-not-found`,
-);
-await runChapter(run, cleanupCommands.join(" && "));
+await runChapter(run, `${deleteGuestCommand} && kubectl delete vm/${guest} ${namespaceFlag} --ignore-not-found`);

@@ -14,6 +14,7 @@ import {
 import { tenantNamespace } from "../../e2e/platform.ts";
 import type { Check } from "../checks.ts";
 import { type ClusterDemo, runChapter } from "../cluster-demo.ts";
+import { formatProtectedVmDeletion } from "../deletion-command.ts";
 
 const namespaceFlag = `--namespace ${tenantNamespace}`;
 
@@ -62,4 +63,4 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   return [...checkFindings(found, location), ...checkOrders({ beforeMs, duringMs, afterMs })];
 }
 
-await runChapter(run, `kubectl delete protectedvm ${shop} ${database} ${namespaceFlag} --ignore-not-found`);
+await runChapter(run, formatProtectedVmDeletion(tenantNamespace, shop, database));

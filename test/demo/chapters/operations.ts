@@ -8,6 +8,7 @@ import { systemNamespace, tenantNamespace } from "../../e2e/platform.ts";
 import { type LabFacts, sendLabCommand } from "../../lab/kubernetes/lab-socket.ts";
 import type { Check } from "../checks.ts";
 import { type ClusterDemo, runChapter } from "../cluster-demo.ts";
+import { formatProtectedVmDeletion } from "../deletion-command.ts";
 
 async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell, cluster, client } = demo;
@@ -31,6 +32,6 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
 
 await runChapter(
   run,
-  `kubectl delete protectedvm till shop --namespace ${tenantNamespace} --ignore-not-found && ` +
+  `${formatProtectedVmDeletion(tenantNamespace, "till", "shop")} && ` +
     `kubectl delete drpolicy,secret ${HOST_VAULT_POLICY} --namespace ${systemNamespace} --ignore-not-found`,
 );

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { isReady, tenantNamespace } from "../../e2e/platform.ts";
 import type { Check } from "../checks.ts";
-import { type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
+import { type ClusterDemo, deleteGuestCommand, guest, runChapter } from "../cluster-demo.ts";
 
 const zone = "topology.kubernetes.io/zone";
 /** Replication can use either network. */
@@ -34,7 +34,7 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   await partitionSites(demo);
   await shell.show(`kubectl twinrun events ${guest} --namespace ${tenantNamespace}`);
   const checks = await demo.evaluate();
-  await shell.show(`kubectl delete protectedvm/${guest} --namespace ${tenantNamespace}`);
+  await shell.show(deleteGuestCommand);
   await shell.show("kubectl delete splitsitepair/campus");
   return checks;
 }

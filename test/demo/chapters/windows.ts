@@ -9,7 +9,7 @@ import { buildWindowsMachine, windowsImageName, writeWindowsDisk } from "../../e
 import { queryGuest } from "../../lab/guest-commands.ts";
 import { labDirectory } from "../../lab/kubernetes/lab-socket.ts";
 import type { Check } from "../checks.ts";
-import { address, type ClusterDemo, guest, runChapter } from "../cluster-demo.ts";
+import { address, type ClusterDemo, deleteGuestCommand, guest, runChapter } from "../cluster-demo.ts";
 
 const namespaceFlag = `--namespace ${tenantNamespace}`;
 const nodes = ["node-a", "node-b"];
@@ -71,7 +71,4 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   return [afterOne, afterBoth];
 }
 
-const cleanupCommands = ["protectedvm", "vm"].map(
-  (kind) => `kubectl delete ${kind}/${guest} ${namespaceFlag} --ignore-not-found`,
-);
-await runChapter(run, cleanupCommands.join(" && "));
+await runChapter(run, `${deleteGuestCommand} && kubectl delete vm/${guest} ${namespaceFlag} --ignore-not-found`);

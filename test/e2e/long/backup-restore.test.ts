@@ -76,11 +76,13 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
   }
 
   async function deleteVms(): Promise<void> {
+    await inTenant("label", "virtualmachine", adopted.name, "twinrun.dev/allow-delete=true");
     await inTenant("delete", "virtualmachine", adopted.name, TIMEOUT_FLAG);
     await waitForStalled(adopted.name, "VirtualMachineNotFound");
     await expect(twinrun(platform, "unprotect", adopted.name, "--yes", "-n", tenantNamespace)).rejects.toThrow();
     await waitForStalled(adopted.name, "LastCopy");
     await inTenant("annotate", "pvm", adopted.name, "twinrun.dev/discard-disks=true");
+    await inTenant("label", "pvm", "--all", "--overwrite", "twinrun.dev/allow-delete=true");
     await inTenant("delete", "pvm", "--all", TIMEOUT_FLAG);
     await inTenant("delete", "datavolumes,pvc", "--all", TIMEOUT_FLAG);
   }
@@ -133,6 +135,7 @@ describeOnCluster(import.meta.filename)("a backup of the cluster's objects", () 
         await (await ClusterWitness.watch(platform, vm)).expectNothingLost();
       }
       await patchVolumes(backup, { persistentVolumeReclaimPolicy: "Delete" });
+      await inTenant("label", "pvm", "--all", "--overwrite", "twinrun.dev/allow-delete=true");
       await inTenant("delete", "pvm", "--all", TIMEOUT_FLAG);
     },
     faultMsMax,

@@ -20,6 +20,7 @@ import {
 } from "../platform.ts";
 import { componentNames, componentOf, pods, type TwinrunPod } from "../rollout.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
+import { removeConfirmed } from "../../../src/ui/console/confirmed-deletion.ts";
 
 const guest = "counter";
 const address = "10.77.0.61";
@@ -64,7 +65,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   test(
     "helm uninstall is refused, says why and what to do, and changes nothing",
     async () => {
-      const message = /shop\/counter[^]*kubectl delete protectedvms[^]*helm (rollback twinrun 1) /;
+      const message = /shop\/counter[^]*kubectl twinrun unprotect[^]*helm (rollback twinrun 1) /;
       const output = await platform.helm(["uninstall", "twinrun"]).catch(String);
       expect(output).toMatch(message);
       const before = await listPodUids(platform);
@@ -105,7 +106,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   test(
     "without ProtectedVMs helm uninstall removes everything, and with crds.keep=false the CRDs",
     async () => {
-      await platform.cluster.remove({ kind: protectedVms, namespace: tenantNamespace, name: guest });
+      await removeConfirmed(platform.cluster, { kind: protectedVms, namespace: tenantNamespace, name: guest });
       while ((await platform.readProtectedVm(guest)) !== undefined) {
         await sleep(200);
       }

@@ -249,6 +249,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
       await page.locator(".tw-notice--success", { hasText: "wiki" }).waitFor();
       expect(await listMemoryOfSides("wiki")).toEqual(["192Mi", "192Mi"]);
       await page.close();
+      await kubectl(platform, "label", "protectedvm/wiki", "-n", tenantNamespace, "twinrun.dev/allow-delete=true");
       await kubectl(platform, "delete", "protectedvm/wiki", "-n", tenantNamespace);
       await kubectl(platform, "delete", "vm/wiki", "-n", tenantNamespace);
     },

@@ -19,6 +19,7 @@ import { kubectl } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { components } from "../rollout.ts";
 import { describeOnCluster, log, setUpMsMax, ClusterWitness } from "../witness.ts";
+import { removeConfirmed } from "../../../src/ui/console/confirmed-deletion.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const pool = { "twinrun.test/pool": "x" };
@@ -200,7 +201,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
     const result = await witness.stop();
     expect(result).toMatchObject({ faults: [], connectionsSurvived: 4 });
     const ref = { kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), namespace: tenantNamespace, name };
-    await platform.cluster.remove(ref);
+    await removeConfirmed(platform.cluster, ref);
     await waitForCreated(platform, []);
     while ((await platform.readProtectedVm(name)) !== undefined) {
       await sleep(200);

@@ -168,6 +168,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
 
     test("the API server accepts the sample unchanged", async () => {
       expect(await runShell(findCommand("kubectl apply --filename config"), root)).toContain("web created");
+      await runShell(`kubectl label protectedvm web --namespace ${tenantNamespace} twinrun.dev/allow-delete=true`);
       await runShell(`kubectl delete protectedvm web --namespace ${tenantNamespace}`);
     });
 

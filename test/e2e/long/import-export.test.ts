@@ -18,6 +18,7 @@ import { buildProtectedGuest } from "../guest-manifests.ts";
 import { spawnTwinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax as testMsMax, log, setUpMsMax } from "../witness.ts";
+import { removeConfirmed } from "../../../src/ui/console/confirmed-deletion.ts";
 
 const MIB = 2 ** 20;
 const diskBytes = 192 * MIB;
@@ -183,7 +184,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
   test(
     "imported disks outlive the ProtectedVM, and the same command reuses them",
     async () => {
-      await platform.cluster.remove(refOf(kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), "bare"));
+      await removeConfirmed(platform.cluster, refOf(kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), "bare"));
       while ((await platform.readProtectedVm("bare")) !== undefined) {
         await sleep(200);
       }

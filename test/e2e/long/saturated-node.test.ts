@@ -102,6 +102,14 @@ describeOnCluster(import.meta.filename)("a saturated node", () => {
   test(
     "the reservation ends with the VMs",
     async () => {
+      await kubectl(
+        platform,
+        "label",
+        "-n",
+        tenantNamespace,
+        `protectedvm/${other.name}`,
+        "twinrun.dev/allow-delete=true",
+      );
       await kubectl(platform, "delete", "-n", tenantNamespace, `protectedvm/${other.name}`);
       await waitForPlaceholders("");
       await expectCleanDeletion(platform, vm.name);

@@ -167,6 +167,7 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
   test(
     "recovers the vault's VMs together, in their start order",
     async () => {
+      await inShop("label", "pvm", "--all", "twinrun.dev/allow-delete=true");
       await inShop("delete", "pvm", "--all");
       expect(JSON.parse(await run("recovery", "list", "-o", "json"))).toEqual({ vms: [] });
       await inShop("annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=twinrun-snapshots:shop");

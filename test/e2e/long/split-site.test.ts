@@ -28,6 +28,7 @@ import {
   testNothingLost,
   ClusterWitness,
 } from "../witness.ts";
+import { removeConfirmed } from "../../../src/ui/console/confirmed-deletion.ts";
 
 const guest = "campus-guest";
 const address = "10.77.0.66";
@@ -246,7 +247,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
       );
       expect(stalled?.status?.primary).toBeUndefined();
       addRow(`beyond ${boundMs} ms`, `${far.roundTripMs ?? 0} ms is flagged, a further guest refused`);
-      await platform.cluster.remove({
+      await removeConfirmed(platform.cluster, {
         kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"),
         namespace: tenantNamespace,
         name: "late",

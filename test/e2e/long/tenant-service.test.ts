@@ -312,6 +312,15 @@ describeOnCluster(import.meta.filename)("VMs on the pod network behind Services"
     test(
       "last as long as the VM",
       async () => {
+        await kubectl(
+          platform,
+          "label",
+          "protectedvm",
+          name,
+          "--namespace",
+          namespace,
+          "twinrun.dev/allow-delete=true",
+        );
         await kubectl(platform, "delete", "protectedvm", name, "--namespace", namespace);
         if (start === adoptQuickstart) {
           await waitForEndpoints("node-a");

@@ -14,6 +14,7 @@ import { buildMachine, buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax, ClusterWitness } from "../witness.ts";
+import { removeConfirmed } from "../../../src/ui/console/confirmed-deletion.ts";
 
 const graceSeconds = 30;
 /** Detection time is not tested here, and a busy host must not cause a false fault. */
@@ -162,7 +163,7 @@ describeOnCluster(import.meta.filename)("users", () => {
       async () => {
         await platform.waitUntilReady(machine, faultMsMax / 3);
         const before = client.repliesCount;
-        await platform.cluster.remove(refOf(kinds.protectedVm, machine));
+        await removeConfirmed(platform.cluster, refOf(kinds.protectedVm, machine));
         await waitUntil("the ProtectedVM is gone", async () => (await platform.readProtectedVm(machine)) === undefined);
         log(`released; ${client.repliesCount - before} replies meanwhile`);
         await client.waitForReplies(200);
@@ -360,7 +361,7 @@ describeOnCluster(import.meta.filename)("users", () => {
       "no reply was lost, duplicated or reordered; deleting it removes all its objects",
       async () => {
         await client.expectNothingLost();
-        await platform.cluster.remove(refOf(kinds.protectedVm, guest));
+        await removeConfirmed(platform.cluster, refOf(kinds.protectedVm, guest));
         await expectHealth(guest, "Progressing");
         await waitUntil("it is gone", async () => (await platform.readProtectedVm(guest)) === undefined);
         await waitUntil("nothing is left", async () => (await listTraces()).length === 0);

@@ -176,6 +176,7 @@ describeOnCluster(import.meta.filename)("a Windows VM's media", () => {
       await run(`export web -f ${ova} --live --yes`);
       // Only the imported VM can have the earlier secret.
       await store("fourth");
+      await kubectl(platform, "label", "protectedvm", "web", "-n", tenantNamespace, "twinrun.dev/allow-delete=true");
       await kubectl(platform, "delete", "protectedvm", "web", "-n", tenantNamespace, "--timeout=3m");
       const template = write(
         "copy.json",

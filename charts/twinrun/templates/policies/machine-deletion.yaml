@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# Deleting a protected VirtualMachine removes only one replica. This policy only warns, because a denial would block the deletion
-# of namespaces and GitOps applications. The operator guards the last copy.
+# Deleting a protected VirtualMachine removes only one replica. This policy warns of that, for the deletions that
+# twinrun-vm-deletion does not deny. The operator guards the last copy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -475,6 +475,18 @@ describe("unprotect", () => {
     expect([(await ended).status, listWrites()]).toEqual([0, ["PATCH", "DELETE"]]);
   });
 
+  test.each([
+    ["label it twinrun.dev/allow-delete=true", ["DELETE", "PATCH", "DELETE"], true],
+    ["denied by another policy", ["DELETE"], false],
+  ])("answers the denial '%s' with %j", async (denial, writes, isDeleted) => {
+    const hasLabel = (): boolean =>
+      readText(findSample(api, "ProtectedVM", "web"), "metadata", "labels", "twinrun.dev/allow-delete") === "true";
+    api.admit = ({ method }) => (method === "DELETE" && !hasLabel() ? denial : undefined);
+    const { status } = await twinrun("unprotect web --yes --no-wait");
+    api.admit = () => undefined;
+    expect([status === 0, listWrites()]).toEqual([isDeleted, writes]);
+  });
+
   test("--restart fails if the VM still runs in its replica afterwards", async () => {
     api.put(buildRunningInstance("shop/web", "node-b"));
     changeSample(api, "VirtualMachineInstance", "web", { metadata: { annotations: { "twinrun.dev/guest": "web" } } });

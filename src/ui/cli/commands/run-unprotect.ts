@@ -4,6 +4,7 @@ import { type ClusterObject, isTerminating } from "../../../cluster/core/objects
 import { isAdopted, type ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { removeConfirmed } from "../../console/confirmed-deletion.ts";
 import { buildUnprotectConfirmation, decideUnprotectStep } from "../../core/confirmations.ts";
 import {
   applyUnprotectOptions,
@@ -47,7 +48,11 @@ export async function runUnprotect(session: Session): Promise<number> {
         decide: decideConversionAccepted,
       })
     : undefined;
-  await cluster.remove(ref, { ...call, ...omitUndefined({ uid: vm.metadata.uid }) });
+  await removeConfirmed(cluster, ref, {
+    ...call,
+    fieldManager: CLI_FIELD_MANAGER,
+    ...omitUndefined({ uid: vm.metadata.uid }),
+  });
   if (shouldWait(session)) {
     await waitForEnd(session, vm, convertsTo);
   } else {

@@ -5,6 +5,7 @@ import type { Json } from "../../../lib/json-merge.ts";
 import { POD_NETWORK } from "../../../api/hardware-limits.ts";
 import { encodeNic } from "../../../cluster/core/objects/vm-hardware.ts";
 import { ALLOW_NETWORK_LOSS_ANNOTATION } from "../../../api/network-blockers.ts";
+import { ALLOW_DELETE_LABEL } from "../../../api/unprotect-options.ts";
 
 export type SmokeTestSettings = {
   readonly namespace: string;
@@ -37,7 +38,12 @@ export function encodeSmokeTestVm(settings: SmokeTestSettings): ObjectHead & { r
   return {
     apiVersion: API_VERSION,
     kind: "ProtectedVM",
-    metadata: { namespace, name, labels: { "twinrun.dev/smoke-test": "true" }, ...consent },
+    metadata: {
+      namespace,
+      name,
+      labels: { "twinrun.dev/smoke-test": "true", [ALLOW_DELETE_LABEL]: "true" },
+      ...consent,
+    },
     spec: {
       mode: "FaultTolerant",
       placement: settings.placement ?? { nodeSelector: { "kubernetes.io/arch": "amd64" } },
