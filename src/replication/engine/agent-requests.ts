@@ -6,6 +6,7 @@ import { limitsOf } from "./session/heartbeats.ts";
 import { roleOf, stateName } from "./guest/side-predicates.ts";
 import type { EngineParts } from "./engine-parts.ts";
 import type { GuestLifecycle } from "./guest-lifecycle.ts";
+import { describeEngineState } from "../core/engine-states.ts";
 
 type EngineControl = {
   readonly report: () => void;
@@ -293,7 +294,7 @@ export class AgentRequests {
       return "the VM is shutting down after a power button press, and will boot on the other replica";
     }
     if (stateName(this.#parts.side) !== "protected") {
-      return `this replica is ${stateName(this.#parts.side)}; a switchover needs a protected VM: wait until it is in sync`;
+      return `this replica is ${describeEngineState(stateName(this.#parts.side))}; a switchover needs a protected VM: wait until it is in sync`;
     }
     if (this.#parts.side.recordConflict !== undefined) {
       return "a switchover needs the quorum, which has lost the VM's record: see the condition QuorumReachable";
