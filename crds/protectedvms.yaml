@@ -1692,8 +1692,14 @@ spec:
                       type: string
                       format: date-time
                       description: When the VM resumed.
+                    detectionMs:
+                      description: The time from the last contact with the primary until the failover began, in
+                        milliseconds; absent if it was not measured.
+                      type: integer
+                      minimum: 0
                     durationMs:
-                      description: How long the VM was paused, in milliseconds; absent if it could not be measured.
+                      description: How long the VM was paused after the failover began, in milliseconds; absent if it was
+                        not measured. Add detectionMs for the whole pause.
                       type: integer
                       minimum: 0
                     epoch:

@@ -55,6 +55,7 @@ import { diskSizes } from "./hardware-spec.ts";
 import { sideSwitchoverFailure } from "./switchover-failure.ts";
 import { livenessFailure } from "./liveness-probe.ts";
 import { retiredReports } from "./retired-volumes.ts";
+import { failoverTimes } from "./last-failover.ts";
 
 const host = text(253, "a host name or address");
 const port = integerInRange(1, 65_535);
@@ -205,9 +206,7 @@ const quantiles = struct({
 const takeover = struct({
   cause: text(1_024).describe("The failure, as observed by this replica."),
   at: time().describe("When the VM resumed."),
-  durationMs: counter()
-    .optional()
-    .describe("How long the VM was paused, in milliseconds; absent if it was not measured."),
+  ...failoverTimes,
   term: counter().describe("The term that began with the failover."),
   epoch: counter().describe("The checkpoint from which the VM resumed."),
 });

@@ -32,6 +32,7 @@ import {
 } from "./fields.ts";
 import { guestState, ownQuorum } from "./guest-pair.ts";
 import { guestTemplate } from "./guest-template.ts";
+import { lastFailoverStatus } from "./last-failover.ts";
 import { liveProtection, liveProtectionStatus } from "./live-protection.ts";
 import { monitoring } from "./monitoring.ts";
 import { monitoringStatus } from "./monitoring-status.ts";
@@ -352,16 +353,7 @@ const status = struct({
       "Whether memory and disks of the standby are equal to those of the VM, compared by hashes; absent if they were " +
         "never compared.",
     ),
-  lastFailover: struct({
-    cause: text(1_024).describe("What had failed, as seen by the replica that took over."),
-    at: time().describe("When the VM resumed."),
-    durationMs: counter()
-      .optional()
-      .describe("How long the VM was paused, in milliseconds; absent if it could not be measured."),
-    epoch: counter().describe("The checkpoint from which the VM resumed."),
-  })
-    .optional()
-    .describe("The last failover."),
+  lastFailover: lastFailoverStatus.optional().describe("The last failover."),
   switchoverFailure: switchoverFailure.optional(),
   stall: stall.optional(),
   deleting: z

@@ -104,7 +104,13 @@ function buildProtected({ nowMs }: Moment): Json {
       { name: "replication-1", alive: true, carriesData: true, rttMs: 0.21 },
       { name: "replication-2", alive: true, carriesData: false, rttMs: 0.24 },
     ],
-    lastFailover: { cause: "node-a was silent on every link", at: ago(nowMs, 43), durationMs: 633, epoch: 8_412_077 },
+    lastFailover: {
+      cause: "node-a was silent on every link",
+      at: ago(nowMs, 43),
+      detectionMs: 500,
+      durationMs: 133,
+      epoch: 8_412_077,
+    },
     faults: [lostNode(nowMs, 43, 25)],
     history: [
       { at: since, primary: "node-b", standby: "node-c", ready: true, says: "the standby on node-c is in sync" },

@@ -45,7 +45,13 @@ import { listPlacementFields } from "../../src/ui/core/described-fields.ts";
 import { buildVmView, healthyConditions, buildCondition, nowMs } from "../fixtures/ui/vm-views.ts";
 import { expectGolden } from "./golden-text.ts";
 
-const lastFailover = { cause: "the primary fell silent", at: "2026-01-31T08:24:48Z", durationMs: 570, epoch: 41 };
+const lastFailover = {
+  cause: "the primary fell silent",
+  at: "2026-01-31T08:24:48Z",
+  detectionMs: 500,
+  durationMs: 70,
+  epoch: 41,
+};
 const verification = {
   last: {
     at: "2026-01-31T05:12:00Z",

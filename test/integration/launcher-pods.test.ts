@@ -53,7 +53,7 @@ if (remedy !== undefined) {
         expect(taken.b).toMatchObject({
           term: 2,
           takeoversCount: 1,
-          lastTakeover: { cause: expect.stringContaining("QEMU"), term: 2 },
+          lastTakeover: { cause: expect.stringContaining("QEMU"), detectionMs: expect.any(Number), term: 2 },
         });
         expect(cluster.podOf("a").pid).not.toBe(killed.pid);
         expect((await expectStats(lab, guest, "b")).primary.instance).not.toBe(waited.instance);

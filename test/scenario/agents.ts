@@ -869,7 +869,8 @@ export class SimulatedAgents {
     side.takeover = {
       cause: cause ?? SWITCHOVER_CAUSE,
       at: this.#cluster.iso(),
-      durationMs: 900,
+      detectionMs: 600,
+      durationMs: 300,
       term: record.term,
       epoch: this.#cluster.seconds * 25,
     };

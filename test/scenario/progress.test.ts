@@ -1,7 +1,10 @@
 /** The messages that a user reads while waiting for a VM. */
 import { expect, jest, test } from "@jest/globals";
+import { formatFailoverPause } from "../../src/api/last-failover.ts";
+import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { findVmCondition, type ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
+import { planStatusEvents } from "../../src/operator/core/protected-vm-status.ts";
 import { parseRefusal } from "../../src/platform/kube/kube-failure.ts";
 import { OperatorScenario } from "./scenario.ts";
 
@@ -75,4 +78,18 @@ test.each([
   Object.assign(scenario.cluster, { overQuota: "shop", syncError: error });
   await scenario.run(`${CREATE}\nwait 8`);
   expect(findVmCondition(readVm(scenario), "Ready")?.message).toMatch(shown);
+});
+
+test("a failover is announced once, with a pause that includes the detection", async () => {
+  const scenario = new OperatorScenario();
+  await scenario.run(`${CREATE}\nwait 20\npower node-a off\nwait 2`);
+  expect(scenario.lines.join("\n")).toContain("paused for 900 ms");
+  const protectedVm = parseProtectedVm(readVm(scenario), "the VM");
+  const status = present(protectedVm.status, "a status");
+  const { detectionMs, ...withoutDetection } = present(status.lastFailover, "a failover");
+  expect([detectionMs, withoutDetection.durationMs]).toEqual([600, 300]);
+  expect(formatFailoverPause(withoutDetection)).toBe("over 300 ms");
+  expect(planStatusEvents({ protectedVm, previous: { ...status, lastFailover: withoutDetection } }, status)).toEqual(
+    [],
+  );
 });

@@ -41,6 +41,7 @@ import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
 import { describeOwnPause, reportSwitchoverFailure } from "../../cluster/core/pair/failed-switchovers.ts";
 import { formatSyncMessage } from "../../replication/core/engine-states.ts";
 import { addWebhookOutage } from "./webhook-outage.ts";
+import { formatFailoverPause } from "../../api/last-failover.ts";
 
 type OptionalType = "RecoveryPointFresh" | "ObjectiveMet" | "StoreRedundant";
 type Verdicts = {
@@ -312,8 +313,8 @@ function encodeLastFailover({ sides }: PairView): ProtectedVmStatus["lastFailove
   if (last === undefined) {
     return undefined;
   }
-  const { cause, at, durationMs, epoch } = last;
-  return { cause, at, ...omitUndefined({ durationMs }), epoch };
+  const { cause, at, detectionMs, durationMs, epoch } = last;
+  return { cause, at, ...omitUndefined({ detectionMs, durationMs }), epoch };
 }
 
 const READY_EVENTS: { readonly [Reason in ReadyReason]?: PlannedEvent["type"] } = {
@@ -427,7 +428,9 @@ function listMoveEvents(
   { lastFailover, primary }: ProtectedVmStatus,
   mode: ProtectedVmSpec["mode"],
 ): readonly PlannedEvent[] {
-  if (lastFailover !== undefined && !isSameJson(lastFailover, previous?.lastFailover)) {
+  // An older operator or CRD omits detectionMs, which must not make the same failover look new.
+  const identify = (each: typeof lastFailover): unknown => each && [each.at, each.epoch];
+  if (lastFailover !== undefined && !isSameJson(identify(lastFailover), identify(previous?.lastFailover))) {
     const message = formatFailover(lastFailover, primary?.node ?? "the standby", mode);
     return [{ type: "Warning", reason: "TookOver", message }];
   }
@@ -437,13 +440,14 @@ function listMoveEvents(
 }
 
 function formatFailover(
-  { durationMs, cause }: NonNullable<ProtectedVmStatus["lastFailover"]>,
+  { cause, ...times }: NonNullable<ProtectedVmStatus["lastFailover"]>,
   node: string,
   mode: ProtectedVmSpec["mode"],
 ): string {
   if (rebootsOnFailover(mode)) {
     return `${node} boots the VM from its disks: ${cause}`;
   }
-  const pauseSuffix = durationMs === undefined ? "" : `, after the VM was paused for ${durationMs} ms`;
+  const pause = formatFailoverPause(times);
+  const pauseSuffix = pause === undefined ? "" : `, after the VM was paused for ${pause}`;
   return `${node} took over${pauseSuffix}: ${cause}`;
 }

@@ -8,6 +8,7 @@ import { isStatusBehind, type SideStatusView, type ProtectedVmView } from "../..
 import { formatCpuSummary } from "../../cluster/core/objects/cpu-summary.ts";
 import { findVmState } from "./vm-state.ts";
 import { formatVmHardware } from "./hardware-summary.ts";
+import { formatFailoverPause } from "../../api/last-failover.ts";
 
 /** A field without a value is left out. */
 export type DescribedField = readonly [name: string, value: string | undefined];
@@ -118,7 +119,7 @@ export function listFailoverFields({ status }: ProtectedVmView, nowMs: number): 
   return [
     ["When", `${last.at} (${formatAgeOf(last.at, nowMs)} ago)`],
     ["Cause", last.cause],
-    ["Paused for", last.durationMs === undefined ? "not measured" : `${last.durationMs} ms`],
+    ["Paused for", formatFailoverPause(last) ?? "not measured"],
     ["Resumed from", `checkpoint ${last.epoch}`],
   ];
 }
@@ -130,7 +131,8 @@ export function listReportFields(side: SideStatusView, nowMs: number, palette: P
     return alive ? `${name}${trip}` : `${name} ${palette.bad("down")}`;
   });
   const takeover = side.lastTakeover;
-  const lasted = takeover?.durationMs === undefined ? "" : ` in ${formatAge(takeover.durationMs)}`;
+  const lasted =
+    takeover?.durationMs === undefined ? "" : ` in ${formatAge((takeover.detectionMs ?? 0) + takeover.durationMs)}`;
   return [
     ["Role", `${side.role} (${side.state}), term ${side.term}, checkpoint ${side.epoch}`],
     ["Problem", side.trouble],

@@ -1,4 +1,5 @@
 /** Progress of an annotation-based request, derived from the object and from events since the request. */
+import { formatFailoverPause } from "../../api/last-failover.ts";
 import { encodeOverrideRequest, type OverrideRequest, requestAnnotations } from "../../api/requests.ts";
 import { countOccurrences, type KubeEvent } from "../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
@@ -121,8 +122,8 @@ function formatMoved(
   request: Exclude<Request, { tag: "override" | "clear" }>,
 ): string {
   const node = status?.primary?.node ?? (request.tag === "switchover" ? request.to : "the other node");
-  const durationMs = request.tag === "failover" ? status?.lastFailover?.durationMs : undefined;
-  return `the VM runs on ${node}${durationMs === undefined ? "" : `; it was paused for ${durationMs} ms`}`;
+  const pause = request.tag === "failover" ? formatFailoverPause(status?.lastFailover) : undefined;
+  return `the VM runs on ${node}${pause === undefined ? "" : `; it was paused for ${pause}`}`;
 }
 
 /** An event is new when it was not there, or has happened again. */

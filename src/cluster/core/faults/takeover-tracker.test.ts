@@ -3,11 +3,11 @@ import { textWith } from "../../../../test/fixtures/messages.ts";
 import type { EngineTransition } from "../../../replication/core/assignment.ts";
 import { stepTakeover, type PendingTakeover, type RecordedTakeover } from "./takeover-tracker.ts";
 
-type Step = readonly [from: string, to: string, cause: string];
+type Step = readonly [from: string, to: string, cause: string, peerSilentMs?: number];
 
 function replay(steps: readonly Step[]): readonly RecordedTakeover[] {
   let track: PendingTakeover = null;
-  return steps.flatMap(([from, to, cause], index) => {
+  return steps.flatMap(([from, to, cause, peerSilentMs], index) => {
     const transition: EngineTransition = {
       role: "standby",
       from,
@@ -15,6 +15,7 @@ function replay(steps: readonly Step[]): readonly RecordedTakeover[] {
       term: 4,
       epoch: 41,
       cause,
+      peerSilentMs,
     };
     const step = stepTakeover(track, transition, 1_000 + index * 30);
     track = step.pending;
@@ -80,4 +81,13 @@ test.each<{
   },
 ])("$when", ({ steps, cause, durationMs }) => {
   expect(replay(steps)).toEqual(cause === undefined ? [] : [{ cause, durationMs, term: 4, epoch: 41 }]);
+});
+
+test("the detection is the silence before the request to the quorum, and is not part of the duration", () => {
+  const steps: readonly Step[] = [
+    ["holding", "asking", "timerFired", 4_000],
+    ["asking", "activating", "quorumAnswered", 4_030],
+    ["activating", "alone", "activated", 4_060],
+  ];
+  expect(replay(steps)).toMatchObject([{ detectionMs: 4_000, durationMs: 60 }]);
 });

@@ -1,5 +1,6 @@
 /** A VM's metrics, which the operator writes to its status every ten seconds. */
 import { type ReactNode, useEffect, useState } from "react";
+import { formatFailoverPause } from "../../../api/last-failover.ts";
 import { findCheckpointMetrics } from "../../core/latency-samples.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { hasPolicy, formatRecoveryPoint } from "../../core/recovery-text.ts";
@@ -68,8 +69,7 @@ export function GuestMetricTiles({ vm, nowMs }: { readonly vm: ProtectedVmView; 
       {lastFailover !== undefined && (
         <MetricTile
           label="Last failover"
-          value={lastFailover.durationMs === undefined ? "Done" : String(lastFailover.durationMs)}
-          {...(lastFailover.durationMs === undefined ? {} : { unit: "ms" })}
+          value={formatFailoverPause(lastFailover) ?? "Done"}
           note={`${formatAgeOf(lastFailover.at, nowMs)} ago: ${lastFailover.cause}`}
         />
       )}
