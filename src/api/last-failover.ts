@@ -12,7 +12,8 @@ export const failoverTimes = {
   durationMs: counter()
     .optional()
     .describe(
-      "How long the VM was paused after the failover began, in milliseconds; absent if it was not measured. Add detectionMs for the whole pause.",
+      "How long the VM was paused after the failover began, in milliseconds; absent if it was not measured. " +
+        "Add detectionMs for the whole pause.",
     ),
 };
 
