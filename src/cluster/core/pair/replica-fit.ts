@@ -4,6 +4,7 @@
  */
 import { chooseNextMachine } from "../guest/next-machine.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
+import { decideTranslatedNetworks, findTranslationBlocker } from "../guest/translated-networks.ts";
 import type { ClusterNode } from "../objects/cluster-objects.ts";
 import { canHostStandby } from "../objects/common-machine.ts";
 import { prepareRuleCheck } from "./placement.ts";
@@ -22,7 +23,20 @@ export function findPodBlocker(context: SourceContext, view: PairView, side: Pai
   if (node === undefined || (blocker !== undefined && !isAgentUnavailable)) {
     return `${side.node}: ${blocker ?? ""}`;
   }
-  return findSideMismatch(context, side) ?? findMachineProblem(context, view, node);
+  return (
+    findSideMismatch(context, side) ??
+    findMachineProblem(context, view, node) ??
+    findNetworkProblem(context, view, side)
+  );
+}
+
+function findNetworkProblem(
+  { observed, source }: SourceContext,
+  view: PairView,
+  { node }: PairSide,
+): string | undefined {
+  const blocker = findTranslationBlocker(node, observed.agents, decideTranslatedNetworks(observed, source.spec, view));
+  return blocker === undefined ? undefined : `${node}: ${blocker}`;
 }
 
 /** The machine is chosen again after a shutdown, and the stored one stays if there is no other. */
