@@ -65,7 +65,8 @@ test("a key that is added encrypts only new VMs, and a vault without that key ta
   expect(["old two.", "new one."].map(isOnDisk)).toEqual([true, false]);
   const call = { onProgress: () => undefined, signal: new AbortController().signal };
   expect((await new VaultControl(vault).execute({ tag: "status" }, call)).result).toMatchObject({
-    problems: [expect.stringMatching(/^here:shop\/old .* not encrypted$/)],
+    problems: [],
+    advice: [expect.stringMatching(/^here:shop\/old .* not encrypted$/)],
     isFailing: false,
   });
   const { disks } = helloOf("old", BYTES);

@@ -151,9 +151,8 @@ export class VaultControl {
         ...listMemoryWarnings(memory),
         ...guests.flatMap(({ unusualChange }) => unusualChange ?? []),
         ...oldRuns,
-        ...listStandingAccess(this.#vault.config),
-        ...listUnencrypted(this.#vault.config, guests),
       ],
+      advice: [...listStandingAccess(config), ...listUnencrypted(config, guests)],
       isFailing:
         errors.length > 0 || described.some(({ copy }) => copy !== null && (copy.isLate || copy.problem !== null)),
     };

@@ -47,6 +47,11 @@ describe("status", () => {
   });
 });
 
+test("the status ends with its advice", () => {
+  const status = { guests: [web], freeBytes: 1, growthBytesPerDay: 0, problems: [], advice: ["remove restore: true"] };
+  expect(formatVaultStatus(status, now, plainPalette).at(-1)).toBe("remove restore: true");
+});
+
 test("has a column for copies, and lists copy errors", () => {
   const newest = { number: 7, at: "2026-05-02T09:00:00Z", keptAt: "", copiedAt: "", lockedUntil: "" };
   const guests: readonly VaultGuestStatus[] = [

@@ -45,7 +45,7 @@ function formatTimeLeft(freeBytes: number, growthBytesPerDay: number): string {
 }
 
 export function formatVaultStatus(
-  { guests, freeBytes, growthBytesPerDay, problems }: Omit<ControlResults["status"], "memory">,
+  { guests, freeBytes, growthBytesPerDay, problems, advice = [] }: Omit<ControlResults["status"], "memory">,
   nowMs: number,
   palette: Palette,
 ): readonly string[] {
@@ -79,6 +79,7 @@ export function formatVaultStatus(
     ...(guests.length === 0 ? ["no source site has sent a VM yet"] : formatTable(columns, guests, { palette })),
     ...["", `${formatSize(freeBytes)} free on the vault's disk${formatTimeLeft(freeBytes, growthBytesPerDay)}`],
     ...problems.map(oneLine),
+    ...advice.map(oneLine),
     ...listCopyProblems(guests),
   ];
 }

@@ -181,12 +181,12 @@ test("a site of release 0.2.0 is told what is missing, and restores with `restor
   };
   const readStatus = () => new VaultControl(vault()).execute({ tag: "status" }, {} as ControlCall);
   expect(JSON.stringify(await requestAsEarlier())).toContain("upgrade the site's operator and agents");
-  expect(await readStatus()).toMatchObject({ result: { problems: [] } });
+  expect(await readStatus()).toMatchObject({ result: { problems: [], advice: [] } });
   configure({ sites: { here: { restore: true } } });
   expect(JSON.stringify(await requestAsEarlier())).toContain("restorePoint");
   expect(await listReadable()).toEqual([`${web.guest.name}/2`]);
   expect(await request(grantOf())).toMatchObject({ number: 1 });
   expect(await readStatus()).toMatchObject({
-    result: { problems: [expect.stringContaining("restore: true")], isFailing: false },
+    result: { problems: [], advice: [expect.stringContaining("restore: true")], isFailing: false },
   });
 }, 120_000);
