@@ -36,7 +36,7 @@ import {
 
 const INTRODUCTION =
   "Every program prints its usage with --help. A `DURATION` is a value such as 500ms, 1m30s, 2h, 7d or 8w; a number without a " +
-  "unit means seconds. A restart always needs the unit, and so does a latency, pause or detection timeout over 9. " +
+  "unit means seconds, with a warning for a restart, latency, pause or detection timeout. " +
   "A `SIZE` is a value such as 512Mi, " +
   "20GiB or 1.5Ti; 20G is decimal, and the ambiguous 20GB is refused. A dash means that a flag is unset by default.";
 

@@ -131,7 +131,10 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
 
 async function runCommand(invocation: Invocation, context: CliContext): Promise<number> {
   const { terminal } = context;
-  const { command, names } = invocation;
+  const { command, names, warnings } = invocation;
+  for (const warning of warnings) {
+    terminal.log(`${terminal.stderrPaint.doubtful("warning:")} ${warning}`);
+  }
   if (command === "help") {
     terminal.print(chooseHelp(names[0]));
     return 0;

@@ -149,13 +149,14 @@ test("a switch takes true and false, as in kubectl", () => {
   expect([[...switches], [...negated]]).toEqual([["yes"], ["wait"]]);
 });
 
-test.each(["protect db --max-added-latency 50", "import a --cpus +2", "import a --cpus 1e1"])(
-  "%s is ambiguous",
-  (line) => {
-    expect(() => parseCommandLine(line.split(" "))).toThrow(line.split(" ")[2]);
-  },
-);
+test.each(["import a --cpus +2", "import a --cpus 1e1"])("%s is ambiguous", (line) => {
+  expect(() => parseCommandLine(line.split(" "))).toThrow(line.split(" ")[2]);
+});
 
-test("a few seconds need no unit, as in earlier releases", () => {
-  expect(parseCommandLine(["protect", "db", "--detection-timeout", "2"]).numbers.get("detection-timeout")).toBe(2_000);
+test.each([
+  ["10", 1],
+  ["10s", 0],
+])("a timeout of %s is ten seconds, with %d warnings", (typed, count) => {
+  const { numbers, warnings } = parseCommandLine(["protect", "db", "--detection-timeout", typed]);
+  expect([numbers.get("detection-timeout"), warnings.length]).toEqual([10_000, count]);
 });

@@ -2,7 +2,7 @@
 import { readDefaultsRecord } from "../../../cluster/informers/defaults-record.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
-import { parseDurationWithUnit } from "../../../lib/duration.ts";
+import { parseDuration } from "../../../lib/duration.ts";
 import { parseDateTime } from "../../../lib/past-time.ts";
 import { offerResize, type ResizeRequest } from "../../core/resize-request.ts";
 import type { Invocation } from "../shell/command-line.ts";
@@ -91,14 +91,14 @@ export function parseResizeFlags({ texts, switches }: Invocation, nowMs: number)
 const YEAR_MS = 366 * 86_400_000;
 
 /**
- * A time needs its zone, because the user's may not be the one in which the maintenance window was agreed. A delay needs its unit,
- * because 0200 looks like a time.
+ * A time needs its zone, because the user's may not be the one in which the maintenance window was agreed. A number of seconds
+ * must not begin with a zero, because 0200 looks like a time.
  */
 function parseRestartTime(text: string, nowMs: number): string {
   const atMs = /(Z|[+-]\d\d:\d\d)$/i.test(text) ? parseDateTime(text) : undefined;
-  const typedDelayMs = text === "now" ? 0 : parseDurationWithUnit(text.replace(/^[+]/, ""));
+  const typedDelayMs = text === "now" ? 0 : parseDuration(text.replace(/^[+]/, ""));
   const delayMs = typedDelayMs ?? Math.floor((atMs ?? NaN) / 1_000) * 1_000 - nowMs;
-  if (!(delayMs >= 0 && delayMs <= YEAR_MS)) {
+  if (/^0\d+$/.test(text) || !(delayMs >= 0 && delayMs <= YEAR_MS)) {
     throw usageError(
       `--restart must be now, a delay with its unit such as 8h, or an existing time with its zone within the next year, ` +
         `such as 2027-01-31T02:00+01:00, not ${text}`,

@@ -55,6 +55,11 @@ test("an increase is printed, and needs no confirmation", async () => {
   expect(readMemory()).toBe("3Gi");
 });
 
+test("a delay without a unit is accepted with a warning", async () => {
+  const result = await twinrun("resize web --memory +1Gi --restart 3600 --yes --no-wait");
+  expect(result).toEqual({ status: 0, errors: expect.stringContaining("warning: --restart 3600 is taken as seconds") });
+});
+
 test("a decrease is stored only after confirmation", async () => {
   const result = await twinrun("resize web --memory 1Gi --no-wait");
   expect(result).toEqual({ status: 3, errors: expect.stringMatching(/memory: 2Gi -> 1Gi[^]*pass --yes/) });

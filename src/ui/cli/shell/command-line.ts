@@ -25,7 +25,12 @@ export type Invocation = {
   readonly texts: ReadonlyMap<FlagName, string>;
   /** Durations in milliseconds, and counts. */
   readonly numbers: ReadonlyMap<FlagName, number>;
+  /** About values that are valid, but may not be what the user means. */
+  readonly warnings: readonly string[];
 };
+
+/** A number without a unit could also mean milliseconds, as in the ProtectedVM, or a time of day. */
+const AMBIGUOUS_FLAGS: readonly FlagName[] = ["max-added-latency", "detection-timeout", "max-pause", "restart"];
 
 type Values = Readonly<Record<string, unknown>>;
 
@@ -159,6 +164,9 @@ function build(command: CommandName, names: readonly string[], values: Values): 
         typeof type === "object" ? [[name, parseFlagValue(name, type, value)] as const] : [],
       ),
     ),
+    warnings: texts
+      .filter(({ name, value }) => AMBIGUOUS_FLAGS.includes(name) && /^[+]?[1-9]\d*$/.test(value))
+      .map(({ name, value }) => `--${name} ${value} is taken as seconds: add a unit, as in ${value}s`),
   };
 }
 

@@ -6,7 +6,7 @@
 import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
 import { RESIZE_COMMAND, RESIZE_FLAGS } from "./resize-command.ts";
 import { UNPROTECT_COMMAND, UNPROTECT_FLAGS } from "./unprotect-command.ts";
-import { parseDuration, parseDurationWithUnit } from "../../../lib/duration.ts";
+import { parseDuration } from "../../../lib/duration.ts";
 import { RETIRED_COMMAND } from "./retired-command.ts";
 import { JOIN_COMMANDS } from "./join-commands.ts";
 import { POWER_COMMANDS } from "./power-commands.ts";
@@ -26,12 +26,6 @@ const DURATION_VALUE = {
   placeholder: "DURATION",
   expected: "a duration such as 500ms, 30s or 5m",
   parse: parseDuration,
-};
-/** The ProtectedVM has these in milliseconds, so a number alone could mean either, unless it is a single digit of seconds. */
-const LATENCY_VALUE = {
-  ...DURATION_VALUE,
-  expected: "a duration with its unit, such as 50ms or 2s",
-  parse: (text: string): number | undefined => (/^\d$/.test(text) ? parseDuration(text) : parseDurationWithUnit(text)),
 };
 const COUNT_VALUE = integerValue(0, 999_999_999);
 
@@ -65,15 +59,15 @@ const flagTable = {
   "preferred-node": { value: "NODE", help: "the node that the VM returns to whenever it can", completes: "node" },
   selector: { value: "KEY=VALUE,...", short: "l", help: "label selector for eligible nodes" },
   name: { value: "NAME", help: "the name of the ProtectedVM (default: that of the VM, OVA or template)" },
-  "max-added-latency": { value: LATENCY_VALUE, help: "the maximum latency that protection may add (default 50ms)" },
+  "max-added-latency": { value: DURATION_VALUE, help: "the maximum latency that protection may add (default 50ms)" },
   "detection-timeout": {
-    value: LATENCY_VALUE,
+    value: DURATION_VALUE,
     help: "how long a replica may be unresponsive before it is considered lost (default 500ms; 2s in HighAvailability)",
   },
   mode: { value: "LEVEL", help: "FaultTolerant (default) or HighAvailability" },
   "allow-restart": { help: "restart a running VM once, instead of protecting it while it runs" },
   "allow-masquerade": { help: "change a bridge binding on the pod network to masquerade while the VM is protected" },
-  "max-pause": { value: LATENCY_VALUE, help: "the maximum pause of a running VM while it migrates (default 300ms)" },
+  "max-pause": { value: DURATION_VALUE, help: "the maximum pause of a running VM while it migrates (default 300ms)" },
   "keep-stopped": { help: "leave a stopped VM stopped, instead of starting it" },
   "switch-back": { help: "return a running VM to its original node once it is protected, with a second pause" },
   force: { help: "continue even if a check fails; stop, restart: power off without a shutdown" },
@@ -164,8 +158,7 @@ export type FlagName = keyof typeof flagTable;
 export const FLAGS: Readonly<Record<FlagName, Flag>> = flagTable;
 export const FLAG_NAMES = Object.keys(flagTable) as readonly FlagName[];
 
-export const isDurationFlag = (name: FlagName): boolean =>
-  [DURATION_VALUE, LATENCY_VALUE].some((type) => type === FLAGS[name].value);
+export const isDurationFlag = (name: FlagName): boolean => FLAGS[name].value === DURATION_VALUE;
 
 /** Every command takes these. */
 export const COMMON_FLAGS = [
