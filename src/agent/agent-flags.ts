@@ -23,6 +23,7 @@ export const AGENT_PROGRAM = {
     uplink: { value: "NAME", multiple: true, help: "an interface over which clients reach the VMs" },
     "no-derive-uplinks": { help: "without --uplink, do not watch the physical ports of each VM's bridges" },
     "no-relax-conntrack": { help: "do not set the sysctl net.netfilter.nf_conntrack_tcp_be_liberal" },
+    "verify-window": { value: "WINDOW", help: 'when weekly verifications may start, such as "22:00-05:00 UTC"' },
     metrics: { value: "HOST:PORT", help: "the listen address for metrics" },
     "trace-directory": { value: "DIR", help: "the directory for engine traces" },
     "cache-directory": { value: "DIR", help: "the engines' compile cache (default: .cache in the run directory)" },

@@ -6,7 +6,7 @@ import type { GuestRunnerOptions } from "./guest-runner-options.ts";
 /** `runDirectory` is that of the guest. */
 export function encodeEngineConfig(
   assignment: GuestAssignment,
-  { node, tls, quorum, stateDirectory, traceDirectory }: GuestRunnerOptions["settings"],
+  { node, tls, quorum, stateDirectory, traceDirectory, verifyWindow }: GuestRunnerOptions["settings"],
   runDirectory: string,
 ): EngineConfig {
   return {
@@ -16,6 +16,7 @@ export function encodeEngineConfig(
     tls,
     runDirectory,
     stateDirectory,
+    verifyWindow,
     traceFile: traceDirectory === undefined ? "" : join(traceDirectory, `${assignment.guest}.${node}.jsonl`),
   };
 }

@@ -8,6 +8,7 @@ import type { GuestLauncher } from "./launch/guest-launcher.ts";
 import type { MigrationDependencies } from "./guest-migration.ts";
 import type { BootBlocker } from "../recovery/agent/courier-supervisor.ts";
 import type { SpareEngines } from "./spare-engines.ts";
+import type { DailyWindow } from "../lib/daily-window.ts";
 import type { Endpoint, TlsFiles } from "../lib/endpoint.ts";
 import type { EngineProgram } from "../platform/linux/helper-process.ts";
 
@@ -18,6 +19,7 @@ export type NodeSettings = {
   readonly stateDirectory: string;
   readonly quorum: readonly Endpoint[];
   readonly tls: TlsFiles;
+  readonly verifyWindow?: DailyWindow | undefined;
   readonly traceDirectory?: string | undefined;
 };
 

@@ -30,6 +30,8 @@ export type FileAssignmentSourceOptions = {
   readonly log: Log;
 };
 
+export const LAST_ASSIGNMENTS_FILE = ".assignments.json";
+
 const POLL_MS = 5_000;
 /** A writer that does not rename atomically causes several events in a row. */
 const DEBOUNCE_MS = 20;
@@ -46,7 +48,7 @@ export class FileAssignmentSource implements AssignmentSource {
 
   constructor(options: FileAssignmentSourceOptions) {
     this.#options = options;
-    this.#lastGoodPath = join(options.runDirectory, ".assignments.json");
+    this.#lastGoodPath = join(options.runDirectory, LAST_ASSIGNMENTS_FILE);
   }
 
   watch(listener: AssignmentListener): void {

@@ -1,5 +1,10 @@
 import { expect, test } from "@jest/globals";
-import { decideVerificationPeriod, isVerificationDue, latestSlotMs } from "./verification-schedule.ts";
+import {
+  decideVerificationPeriod,
+  decideVerificationWindow,
+  isVerificationDue,
+  latestSlotMs,
+} from "./verification-schedule.ts";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -41,6 +46,36 @@ test.each([
   { settings: { verifyEvery: "24h", verifyOnSchedule: false }, period: undefined },
 ])("the period of $settings is $period", ({ settings, period }) => {
   expect(decideVerificationPeriod(settings)).toBe(period);
+});
+
+const night = { fromMinute: 22 * 60, lengthMinutes: 6 * 60, timeZone: "UTC" };
+
+test("with a window, guests start within a day of their slot, spread over its first half", () => {
+  const hours = Array.from({ length: 20 }, (_, index) => {
+    const guest = `guest-${index}`;
+    const slotMs = latestSlotMs(guest, 7 * DAY_MS, nowMs);
+    const startMs = Array.from({ length: 1_442 }, (_each, minute) => slotMs + minute * 60_000).find((atMs) =>
+      isVerificationDue(guest, "7d", { lastAtMs: slotMs - 6 * DAY_MS, inSyncSinceMs: 0, nowMs: atMs }, night),
+    );
+    return new Date(startMs ?? NaN).getUTCHours();
+  });
+  expect(new Set(hours)).toEqual(new Set([22, 23, 0]));
+});
+
+test("a guest is verified outside the window only after it has missed it for a whole period", () => {
+  const slotMs = latestSlotMs("web", 7 * DAY_MS, nowMs);
+  const isDue = (days: number): boolean =>
+    isVerificationDue("web", "7d", { lastAtMs: slotMs - days * DAY_MS, inSyncSinceMs: 0, nowMs }, night);
+  expect([6, 8].map(isDue)).toEqual([false, true]);
+});
+
+test("a guest with its own period has no window", () => {
+  const decide = (verifyEvery?: string): unknown =>
+    decideVerificationWindow({
+      checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 100, verifyEvery },
+      verifyWindow: night,
+    });
+  expect([decide(), decide("6h")]).toEqual([night, undefined]);
 });
 
 test("200 guests that all missed their slot in an outage catch up one after another, within hours", () => {

@@ -5,6 +5,7 @@
 import { readFileSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import type { DailyWindow } from "../../../lib/daily-window.ts";
 import { replaceFile } from "../../../platform/linux/atomic-file.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { EngineConfig } from "../../core/assignment.ts";
@@ -34,7 +35,7 @@ export class VerificationTimer {
   }
 
   /** To be called every second. Returns true if a verification is due. */
-  tick(every: string | undefined, isInSync: boolean): boolean {
+  tick(every: string | undefined, isInSync: boolean, window?: DailyWindow): boolean {
     const nowMs = Date.now();
     // A time in the future, from a clock that was ahead, would make the guest skip its slots.
     this.#lastAtMs = Math.min(this.#lastAtMs, nowMs);
@@ -43,7 +44,7 @@ export class VerificationTimer {
       this.#save();
     }
     const since = { lastAtMs: this.#lastAtMs, inSyncSinceMs: this.#inSyncSinceMs, nowMs };
-    return isVerificationDue(this.#options.guest, every, since);
+    return isVerificationDue(this.#options.guest, every, since, window);
   }
 
   /** Records that the latest slot has been served. */

@@ -1,0 +1,62 @@
+import { afterEach, beforeEach, expect, test } from "@jest/globals";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { parse } from "yaml";
+import { silentLog } from "../platform/telemetry/log.ts";
+import { readObjects } from "../lib/json-merge.ts";
+import { resolveDeriveUplinks } from "./agent-defaults.ts";
+
+const sample: unknown = parse(readFileSync(join(import.meta.dirname, "../../config/samples/assignments.yaml"), "utf8"));
+const generation = { term: 1, recordVersion: 1, isOwner: true, termStartVersion: 1, syncedVersion: 1, overrideTerm: 0 };
+let directory = "";
+let assigned: object;
+
+const at = (name: string): string => join(directory, name);
+
+function write(name: string, content: object): void {
+  mkdirSync(dirname(at(name)), { recursive: true });
+  writeFileSync(at(name), JSON.stringify(content));
+}
+
+function start(deriveUplinks?: boolean, assignments = at("assignments")): Promise<boolean> {
+  const host = { node: "a", assignments, runDirectory: at("run"), stateDirectory: at("state"), deriveUplinks };
+  return resolveDeriveUplinks(host, silentLog);
+}
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), "twinrun-defaults-"));
+  const [guest] = readObjects(sample, "guests");
+  const disks = readObjects(guest, "disks").map((disk) => ({ ...disk, path: at(`images/${String(disk["id"])}`) }));
+  disks.forEach(({ path }) => write(path.slice(directory.length), {}));
+  assigned = { guests: [{ ...guest, guest: "web", disks }] };
+  write("assignments", assigned);
+});
+afterEach(() => rmSync(directory, { recursive: true }));
+
+test("a new host derives uplinks, also after a restart", async () => {
+  expect(await start()).toBe(true);
+  write("run/.assignments.json", assigned);
+  expect(await start()).toBe(true);
+});
+
+test("a host of 0.2.0 does not, even after a reboot, until its configuration decides", async () => {
+  write("images/web@a.generation", { version: 1, generation });
+  expect(await start()).toBe(false);
+  write("state/generations/web@a.1.replica", {});
+  expect([await start(), await start(true), await start(undefined, "kubernetes")]).toEqual([false, true, true]);
+});
+
+test("a host on which 0.1.0 runs VMs does not", async () => {
+  write("run/.assignments.json", assigned);
+  expect(await start()).toBe(false);
+});
+
+test.each(["state/generations/web@a.1.replica", "images/web@a.generation"])(
+  "a host with %s of 0.3.0 does",
+  async (name) => {
+    write("run/.assignments.json", assigned);
+    write(name, { version: 1, generation, volumeSet: "1" });
+    expect([await start(), await start(false)]).toEqual([true, false]);
+  },
+);

@@ -1,0 +1,73 @@
+/**
+ * Defaults that later releases made stricter. A standalone agent retains those of the release that ran VMs on its host before,
+ * until its configuration has the field. On Kubernetes the chart sets them, from its own record.
+ */
+import { existsSync } from "node:fs";
+import { mkdir, readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { parseConfigYaml } from "../platform/kube/config-yaml.ts";
+import { replaceFile } from "../platform/linux/atomic-file.ts";
+import { readConfigText } from "../platform/linux/config-text.ts";
+import type { Log } from "../platform/telemetry/log.ts";
+import { GenerationStore } from "../replication/engine/disks/generation-store.ts";
+import { REPLICA_SUFFIX } from "../replication/engine/volumes/record-reader.ts";
+import { type AgentConfig, KUBERNETES } from "./api/agent-config.ts";
+import { parseAssignments } from "./api/assignment-file.ts";
+import { LAST_ASSIGNMENTS_FILE } from "./assignments/file-assignment-source.ts";
+
+type Host = Pick<AgentConfig, "node" | "assignments" | "runDirectory" | "deriveUplinks"> & {
+  readonly stateDirectory: string;
+};
+
+const CURRENT_VERSION = "0.3.0";
+/** Also stands for 0.1.0, which had the same defaults. */
+const EARLIER_VERSION = "0.2.0";
+
+/** Call it before the agent starts, because its engines replace the evidence of an earlier release. */
+export async function resolveDeriveUplinks(host: Host, log: Log): Promise<boolean> {
+  if (host.assignments === KUBERNETES || host.deriveUplinks !== undefined) {
+    return host.deriveUplinks ?? true;
+  }
+  const path = join(host.stateDirectory, "agent-compatibility-version");
+  const stored = (await readFile(path, "utf8").catch(() => "")).trim();
+  if ((stored === "" ? await recordVersion(host, path, log) : stored) !== EARLIER_VERSION) {
+    return true;
+  }
+  log.warn({ version: EARLIER_VERSION }, "deriveUplinks: false, as before the upgrade; decide in the configuration");
+  return false;
+}
+
+async function recordVersion(host: Host, path: string, log: Log): Promise<string> {
+  // The assignment source and the engines report unreadable files.
+  const isEarlier = await hasRunEarlierRelease(host, log).catch(() => false);
+  const version = isEarlier ? EARLIER_VERSION : CURRENT_VERSION;
+  try {
+    await mkdir(host.stateDirectory, { recursive: true, mode: 0o700 });
+    await replaceFile(path, `${version}\n`, { flush: true });
+  } catch (error) {
+    log.warn({ error, path }, "cannot record this host's defaults: make the path writable, or set deriveUplinks");
+  }
+  return version;
+}
+
+/** Replica records, and `volumeSet` in a generation file, exist since 0.3.0. */
+async function hasRunEarlierRelease(
+  { node, assignments, runDirectory, stateDirectory }: Host,
+  log: Log,
+): Promise<boolean> {
+  const records = await readdir(join(stateDirectory, "generations")).catch(() => []);
+  if (records.some((name) => name.endsWith(REPLICA_SUFFIX))) {
+    return false;
+  }
+  const lastPath = join(runDirectory, LAST_ASSIGNMENTS_FILE);
+  const path = existsSync(lastPath) ? lastPath : assignments;
+  const guests = parseAssignments(parseConfigYaml(readConfigText(path)), path);
+  for (const { guest, disks } of guests) {
+    const store = new GenerationStore({ guest, node, disks, stateDirectory }, log);
+    if ((await store.load()) !== undefined) {
+      return store.volumeSet === undefined;
+    }
+  }
+  // 0.1.0 has no generations.
+  return path === lastPath && guests.length > 0;
+}
