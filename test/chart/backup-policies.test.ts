@@ -205,13 +205,14 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("the poli
     expect(await exec("ann", relay("read", "ann"))).toContain("cannot get resource");
   }, 240_000);
 
-  test("an upgraded installation admits earlier plugins and Harvester's backups, but no forged name or stale claim", async () => {
+  test("an upgraded installation admits earlier plugins, Harvester's backups and stale copies, but no forged name", async () => {
     await applyPolicies({ compatibilityVersion: "0.2.0" });
     await waitForRefusal(() => tryRequest("ann", requestOf(undefined)), undefined);
     await waitForRefusal(() => tryCreate("VirtualMachineBackup", { source: vm("books") }), undefined);
     expect(await tryRequest("ann", requestOf("bob"))).toContain("must begin with your user name");
-    expect(await tryCreate("VolumeSnapshot", { source: { persistentVolumeClaimName: "stale" } })).toContain(
-      "staleClaims",
+    await waitForRefusal(
+      () => tryCreate("VolumeSnapshot", { source: { persistentVolumeClaimName: "stale" } }),
+      undefined,
     );
     expect(await tryCreate("VirtualMachineRestore", { target: vm("books") })).toContain("protected by Twinrun");
   }, 240_000);

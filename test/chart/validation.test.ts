@@ -105,6 +105,9 @@ describeWith(["helm"], import.meta.filename)("values", () => {
 
   test.each<ValueCase>([
     ["agent.heartbeatPort", 9_443],
+    ["agent.verifyWindow", "22:00-05:00"],
+    ["agent.verifyWindow", "22:00-22:00 UTC"],
+    ["agent.verifyWindow", "22:00-05:00 Europe/Hamburg"],
     ["agent.extraEnv", { NODE_NAME: "a" }],
     ["screens.port", 9_443],
     ["quorum.etcd.heartbeatMs", 51],

@@ -73,12 +73,12 @@ probing:
 agent:
   logLevel: info
   heartbeatPort: 7001
-  metricsPort: 9443
   enginePorts:
     first: 7100
     last: 8099
   uplinks: []
   relaxConntrack: true
+  verifyWindow: ""
   handOverTimeoutMs: 20000
   surge: true
   stateDirectory: /var/lib/twinrun

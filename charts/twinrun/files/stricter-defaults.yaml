@@ -1,8 +1,11 @@
 # Values whose default became stricter in the release `since`. A new installation gets `default`. An older one retains `earlier`,
 # and doctor reports its `effect`, until the value is set. See templates/_stricter-defaults.tpl.
 #
+#   effect:      omitted if `earlier` does no harm where it works, so that there is nothing to report
 #   when:        retained only if one of these values is set; otherwise the installation has nothing to lose
+#   unless:      not retained if one of these values is set, because they need `default`
 #   wasDefault:  `earlier` was in values.yaml, so --reuse-values passes it, which is no decision
+#   addedLater:  the release `since` applied `default` to every installation, and its record lacks this value
 vault.requireConsent:
   since: 0.2.0
   default: true
@@ -105,6 +108,19 @@ admissionPolicies.denyPrimaryDeletion:
   earlier: false
   effect: kubectl delete vmi --all stops both replicas of a VM
   when: [admissionPolicies.enabled]
+admissionPolicies.denyStaleCopies:
+  since: 0.3.0
+  default: true
+  earlier: false
+  effect: a backup tool may copy a stale replica's claim, and gets only a warning
+  when: [admissionPolicies.enabled]
+  addedLater: true
+listenOnIPv6:
+  since: 0.3.0
+  default: true
+  earlier: false
+  unless: [vault.service.ipFamilyPolicy, console.service.ipFamilyPolicy, quorum.etcd.ipFamily]
+  addedLater: true
 vault.guardGiveBack:
   since: 0.3.0
   default: true
@@ -116,3 +132,14 @@ admissionPolicies.denyVmDeletion:
   earlier: false
   effect: renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks
   when: [admissionPolicies.enabled]
+agent.metricsPort:
+  since: 0.4.0
+  default: 7002
+  earlier: 9443
+  wasDefault: true
+quorum.pair.minCpu:
+  since: 0.4.0
+  default: 500m
+  earlier: 0
+  effect: a busy server can starve the pair store of CPU, and VMs then cannot fail over
+  when: [quorum.witness.kind]

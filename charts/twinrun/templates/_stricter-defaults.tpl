@@ -2,8 +2,8 @@
 Fills in the values of files/stricter-defaults.yaml that the user has not set. Takes the root, and sets .StricterDefaults:
 
   values    each of these values
-  retained  those that have the default of an earlier release
-  settled   the names of the others, which a later upgrade does not retain
+  retained  those that have the default of an earlier release, and an effect to report
+  settled   the names of those that are set or have the new default, which a later upgrade does not retain
   assumed   the flags of the guard, for those that have the new default only because Helm cannot read the cluster
 
 The installed revision has its record in the ConfigMap twinrun-defaults, so the record follows a rollback.
@@ -35,35 +35,44 @@ The installed revision has its record in the ConfigMap twinrun-defaults, so the 
 {{- $assumed := list -}}
 {{- range $name, $row := .Files.Get "files/stricter-defaults.yaml" | fromYaml -}}
   {{- $isOlder := false -}}
-  {{- if $record -}}
+  {{- if and $record $row.addedLater (not (hasKey (fromJson $record.values) $name)) -}}
+    {{- /* The installed release has the new default already. */ -}}
+  {{- else if $record -}}
     {{- $isOlder = not (has $name (splitList "\n" $record.settled)) -}}
   {{- else if $version -}}
     {{- $isOlder = semverCompare (print "<" $row.since) $version -}}
   {{- end -}}
-  {{- $matters := not $row.when -}}
-  {{- range $row.when -}}
-    {{- $value := $.Values -}}
-    {{- range splitList "." . }}{{ $value = get ($value | default dict) . }}{{ end -}}
-    {{- if $value }}{{ $matters = true }}{{ end -}}
-  {{- end -}}
+  {{- $matters := or (not $row.when) (include "twinrun.isAnySet" (list $.Values $row.when)) -}}
+  {{- if include "twinrun.isAnySet" (list $.Values $row.unless) }}{{ $matters = false }}{{ end -}}
   {{- $parent := $.Values -}}
   {{- range splitList "." $name | initial }}{{ $parent = get $parent . }}{{ end -}}
   {{- $key := splitList "." $name | last -}}
   {{- $isSet := hasKey $parent $key -}}
-  {{- $isReused := and $row.wasDefault (deepEqual (get $parent $key) $row.earlier) -}}
+  {{- $isReused := and $row.wasDefault (eq (get $parent $key | toJson) (toJson $row.earlier)) -}}
 
   {{- if and $isOlder $matters (or (not $isSet) $isReused) -}}
     {{- $_ := set $parent $key $row.earlier -}}
-    {{- $_ := set $retained $name (pick $row "default" "effect") -}}
+    {{- if $row.effect }}{{ $_ := set $retained $name (pick $row "default" "effect") }}{{ end -}}
   {{- else -}}
     {{- $settled = append $settled $name -}}
     {{- if not $isSet -}}
       {{- $_ := set $parent $key $row.default -}}
-      {{- if and $isOffline $matters }}{{ $assumed = append $assumed (printf "--assumed=%s@%s" $name $row.since) }}{{ end -}}
+      {{- if and $isOffline $matters (not $row.addedLater) -}}
+        {{- $assumed = append $assumed (printf "--assumed=%s@%s" $name $row.since) -}}
+      {{- end -}}
     {{- end -}}
   {{- end -}}
   {{- $_ := set $values $name (get $parent $key) -}}
 {{- end -}}
 {{- $settled = join "\n" $settled -}}
 {{- $_ := set . "StricterDefaults" (dict "values" $values "retained" $retained "settled" $settled "assumed" $assumed) -}}
+{{- end -}}
+
+{{/* Empty unless one of the values is set. Takes a list: all values, dotted names. */}}
+{{- define "twinrun.isAnySet" -}}
+{{- range index . 1 -}}
+  {{- $value := first $ -}}
+  {{- range splitList "." . }}{{ $value = get ($value | default dict) . }}{{ end -}}
+  {{- if $value }}yes{{ end -}}
+{{- end -}}
 {{- end -}}

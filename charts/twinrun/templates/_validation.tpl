@@ -18,6 +18,11 @@
 {{- mulf (trimSuffix $unit (toString .)) (get $units $unit) -}}
 {{- end -}}
 
+{{/* Empty unless the first of a list of two quantities is greater. */}}
+{{- define "twinrun.exceeds" -}}
+{{- if gt (subf (include "twinrun.quantity" (first .)) (include "twinrun.quantity" (last .))) 0.0 }}yes{{ end -}}
+{{- end -}}
+
 {{/* Takes a list: field, URL (may be empty). The message omits the URL, which may be a secret. */}}
 {{- define "twinrun.validateUrl" -}}
 {{- with index . 1 -}}
@@ -30,6 +35,17 @@
   {{- if or (not (regexMatch $pattern .)) $isBadHost (gt (regexReplaceAll $pattern . "${2}" | atoi) 65535) -}}
     {{- fail (printf "%s must be an http:// or https:// URL with a valid host and a port up to 65535" (first $)) -}}
   {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Takes a list: field, time zone (may be empty). */}}
+{{- define "twinrun.validateTimeZone" -}}
+{{- with index . 1 }}
+  {{- /* dateInZone falls back to UTC for an unknown zone, and for every zone on a host without a time zone database. */}}
+  {{- $isUnknown := and (eq (dateInZone "MST" 0 .) "UTC") (ne (dateInZone "MST" 0 "Europe/Berlin") "UTC") }}
+  {{- if or (has . (list "Local" "Factory")) (and $isUnknown (not (regexMatch "^(Etc/)?(UTC|UCT|Universal|Zulu)$" .))) }}
+    {{- fail (printf "%s is %s: name an IANA time zone such as Europe/Berlin" (first $) .) }}
+  {{- end }}
 {{- end -}}
 {{- end -}}
 

@@ -81,6 +81,14 @@ const releases = [
       api: { ...strict.api, editOfRunningVm: 200, restoreWithoutRequester: 200, operatorReadsSecrets: true },
     },
   },
+  {
+    commit: "c0a902cc",
+    version: "0.3.0",
+    expected: {
+      ...strict,
+      api: { ...strict.api, editOfRunningVm: 403, restoreWithoutRequester: 403, operatorReadsSecrets: false },
+    },
+  },
 ];
 
 let plane: ControlPlane;
@@ -208,11 +216,12 @@ describeWith(["etcd", "kube-apiserver", "helm", "kubectl"], import.meta.filename
     });
 
     test(
-      "is not upgraded by manifests that were rendered for a new installation",
+      "is upgraded by manifests that were rendered without a version only if it has the defaults of 0.3.0",
       async () => {
         const refusal = new RegExp(`^exit 1.*guests.namespace.* --set compatibilityVersion=${version}`, "s");
-        expect(await runHook({})).toMatch(refusal);
-        expect(await runInitContainer()).toMatch(refusal);
+        const result = version === "0.3.0" ? /^exit 0/ : refusal;
+        expect(await runHook({})).toMatch(result);
+        expect(await runInitContainer()).toMatch(result);
         expect(await runHook({ compatibilityVersion: version })).toMatch(/^exit 0/);
       },
       TIMEOUT_MS,
@@ -274,7 +283,8 @@ describeWith(["etcd", "kube-apiserver", "helm", "kubectl"], import.meta.filename
       "gets doctor's warnings until the administrator decides, and never returns to an earlier default",
       async () => {
         const warnings = listWarnings();
-        expect(warnings).toEqual(expect.arrayContaining(["guests.namespace", "agent.deriveUplinks"]));
+        const names = ["guests.namespace", "agent.deriveUplinks", "admissionPolicies.denyStaleCopies"];
+        expect(names.filter((name) => warnings.includes(name))).toEqual(version === "0.3.0" ? [] : names);
         expect(warnings.includes("vault.requireConsent")).toBe(version === "0.1.0");
         await deploy(checkout, values, "--set", "vault.requireConsent=true,agent.deriveUplinks=false");
         expect(listWarnings()).toEqual(warnings.filter((name) => !/requireConsent|deriveUplinks/.test(name)));

@@ -168,7 +168,7 @@ async function listPorts(platform: Platform, name: string): Promise<string[]> {
   const operator = addressOf(await find(pods, (pod) => componentOf(pod) === "operator"));
   const etcd = addressOf(await find(kindOf("v1", "Service"), (service) => componentOf(service) === "etcd"));
   return [
-    ...[`heartbeat=${last}:7001`, `agent-metrics=${node}:9443`, `engine=${node}:${pair?.spec?.port ?? 0}`],
+    ...[`heartbeat=${last}:7001`, `agent-metrics=${node}:7002`, `engine=${node}:${pair?.spec?.port ?? 0}`],
     ...[`quorum=${quorum}:7000`, `operator-metrics=${operator}:9443`],
     ...[`etcd-clients=${etcd}:2379`, `etcd-peers=${etcd}:2380`],
   ];

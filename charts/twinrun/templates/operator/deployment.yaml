@@ -130,10 +130,10 @@ spec:
             {{- if $otlp.caSecret }}
             - --otlp-ca=/etc/twinrun/otlp-ca/ca.crt
             {{- end }}
-            - --health=[::]:8081
-            - --metrics=[::]:9443
+            - --health={{ ternary "[::]" "0.0.0.0" $.Values.listenOnIPv6 }}:8081
+            - --metrics={{ ternary "[::]" "0.0.0.0" $.Values.listenOnIPv6 }}:9443
             {{- if .Values.screens.enabled }}
-            - --streams=[::]:{{ .Values.screens.port }}
+            - --streams={{ ternary "[::]" "0.0.0.0" $.Values.listenOnIPv6 }}:{{ .Values.screens.port }}
             {{- end }}
             - --log-level={{ $operator.logLevel }}
           env:

@@ -91,5 +91,5 @@ spec:
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow
-  validationActions: [Deny]
+  validationActions: [{{ ternary "Deny" "Warn" .Values.admissionPolicies.denyStaleCopies }}]
 {{- end }}

@@ -42,7 +42,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - src/main/quorum.ts
-            - --listen=[::]:7000
+            - --listen={{ ternary "[::]" "0.0.0.0" $.Values.listenOnIPv6 }}:7000
             {{- if eq $quorum.store "lease" }}
             - --store=lease
             - --namespace=$(POD_NAMESPACE)

@@ -8,6 +8,14 @@ There is no Service. The operator publishes an EndpointSlice once the store has 
 {{- $quorum := .Values.quorum }}
 {{- $witness := $quorum.witness }}
 {{- $s3 := $witness.s3 }}
+{{- $resources := $quorum.resources | default dict | deepCopy }}
+{{- $limit := ($resources.limits).cpu | default 0 }}
+{{- $cpu := $quorum.pair.minCpu }}
+{{- if and $limit (include "twinrun.exceeds" (list $cpu $limit)) }}{{ $cpu = $limit }}{{ end }}
+{{- /* A missing request defaults to the limit. */}}
+{{- if include "twinrun.exceeds" (list $cpu (dig "requests" "cpu" $limit $resources)) }}
+  {{- $resources = merge (dict "requests" (dict "cpu" $cpu)) $resources }}
+{{- end }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -97,7 +105,7 @@ spec:
             {{- include "twinrun.probe" "alive" | nindent 12 }}
             periodSeconds: 30
           resources:
-            {{- toYaml $quorum.resources | nindent 12 }}
+            {{- toYaml $resources | nindent 12 }}
           securityContext:
             {{- include "twinrun.containerSecurity" . | nindent 12 }}
           volumeMounts:

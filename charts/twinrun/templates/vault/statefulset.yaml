@@ -12,8 +12,8 @@ metadata:
   {{- include "twinrun.annotations" (list .) }}
 data:
   vault.yaml: |
-    listen: { host: "::", port: 7443 }
-    metrics: { host: "::", port: 9443 }
+    listen: { host: {{ ternary "::" "0.0.0.0" $.Values.listenOnIPv6 | quote }}, port: 7443 }
+    metrics: { host: {{ ternary "::" "0.0.0.0" $.Values.listenOnIPv6 | quote }}, port: 9443 }
     directory: /var/lib/twinrun-vault/points
     runDirectory: /run/twinrun
     tls:
