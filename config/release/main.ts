@@ -2,8 +2,16 @@
 import { copyFileSync, cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { locateChart, packageChart, pushChart, renderInstallYaml, requireUnpublished } from "./chart.ts";
+import {
+  locateChart,
+  nameInstallFile,
+  packageChart,
+  pushChart,
+  renderInstallYaml,
+  requireUnpublished,
+} from "./chart.ts";
 import { ReleaseFailure, run } from "./commands.ts";
+import { listDefaultSets } from "./default-sets.ts";
 import { type Build, buildImages, pushImage } from "./images.ts";
 import { readNotes } from "./notes.ts";
 import { parseRegistry } from "./registry.ts";
@@ -50,7 +58,9 @@ function publish(build: Build, scratch: string): void {
     cpSync(join(packages, directory), output, { recursive: true });
   }
   copyFileSync(chart, join(output, `twinrun-chart-${version}.tgz`));
-  writeFileSync(join(output, "install.yaml"), renderInstallYaml(chart, images));
+  for (const defaults of ["", ...listDefaultSets()]) {
+    writeFileSync(join(output, nameInstallFile(defaults)), renderInstallYaml(chart, images, defaults));
+  }
   const sbom = buildSbom(build, images);
   writeFileSync(join(output, "sbom.cdx.json"), `${JSON.stringify(sbom, undefined, 2)}\n`);
   writeFileSync(join(output, "release-notes.md"), notes);

@@ -194,14 +194,14 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
     testNothingLost(() => witness);
   });
 
-  describe("with install.yaml", () => {
+  describe("with an install file", () => {
     beforeAll(startCluster, setUpMsMax);
     afterAll(stopCluster, faultMsMax);
 
     test(
       "one command installs Twinrun, can be repeated, and a new VM is then protected",
       async () => {
-        const apply = findCommand("kubectl apply --filename install.yaml");
+        const apply = findCommand("kubectl apply --filename install-defaults-");
         await runShell(apply);
         await runShell(findCommand("kubectl rollout status"));
         await expectPulled("twinrun");

@@ -54,7 +54,8 @@ export function explainLostDefaults(
     .toSorted(compareVersions)
     .findLast((release) => lost.every(({ since }) => compareVersions(release, since) < 0));
   return (
-    `these manifests are for a new installation, and would change ${lost.map(({ name }) => name).join(", ")} of this one: ` +
-    `render the chart again with --set compatibilityVersion=${version ?? FIRST_RELEASE}, or set those values`
+    `these manifests have the defaults of 0.3.0, and would change ${lost.map(({ name }) => name).join(", ")} of this one: ` +
+    `render the chart again with --set compatibilityVersion=${version ?? FIRST_RELEASE}, ` +
+    "use the install file or Kustomize overlay for that version's defaults, or set those values"
   );
 }

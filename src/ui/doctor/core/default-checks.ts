@@ -8,7 +8,7 @@ export function checkRetainedDefaults({ values, retained }: DefaultsRecord): rea
     const [earlier, current] = [values[name], readPath(row, "default")].map((value) => JSON.stringify(value));
     return warning(
       "RetainedDefault",
-      `${name} is ${earlier ?? ""}, as before the upgrade: ${readText(row, "effect") ?? ""}`,
+      `${name} is ${earlier ?? ""}, as in an earlier release: ${readText(row, "effect") ?? ""}`,
       `set this chart value; a new installation has ${current ?? ""} (docs/guides/upgrade.md#retained-defaults)`,
     );
   });

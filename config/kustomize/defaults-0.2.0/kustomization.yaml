@@ -1,0 +1,590 @@
+# Generated from charts/twinrun with compatibilityVersion=0.2.0 by make generate: change it there.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - ../base
+  - objects.yaml
+patches:
+  - patch: |
+      $patch: delete
+      apiVersion: scheduling.k8s.io/v1
+      kind: PriorityClass
+      metadata:
+        name: twinrun-reservation
+  - target:
+      kind: ConfigMap
+      name: twinrun-defaults
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /data/settled
+        value: |-
+          extendedStatus
+          guests.allowNetworkLoss
+          guests.maxReplicasPerNode
+          guests.move
+          guests.shareNewReplicas
+          hook.allowedSidecarImages
+          quorum.pair.minCpu
+          useProxy
+          vault.limitNamespaces
+          vault.lockExtendsRetention
+          vault.requireConsent
+      - op: replace
+        path: /data/values
+        value: |
+          {
+            "admissionPolicies.denyHarvesterBackups": false,
+            "admissionPolicies.denyPrimaryDeletion": false,
+            "admissionPolicies.denyStaleCopies": false,
+            "admissionPolicies.requireRequester": false,
+            "admissionPolicies.restrictEdits": false,
+            "agent.deriveUplinks": false,
+            "agent.metricsPort": 9443,
+            "agent.reserveMemory": false,
+            "confirmDecreases": false,
+            "extendedStatus": true,
+            "guests.allowNetworkLoss": false,
+            "guests.followRunStrategy": false,
+            "guests.maxReplicasPerNode": 100,
+            "guests.move": true,
+            "guests.namespace": "twinrun-guests",
+            "guests.shareNewReplicas": false,
+            "hook.allowedSidecarImages": [],
+            "listenOnIPv6": false,
+            "quorum.pair.minCpu": "500m",
+            "useProxy": true,
+            "vault.guardGiveBack": false,
+            "vault.limitNamespaces": true,
+            "vault.lockExtendsRetention": true,
+            "vault.requireConsent": true
+          }
+      - op: replace
+        path: /data/retained
+        value: |
+          {
+            "admissionPolicies.denyHarvesterBackups": {
+              "default": true,
+              "effect": "Harvester may back up a protected VM, although it takes only one replica"
+            },
+            "admissionPolicies.denyPrimaryDeletion": {
+              "default": true,
+              "effect": "kubectl delete vmi --all stops both replicas of a VM"
+            },
+            "admissionPolicies.denyStaleCopies": {
+              "default": true,
+              "effect": "a backup tool may copy a stale replica's claim, and gets only a warning"
+            },
+            "admissionPolicies.requireRequester": {
+              "default": true,
+              "effect": "a restore or the deletion of a snapshot may name no requester, as with plugins before 0.3.0"
+            },
+            "admissionPolicies.restrictEdits": {
+              "default": true,
+              "effect": "edits that a running VM cannot follow are admitted, and wait for its next restart"
+            },
+            "agent.deriveUplinks": {
+              "default": true,
+              "effect": "a VM does not switch over when its bridge loses its uplink, unless uplinks are configured"
+            },
+            "agent.reserveMemory": {
+              "default": true,
+              "effect": "the scheduler does not count the engines' memory beyond agent.resources.requests"
+            },
+            "confirmDecreases": {
+              "default": true,
+              "effect": "a script can reduce a VM's CPUs or memory with resize, without --yes"
+            },
+            "guests.followRunStrategy": {
+              "default": true,
+              "effect": "a VM that was protected before 0.3.0 stays off when it powers itself off, even with runStrategy Always"
+            },
+            "guests.namespace": {
+              "default": "",
+              "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
+            },
+            "vault.guardGiveBack": {
+              "default": true,
+              "effect": "removing a VM's DRPolicy, or a vault's stop --give-back, resumes the VM even if another cluster runs it"
+            }
+          }
+  - target:
+      kind: ClusterRole
+      name: twinrun-operator
+    patch: |
+      - op: replace
+        path: /rules
+        value:
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - protectedvms
+            verbs:
+              - get
+              - list
+              - watch
+              - update
+              - patch
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - splitsitepairs
+              - drpolicies
+            verbs:
+              - get
+              - list
+              - watch
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - protectedvms/status
+              - splitsitepairs/status
+              - drpolicies/status
+            verbs:
+              - update
+              - patch
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - protectedvms/finalizers
+            verbs:
+              - update
+          - apiGroups:
+              - kubevirt.io
+            resources:
+              - virtualmachineinstances
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - kubevirt.io
+            resources:
+              - kubevirts
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - ""
+            resources:
+              - pods
+              - namespaces
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - ""
+            resources:
+              - events
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - k8s.cni.cncf.io
+            resources:
+              - network-attachment-definitions
+            verbs:
+              - list
+              - watch
+          - apiGroups:
+              - subresources.kubevirt.io
+            resources:
+              - expand-vm-spec
+            verbs:
+              - update
+          - apiGroups:
+              - kubevirt.io
+            resources:
+              - virtualmachines
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+          - apiGroups:
+              - subresources.kubevirt.io
+            resources:
+              - virtualmachineinstances/unfreeze
+              - virtualmachineinstances/pause
+              - virtualmachineinstances/unpause
+              - virtualmachineinstances/reset
+              - virtualmachines/restart
+            verbs:
+              - update
+          - apiGroups:
+              - subresources.kubevirt.io
+            resources:
+              - virtualmachineinstances/vnc
+              - virtualmachineinstances/console
+            verbs:
+              - get
+          - apiGroups:
+              - ""
+            resources:
+              - configmaps
+            resourceNames:
+              - extension-apiserver-authentication
+            verbs:
+              - get
+          - apiGroups:
+              - apiregistration.k8s.io
+            resources:
+              - apiservices
+            resourceNames:
+              - v1alpha1.subresources.twinrun.dev
+            verbs:
+              - get
+              - patch
+          - apiGroups:
+              - authorization.k8s.io
+            resources:
+              - subjectaccessreviews
+            verbs:
+              - create
+          - apiGroups:
+              - cdi.kubevirt.io
+            resources:
+              - datavolumes/source
+            verbs:
+              - create
+          - apiGroups:
+              - cdi.kubevirt.io
+            resources:
+              - datasources
+            verbs:
+              - get
+          - apiGroups:
+              - cdi.kubevirt.io
+            resources:
+              - datavolumes
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - ""
+            resources:
+              - persistentvolumeclaims
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - ""
+            resources:
+              - secrets
+              - configmaps
+            verbs:
+              - get
+          - apiGroups:
+              - ""
+            resources:
+              - nodes
+              - persistentvolumes
+            verbs:
+              - get
+              - list
+              - watch
+          - apiGroups:
+              - events.k8s.io
+            resources:
+              - events
+            verbs:
+              - create
+              - patch
+          - apiGroups:
+              - certificates.k8s.io
+            resources:
+              - certificatesigningrequests
+            verbs:
+              - get
+              - list
+              - watch
+          - apiGroups:
+              - certificates.k8s.io
+            resources:
+              - certificatesigningrequests/approval
+              - certificatesigningrequests/status
+            verbs:
+              - update
+              - patch
+          - apiGroups:
+              - certificates.k8s.io
+            resources:
+              - signers
+            resourceNames:
+              - twinrun.dev/node
+            verbs:
+              - approve
+              - sign
+  - target:
+      kind: Role
+      name: twinrun-operator
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /rules
+        value:
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - guestpairs
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - twinrun.dev
+            resources:
+              - guestpairs/status
+            verbs:
+              - update
+              - patch
+          - apiGroups:
+              - ""
+            resources:
+              - pods
+            verbs:
+              - get
+              - list
+              - watch
+          - apiGroups:
+              - ""
+            resources:
+              - podtemplates
+            resourceNames:
+              - twinrun-reservation
+            verbs:
+              - get
+          - apiGroups:
+              - apps
+            resources:
+              - statefulsets
+              - daemonsets
+              - controllerrevisions
+            verbs:
+              - list
+          - apiGroups:
+              - ""
+            resources:
+              - pods/eviction
+            verbs:
+              - create
+          - apiGroups:
+              - ""
+            resources:
+              - services
+            verbs:
+              - get
+              - list
+          - apiGroups:
+              - discovery.k8s.io
+            resources:
+              - endpointslices
+            verbs:
+              - list
+          - apiGroups:
+              - ""
+            resources:
+              - secrets
+              - configmaps
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+          - apiGroups:
+              - coordination.k8s.io
+            resources:
+              - leases
+            verbs:
+              - get
+              - list
+              - watch
+              - create
+              - update
+              - patch
+              - delete
+  - target:
+      kind: DaemonSet
+      name: twinrun-agent
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /spec/template/spec/containers/0/args
+        value:
+          - src/main/agent.ts
+          - --assignments=kubernetes
+          - --node=$(NODE_NAME)
+          - --namespace=$(POD_NAMESPACE)
+          - --run-directory=/run/twinrun
+          - --state-directory=/var/lib/twinrun
+          - --quorum-service=twinrun-quorum
+          - --heartbeat-port=7001
+          - --metrics=0.0.0.0:9443
+          - --no-derive-uplinks
+          - --stop-timeout-ms=20000
+          - --log-level=info
+          - --successor
+          - --started-link=/tmp/started
+  - target:
+      kind: Deployment
+      name: twinrun-operator
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /spec/template/metadata/annotations/twinrun.dev~1settled-defaults
+        value: |-
+          extendedStatus
+          guests.allowNetworkLoss
+          guests.maxReplicasPerNode
+          guests.move
+          guests.shareNewReplicas
+          hook.allowedSidecarImages
+          quorum.pair.minCpu
+          useProxy
+          vault.limitNamespaces
+          vault.lockExtendsRetention
+          vault.requireConsent
+      - op: remove
+        path: /spec/template/spec/initContainers
+      - op: replace
+        path: /spec/template/spec/containers/0/args/4
+        value: --guests-namespace=twinrun-guests
+      - op: replace
+        path: /spec/template/spec/containers/0/args/10
+        value: --health=0.0.0.0:8081
+      - op: replace
+        path: /spec/template/spec/containers/0/args/11
+        value: --metrics=0.0.0.0:9443
+      - op: replace
+        path: /spec/template/spec/containers/0/args/12
+        value: --streams=0.0.0.0:10250
+      - op: replace
+        path: /spec/template/spec/containers/0/env/2/value
+        value: "false"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/3/value
+        value: "false"
+  - target:
+      kind: Deployment
+      name: twinrun-quorum
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /spec/template/spec/containers/0/args/1
+        value: --listen=0.0.0.0:7000
+  - patch: |
+      $patch: delete
+      apiVersion: v1
+      kind: PodTemplate
+      metadata:
+        name: twinrun-reservation
+        namespace: twinrun
+  - patch: |
+      $patch: delete
+      apiVersion: admissionregistration.k8s.io/v1
+      kind: ValidatingAdmissionPolicy
+      metadata:
+        name: twinrun-reservation-pods
+  - target:
+      kind: ValidatingAdmissionPolicy
+      name: twinrun-guest-devices
+    patch: |
+      - op: replace
+        path: /spec/validations
+        value:
+          - expression: object.spec.?instancetype.orValue({}) == oldObject.spec.?instancetype.orValue({}) &&
+              object.spec.?preference.orValue({}) == oldObject.spec.?preference.orValue({}) &&
+              variables.after.?domain.?devices.?tpm == variables.before.?domain.?devices.?tpm &&
+              variables.after.?domain.?firmware.?bootloader == variables.before.?domain.?firmware.?bootloader
+            message: "the instance type, preference, TPM and bootloader cannot be changed while Twinrun protects the VM,
+              because both replicas must match: for CPUs, memory, the instance type, disks and interfaces, use
+              kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun
+              unprotect"
+            reason: Forbidden
+          - expression: variables.volumesAfter == variables.volumesBefore
+            message: "volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because
+              both replicas must match: for CPUs, memory, the instance type, disks and interfaces, use kubectl
+              twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect"
+            reason: Forbidden
+          - expression: variables.cardsAfter == variables.cardsBefore
+            message: "network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas
+              must match: for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or
+              spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect"
+            reason: Forbidden
+          - expression: variables.sizeAfter == variables.sizeBefore
+            message: "CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
+              for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware
+              of the ProtectedVM; other changes need kubectl twinrun unprotect"
+            reason: Forbidden
+  - target:
+      kind: ValidatingAdmissionPolicy
+      name: twinrun-guest-snapshots
+    patch: |
+      - op: replace
+        path: /spec/matchConstraints/resourceRules/3/resources
+        value:
+          - virtualmachinerestores
+  - patch: |
+      $patch: delete
+      apiVersion: admissionregistration.k8s.io/v1
+      kind: ValidatingAdmissionPolicy
+      metadata:
+        name: twinrun-primary-deletion
+  - target:
+      kind: ValidatingAdmissionPolicy
+      name: twinrun-prober-pods
+    patch: |
+      - op: replace
+        path: /spec/matchConditions
+        value:
+          - name: by-the-operator
+            expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
+  - target:
+      kind: ValidatingAdmissionPolicy
+      name: twinrun-snapshot-requests
+    patch: |
+      - op: replace
+        path: /spec/variables/2/expression
+        value: "!variables.text.startsWith('{\"who\":')"
+  - patch: |
+      $patch: delete
+      apiVersion: admissionregistration.k8s.io/v1
+      kind: ValidatingAdmissionPolicyBinding
+      metadata:
+        name: twinrun-reservation-pods
+  - patch: |
+      $patch: delete
+      apiVersion: admissionregistration.k8s.io/v1
+      kind: ValidatingAdmissionPolicyBinding
+      metadata:
+        name: twinrun-primary-deletion
+  - target:
+      kind: ValidatingAdmissionPolicyBinding
+      name: twinrun-stale-claims
+    patch: |
+      - op: replace
+        path: /spec/validationActions/0
+        value: Warn

@@ -1,0 +1,21 @@
+# Generated from charts/twinrun with compatibilityVersion=0.3.0 by make generate: change it there.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - ../base
+patches:
+  - target:
+      kind: Deployment
+      name: twinrun-operator
+      namespace: twinrun
+    patch: |
+      - op: remove
+        path: /spec/template/spec/initContainers
+  - target:
+      kind: ValidatingAdmissionPolicy
+      name: twinrun-crd-deletion
+    patch: |
+      - op: replace
+        path: /spec/matchConditions/0/expression
+        value: oldObject != null && oldObject.metadata.name in ['protectedvms.twinrun.dev', 'guestpairs.twinrun.dev',
+          'twinrun', '']
