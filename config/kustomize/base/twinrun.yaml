@@ -277,6 +277,7 @@ data:
   settled: |-
     admissionPolicies.denyHarvesterBackups
     admissionPolicies.denyPrimaryDeletion
+    admissionPolicies.denyStaleCopies
     admissionPolicies.requireRequester
     admissionPolicies.restrictEdits
     agent.deriveUplinks
@@ -290,6 +291,8 @@ data:
     guests.namespace
     guests.shareNewReplicas
     hook.allowedSidecarImages
+    listenOnIPv6
+    quorum.pair.minCpu
     useProxy
     vault.guardGiveBack
     vault.limitNamespaces
@@ -299,10 +302,12 @@ data:
     {
       "admissionPolicies.denyHarvesterBackups": true,
       "admissionPolicies.denyPrimaryDeletion": true,
+      "admissionPolicies.denyStaleCopies": true,
       "admissionPolicies.denyVmDeletion": false,
       "admissionPolicies.requireRequester": true,
       "admissionPolicies.restrictEdits": true,
       "agent.deriveUplinks": true,
+      "agent.metricsPort": 9443,
       "agent.reserveMemory": true,
       "confirmDecreases": true,
       "extendedStatus": true,
@@ -313,6 +318,8 @@ data:
       "guests.namespace": "",
       "guests.shareNewReplicas": false,
       "hook.allowedSidecarImages": [],
+      "listenOnIPv6": true,
+      "quorum.pair.minCpu": "500m",
       "useProxy": true,
       "vault.guardGiveBack": true,
       "vault.limitNamespaces": true,
@@ -8012,6 +8019,7 @@ spec:
         twinrun.dev/settled-defaults: |-
           admissionPolicies.denyHarvesterBackups
           admissionPolicies.denyPrimaryDeletion
+          admissionPolicies.denyStaleCopies
           admissionPolicies.requireRequester
           admissionPolicies.restrictEdits
           agent.deriveUplinks
@@ -8025,6 +8033,8 @@ spec:
           guests.namespace
           guests.shareNewReplicas
           hook.allowedSidecarImages
+          listenOnIPv6
+          quorum.pair.minCpu
           useProxy
           vault.guardGiveBack
           vault.limitNamespaces

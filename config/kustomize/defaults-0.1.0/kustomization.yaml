@@ -29,6 +29,7 @@ patches:
             "admissionPolicies.denyHarvesterBackups": false,
             "admissionPolicies.denyPrimaryDeletion": false,
             "admissionPolicies.denyStaleCopies": false,
+            "admissionPolicies.denyVmDeletion": false,
             "admissionPolicies.requireRequester": false,
             "admissionPolicies.restrictEdits": false,
             "agent.deriveUplinks": false,
@@ -68,6 +69,10 @@ patches:
             "admissionPolicies.denyStaleCopies": {
               "default": true,
               "effect": "a backup tool may copy a stale replica's claim, and gets only a warning"
+            },
+            "admissionPolicies.denyVmDeletion": {
+              "default": true,
+              "effect": "renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks"
             },
             "admissionPolicies.requireRequester": {
               "default": true,

@@ -3,6 +3,7 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - ../base
+  - objects.yaml
 patches:
   - target:
       kind: ConfigMap
@@ -15,6 +16,7 @@ patches:
           admissionPolicies.denyHarvesterBackups
           admissionPolicies.denyPrimaryDeletion
           admissionPolicies.denyStaleCopies
+          admissionPolicies.denyVmDeletion
           admissionPolicies.requireRequester
           admissionPolicies.restrictEdits
           agent.deriveUplinks
@@ -43,6 +45,7 @@ patches:
             "admissionPolicies.denyHarvesterBackups": true,
             "admissionPolicies.denyPrimaryDeletion": true,
             "admissionPolicies.denyStaleCopies": true,
+            "admissionPolicies.denyVmDeletion": true,
             "admissionPolicies.requireRequester": true,
             "admissionPolicies.restrictEdits": true,
             "agent.deriveUplinks": true,
@@ -65,6 +68,10 @@ patches:
             "vault.lockExtendsRetention": true,
             "vault.requireConsent": true
           }
+      - op: replace
+        path: /data/retained
+        value: |
+          {}
   - target:
       kind: DaemonSet
       name: twinrun-agent
@@ -90,6 +97,7 @@ patches:
           admissionPolicies.denyHarvesterBackups
           admissionPolicies.denyPrimaryDeletion
           admissionPolicies.denyStaleCopies
+          admissionPolicies.denyVmDeletion
           admissionPolicies.requireRequester
           admissionPolicies.restrictEdits
           agent.deriveUplinks
