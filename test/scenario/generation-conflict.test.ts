@@ -43,12 +43,33 @@ test.each([
   const scenario = await reportAndFail(fields);
   expect(readCondition(scenario, "Stalled")).toMatchObject({
     reason: "GenerationConflict",
-    message: expect.stringMatching(/^use --force-owner; select the replica on node-a: .*--force-owner node-a/),
+    message: expect.stringMatching(/^use --force-owner; node-a and node-b may each have writes .*--force-owner NODE/),
   });
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "Stalled" });
   expect(scenario.lines.join()).not.toContain("Reprotecting");
   await run(scenario, "force web node-a certain; wait 20");
   expect(scenario.lines.join()).toContain("Reprotecting");
+});
+
+test.each([
+  ["while the primary continued", 5, "NODE", {}],
+  ["from the primary's last state", 4, "node-b", {}],
+  ["and the engines refuse each other", 4, "NODE", encodeEarlier("InSync", "GenerationConflict")],
+])("if the standby took over %s (version %d), the advised owner is %s", async (_, recordVersion, advised, fields) => {
+  const scenario = new OperatorScenario(false);
+  await run(scenario, "node node-a; node node-b; apply web nodes=node-a,node-b; wait 15; mute node-a; mute node-b");
+  const first = { term: 1, isOwner: true, recordVersion, termStartVersion: 1, syncedVersion: 4, overrideTerm: 0 };
+  const second = { ...first, term: 2, recordVersion: 5, termStartVersion: 5, syncedVersion: 0 };
+  const pair = present(scenario.cluster.listKind("GuestPair")[0], "a pair");
+  const sides = readObjects(pair, "status", "sides").map((side) => ({
+    ...side,
+    ...fields,
+    conflict: MESSAGE,
+    content: { state: "Consistent", volumes: [], generation: side["node"] === "node-a" ? first : second },
+  }));
+  scenario.cluster.setStatus(pair.kind, pair.metadata, { sides });
+  await run(scenario, "wait 2");
+  expect(readCondition(scenario, "Stalled")?.["message"]).toContain(`--force-owner ${advised} `);
 });
 
 test("its volumes are not deleted without consent", async () => {

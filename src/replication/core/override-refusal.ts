@@ -15,5 +15,5 @@ export function findOverrideRefusal(content: EngineContent | undefined, peer: st
   const cause = describeUnbootable("this replica", content);
   return cause === undefined
     ? undefined
-    : `${cause}, so the VM cannot boot from it: select the replica on ${peer}, if that is Consistent`;
+    : `${cause}, so the VM cannot boot from it: select the replica on ${peer} (may be stale), if that is Consistent`;
 }

@@ -2,8 +2,10 @@
 import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
+import { findPeerConflict } from "../../../replication/core/generation.ts";
 import { describeUnbootable } from "../../../replication/core/override-refusal.ts";
-import { type PairSide, type PairView, viewFutureSide } from "../guest/pair-view.ts";
+import { hasGoneBack } from "../../../replication/core/provenance.ts";
+import { type PairSide, type PairView, peerOf, viewFutureSide } from "../guest/pair-view.ts";
 import { isSideDown } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findMissingClaim, listWritableClaims } from "./owner-volumes.ts";
@@ -98,10 +100,10 @@ function viewFormerReplica(
 function formatChoice(
   { identity }: GuestContext,
   { side, retired, content }: ReplicaChoice,
-  mayPeerBeUp = true,
+  mayPeerBeUp: boolean,
 ): string {
   const name = `the ${retired === undefined ? "" : "retired "}replica on ${side.node}`;
-  const age = content?.time === undefined ? "" : ` (data of ${content.time})`;
+  const age = content?.time === undefined ? " (may be stale)" : ` (data of ${content.time}, may be stale)`;
   const condition = isSideDown(side) ? ", once that node is back" : "";
   return `${name}${age}${condition}: ${formatForceOwnerCommand(identity, side.node, { retired: retired?.[0], mayPeerBeUp })}`;
 }
@@ -127,28 +129,35 @@ export function adviseOverride(
         .join("; or ")}`;
 }
 
-/** Advises the override that ends a conflict of generations with the least loss. */
+/**
+ * Advises the override that ends a conflict of generations. It names a replica only if that loses nothing. A higher term does not
+ * show this: a standby that took over while it was cut off has one, and lacks all that the primary has written since.
+ */
 export function adviseNewerReplica(context: GuestContext, view: PairView): string {
-  // The time of a replica that is current would change the message with every report.
-  const usable = view.sides
-    .map((side) => ({ ...viewPresentReplica(context, view, side), content: undefined }))
-    .filter(({ blocker }) => blocker === undefined);
-  const [newer, older] = usable.toSorted((left, right) => compareGenerations(right.side, left.side));
-  if (newer === undefined) {
+  const usable = view.sides.filter((side) => viewPresentReplica(context, view, side).blocker === undefined);
+  const [one, other] = usable;
+  if (one === undefined) {
     return adviseOverride(context, view);
   }
-  return older === undefined || compareGenerations(newer.side, older.side) > 0
-    ? `select ${formatChoice(context, newer)}`
-    : `it is unknown whether ${newer.side.node} or ${older.side.node} has the newer data, so select the one that ran the VM last: ` +
-        formatForceOwnerCommand(context.identity, "NODE", { mayPeerBeUp: true });
+  const formatCommand = (node: string): string =>
+    formatForceOwnerCommand(context.identity, node, { mayPeerBeUp: true });
+  if (other === undefined) {
+    return `only the replica on ${one.node} can boot, and it may be stale: ${formatCommand(one.node)}`;
+  }
+  // Engines that refuse each other have compared newer facts than these reports.
+  const isDisputed = usable.some(({ report }) =>
+    report?.conditions.some(({ reason }) => reason === "GenerationConflict"),
+  );
+  const complete = usable.find((side) => !isDisputed && continuesReplica(side, peerOf(view, side)));
+  return complete === undefined
+    ? `${one.node} and ${other.node} may each have writes that the other lacks, whatever their terms, so select the one that ` +
+        `served the clients: ${formatCommand("NODE")}`
+    : `select the replica on ${complete.node}: ${formatCommand(complete.node)}`;
 }
 
-/** Zero if they are equal, or one is unknown. In the same term a standby is newer only if it has seen a later sync. */
-function compareGenerations(one: PairSide, other: PairSide): number {
-  const [left, right] = [one.report?.content?.generation, other.report?.content?.generation];
-  if (left === undefined || right === undefined) {
-    return 0;
-  }
-  const fields = ["term", "syncedVersion", "isOwner", "recordVersion"] as const;
-  return fields.map((field) => Number(left[field]) - Number(right[field])).find((difference) => difference !== 0) ?? 0;
+/** True if `side` is known to have all writes of `peer`. A replica on a node that is down may have run since its last report. */
+function continuesReplica(side: PairSide, peer: PairSide): boolean {
+  const [own, other] = [side, peer].map((each) => (isSideDown(each) ? undefined : each.report?.content?.generation));
+  const isReverted = hasGoneBack(peer.report?.content?.serial, side.report?.content?.serial);
+  return !isReverted && own?.isOwner === true && other !== undefined && findPeerConflict(other, own) === undefined;
 }

@@ -324,7 +324,7 @@ function stepCopying(context: Context): Change {
 
 function awaitOwner({ observed, operation }: Context, { node, report, isUnresponsive }: PairSide): Change {
   const message = isUnresponsive
-    ? `waiting for ${node}; if it is lost, continue on the other node: ${formatForceOwnerCommand(observed.protectedVm.metadata, "NODE")}`
+    ? `waiting for ${node}; if it is lost, continue on the other node, whose replica may be stale: ${formatForceOwnerCommand(observed.protectedVm.metadata, "NODE")}`
     : (report?.trouble ?? `opening the VM's volumes on ${node}`);
   // A restore never times out here, because its owner may have begun to write.
   return operation.action === "Take" && hasLasted(operation.since, TIMEOUT_SECONDS.Take, observed)

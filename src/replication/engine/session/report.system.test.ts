@@ -169,3 +169,9 @@ test("an engine near its ceiling says so, unless the bound is exceeded already",
   stats.addLatency(500);
   expect(read()).toMatchObject({ status: "False", reason: "BoundExceeded" });
 });
+
+test.each(["primary", "standby"] as const)("in a conflict of generations, a %s recommends neither host", (role) => {
+  const { conflict } = reportOf({}, { role, problems: new Map([["generation", "both have run the VM"]]) });
+  expect(conflict).toContain("force-owner");
+  expect(conflict).not.toMatch(/host-[ab]/);
+});
