@@ -383,3 +383,14 @@ test("two slow disks do not keep each other busy with tests", () => {
   const reports = Array.from({ length: 100 }, () => (pair.run(200), pair.server("a").status));
   expect(reports.filter(({ claimants }) => claimants.length === 2).length).toBeGreaterThan(80);
 });
+
+test("a stalled write is reported with its delay, in a text that rarely changes", () => {
+  const pair = new Pair();
+  pair.hungDisks.add("a");
+  pair.deaf.add("a");
+  const delays = [1_400, 300, 3_000].map((ms) => {
+    pair.run(ms);
+    return /has taken at least (\S+) s/.exec(pair.server("a").status.problem ?? "")?.[1];
+  });
+  expect(delays).toEqual(["1", "1", "4"]);
+});

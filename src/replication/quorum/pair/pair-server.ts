@@ -206,7 +206,7 @@ export class PairServer {
   #findProblem({ standing, leader }: Pick<PairServerStatus, "standing" | "leader">): string | undefined {
     const { node } = this.#options;
     if (this.#isStalled && (standing !== "Sole" || leader === node)) {
-      return `the disk of ${node} does not store the records: free space or repair it`;
+      return describeStall(node, this.#writingForMs);
     }
     // A server that has not needed to claim yet will serve the first request.
     if (standing !== "Waiting" || (this.#mayClaim && this.#claimedView !== this.#copy.view)) {
@@ -226,8 +226,12 @@ export class PairServer {
     return this.#nowMs - this.#echoedAtMs < CONNECTED_MS ? this.#peer : undefined;
   }
 
+  get #writingForMs(): number {
+    return this.#nowMs - (this.#writingSinceMs ?? this.#nowMs);
+  }
+
   get #isStalled(): boolean {
-    return this.#nowMs - (this.#writingSinceMs ?? Infinity) >= DISK_STALL_MS;
+    return this.#writingForMs >= DISK_STALL_MS;
   }
 
   /** Without a witness, nothing would refuse the peer's claim of the same view, so this server must not count as silent. */
@@ -386,6 +390,12 @@ export class PairServer {
       this.#advance(false);
     });
   }
+}
+
+/** The delay is rounded down to a power of two, because every change of the text is logged. */
+function describeStall(node: string, delayMs: number): string {
+  const seconds = 2 ** Math.floor(Math.log2(delayMs / 1_000));
+  return `a write of the records on ${node} has taken at least ${seconds} s: check its CPU load, its disk and its free space`;
 }
 
 function countOwners(records: PairRecords, node: string): OwnerCounts {

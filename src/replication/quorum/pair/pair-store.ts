@@ -175,7 +175,7 @@ export class PairStore implements RecordStore {
     this.#options.log.warn({ view }, "manual override: this server decides alone");
     this.#server.force(Date.now());
     if (!(await this.#waitUntil(() => this.#server.durable.view > view))) {
-      throw unavailable("the override takes effect once the disk stores it: free space or repair the disk");
+      throw unavailable("the override takes effect once it is stored: check the CPU load, the disk and its free space");
     }
   }
 
