@@ -29,6 +29,10 @@ function start(config: CourierConfig): Courier {
     process.send?.(message);
   };
   const { returning: failback, restoring: job } = config;
+  // A restore runs at normal priority, because the VM is off until it ends.
+  if (job === undefined) {
+    setPriority(COURIER_NICE);
+  }
   const courier: Courier =
     job !== undefined
       ? new RestoreCourier({ config, job, log, sendToAgent })
@@ -46,7 +50,6 @@ if (process.send === undefined) {
   process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
-setPriority(COURIER_NICE);
 process.on("disconnect", () => {
   process.exit(0);
 });

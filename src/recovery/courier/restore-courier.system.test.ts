@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { getPriority, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CourierChild } from "../../../test/fixtures/recovery/courier-child.ts";
@@ -104,7 +104,9 @@ async function perform(
   for (;;) {
     const { result } = readRestoreRecord(recordPath);
     if (result?.id === id) {
+      const priority = getPriority(courier.pid);
       await courier.kill();
+      expect(priority).toBe(getPriority());
       return result;
     }
     await sleep(50);
