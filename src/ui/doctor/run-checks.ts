@@ -3,11 +3,12 @@ import { checkCluster } from "./core/cluster-checks.ts";
 import type { ClusterFacts } from "./core/facts.ts";
 import { unknownFinding, type Finding, type FindingGroup, note } from "./core/findings.ts";
 import { checkGuest } from "./core/guest-checks.ts";
-import { checkNodes } from "./core/node-checks.ts";
+import { checkNodes, listCheckedNodes } from "./core/node-checks.ts";
 import { checkPolicies } from "./core/policy-checks.ts";
 import { type Known, valueOr } from "../../lib/known.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { DoctorContext } from "./doctor-context.ts";
+import { readKubeletFacts } from "./kubelet-facts.ts";
 import { readGuestFacts } from "./read-facts.ts";
 import { readOperatorOutage } from "../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../cluster/core/objects/operator-outage.ts";
@@ -40,7 +41,7 @@ export async function runDoctorChecks(
   const groups: FindingGroup[] = [
     checkCluster(facts),
     ...checkRetainedDefaults(defaults),
-    ...checkNodes(facts),
+    ...checkNodes(facts, await readKubeletFacts(context, listCheckedNodes(facts))),
     ...policies,
     ...(await checkVault(context, facts)),
   ];

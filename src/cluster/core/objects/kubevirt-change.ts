@@ -7,16 +7,21 @@ import { isJson, type Json, readPath } from "../../../lib/json-merge.ts";
 import type { KubeVirt } from "./object-views.ts";
 import { findGitOpsTool } from "./gitops-tools.ts";
 
-/** `at` is below spec.configuration. */
-export type KubeVirtChange =
-  /** Appends to a list, creating it if necessary. */
-  | { readonly at: readonly string[]; readonly member: string }
-  /** The value replaces whatever is at the path. */
-  | { readonly at: readonly string[]; readonly value: Json };
+export type KubeVirtChange = {
+  /** The field of the spec that `at` starts from. Default: configuration. */
+  readonly section?: "infra";
+  readonly at: readonly string[];
+} & (Appended | Replaced);
+
+/** Appends to a list, creating it if necessary. */
+type Appended = { readonly member: string };
+/** The value replaces whatever is at the path. */
+type Replaced = { readonly value: Json };
 
 const PATCH_ANNOTATION = "kubevirt.kubevirt.io/jsonpatch";
 
-export function adviseChange(kubevirt: KubeVirt, change: KubeVirtChange): string {
+export function adviseChange(kubevirt: KubeVirt, relative: KubeVirtChange): string {
+  const change = { ...relative, at: [relative.section ?? "configuration", ...relative.at] };
   const { namespace = "kubevirt", name, ownerReferences = [] } = kubevirt.metadata;
   const owner = ownerReferences.find(({ controller }) => controller === true) ?? ownerReferences[0];
   if (owner?.kind === "HyperConverged") {
@@ -26,7 +31,7 @@ export function adviseChange(kubevirt: KubeVirt, change: KubeVirtChange): string
       "(if it has this annotation, add the operation to its list; its operator reverts direct changes to the KubeVirt object)"
     );
   }
-  const patch = JSON.stringify({ spec: { configuration: encodeMerge(kubevirt, change) } });
+  const patch = JSON.stringify({ spec: encodeMerge(kubevirt, change) });
   const manager = owner === undefined ? findGitOpsTool(kubevirt.metadata) : `${owner.kind} ${owner.name}`;
   return manager === undefined
     ? `kubectl -n ${namespace} patch kubevirt ${name} --type=merge -p '${patch}'`
@@ -38,7 +43,7 @@ export const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
 
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 
-const read = ({ spec }: KubeVirt, path: readonly string[]): unknown => readPath(spec, "configuration", ...path);
+const read = ({ spec }: KubeVirt, path: readonly string[]): unknown => readPath(spec, ...path);
 
 const nest = (path: readonly string[], value: unknown): unknown =>
   path.reduceRight((inner: unknown, key) => ({ [key]: inner }), value);
@@ -57,7 +62,7 @@ function encodeMerge(kubevirt: KubeVirt, change: KubeVirtChange): unknown {
 function encodeOperation(kubevirt: KubeVirt, change: KubeVirtChange): Json {
   const missingAt = change.at.findIndex((_, index) => read(kubevirt, change.at.slice(0, index + 1)) === undefined);
   const depth = missingAt < 0 ? change.at.length : missingAt + 1;
-  const pointer = ["", "spec", "configuration", ...change.at.slice(0, depth)].join("/");
+  const pointer = ["", "spec", ...change.at.slice(0, depth)].join("/");
   const below = change.at.slice(depth);
   if ("value" in change) {
     return { op: "add", path: pointer, value: nest(below, change.value) };

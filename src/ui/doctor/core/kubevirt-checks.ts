@@ -1,5 +1,6 @@
 /** Doctor's checks of KubeVirt: its version, and what its configuration lets Twinrun do. */
-import type { KubeVirt } from "../../../cluster/core/objects/object-views.ts";
+import type { KubeVirt, Node } from "../../../cluster/core/objects/object-views.ts";
+import { readPath } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
 import type { ClusterFacts } from "./facts.ts";
@@ -8,7 +9,7 @@ import { unknownFinding, failure, type Finding, ok, warning } from "./findings.t
 import { adviseChange, adviseGate } from "../../../cluster/core/objects/kubevirt-change.ts";
 import { isOlder } from "./versions.ts";
 
-export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion }: ClusterFacts): readonly Finding[] {
+export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion, nodes }: ClusterFacts): readonly Finding[] {
   if (kubevirts.tag === "unknown") {
     return [unknownFinding("KubeVirt", kubevirts, "KubeVirt's own resource")];
   }
@@ -27,6 +28,7 @@ export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion }: Clust
     checkHook(kubevirt, valueOr(workloads, [])),
     checkSeccomp(kubevirt),
     ...checkImageVolumes(kubevirt, valueOr(kubernetesVersion, "")),
+    ...checkInfraPlacement(kubevirt, valueOr(nodes, [])),
   ];
 }
 
@@ -145,6 +147,24 @@ function checkImageVolumes(kubevirt: KubeVirt, kubernetesVersion: string): reado
       `KubeVirt mounts containerDisks as image volumes, which Kubernetes ${kubernetesVersion} has only with its feature gate ` +
         `${IMAGE_GATE}: without it no VM with a containerDisk or a kernelBoot container starts`,
       `${adviseChange(kubevirt, change)}; ignore this if the API server and kubelets have the gate`,
+    ),
+  ];
+}
+
+const isControlPlane = ({ metadata: { labels = {} } }: Node): boolean =>
+  ["control-plane", "master"].some((role) => `node-role.kubernetes.io/${role}` in labels);
+
+/** Without a placement, KubeVirt's Deployments require a control plane node, and their disruption budgets retain one pod each. */
+function checkInfraPlacement(kubevirt: KubeVirt, nodes: readonly Node[]): readonly Finding[] {
+  const [only, another] = nodes.filter(isControlPlane);
+  if (only === undefined || another !== undefined || readPath(kubevirt.spec, "infra", "nodePlacement") !== undefined) {
+    return [];
+  }
+  return [
+    warning(
+      "KubeVirtPlacement",
+      `virt-api and virt-controller can run only on ${only.metadata.name}, so they block its drain`,
+      adviseChange(kubevirt, { section: "infra", at: ["nodePlacement"], value: {} }),
     ),
   ];
 }

@@ -11,6 +11,7 @@ import type { Node } from "../../../cluster/core/objects/object-views.ts";
 import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { findIpFamily } from "../../../lib/ip-address.ts";
+import { checkKubelet, type KubeletFacts } from "./kubelet-checks.ts";
 import { ATTACH_REMEDY, checkNodeReport } from "./probe-checks.ts";
 import { isOlder } from "./versions.ts";
 
@@ -65,13 +66,17 @@ export function listEligibleNodes({ nodes, pods }: ClusterFacts): readonly Node[
 export const isNotInstalled = ({ workloads }: ClusterFacts): boolean =>
   workloads.tag === "known" && workloads.value.every((each) => componentOf(each) === undefined);
 
-/** Returns a group for each node that runs KubeVirt or an agent. */
-export function checkNodes(facts: ClusterFacts): readonly FindingGroup[] {
-  const pods = valueOr(facts.pods, []);
-  const concerned = valueOr(facts.nodes, []).filter(
+/** Lists the nodes that run KubeVirt or an agent. */
+export const listCheckedNodes = ({ nodes, pods }: ClusterFacts): readonly Node[] =>
+  valueOr(nodes, []).filter(
     ({ metadata }) =>
-      metadata.labels?.["kubevirt.io/schedulable"] !== undefined || pods.some((pod) => isAgentOn(pod, metadata.name)),
+      metadata.labels?.["kubevirt.io/schedulable"] !== undefined ||
+      valueOr(pods, []).some((pod) => isAgentOn(pod, metadata.name)),
   );
+
+export function checkNodes(facts: ClusterFacts, kubelets?: ReadonlyMap<string, KubeletFacts>): readonly FindingGroup[] {
+  const pods = valueOr(facts.pods, []);
+  const concerned = listCheckedNodes(facts);
   const [kubevirt] = valueOr(facts.kubevirts, []);
   const hasMachineLabels = !isOlder(kubevirt?.status?.observedKubeVirtVersion ?? "", 1, 6);
   return concerned.map((node) => ({
@@ -80,6 +85,7 @@ export function checkNodes(facts: ClusterFacts): readonly FindingGroup[] {
       ...checkNode(node, pods, isNotInstalled(facts)),
       ...checkLinkFamilies(node, concerned),
       checkCapabilities(node, hasMachineLabels),
+      ...checkKubelet(kubelets?.get(node.metadata.name)),
     ],
   }));
 }
