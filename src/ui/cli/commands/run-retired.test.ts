@@ -1,10 +1,11 @@
-/** Replica content and retired volumes in the plugin, against a fake API server. */
+/** Replica content, retired volumes and faults in the plugin, against a fake API server. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buildSampleCluster, changeSample, findSample } from "../../../../test/console/sample-clusters.ts";
 import { FakeApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildSeenFault } from "../../../../test/fixtures/cluster/resources.ts";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildRetiredVolume, retiredStatus } from "../../../../test/fixtures/ui/retired-volumes.ts";
 import { parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
@@ -195,5 +196,37 @@ describe("an override", () => {
     setStatus({ retiredVolumes: [...retiredStatus.retiredVolumes, buildRetiredVolume("older", { replica: "web-0" })] });
     expect(await force(flags)).toMatchObject({ status, errors: textWith([message]) });
     expect(readRequest()).toBeUndefined();
+  });
+});
+
+describe("faults clear -A", () => {
+  const nodes = { one: "node-x", two: "node-x", three: "node-y" };
+  const listRequests = (): readonly (string | undefined)[] =>
+    Object.keys(nodes).map((name) =>
+      readText(findSample(api, "ProtectedVM", name), "metadata", "annotations", requestAnnotations.clearFaults),
+    );
+
+  beforeEach(() => {
+    for (const [name, node] of Object.entries(nodes)) {
+      const status = { faults: [buildSeenFault({ node, state: "Isolated" })] };
+      api.put({ apiVersion: "twinrun.dev/v1alpha1", kind: "ProtectedVM", metadata: { name, namespace: name } });
+      changeSample(api, "ProtectedVM", name, { status });
+    }
+  });
+
+  test.each(["node-x", "node-x/disk/system"])("clears %s for its VMs in all namespaces", async (target) => {
+    expect(await twinrun(`faults clear -A ${target} --yes --wait=false`)).toMatchObject({ status: 0 });
+    expect(listRequests()).toEqual([target, target, undefined]);
+  });
+
+  test.each([
+    ["node-x", 3],
+    ["one --yes", 3],
+    ["all --yes", 3],
+    ["one node-x --yes", 2],
+    ["node-x -n one --yes", 2],
+  ])("with %s clears nothing", async (words, status) => {
+    expect(await twinrun(`faults clear -A ${words}`)).toMatchObject({ status });
+    expect(listRequests()).toEqual([undefined, undefined, undefined]);
   });
 });

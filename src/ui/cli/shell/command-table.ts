@@ -537,7 +537,7 @@ const commandTable = {
   },
   faults: {
     summary: "show the faults of protected VMs, and clear isolated components",
-    usage: "[NAME...] | clear NAME [COMPONENT]",
+    usage: "[NAME...] | clear NAME [COMPONENT] | clear -A NODE",
     arguments: { min: 0, max: 100, completes: "fault" },
     flags: ["all-namespaces", "output", "no-headers", "yes", "wait", "timeout"],
     outputs: ["table", "wide", "json", "yaml"],
@@ -548,11 +548,13 @@ const commandTable = {
         "has failed so often within an hour (spec.failover.isolateAfterFaults) that no new replica is created " +
         "there until you clear it, even if it works again.",
       "clear returns a component to service. COMPONENT is a component from the table, such as " +
-        "disk/system, or a NODE, or NODE/COMPONENT. Without it, all of the VM's faults are cleared.",
+        "disk/system, or a NODE, or NODE/COMPONENT. Without it, all of the VM's faults are cleared. " +
+        "With -A, it clears a NODE or NODE/COMPONENT for all VMs.",
     ],
     examples: [
       { line: "faults -A", summary: "all protected VMs; -o wide shows the remedy beside each fault" },
       { line: "faults clear web node-a/host", summary: "after node-a got its new power supply" },
+      { line: "faults clear -A node-a", summary: "everything on node-a, for all of its VMs" },
     ],
   },
   slow: {
