@@ -1,7 +1,7 @@
 /** Classification of OVN attachments: on which of them a VM's connections survive by MAC address translation (mac-translation.ts). */
 import { type Json, readText } from "../lib/json-merge.ts";
 import type { GuestBlocker } from "./guest-blockers.ts";
-import { type AttachedInterface, parsePlugins } from "./network-attachments.ts";
+import { type AttachedInterface, listAttachedInterfaces, parsePlugins } from "./network-attachments.ts";
 
 /** `ipam` is every other network of OVN-Kubernetes: one with subnets, which includes layer3 and primary networks. */
 export type OvnKind = "localnet" | "layer2" | "ipam" | "kube-ovn";
@@ -18,6 +18,19 @@ export function classifyOvn(attachment: object | undefined): OvnKind | undefined
   const hasIpam = (readText(plugin, "subnets") ?? "").trim() !== "" || plugin["role"] === "primary";
   return (["localnet", "layer2"] as const).find((each) => each === plugin["topology"] && !hasIpam) ?? "ipam";
 }
+
+/**
+ * True if a VMI is on a network where each replica needs its own hostname. KubeVirt copies it into the pod's label
+ * vm.kubevirt.io/name. OVN-Kubernetes 1.1 to 1.3 take two pods with one value for a live migration, and disable the newer one's port.
+ */
+export const needsUniqueHostnames = (
+  spec: Json,
+  namespace: string,
+  findAttachment: (key: string) => object | undefined,
+): boolean =>
+  listAttachedInterfaces(spec, namespace).some(({ key }) =>
+    ["layer2", "localnet"].includes(classifyOvn(findAttachment(key)) ?? ""),
+  );
 
 const forwardingOf = (provider: string): string => `${provider}.kubernetes.io/layer2_forward`;
 const securityOf = (provider: string): string => `${provider}.kubernetes.io/port_security`;

@@ -54,6 +54,12 @@ export class OvnScenario extends OperatorScenario {
       vmis.find((each) => readText(each, "status", "nodeName") === node),
       `a VMI on ${node}`,
     );
+    const hasTwin = vmis.some(
+      (each) => each !== vmi && readText(each.spec, "hostname") === readText(vmi.spec, "hostname"),
+    );
+    if (hasTwin && this.config["type"] === "ovn-k8s-cni-overlay") {
+      throw new Error("OVN-Kubernetes disables a port, because two pods have the same label vm.kubevirt.io/name");
+    }
     const [device] = readObjects(vmi.spec, "domain", "devices", "interfaces");
     const [name = "", mac = ""] = ["name", "macAddress"].map((field) => readText(device, field));
     const nic = `<interface type='ethernet'><mac address='${mac}'/><alias name='ua-${name}'/></interface>`;

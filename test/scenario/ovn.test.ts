@@ -126,3 +126,12 @@ test("unprotect returns the VM to its own pod and address, and restores the temp
   });
   expect(readTemplate()).toEqual(original);
 });
+
+test.each([
+  ["layer2", expect.stringMatching(/^web-[0-9a-f]{6}$/)],
+  ["kube-ovn", "web"],
+] as const)("on %s, the VirtualMachine's own replica keeps its hostname", async (kind, second) => {
+  const vmis = (await protect(ovnConfigs[kind])).cluster.listKind("VirtualMachineInstance");
+  const hostnames = vmis.map((vmi) => [readText(vmi, "status", "nodeName"), readText(vmi.spec, "hostname")]);
+  expect(Object.fromEntries(hostnames)).toEqual({ "node-a": "web", "node-b": second });
+});

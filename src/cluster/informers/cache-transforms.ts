@@ -150,6 +150,7 @@ export function trimVmi(object: RawObject): Trimmed<Vmi> {
 }
 
 const trimVmiSpec = (spec: Json | undefined): Json => ({
+  hostname: spec?.["hostname"],
   networks: readObjects(spec, "networks"),
   volumes: readObjects(spec, "volumes").filter((volume) => claimNameOf(volume) !== undefined),
   tolerations: readObjects(spec, "tolerations"),

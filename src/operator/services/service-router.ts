@@ -192,7 +192,9 @@ export class ServiceRouter {
     const { name, uid = "" } = (adopted ?? protectedVm).metadata;
     const { apiVersion, kind } = adopted === undefined ? cachedKinds.protectedVm : cachedKinds.machine;
     const replicas = spec.sides.map(({ vmi }) => vmi.name);
-    return { guest: spec.guest, machine, replicas, owner: { apiVersion, kind, name, uid } };
+    const vmis = this.#options.caches.vmis.listBy("guest", spec.guest);
+    const hostnames = vmis.flatMap((vmi) => readText(vmi.spec, "hostname") ?? []);
+    return { guest: spec.guest, machine, replicas, hostnames, owner: { apiVersion, kind, name, uid } };
   }
 
   /** The owner changes before there are replicas, because an adoption may restart the VM and so delete its VMI. */

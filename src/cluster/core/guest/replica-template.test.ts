@@ -199,3 +199,36 @@ describe("the replica template", () => {
     expect(readObject(vmi.spec, "domain", "cpu")).toEqual({ sockets: 1, maxSockets: 1 });
   });
 });
+
+describe("the memory reserve", () => {
+  const [half, size, raised] = [{ memory: "32Gi" }, { memory: "64Gi" }, { memory: "65928Mi" }];
+  const memory = { guest: "64Gi" };
+  const both = { requests: raised, limits: raised };
+
+  test.each([
+    ["a limit that defines the size", { resources: { limits: size } }, both],
+    ["an equal request and limit", { resources: { requests: size, limits: size } }, both],
+    ["dedicated CPUs", { memory, cpu: { dedicatedCpuPlacement: true } }, both],
+    ["overcommitment", { memory, resources: { requests: half, limits: size } }, { requests: half, limits: raised }],
+    ["a sufficient limit", { memory, resources: { limits: { memory: "65Gi" } } }, { limits: { memory: "65Gi" } }],
+    ["no limit", { resources: { requests: size } }, { requests: size }],
+    ["huge pages", { memory: { hugepages: { pageSize: "1Gi" } }, resources: { limits: size } }, { limits: size }],
+  ])("with %s leaves the VM's size as it is", (_, domain, resources) => {
+    const { spec } = encodeVmi(
+      buildTemplate({ source: { ...source, spec: { domain } }, raisesMemoryLimit: true }),
+      first,
+    );
+    expect(readObject(spec, "domain", "resources")).toEqual(resources);
+    expect(readObject(spec, "domain", "memory")).toMatchObject({ guest: "64Gi", maxGuest: "64Gi" });
+  });
+
+  test("is not added to an adopted template, or with the earlier default", () => {
+    const template = buildTemplate({ source: { ...source, spec: { domain: { resources: { limits: size } } } } });
+    for (const { spec } of [
+      encodeVmi(template, first),
+      encodeInstance({ ...template, raisesMemoryLimit: true }, first),
+    ]) {
+      expect(readObject(spec, "domain", "resources")).toEqual({ limits: size });
+    }
+  });
+});

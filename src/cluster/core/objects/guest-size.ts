@@ -40,7 +40,7 @@ export function isMemoryPluggable(instanceSpec: Json): boolean {
 }
 
 /** A number is a quantity too, in JSON. */
-function readQuantity(value: unknown, ...path: readonly string[]): string | undefined {
+export function readQuantity(value: unknown, ...path: readonly string[]): string | undefined {
   const found = readPath(value, ...path);
   return (typeof found === "string" && found !== "") || typeof found === "number" ? String(found) : undefined;
 }

@@ -8,7 +8,14 @@ import {
 } from "./service-selectors.ts";
 
 const owner = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", name: "web", uid: "1" };
-const adopted: ExposedVm = { guest: "web-0a1b2c3d", machine: "web", replicas: ["web", "web-bbbbbb"], owner };
+const adopted: ExposedVm = {
+  guest: "web-0a1b2c3d",
+  machine: "web",
+  replicas: ["web", "web-bbbbbb"],
+  hostnames: ["web", "web"],
+  owner,
+};
+const onOvn: ExposedVm = { ...adopted, hostnames: ["www", "www-bbbbbb"] };
 const templated: ExposedVm = { ...adopted, machine: undefined, replicas: ["web-aaaaaa", "web-bbbbbb"] };
 const id = (name: string): LabelSet => ({ "vmi.kubevirt.io/id": name });
 const guest = { "twinrun.dev/guest": "web-0a1b2c3d" };
@@ -22,6 +29,8 @@ test.each<[string, ExposedVm, LabelSet, LabelSet]>([
   ["expose vmi of 1.6", templated, { "vm.kubevirt.io/name": "web-aaaaaa" }, endpoint],
   ["expose vmi of 1.4 without labels", templated, guest, { ...guest, ...endpoint }],
   ["an unrelated VM with the template's name", templated, id("web"), id("web")],
+  ["a hostname that one replica lacks", onOvn, { "vm.kubevirt.io/name": "www" }, id("web")],
+  ["another VM's hostname", onOvn, { "vm.kubevirt.io/name": "db" }, { "vm.kubevirt.io/name": "db" }],
   ["a Service without one", adopted, {}, {}],
 ])("the selector of %s", (_what, vm, selector, wanted) => {
   const metadata = { name: "http" };

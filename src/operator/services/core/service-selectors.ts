@@ -3,6 +3,7 @@
  * 1.7 and later), `vm.kubevirt.io/name: NAME` (1.6) or all of the VMI's labels (1.4). With `expose vmi` it also makes the VMI the
  * Service's owner, so the garbage collector would delete the Service when that replica is replaced.
  */
+import { parseSideSuffix, sideName } from "../../../api/guest-names.ts";
 import type { ObjectMeta, OwnerReference } from "../../../api/object-meta.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { sha1 } from "../../../lib/sha.ts";
@@ -17,6 +18,8 @@ export type ExposedVm = {
   readonly machine: string | undefined;
   /** The names of the replicas' VMIs. */
   readonly replicas: readonly string[];
+  /** The hostnames of those VMIs, which are the values of `vm.kubevirt.io/name`. */
+  readonly hostnames: readonly string[];
   /** The object that lives as long as the VM. */
   readonly owner: OwnerReference;
 };
@@ -38,9 +41,14 @@ export const sharedLabelOf = ({ guest, machine }: ExposedVm): LabelSet =>
 const instanceIdOf = (name: string): string =>
   name.length <= 63 ? name : `${name.slice(0, 54)}-${sha1(new TextEncoder().encode(name)).slice(0, 8)}`;
 
+/** True for the VM's hostname if a replica has appended its suffix to it, as on OVN-Kubernetes. */
+const isUnsharedHostname = ({ replicas, hostnames }: ExposedVm, value: string): boolean =>
+  replicas.flatMap((name) => parseSideSuffix(name) ?? []).some((suffix) => hostnames.includes(sideName(value, suffix)));
+
 export function planServiceSelector(vm: ExposedVm, { selector }: SelectingService): LabelSet {
   const namesReplica = ([key, value]: [string, string]): boolean =>
-    [ID_LABEL, NAME_LABEL].includes(key) && value !== vm.machine && vm.replicas.includes(value);
+    ([ID_LABEL, NAME_LABEL].includes(key) && value !== vm.machine && vm.replicas.includes(value)) ||
+    (key === NAME_LABEL && isUnsharedHostname(vm, value));
   const entries = Object.entries(selector);
   const needsRemovableLabel = selector[GUEST_LABEL] === vm.guest && !Object.keys(selector).some(isRemovableLabel);
   return entries.some(namesReplica) || needsRemovableLabel

@@ -17,6 +17,7 @@ import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, war
 import type { KubeCondition, Node, VmiView } from "../../../cluster/core/objects/object-views.ts";
 import { valueOr } from "../../../lib/known.ts";
 import { checkChangedBlocks } from "./changed-block-checks.ts";
+import { checkHostname, checkMemoryLimit } from "./template-checks.ts";
 import { checkLaterDrain } from "./drain-checks.ts";
 import { checkEmulation } from "./emulation-checks.ts";
 import { checkLiveProtection } from "./live-checks.ts";
@@ -59,6 +60,8 @@ export function checkGuest(cluster: ClusterFacts, guest: GuestFacts): FindingGro
     ...checkVirtualMachine(guest),
     ...checkLiveProtection(cluster, guest),
     ...checkLaterDrain(cluster, guest),
+    ...checkMemoryLimit(guest),
+    ...checkHostname(guest),
     ...checkGuestSpec(cluster, guest),
     ...checkChangedBlocks(cluster, guest),
     ...checkEmulation(cluster, guest),
