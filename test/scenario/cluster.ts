@@ -116,6 +116,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   allowedSidecarImages: readonly string[] = [];
   followsRunStrategy = false;
   guardsGiveBack = true;
+  isolatesNeededHosts = true;
   findAttachment: Observed["findAttachment"];
   hasDataVolumes = true;
   /** If set, new pods fail to start with this kubelet message. */
@@ -384,6 +385,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
         allowedSidecarImages: this.allowedSidecarImages,
         followsRunStrategy: this.followsRunStrategy,
         guardsGiveBack: this.guardsGiveBack,
+        isolatesNeededHosts: this.isolatesNeededHosts,
+        raisesMemoryLimits: true,
         hardwarePolicy: this.hardwarePolicy,
       },
       virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),

@@ -59,6 +59,7 @@ import { applyReferenceGrace } from "./reference-grace.ts";
 import { planFieldRelease } from "../../cluster/core/guest/overridden-fields.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem, reportConnections } from "../../cluster/core/guest/guest-networks.ts";
+import { exemptNeededHosts } from "./needed-hosts.ts";
 import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
 import { planDeletedVmInstance } from "../../cluster/core/power/kubevirt-requests.ts";
 import { findExpansionProblem } from "../../cluster/core/guest/guest-presets.ts";
@@ -72,7 +73,7 @@ const QUEUED_RECHECK_MS = 1_000;
 const STALLED_RECHECK_MS = 30_000;
 
 export function planProtectedVm(observed: Observed): Plan {
-  const view = observed.pair === undefined ? undefined : viewPair(observed, observed.pair);
+  const view = observed.pair === undefined ? undefined : exemptNeededHosts(observed, viewPair(observed, observed.pair));
   const restore = planRestore(observed, identifyGuest(observed), view);
   if (restore !== undefined) {
     // The pair's reports are left out, because they may be those of the backup.

@@ -93,7 +93,7 @@ function findOtherPlacement(
 }
 
 /** A standby on a degraded node is better than none. */
-function findPlacementFor(context: GuestContext, view: PairView, lost: PairSide): Replacement | undefined {
+export function findPlacementFor(context: GuestContext, view: PairView, lost: PairSide): Replacement | undefined {
   const degraded = listDegradedNodes(context.observed, view);
   const healthy = degraded.length === 0 ? undefined : findPlacementExcluding(context, view, lost, degraded);
   return healthy ?? findPlacementExcluding(context, view, lost, []);

@@ -57,7 +57,7 @@ async function loseServer(demo: ClusterDemo, node: string): Promise<Check> {
   demo.recordIncident(`${node} rejoins`);
   await shell.show(`make lab-power-on NODE=${node}`);
   await waitForProtection(demo, faultAtMs);
-  narrator.log("the fault was deliberate, so clear it: a server that fails three times in an hour is isolated");
+  narrator.log("the fault was deliberate, so clear it");
   await shell.show(`kubectl twinrun faults clear ${guest} --namespace ${tenantNamespace} --yes`);
   return {
     description: `the VM runs without ${node}, and the API server ${isControlPlane ? "does not" : "does too"}`,

@@ -149,11 +149,29 @@ function clearRecord(record: FaultStatus, { clear, sides, previous, nowMs }: Fau
   const isIsolated = findMatching(previous, record)?.state === "Isolated";
   const hasIncidents = listCountedIncidents(record).length > 0;
   if (isClearRequested(clear, record) && (isIsolated || hasIncidents)) {
-    // An agent whose clock is ahead reports incidents in the future.
-    const clearedAt = record.incidents.reduce((latest, at) => (compareTimes(at, latest) > 0 ? at : latest), now);
-    return { ...withoutIsolation(record), clearedAt };
+    return clearIncidents(record, now);
   }
   return !isIsolated && isPlannedOutage(record, sides) && hasIncidents ? { ...record, clearedAt: now } : record;
+}
+
+function clearIncidents(record: FaultStatus, now: string): FaultStatus {
+  // An agent whose clock is ahead reports incidents in the future.
+  const clearedAt = record.incidents.reduce((latest, at) => (compareTimes(at, latest) > 0 ? at : latest), now);
+  return { ...withoutIsolation(record), clearedAt };
+}
+
+/** Clears the isolated host and agent of each node for which `isNeeded` is true, as a user would. */
+export function clearNeededHosts(
+  faults: readonly FaultStatus[],
+  isNeeded: (node: string) => boolean,
+  nowMs: number,
+): readonly FaultStatus[] {
+  const isolated = faults.filter(
+    (record) => record.state === "Isolated" && isNodeFault(record) && isNeeded(record.node),
+  );
+  const isCleared = ({ node, component }: FaultStatus): boolean =>
+    isolated.some((each) => each.node === node && each.component === component);
+  return limitFaults(faults.map((record) => (isCleared(record) ? clearIncidents(record, encodeTime(nowMs)) : record)));
 }
 
 const isClearRequested = (clear: string | undefined, record: FaultStatus): boolean =>
