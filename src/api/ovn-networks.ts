@@ -21,7 +21,7 @@ export function classifyOvn(attachment: object | undefined): OvnKind | undefined
 
 /**
  * True if a VMI is on a network where each replica needs its own hostname. KubeVirt copies it into the pod's label
- * vm.kubevirt.io/name. OVN-Kubernetes 1.1 to 1.3 take two pods with one value for a live migration, and disable the newer one's port.
+ * vm.kubevirt.io/name. OVN-Kubernetes 1.1 to 1.3 take two pods with one value for a live migration, and disable one port.
  */
 export const needsUniqueHostnames = (
   spec: Json,

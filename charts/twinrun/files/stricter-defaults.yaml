@@ -143,3 +143,13 @@ quorum.pair.minCpu:
   earlier: 0
   effect: a busy server can starve the pair store of CPU, and VMs then cannot fail over
   when: [quorum.witness.kind]
+guests.isolateNeededHosts:
+  since: 0.4.0
+  default: false
+  earlier: true
+  effect: a host that fails repeatedly is isolated even without a replacement, which leaves its VMs unprotected
+guests.raiseMemoryLimits:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs

@@ -143,6 +143,10 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: TWINRUN_FOLLOW_RUN_STRATEGY
               value: {{ .Values.guests.followRunStrategy | quote }}
+            - name: TWINRUN_ISOLATE_NEEDED_HOSTS
+              value: {{ .Values.guests.isolateNeededHosts | quote }}
+            - name: TWINRUN_RAISE_MEMORY_LIMITS
+              value: {{ .Values.guests.raiseMemoryLimits | quote }}
             - name: TWINRUN_GUARD_GIVE_BACK
               value: {{ .Values.vault.guardGiveBack | quote }}
             {{- with include "twinrun.probing" . }}

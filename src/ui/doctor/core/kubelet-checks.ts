@@ -32,7 +32,7 @@ function checkShutdown(config: Json): Finding {
     ? ok("NodeShutdown", "graceful node shutdown is configured")
     : warning(
         "NodeShutdown",
-        "the kubelet does not stop both the VMs and Twinrun before a shutdown, so a reboot without a drain can kill them or cut them off",
+        "the kubelet does not stop both the VMs and Twinrun before a shutdown, so a reboot without a drain can kill them",
         "set shutdownGracePeriod: 180s and shutdownGracePeriodCriticalPods: 60s in the kubelet's configuration, and restart it",
       );
 }
@@ -55,8 +55,8 @@ function checkFileSystems(stats: Json): readonly Finding[] {
   return [
     warning(
       "VolumeFileSystem",
-      `the kubelet's file system has the volume ${claim}${more.length === 0 ? "" : ` and ${more.length} more`}: when it fills up, ` +
-        "the kubelet evicts VMs, and both replicas fill theirs at the same time",
+      `the kubelet's file system has the volume ${claim}${more.length === 0 ? "" : ` and ${more.length} more`}: ` +
+        "when it fills up, the kubelet evicts VMs, and both replicas fill theirs at the same time",
       "give the storage class a file system of its own; on k3s, mount one at /var/lib/rancher/k3s/storage",
     ),
   ];
