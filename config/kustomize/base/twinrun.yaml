@@ -313,9 +313,11 @@ data:
       "extendedStatus": true,
       "guests.allowNetworkLoss": false,
       "guests.followRunStrategy": true,
+      "guests.isolateNeededHosts": true,
       "guests.maxReplicasPerNode": 100,
       "guests.move": true,
       "guests.namespace": "",
+      "guests.raiseMemoryLimits": false,
       "guests.shareNewReplicas": false,
       "hook.allowedSidecarImages": [],
       "listenOnIPv6": true,
@@ -331,6 +333,14 @@ data:
       "admissionPolicies.denyVmDeletion": {
         "default": true,
         "effect": "renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks"
+      },
+      "guests.isolateNeededHosts": {
+        "default": false,
+        "effect": "a host that fails repeatedly is isolated even without a replacement, which leaves its VMs unprotected"
+      },
+      "guests.raiseMemoryLimits": {
+        "default": true,
+        "effect": "a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs"
       }
     }
 ---
@@ -8115,6 +8125,10 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             - name: TWINRUN_FOLLOW_RUN_STRATEGY
               value: "true"
+            - name: TWINRUN_ISOLATE_NEEDED_HOSTS
+              value: "true"
+            - name: TWINRUN_RAISE_MEMORY_LIMITS
+              value: "false"
             - name: TWINRUN_GUARD_GIVE_BACK
               value: "true"
             - name: TWINRUN_PROBING

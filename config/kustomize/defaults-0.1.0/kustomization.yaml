@@ -39,9 +39,11 @@ patches:
             "extendedStatus": false,
             "guests.allowNetworkLoss": true,
             "guests.followRunStrategy": false,
+            "guests.isolateNeededHosts": true,
             "guests.maxReplicasPerNode": 0,
             "guests.move": false,
             "guests.namespace": "twinrun-guests",
+            "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": true,
             "hook.allowedSidecarImages": [
               "*"
@@ -106,6 +108,10 @@ patches:
               "default": true,
               "effect": "a VM that was protected before 0.3.0 stays off when it powers itself off, even with runStrategy Always"
             },
+            "guests.isolateNeededHosts": {
+              "default": false,
+              "effect": "a host that fails repeatedly is isolated even without a replacement, which leaves its VMs unprotected"
+            },
             "guests.maxReplicasPerNode": {
               "default": 100,
               "effect": "a node accepts any number of replicas, whose engines no quota counts"
@@ -117,6 +123,10 @@ patches:
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
+            },
+            "guests.raiseMemoryLimits": {
+              "default": true,
+              "effect": "a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs"
             },
             "guests.shareNewReplicas": {
               "default": false,
@@ -587,6 +597,10 @@ patches:
               fieldRef:
                 fieldPath: metadata.namespace
           - name: TWINRUN_FOLLOW_RUN_STRATEGY
+            value: "false"
+          - name: TWINRUN_ISOLATE_NEEDED_HOSTS
+            value: "true"
+          - name: TWINRUN_RAISE_MEMORY_LIMITS
             value: "false"
           - name: TWINRUN_GUARD_GIVE_BACK
             value: "false"

@@ -47,9 +47,11 @@ patches:
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
             "guests.followRunStrategy": false,
+            "guests.isolateNeededHosts": true,
             "guests.maxReplicasPerNode": 100,
             "guests.move": true,
             "guests.namespace": "twinrun-guests",
+            "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": false,
             "hook.allowedSidecarImages": [],
             "listenOnIPv6": false,
@@ -104,9 +106,17 @@ patches:
               "default": true,
               "effect": "a VM that was protected before 0.3.0 stays off when it powers itself off, even with runStrategy Always"
             },
+            "guests.isolateNeededHosts": {
+              "default": false,
+              "effect": "a host that fails repeatedly is isolated even without a replacement, which leaves its VMs unprotected"
+            },
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
+            },
+            "guests.raiseMemoryLimits": {
+              "default": true,
+              "effect": "a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs"
             },
             "vault.guardGiveBack": {
               "default": true,
@@ -490,7 +500,7 @@ patches:
         path: /spec/template/spec/containers/0/env/2/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/3/value
+        path: /spec/template/spec/containers/0/env/5/value
         value: "false"
   - target:
       kind: Deployment

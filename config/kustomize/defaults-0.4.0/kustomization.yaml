@@ -26,9 +26,11 @@ patches:
           extendedStatus
           guests.allowNetworkLoss
           guests.followRunStrategy
+          guests.isolateNeededHosts
           guests.maxReplicasPerNode
           guests.move
           guests.namespace
+          guests.raiseMemoryLimits
           guests.shareNewReplicas
           hook.allowedSidecarImages
           listenOnIPv6
@@ -55,9 +57,11 @@ patches:
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
             "guests.followRunStrategy": true,
+            "guests.isolateNeededHosts": false,
             "guests.maxReplicasPerNode": 100,
             "guests.move": true,
             "guests.namespace": "",
+            "guests.raiseMemoryLimits": true,
             "guests.shareNewReplicas": false,
             "hook.allowedSidecarImages": [],
             "listenOnIPv6": true,
@@ -107,9 +111,11 @@ patches:
           extendedStatus
           guests.allowNetworkLoss
           guests.followRunStrategy
+          guests.isolateNeededHosts
           guests.maxReplicasPerNode
           guests.move
           guests.namespace
+          guests.raiseMemoryLimits
           guests.shareNewReplicas
           hook.allowedSidecarImages
           listenOnIPv6
@@ -122,7 +128,13 @@ patches:
       - op: remove
         path: /spec/template/spec/initContainers
       - op: replace
+        path: /spec/template/spec/containers/0/env/3/value
+        value: "false"
+      - op: replace
         path: /spec/template/spec/containers/0/env/4/value
+        value: "true"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/6/value
         value: |-
           {
             "agentPort": 7002,
