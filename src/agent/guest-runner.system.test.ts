@@ -207,3 +207,26 @@ test.each([
     expect((await startRunner({}, powered("Running", cycle))).readStatus().supervision).toBe(supervision);
   },
 );
+
+// After an upgrade of the package in place, a running agent starts engines of another release.
+test("the uplinks' health is sent in a form that an engine of 0.3.0 reads too", async () => {
+  const runner = await startRunner();
+  (["degraded", "down", "up"] as const).forEach((uplinks) => runner.setHealth(uplinks));
+  await until("the engine has received all messages", () => listReceived("health")[2]);
+  expect(listReceived("health")).toMatchObject([
+    { isImpaired: true, isCutOff: false },
+    { isImpaired: true, isCutOff: true },
+    { isImpaired: false, isCutOff: false },
+  ]);
+});
+
+test("a primary's engine is replaced in order, and the next one knows that the node is cut off", async () => {
+  const runner = await startRunner();
+  runner.setHealth("down");
+  await sendFromEngine({ tag: "report", report: buildReport({ role: "primary", state: "protected" }) });
+  await until("it has reported", () => runner.readStatus().report);
+  runner.restartEngine(buildAssignment({ peerNode: "host-c" }));
+  expect(await until("another engine runs", () => listReceived("health")[1])).toMatchObject({ isCutOff: true });
+  expect(listReceived("keepGuest")).toHaveLength(1);
+  expect(existsSync(pathOf("released.json"))).toBe(false);
+});

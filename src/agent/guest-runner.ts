@@ -12,6 +12,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { hasShareChanged } from "./core/link-shares.ts";
 import type { PeerRoleReport } from "./core/rejoin.ts";
 import { isIdleStandby, isInTransientState } from "./core/side-status-writes.ts";
+import type { UplinkHealth } from "./core/uplink-watch.ts";
 import {
   type AgentMessage,
   DISK_FAULTS_FILE,
@@ -21,7 +22,6 @@ import {
   type EngineTransition,
   type GuestAssignment,
   type ForceOwnerRequest,
-  type UplinkHealth,
 } from "../replication/core/assignment.ts";
 import type { Fault } from "../replication/core/faults.ts";
 import type { QuorumName } from "../replication/core/quorum-record.ts";
@@ -194,7 +194,7 @@ export class GuestRunner {
 
   setHealth(uplinks: UplinkHealth): void {
     this.#uplinks = uplinks;
-    this.#send({ tag: "health", uplinks });
+    this.#send({ tag: "health", isImpaired: uplinks !== "up", isCutOff: uplinks === "down" });
   }
 
   /** Sets the engine's bandwidth limit; undefined means unlimited. */
@@ -423,7 +423,7 @@ export class GuestRunner {
       engine.send({ tag: "release" });
     }
     if (this.#uplinks !== "up") {
-      engine.send({ tag: "health", uplinks: this.#uplinks });
+      this.setHealth(this.#uplinks);
     }
     if (this.#linkShare !== undefined) {
       engine.send({ tag: "linkShared", bytesPerSecond: this.#linkShare });

@@ -1,7 +1,6 @@
 /** Debounced fault detection for a guest's uplinks on this node. */
 import { FLAP_MS } from "./uplink-hand-over.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
-import type { UplinkHealth } from "../../replication/core/assignment.ts";
 
 export type ObservedUplink = { readonly name: string; readonly up: boolean };
 /** An uplink's state, and the time of its last change. */
@@ -26,6 +25,9 @@ export function stepUplinks(
   });
   return { watch: after, events };
 }
+
+/** The state of a guest's uplinks on this node. `degraded`: only some of them are down. */
+export type UplinkHealth = "up" | "degraded" | "down";
 
 export function evaluateUplinks(uplinks: readonly ObservedUplink[]): UplinkHealth {
   if (uplinks.every(({ up }) => up)) {

@@ -1,5 +1,5 @@
 /** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
-import type { AgentMessage, ForceOwnerRequest, FoundGuest, PowerRequest, UplinkHealth } from "../core/assignment.ts";
+import type { AgentMessage, ForceOwnerRequest, FoundGuest, PowerRequest } from "../core/assignment.ts";
 import { findOverrideRefusal } from "../core/override-refusal.ts";
 import type { ExitReason } from "../core/side-state.ts";
 import { limitsOf } from "./session/heartbeats.ts";
@@ -85,7 +85,7 @@ export class AgentRequests {
         this.#parts.post({ tag: "coldStartAsked", request: message.request });
         return;
       case "health":
-        this.#setUplinkHealth(message.uplinks);
+        this.#setUplinkHealth(message);
         return;
       case "linkShared":
         this.#setLinkShare(message.bytesPerSecond ?? undefined);
@@ -119,9 +119,9 @@ export class AgentRequests {
     this.#parts.post({ tag: "guestFailed" });
   }
 
-  #setUplinkHealth(uplinks: UplinkHealth): void {
-    this.#isNodeImpaired = uplinks !== "up";
-    this.#parts.cutOffGuard.isCutOff = uplinks === "down";
+  #setUplinkHealth({ isImpaired, isCutOff = false }: Extract<AgentMessage, { tag: "health" }>): void {
+    this.#isNodeImpaired = isImpaired;
+    this.#parts.cutOffGuard.isCutOff = isCutOff;
     this.updateHealth();
   }
 
