@@ -315,3 +315,41 @@ test("a resize releases the pin, and applies a waiting edit too", async () => {
   expect(scenario.networks).toEqual(["vlan30", "vlan30"]);
   expect(scenario.replicas.map((vmi) => scenario.agents.machines.describe(vmi).includes("2Gi"))).toEqual([true, true]);
 });
+
+describe("an edit that waits for a restart", () => {
+  test.each([
+    ["missing", "false", "there is no NetworkAttachmentDefinition shop/missing"],
+    ["missing", "true", "there is no NetworkAttachmentDefinition shop/missing"],
+    ["leased", "false", "whose ipam (whereabouts)"],
+  ])("refuses it for a network that is %s, with allow-network-loss=%s", async (network, allowsLoss, message) => {
+    const scenario = await PinScenario.start("template");
+    const attachments: Readonly<Record<string, object>> = {
+      "shop/lan": { spec: { config: '{"type":"bridge"}' } },
+      "shop/leased": { spec: { config: '{"type":"bridge","ipam":{"type":"whereabouts"}}' } },
+    };
+    scenario.cluster.findAttachment = (key) => attachments[key];
+    const { uids } = scenario;
+    scenario.editInstance(onNetwork(network));
+    await scenario.play(`annotate web twinrun.dev/allow-network-loss ${allowsLoss}; ${restart}`);
+    expect(scenario.uids).toEqual(uids);
+    expect(scenario.lines.find((line) => line.includes("the VM could not start again"))).toContain(message);
+  });
+
+  test("does not reach the VirtualMachine that replaces the protection", async () => {
+    const scenario = await PinScenario.start("template");
+    scenario.editInstance(onNetwork("missing"));
+    await scenario.play("annotate web twinrun.dev/keep-vm true; wait 1; delete web; wait 60");
+    expect(scenario.cluster.listKind("ProtectedVM")).toEqual([]);
+    expect(scenario.readVmSpec()).toMatchObject({ template: { spec: onNetwork("lan") } });
+  });
+
+  test("does not hide a pre-existing claim from a deletion, which moves the VM back to it", async () => {
+    const scenario = new PinScenario();
+    await scenario.addLargeNode("node-a");
+    await scenario.addLargeNode("node-b");
+    await scenario.play("apply web select=zone=red claim; wait 20; kill node-a; wait 20");
+    scenario.editInstance(devices({ disks: [{ name: "system", disk: { readonly: true } }] }));
+    await scenario.play("delete web; wait 60");
+    expect(scenario.lines.join()).toContain("the VM moves back to node-a");
+  });
+});

@@ -7,6 +7,7 @@ import {
   type NetworkedVm,
   type NetworkEnvironment,
 } from "../../../api/network-blockers.ts";
+import { isSameJson } from "../../../lib/json-merge.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import { formatBlockers } from "../objects/template-blockers.ts";
 import type { Observed } from "./plan-types.ts";
@@ -29,16 +30,31 @@ export function findNetworkRefusal(
   observed: NetworkInput & Pick<Observed, "settings">,
   vm: NetworkedVm,
 ): string | undefined {
-  const { protectedVm, pair, findAttachment } = observed;
+  const { protectedVm, pair } = observed;
   if (pair !== undefined || allowsNetworkLoss(protectedVm) || observed.settings.allowsNetworkLoss === true) {
     return undefined;
   }
   // A definition that is created after the pair would never be refused.
+  return findMissingAttachment(observed, vm) ?? findNetworkProblem(observed, vm);
+}
+
+/** Checks changed networks like those of a new VM. No consent covers a missing definition, without which no pod starts. */
+export function findNetworkChangeRefusal(
+  observed: NetworkInput & Pick<Observed, "settings">,
+  current: NetworkedVm,
+  next: NetworkedVm,
+): string | undefined {
+  return isSameJson(current.spec["networks"], next.spec["networks"])
+    ? undefined
+    : (findMissingAttachment(observed, next) ?? findNetworkRefusal({ ...observed, pair: undefined }, next));
+}
+
+function findMissingAttachment({ protectedVm, findAttachment }: NetworkInput, vm: NetworkedVm): string | undefined {
   const missing = listAttachmentKeys(vm.spec, protectedVm.metadata.namespace ?? "").find(
     (key) => findAttachment !== undefined && findAttachment(key) === undefined,
   );
   return missing === undefined
-    ? findNetworkProblem(observed, vm)
+    ? undefined
     : `there is no NetworkAttachmentDefinition ${missing}; create it, or correct networkName`;
 }
 

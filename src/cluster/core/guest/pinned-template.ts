@@ -2,6 +2,7 @@
  * The part of a VMI template that stays fixed while the VM runs. That is its whole spec, including fields of later KubeVirt
  * versions, except for those that concern only the pod.
  */
+import { parsePin } from "../../../api/pinned-machine.ts";
 import {
   isJson,
   isSameJson,
@@ -12,7 +13,8 @@ import {
   readText,
 } from "../../../lib/json-merge.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
-import type { GuestSource } from "./guest-source.ts";
+import { findAnySource, type GuestSource } from "./guest-source.ts";
+import type { Observed } from "./plan-types.ts";
 
 /** An edit of these applies to the next replica. The chart's policy guest-devices has the same list. */
 const POD_FIELDS = [
@@ -73,6 +75,16 @@ export function applyPinnedTemplate(source: GuestSource, template: Json): GuestS
     },
     spec: { ...pinned, ...filterKeys(source.spec, isPodField) },
   };
+}
+
+/** Finds the source without the edits that wait for a restart. */
+export function findSourceInUse(observed: Observed): GuestSource | undefined {
+  const choice = findAnySource(observed);
+  if (choice.tag !== "found") {
+    return undefined;
+  }
+  const { template, hasRun } = parsePin(observed.pair?.metadata.annotations);
+  return template !== undefined && hasRun === true ? applyPinnedTemplate(choice.source, template) : choice.source;
 }
 
 /** Names the fields that differ, such as `spec.domain.devices.disks`. */

@@ -4,7 +4,7 @@ import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import { applyMasquerade } from "../../../api/pod-network.ts";
 import { isSameJson, type Json, readText } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
-import { findNetworkRefusal } from "../guest/guest-networks.ts";
+import { findNetworkChangeRefusal } from "../guest/guest-networks.ts";
 import { type GuestSource, listWritableVolumes, readGuestSource } from "../guest/guest-source.ts";
 import type { PairView } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
@@ -109,14 +109,12 @@ function findInvalidDevice(spec: Json, { disks = [], interfaces = [] }: Hardware
   ].map((problem) => `spec.hardware.${problem}`)[0];
 }
 
-/** Changed networks are checked like those of a new VM. */
 function findBlocker({ observed, source }: GuestContext, next: GuestSource): string | undefined {
   const spec = applyMasquerade(next.spec, observed.protectedVm.spec.allowMasquerade);
-  const hasSameNetworks = isSameJson(spec["networks"], source.spec["networks"]);
   return (
     formatBlockers(
       listTemplateBlockers({ metadata: { annotations: next.annotations }, spec }, observed.settings.hookMode),
-    ) ?? (hasSameNetworks ? undefined : findNetworkRefusal({ ...observed, pair: undefined }, { ...next, spec }))
+    ) ?? findNetworkChangeRefusal(observed, source, { ...next, spec })
   );
 }
 

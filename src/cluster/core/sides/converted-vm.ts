@@ -6,11 +6,12 @@
  *   VMIs and other volumes deleted --> firmware state relabelled --> VirtualMachine started
  *
  * Only the pair knows which volumes are current, so they are recorded on the VirtualMachine before the pair is deleted.
+ * An edit that waits for a restart is left out, because nothing has shown that the VM starts with it.
  */
 import { type ConversionRecord, conversionRecord, CONVERT_ANNOTATION } from "../../../api/unprotect-options.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { diffJson, isSameJson, type Json, readPath, parseJsonObject } from "../../../lib/json-merge.ts";
-import { findAnySource, type GuestSource } from "../guest/guest-source.ts";
+import { findSourceInUse } from "../guest/pinned-template.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
@@ -53,14 +54,9 @@ export function isConverting(observed: Observed): boolean {
   );
 }
 
-function findGuestSource(observed: Observed): GuestSource | undefined {
-  const choice = findAnySource(observed);
-  return choice.tag === "found" ? choice.source : undefined;
-}
-
 /** The owner, unless only the origin has all that the VirtualMachine needs. The guest then has to move there first. */
 export function findSurvivingSide(observed: Observed, view: PairView): PairSide {
-  const source = findGuestSource(observed);
+  const source = findSourceInUse(observed);
   const owner = findOwnerSide(view);
   const needsOrigin =
     (source !== undefined && listOriginalClaims(observed, source).length > 0) ||
@@ -83,7 +79,7 @@ export function nameConvertedVm(observed: Observed, view: PairView | undefined):
     return previous?.convertsTo ?? (isTerminating(protectedVm) ? undefined : protectedVm.metadata.name);
   }
   const efi = ["spec", "domain", "firmware", "bootloader", "efi", "persistent"];
-  return readPath(findGuestSource(observed), ...efi) === true
+  return readPath(findSourceInUse(observed), ...efi) === true
     ? findSurvivingSide(observed, view).vmiName.name
     : protectedVm.metadata.name;
 }
@@ -115,7 +111,7 @@ function findNamesake(observed: Observed, name: string, survivingVmi: string): s
 
 /** Returns undefined once the VirtualMachine has the right volumes, so that the pair may be deleted. */
 export function planConvertedVm(observed: Observed, view: PairView | undefined, runs: boolean): Removal | undefined {
-  const [name, source] = [nameConvertedVm(observed, view), findGuestSource(observed)];
+  const [name, source] = [nameConvertedVm(observed, view), findSourceInUse(observed)];
   if (name === undefined || source === undefined) {
     return undefined;
   }

@@ -1,7 +1,8 @@
 /** Which of a guest's disks outlive its ProtectedVM, and whether their data may be given up. */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
-import { findAnySource, listWritableVolumes } from "../guest/guest-source.ts";
+import { listWritableVolumes } from "../guest/guest-source.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
+import { findSourceInUse } from "../guest/pinned-template.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
@@ -10,9 +11,8 @@ import { listOwnedVolumes } from "./volumes.ts";
 
 /** Lists the pre-existing writable claims that are not being deleted. */
 export function listRetainedClaims(observed: Observed): readonly string[] {
-  const choice = findAnySource(observed);
-  const claims =
-    choice.tag === "found" ? listOriginalClaims(observed, choice.source, listWritableVolumes(choice.source)) : [];
+  const source = findSourceInUse(observed);
+  const claims = source === undefined ? [] : listOriginalClaims(observed, source, listWritableVolumes(source));
   return claims.filter((claim) => !isTerminating(claim)).map(({ metadata }) => metadata.name);
 }
 

@@ -6,8 +6,10 @@
  * needs a clean stop, and a guest OS may fail to shut down.
  */
 import { identifyGuest } from "../guest/guest-identity.ts";
+import { findNetworkChangeRefusal } from "../guest/guest-networks.ts";
 import { findSource, type GuestSource } from "../guest/guest-source.ts";
 import { findSwitchoverBlocker, isSwitchingOver, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { findSourceInUse } from "../guest/pinned-template.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide, isStopRequested } from "../guest/power-view.ts";
 import { findQuorumFailure } from "../objects/switchover-preconditions.ts";
@@ -71,7 +73,14 @@ export function checkRestart(observed: Observed, view: PairView, next?: GuestSou
   if (view.isInTransition || isSwitchingOver(view)) {
     return { tag: "moving" };
   }
-  return checkSides({ observed, source: choice.source, identity: identifyGuest(observed) }, view, next);
+  const context = { observed, source: choice.source, identity: identifyGuest(observed) };
+  return checkEditedNetworks(context, view) ?? checkSides(context, view, next);
+}
+
+function checkEditedNetworks({ observed, source }: GuestContext, view: PairView): RestartCheck | undefined {
+  const running = findRunningSide(view) && findSourceInUse(observed);
+  const refusal = running && findNetworkChangeRefusal(observed, running, source);
+  return refusal === undefined ? undefined : { tag: "blocked", message: `the VM could not start again: ${refusal}` };
 }
 
 function checkSides(context: GuestContext, view: PairView, next: GuestSource | undefined): RestartCheck {
