@@ -77,7 +77,7 @@ const NO_RESPONSE: readonly NetFailureDetail["code"][] = [
   "ConnectionLost",
 ];
 
-/** True for the errors between which the attempts to reach a dead peer alternate. Takes a {@link NetFailure} or an error from Node. */
+/** True for the errors between which attempts to reach a dead peer alternate. Takes a {@link NetFailure} or an error from Node. */
 export function isPeerDownError(error: unknown): boolean {
   if (error instanceof NetFailure) {
     return NO_RESPONSE.includes(error.detail.code);

@@ -42,7 +42,7 @@ export const readTranslatedNetworks = (pair: Parameters<typeof parseNotes>[0]): 
   parseNotes(pair)?.translatedNetworks ?? [];
 
 /** Finds why the node cannot host a replica on these translated networks: an agent before 0.3.0 would skip the translation. */
-export function findTranslationBlocker(
+export function findOldAgentBlocker(
   node: string,
   agents: readonly Pod[],
   [network]: readonly string[] = [],

@@ -14,7 +14,7 @@ import { readReplicaNodeState } from "../objects/drain-taint.ts";
 import type { NodeState } from "../objects/node-eligibility.ts";
 import { findLabelMismatch, findUntoleratedTaint } from "../objects/node-rules.ts";
 import { prepareTopologyCheck, type PlannedPod } from "../objects/pod-topology.ts";
-import { findTranslationBlocker } from "../guest/translated-networks.ts";
+import { findOldAgentBlocker } from "../guest/translated-networks.ts";
 import { findProbeBlocker } from "../objects/node-reports.ts";
 import {
   canPair,
@@ -105,7 +105,7 @@ export function prepareEligibility(input: PlacementInput): Eligibility {
     return (
       blocker ??
       findProbeBlocker(name, input.agents) ??
-      findTranslationBlocker(name, input.agents, input.translatedNetworks) ??
+      findOldAgentBlocker(name, input.agents, input.translatedNetworks) ??
       findIsolationBlocker(input, name) ??
       findAffinityBlocker(input, name) ??
       input.saturatedLinks.get(name) ??

@@ -4,7 +4,7 @@
  */
 import { chooseNextMachine } from "../guest/next-machine.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
-import { decideTranslatedNetworks, findTranslationBlocker } from "../guest/translated-networks.ts";
+import { decideTranslatedNetworks, findOldAgentBlocker } from "../guest/translated-networks.ts";
 import type { ClusterNode } from "../objects/cluster-objects.ts";
 import { canHostStandby } from "../objects/common-machine.ts";
 import { prepareRuleCheck } from "./placement.ts";
@@ -35,7 +35,7 @@ function findNetworkProblem(
   view: PairView,
   { node }: PairSide,
 ): string | undefined {
-  const blocker = findTranslationBlocker(node, observed.agents, decideTranslatedNetworks(observed, source.spec, view));
+  const blocker = findOldAgentBlocker(node, observed.agents, decideTranslatedNetworks(observed, source.spec, view));
   return blocker === undefined ? undefined : `${node}: ${blocker}`;
 }
 
