@@ -1,7 +1,8 @@
 /** Schemas for machine pinning: what an agent reports of its QEMU's hardware, and what the operator stores in the GuestPair. */
-import type { z } from "zod";
+import { z } from "zod";
 import { isJson, type Json, parseJsonObject, readPath, readText } from "../lib/json-merge.ts";
 import { struct, text } from "./fields.ts";
+import { optionalText } from "./note-fields.ts";
 import { RUNNING_MACHINE_TEXT_MAX } from "./running-machine.ts";
 
 export const machineReport = struct({
@@ -17,6 +18,25 @@ export type MachineReport = z.output<typeof machineReport>;
 /** On a GuestPair: a {@link MachinePin} as JSON. It is not in the notes, which are parsed far more often. */
 export const PIN_ANNOTATION = "twinrun.dev/pinned-machine";
 
+/** The state of cluster/core/sides/edit-rollback.ts. */
+export const editFallback = z.object({
+  /** The pod settings with which both replicas have last started. */
+  pod: z.custom<Json>(isJson),
+  /** The pinned template of the previous run, until the VM runs again. */
+  template: z.custom<Json>(isJson).optional(),
+  /** A hash of the edit, to which the fields below refer. */
+  digest: optionalText,
+  /** The UIDs of the VMIs that existed when it was made, rolled back or tried again. */
+  olderVmis: z.array(z.string()).optional(),
+  failingSince: optionalText,
+  /** Why it is rolled back. */
+  failure: optionalText,
+  /** The power cycle whose start is given up. */
+  abortedCycle: z.number().optional(),
+});
+
+export type EditFallback = z.output<typeof editFallback>;
+
 export type MachinePin = {
   /** The VMI template from which the VM was started; see cluster/core/guest/pinned-template.ts. */
   readonly template?: Json | undefined;
@@ -27,17 +47,20 @@ export type MachinePin = {
   /** The digest and the description that the primary reported; see running-machine.ts. */
   readonly digest?: string | undefined;
   readonly description?: string | undefined;
+  /** Unlike the other fields, it outlasts a stop. */
+  readonly fallback?: EditFallback | undefined;
 };
 
 /** Empty if the annotation is missing or corrupt. */
 export function parsePin(annotations: Readonly<Record<string, string>> | undefined): MachinePin {
   const parsed = parseJsonObject(annotations?.[PIN_ANNOTATION]);
-  const template = readPath(parsed, "template");
+  const { template, fallback } = parsed;
   return {
     template: isJson(template) ? template : undefined,
     isAssumed: readPath(parsed, "isAssumed") === true || undefined,
     hasRun: readPath(parsed, "hasRun") === true || undefined,
     digest: readText(parsed, "digest"),
     description: readText(parsed, "description"),
+    fallback: isJson(fallback) ? editFallback.safeParse(fallback).data : undefined,
   };
 }

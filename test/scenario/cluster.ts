@@ -123,6 +123,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
   startFailure: string | undefined;
   /** Limits that failure to one node. */
   startFailureNode: string | undefined;
+  /** KubeVirt's webhook rejects a VMI that contains this text. */
+  invalidText: string | undefined;
+  /** The pod of a VMI that names this image waits for it forever. */
+  missingImage: string | undefined;
   hardwarePolicy: HardwarePolicy = "Report";
   /** False if CDI's imports for second replicas cannot reach their URLs. */
   canFetch = true;
@@ -730,6 +734,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   #create(object: ClusterObject): void {
     this.#refuse(object.kind);
+    if (object.kind === "VirtualMachineInstance" && containsText(object, this.invalidText)) {
+      throw new RefusedBySimulation(`admission webhook denied the request: ${this.invalidText ?? ""} is invalid`);
+    }
     if (this.get(object.kind, object.metadata) === undefined) {
       this.put({ ...object });
     }
@@ -942,7 +949,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
   #failsOn = (node: string): boolean => (this.startFailureNode ?? node) === node;
 
   #startDomain(vmi: Stored, name: string, node: string): void {
-    if (this.domainStarts.step(vmi, node)) {
+    if (containsText(vmi.spec, this.missingImage)) {
+      const conditions = [{ type: "Synchronized", status: "False", message: "Back-off pulling image" }];
+      this.#setStatus(vmi, { conditions });
+    } else if (this.domainStarts.step(vmi, node)) {
       const activePods = { [podUidOf(vmi)]: node };
       this.#setStatus(vmi, { phase: "Running", nodeName: node, activePods, conditions: null, qemu: "fresh" });
       this.log("kubevirt", `${name} runs on ${node}`);
@@ -975,6 +985,9 @@ export class SimulatedCluster implements ProtectedVmCluster {
     this.log("kubevirt", `${namespace ?? ""}/${name} cannot start`);
   }
 }
+
+const containsText = (value: unknown, text: string | undefined): boolean =>
+  text !== undefined && JSON.stringify(value).includes(text);
 
 const trimmers = new Map<unknown, (object: ClusterObject) => unknown>();
 

@@ -353,3 +353,114 @@ describe("an edit that waits for a restart", () => {
     expect(scenario.lines.join()).toContain("the VM moves back to node-a");
   });
 });
+
+describe("a failing edit of a template", () => {
+  const rejected = { dnsPolicy: "bogus" };
+  const unpullable = { domain: { firmware: { kernelBoot: { container: { image: "absent", kernelPath: "/k" } } } } };
+  const unschedulable = { nodeSelector: { rack: "nowhere" } };
+  const rejectedProbe = { readinessProbe: { httpGet: { port: "bogus" } } };
+
+  async function startEdited(edit: Json, metadata?: Json): Promise<PinScenario> {
+    const scenario = await PinScenario.start("template", (each) => each.edit("ProtectedVM", { runStrategy: "Always" }));
+    scenario.cluster.invalidText = "bogus";
+    scenario.cluster.missingImage = "absent";
+    scenario.editInstance(edit, metadata);
+    return scenario;
+  }
+
+  function expectRolledBack(scenario: PinScenario, cause: string): void {
+    scenario.expectProtected();
+    expect(JSON.stringify(scenario.replicas)).not.toMatch(/bogus|absent|nowhere|"lun"/);
+    expect(scenario.hardware).toMatchObject({ phase: "RolledBack", message: expect.stringContaining(cause) });
+  }
+
+  test.each([
+    [restart, "bogus is invalid", rejected],
+    [restart, "bogus is invalid", rejectedProbe],
+    [`crash-always; ${restart}`, "pulling image", unpullable],
+    ["shutdown node-a; wait 20", "bogus is invalid", rejected],
+    ["shutdown node-a; wait 20", "the replica on node-a", unschedulable],
+    ["shutdown node-a", "SCSI device", devices({ disks: [{ name: "system", lun: {} }] })],
+    ["kill node-a; kill node-b; wait 30", "bogus is invalid", rejectedProbe],
+  ])("is rolled back after %s: %s (%#)", async (commands, cause, edit) => {
+    const scenario = await startEdited(edit);
+    await scenario.play(`${commands}; wait 70`);
+    expectRolledBack(scenario, cause);
+    await scenario.expectSettled();
+    await scenario.play("kill node-b; wait 20");
+    expectRolledBack(scenario, cause);
+  });
+
+  test("is rolled back after the resize that has applied it", async () => {
+    const scenario = await startEdited(rejected);
+    const { memory } = scenario.hardware;
+    scenario.edit("ProtectedVM", { hardware: { memory: "2Gi", restartAt: scenario.cluster.iso() } });
+    await scenario.play("wait 170");
+    expectRolledBack(scenario, "spec.dnsPolicy");
+    expect(scenario.hardware).toMatchObject({ memory });
+  });
+
+  test.each([
+    ["kill node-b", "spec.nodeSelector", unschedulable, undefined],
+    ["node node-c zone=red; power node-b off", "rack=nowhere", unschedulable, undefined],
+    ["kill node-b", "spec.readinessProbe", rejectedProbe, undefined],
+    ["kill node-b", "spec.livenessProbe", { livenessProbe: { tcpSocket: { port: 22 } } }, undefined],
+    ["kill node-b", "metadata.labels.app", {}, { labels: { app: "bogus" } }],
+  ])("does not prevent a new standby after %s: %s", async (commands, cause, edit, metadata) => {
+    const scenario = await startEdited(edit, metadata);
+    const [primary] = scenario.uids;
+    await scenario.play(`${commands}; wait 190`);
+    expectRolledBack(scenario, cause);
+    expect(scenario.uids).toContain(primary);
+  });
+
+  test("is tried again at the next restart, and becomes the fallback once the VM has run with it", async () => {
+    const good = { ...unpullable, tolerations: [{ key: "a" }] };
+    const scenario = await startEdited(good);
+    await scenario.play(`${restart}; wait 60`);
+    expectRolledBack(scenario, "pulling image");
+    scenario.cluster.missingImage = undefined;
+    await scenario.play(restart.replace("now", "again"));
+    expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+    scenario.editInstance(rejected);
+    await scenario.play(`${restart}; wait 60`);
+    expect(scenario.replicas).toMatchObject([{ spec: good }, { spec: good }]);
+    scenario.editInstance({ dnsPolicy: "Default" });
+    await scenario.play("wait 2");
+    expect(scenario.hardware).toMatchObject({ phase: "RestartRequired" });
+  });
+
+  test("is tried again if the previous template fails too", async () => {
+    const scenario = await startEdited(onNetwork("bogus"));
+    await scenario.play("wait 1");
+    scenario.cluster.missingImage = '"networkName":"lan"';
+    await scenario.play(`${restart}; wait 50`);
+    expect(scenario.hardware).toMatchObject({ phase: "RollingBack" });
+    scenario.cluster.invalidText = undefined;
+    await scenario.play("wait 80");
+    scenario.expectProtected();
+    expect(scenario.networks).toEqual(["bogus", "bogus"]);
+  });
+
+  test("applies if its network is created while the guest OS is shut down", async () => {
+    const scenario = await PinScenario.start("template");
+    const bridge = { spec: { config: '{"type":"bridge"}' } };
+    scenario.cluster.findAttachment = (key) => (key === "shop/lan" ? bridge : undefined);
+    scenario.editInstance(onNetwork("late"));
+    await scenario.play("shutdown node-a; wait 15");
+    expect(scenario.hardware).toMatchObject({ message: expect.stringContaining("shop/late") });
+    scenario.cluster.findAttachment = () => bridge;
+    await scenario.play(restart);
+    expect(scenario.networks).toEqual(["late", "late"]);
+  });
+
+  test("is not rolled back if the VM was stopped on request", async () => {
+    const scenario = await startEdited(rejected);
+    scenario.edit("ProtectedVM", { runState: "Stopped" });
+    await scenario.play("wait 15");
+    scenario.edit("ProtectedVM", { runState: "Running" });
+    await scenario.play("wait 90");
+    expect(scenario.replicas).toEqual([]);
+    expect(scenario.readCondition("Stalled")).toMatchObject({ message: expect.stringContaining("bogus is invalid") });
+  });
+});

@@ -115,6 +115,15 @@ test.each(["wait 1", "shutdown node-a; wait 45"])("a first snapshot gives a VM i
   expect(site.agents.snapshots.stored.get("good")?.content).toBe("good");
 });
 
+test("a restore completes despite a failing edit of the template", async () => {
+  const site = await Site.start();
+  site.cluster.invalidText = "bogus";
+  const virtualMachineTemplate = { spec: { template: { spec: { dnsPolicy: "bogus" } } } };
+  site.cluster.patch("ProtectedVM", { namespace: "shop", name: "db" }, { spec: { virtualMachineTemplate } });
+  await site.expectRestored(site.request(offerRestore, "good"));
+  expect(site.vm.status?.hardware).toMatchObject({ phase: "RolledBack" });
+});
+
 test("a VM with its own policy keeps it", async () => {
   const site = await Site.start(`${ENABLED}; ${TEMPLATE}`);
   expect(site.vm.spec?.disasterRecovery).toEqual({ policyRef: { name: "far" } });

@@ -25,7 +25,7 @@ import { type FirstStartNote, readRecordedTerm } from "../../cluster/core/object
 import { listOwnQuorums } from "../../cluster/core/pair/pair-quorum.ts";
 import type { GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { findStartTimeoutSeconds } from "../../cluster/core/power/power-state.ts";
-import { findInstanceError } from "../../cluster/core/resize/restart-state.ts";
+import { findInstanceError } from "../../cluster/core/sides/start-failure.ts";
 import {
   findUnmanagedVmi,
   mayHaveGuest,

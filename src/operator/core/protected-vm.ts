@@ -162,14 +162,14 @@ function planStalled(
     : planRefusedEdit(pinContext(context, view), view, stalled);
 }
 
-/** If only an edit that waits for a restart cannot be protected, the machine that runs still gets its replicas. */
+/** If only an edit that waits or is rolled back cannot be protected, the machine that runs still gets its replicas. */
 function planRefusedEdit(
   context: GuestContext,
   view: PairView,
   stalled: NonNullable<Findings["stalled"]>,
 ): PartialPlan {
-  const { observed, source, pendingEdit } = context;
-  if (pendingEdit === undefined || findSourceBlocker(observed, source) !== undefined) {
+  const { observed, source, pendingEdit, pin } = context;
+  if ((pendingEdit ?? pin?.fallback?.failure) === undefined || findSourceBlocker(observed, source) !== undefined) {
     return planPowerOnly(observed, view, stalled);
   }
   const plan = planPaired(context, view);

@@ -2,7 +2,7 @@
  * The part of a VMI template that stays fixed while the VM runs. That is its whole spec, including fields of later KubeVirt
  * versions, except for those that concern only the pod.
  */
-import { parsePin } from "../../../api/pinned-machine.ts";
+import { type EditFallback, parsePin } from "../../../api/pinned-machine.ts";
 import {
   isJson,
   isSameJson,
@@ -30,8 +30,9 @@ const CLOUD_INIT_KINDS = ["cloudInitNoCloud", "cloudInitConfigDrive"];
 const CLOUD_INIT_FIELDS = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
 /** All annotations of a GuestPair together may have 256 KiB. */
 const TEMPLATE_LENGTH_MAX = 65_536;
+const POD_LENGTH_MAX = 16_384;
 
-type Template = Pick<GuestSource, "annotations" | "spec">;
+type Template = Pick<GuestSource, "labels" | "annotations" | "spec">;
 
 const filterKeys = <T>(object: Readonly<Record<string, T>>, isIncluded: (key: string) => boolean): Record<string, T> =>
   Object.fromEntries(Object.entries(object).filter(([key]) => isIncluded(key)));
@@ -77,19 +78,48 @@ export function applyPinnedTemplate(source: GuestSource, template: Json): GuestS
   };
 }
 
-/** Finds the source without the edits that wait for a restart. */
+/** KubeVirt's annotations may hold Ignition data, which is as secret as that of cloud-init. */
+const isPodAnnotation = (name: string): boolean =>
+  !isNetworkAnnotation(name) && !/(kubevirt\.io|twinrun\.dev)\//.test(name);
+
+/** The part whose edits apply to the next replica. Undefined if it is too large to store. */
+export function extractPodSettings({ labels, annotations, spec }: Template): Json | undefined {
+  const pod = { labels, annotations: filterKeys(annotations, isPodAnnotation), spec: filterKeys(spec, isPodField) };
+  return JSON.stringify(pod).length > POD_LENGTH_MAX ? undefined : pod;
+}
+
+/** Replaces the pod settings of `source`, and before a boot also its fixed part, with those that have last worked. */
+export function applyFallback(source: GuestSource, { pod, template }: EditFallback): GuestSource {
+  const { annotations, spec } = template === undefined ? source : applyPinnedTemplate(source, template);
+  return {
+    ...source,
+    labels: readObject(pod, "labels") as GuestSource["labels"],
+    annotations: {
+      ...filterKeys(annotations, (name) => !isPodAnnotation(name)),
+      ...(readObject(pod, "annotations") as GuestSource["annotations"]),
+    },
+    spec: { ...filterKeys(spec, (field) => !isPodField(field)), ...readObject(pod, "spec") },
+  };
+}
+
+export const omitFailedEdit = (source: GuestSource, fallback: EditFallback | undefined): GuestSource =>
+  fallback?.failure === undefined ? source : applyFallback(source, fallback);
+
+/** Finds the source without the edits that wait for a restart, or are rolled back. */
 export function findSourceInUse(observed: Observed): GuestSource | undefined {
   const choice = findAnySource(observed);
   if (choice.tag !== "found") {
     return undefined;
   }
-  const { template, hasRun } = parsePin(observed.pair?.metadata.annotations);
-  return template !== undefined && hasRun === true ? applyPinnedTemplate(choice.source, template) : choice.source;
+  const { template, hasRun, fallback } = parsePin(observed.pair?.metadata.annotations);
+  const source = omitFailedEdit(choice.source, fallback);
+  return template !== undefined && hasRun === true ? applyPinnedTemplate(source, template) : source;
 }
 
 /** Names the fields that differ, such as `spec.domain.devices.disks`. */
 export const listTemplateEdits = (before: Template, after: Template): readonly string[] => [
   ...listDifferences(before.spec, after.spec, "spec"),
+  ...listDifferences(before.labels, after.labels, "metadata.labels"),
   ...listDifferences(before.annotations, after.annotations, "metadata.annotations"),
 ];
 

@@ -43,7 +43,10 @@ export function planResize(context: GuestContext, view: PairView): ResizePlan {
   const input = readInput(context, view);
   const growth = planGrowth(context, view);
   const note = { ...stepRestart(input), expanded: growth.expanded };
-  const { phase, message } = reportRestart(view, note) ?? reportRequest(context, { ...input, note }, growth);
+  const { phase, message } =
+    reportFailedEdit(context, { ...input, note }, growth) ??
+    reportRestart(view, note) ??
+    reportRequest(context, { ...input, note }, growth);
   return {
     note: parseResizeNote(note),
     diskSizes: growth.diskSizes.length === 0 ? undefined : [...growth.diskSizes],
@@ -66,6 +69,24 @@ function listActions({ observed, view, note, pending }: RestartInput, growth: Gr
     return planVmRewrite(observed, note.applied);
   }
   return note.step === undefined || isPoweredOff(view) ? [...growth.actions, ...pending.actions] : [];
+}
+
+/** A resize that is still open takes precedence, because commands wait for its phase. */
+function reportFailedEdit(
+  { pin = {} }: GuestContext,
+  { note, pending }: RestartInput,
+  growth: GrowthPlan,
+): Progress | undefined {
+  const failure = pin.fallback?.failure;
+  const isResizing = pending.changes.length + growth.messages.length > 0 || pending.problem !== undefined;
+  if (failure === undefined || (isResizing && note.failed === undefined)) {
+    return undefined;
+  }
+  const resize = note.failed === undefined ? "" : `; spec.hardware is rolled back too: ${note.failed.message}`;
+  return {
+    phase: pin.hasRun === true ? "RolledBack" : "RollingBack",
+    message: `${failure}; correct or revert the edit${resize}`,
+  };
 }
 
 function reportRestart(view: PairView, { step, since, failed }: ResizeNote): Progress | undefined {

@@ -15,7 +15,6 @@ import { findExpansionProblem } from "../guest/guest-presets.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { planVmRewrite } from "../guest/resized-spec.ts";
-import { findCondition } from "../objects/cluster-objects.ts";
 import { findQuorumFailure } from "../objects/switchover-preconditions.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
 import {
@@ -27,7 +26,7 @@ import {
   isStopRequested,
 } from "../guest/power-view.ts";
 import { findStartTimeoutSeconds } from "../power/power-state.ts";
-import { findStartFailure } from "../sides/start-failure.ts";
+import { findInstanceError } from "../sides/start-failure.ts";
 import type { PendingChange } from "./pending-change.ts";
 
 /** A restart that was planned for the night must not happen at noon. */
@@ -161,15 +160,4 @@ function checkTimeout(input: RestartInput, found: string | undefined): ResizeNot
   return elapsedMs(input) < timeoutMs
     ? note
     : { ...enter(input, "Aborting"), failed: { request: note.applied ?? {}, message } };
-}
-
-export function findInstanceError({ launchers }: Observed, { vmi, node }: PairSide): string | undefined {
-  if (vmi === undefined) {
-    return undefined;
-  }
-  const failed = [findCondition(vmi, "Synchronized"), findCondition(vmi, "PodScheduled")].find(
-    (each) => each?.status === "False",
-  );
-  const message = (failed ?? findStartFailure(launchers, vmi))?.message;
-  return message === undefined ? undefined : `the replica on ${node}: ${message}`;
 }

@@ -17,12 +17,14 @@ import {
   applyPinnedTemplate,
   extractPinnedTemplate,
   listTemplateEdits,
+  omitFailedEdit,
 } from "../guest/pinned-template.ts";
 import { findOwnerSide, findRunningSide, hasLiveInstance, hasStopped } from "../guest/power-view.ts";
 import { type EncodedInstance, encodeInstance } from "../guest/replica-template.ts";
 import { findCondition } from "../objects/cluster-objects.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
+import { decideFallback } from "./edit-rollback.ts";
 import { buildReplicaOptions, buildReplicaTemplate } from "./side-template.ts";
 
 /** Replaces the source of `context` with that of the machine that runs. */
@@ -32,7 +34,10 @@ export function pinContext(context: GuestContext, view: PairView | undefined): G
     return current;
   }
   const pin = decidePin(current, view);
-  const source = withDescription(current.source, pin.description ?? view.notes.running?.description);
+  const source = withDescription(
+    omitFailedEdit(current.source, pin.fallback),
+    pin.description ?? view.notes.running?.description,
+  );
   const pinned = pin.template === undefined ? source : applyPinnedTemplate(source, pin.template);
   // What Twinrun sets in every replica is no edit, although an adopted template gets it and a reapplied manifest removes it.
   const encode = (each: GuestSource): EncodedInstance =>
@@ -51,6 +56,12 @@ function decidePin(context: GuestContext, view: PairView): MachinePin {
   // A backup may be restored to other nodes and networks.
   const isRestored = running === undefined && awaitsResume(view.pair, context.observed.protectedVm.metadata);
   const stored = hasStopped(view) || hasNoQemu(view) || isRestored ? {} : parsePin(view.pair.metadata.annotations);
+  const fallback = isRestored ? undefined : decideFallback(context, view, stored);
+  return { ...decideMachine({ ...context, source: omitFailedEdit(context.source, fallback) }, view, stored), fallback };
+}
+
+function decideMachine(context: GuestContext, view: PairView, stored: MachinePin): MachinePin {
+  const running = findRunningSide(view);
   return {
     template: decideTemplate(context, view, stored),
     isAssumed: stored.isAssumed ?? ((stored.template === undefined && running !== undefined) || undefined),

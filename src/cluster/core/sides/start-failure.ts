@@ -1,6 +1,8 @@
 /** VMI start failures, read from the launcher pod's status. KubeVirt itself reports only image pull errors. */
 import { CREATED_BY_LABEL } from "../../../api/vmi-contract.ts";
-import type { ContainerStatus, LauncherPod, Vmi } from "../objects/cluster-objects.ts";
+import type { PairSide } from "../guest/pair-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { type ContainerStatus, findCondition, type LauncherPod, type Vmi } from "../objects/cluster-objects.ts";
 
 export type StartFailure = {
   readonly message: string;
@@ -69,3 +71,14 @@ function readTermination(
 
 const formatContainerError = (name: string, reason: string, message: string): string =>
   `container ${name} of its pod: ${[reason, message.trim()].filter((part) => part !== "").join(": ")}`;
+
+export function findInstanceError({ launchers }: Observed, { vmi, node }: PairSide): string | undefined {
+  if (vmi === undefined) {
+    return undefined;
+  }
+  const failed = [findCondition(vmi, "Synchronized"), findCondition(vmi, "PodScheduled")].find(
+    (each) => each?.status === "False",
+  );
+  const message = (failed ?? findStartFailure(launchers, vmi))?.message;
+  return message === undefined ? undefined : `the replica on ${node}: ${message}`;
+}

@@ -1,0 +1,217 @@
+/**
+ * Rollback of an edit of `virtualMachineTemplate`. Only a start shows whether KubeVirt, the scheduler and the kubelet accept it, so
+ * the pin (pinned-context.ts) retains what has last worked, and replicas are created from that if one fails with the edit.
+ *
+ *   edited --a replica fails--> rolled back --another edit, the next stop, or a replica fails without the edit too--> edited
+ *
+ * Both replicas must have the same fixed part, so a start that has to change it is aborted by a stop. Pod settings need only a new
+ * VMI. A VM that runs is never stopped, and a fixed part with which it has run is never rolled back.
+ */
+import { type EditFallback, editFallback, type MachinePin, parsePin } from "../../../api/pinned-machine.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import { isSameJson, type Json } from "../../../lib/json-merge.ts";
+import { sha256 } from "../../../lib/sha.ts";
+import { findNetworkChangeRefusal } from "../guest/guest-networks.ts";
+import { findSourceBlocker, type GuestSource } from "../guest/guest-source.ts";
+import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import {
+  applyFallback,
+  applyPinnedTemplate,
+  extractPinnedTemplate,
+  extractPodSettings,
+  listTemplateEdits,
+} from "../guest/pinned-template.ts";
+import {
+  findOwnerSide,
+  findRunningSide,
+  isSideDown,
+  isStoppedBySpec,
+  isStopRequested,
+  readPower,
+} from "../guest/power-view.ts";
+import { isFinal } from "../objects/cluster-objects.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
+import { findSideMismatch } from "../pair/replica-fit.ts";
+import { findInstanceError } from "./start-failure.ts";
+
+/** An error may be transient. A standby gets longer, because it first moves to a node that meets the edited rules, if any. */
+const ERROR_TIMEOUTS_MS = { boot: 60_000, standby: 120_000 };
+/** A VMI that has not started by then counts as an error. */
+const START_TIMEOUT_MS = 300_000;
+
+type Attempt = {
+  readonly context: GuestContext;
+  readonly view: PairView;
+  readonly stored: MachinePin;
+  /** The source of the next replica with the edit, and without it. */
+  readonly edited: GuestSource;
+  readonly previous: GuestSource;
+};
+
+/** `context` has the edited source. `stored` is the pin, which is empty once a stop has released it. */
+export function decideFallback(context: GuestContext, view: PairView, stored: MachinePin): EditFallback | undefined {
+  const { source } = context;
+  const hasRun = stored.hasRun === true || findRunningSide(view) !== undefined;
+  const before = readFallback(context, view, hasRun);
+  if (before === undefined) {
+    return undefined;
+  }
+  const edited = hasRun && stored.template !== undefined ? applyPinnedTemplate(source, stored.template) : source;
+  const attempt = { context, view, stored, edited, previous: applyFallback(edited, before) };
+  // The previous template has the previous hardware, so a resize is rolled back first.
+  if (!hasRun && view.notes.resize?.step !== undefined) {
+    return { pod: before.pod, template: before.template };
+  }
+  // Parsing fixes the order of the fields, because the pin is written whenever its text changes.
+  return editFallback.parse(stepAttempt(attempt, before));
+}
+
+/** KubeVirt validates the edits of a VirtualMachine itself, and a VM that was stopped on request has no run to lose. */
+function readFallback({ observed, source }: GuestContext, view: PairView, hasRun: boolean): EditFallback | undefined {
+  if (source.virtualMachine !== undefined || (!hasRun && isStoppedBySpec(observed))) {
+    return undefined;
+  }
+  const { fallback, ...pin } = parsePin(view.pair.metadata.annotations);
+  if (hasRun) {
+    const pod = fallback?.pod ?? extractPodSettings(source);
+    return pod && { ...fallback, pod, template: undefined, abortedCycle: undefined };
+  }
+  return fallback && retainAcrossStop(view, fallback, pin);
+}
+
+/** The cause of a failure may have been fixed since, so a stop forgets it, unless a start was aborted because of it. */
+function retainAcrossStop(view: PairView, fallback: EditFallback, pin: MachinePin): EditFallback {
+  const { pod, template, abortedCycle } = fallback;
+  if (pin.hasRun === true) {
+    return { pod, template: pin.template };
+  }
+  return isStopRequested(view) && abortedCycle === undefined ? { pod, template } : fallback;
+}
+
+const beginAttempt = ({ sides }: PairView, fallback: EditFallback, failure?: string): EditFallback => ({
+  ...fallback,
+  failure,
+  failingSince: undefined,
+  olderVmis: sides.flatMap(({ vmi }) => vmi?.metadata.uid ?? []),
+});
+
+const isOlder = ({ olderVmis = [] }: EditFallback, { vmi }: PairSide): boolean =>
+  olderVmis.includes(vmi?.metadata.uid ?? "");
+const hasStarted = ({ vmi }: PairSide): boolean => vmi?.status?.phase === "Running";
+const listEdits = ({ previous, edited }: Attempt): readonly string[] => listTemplateEdits(previous, edited);
+
+/** True if the VM is being started, with another fixed part than `template`. */
+const startsWithOther = ({ stored }: Attempt, fallback: EditFallback, template: Json | undefined): boolean =>
+  fallback.template !== undefined && stored.template !== undefined && !isSameJson(stored.template, template);
+
+function stepAttempt(attempt: Attempt, before: EditFallback): EditFallback {
+  const { pod, template } = before;
+  const isEdited = listEdits(attempt).length > 0 || startsWithOther(attempt, before, template);
+  if (!isEdited && before.digest === undefined) {
+    return { pod, template };
+  }
+  const { virtualMachineTemplate, hardware } = attempt.context.observed.protectedVm.spec;
+  const digest = sha256(JSON.stringify([virtualMachineTemplate, hardware]));
+  const fallback = digest === before.digest ? before : { ...beginAttempt(attempt.view, before), digest };
+  return isEdited ? checkEdit(attempt, fallback) : fallback;
+}
+
+function checkEdit(attempt: Attempt, fallback: EditFallback): EditFallback {
+  const { view, edited } = attempt;
+  const { pod, failure } = fallback;
+  const blocker = findEditBlocker(attempt);
+  if (blocker !== undefined && failure === undefined) {
+    return beginAttempt(view, fallback, formatFailure(attempt, blocker));
+  }
+  return isProven(view, fallback) ? { pod: extractPodSettings(edited) ?? pod } : checkReplica(attempt, fallback);
+}
+
+/** Scheduling rules may admit only one of the two replicas. */
+const isProven = (view: PairView, fallback: EditFallback): boolean =>
+  fallback.failure === undefined &&
+  view.isInSync &&
+  view.sides.every((side) => hasStarted(side) && !isOlder(fallback, side));
+
+/** Finds what would have refused a restart. Nothing can refuse a shutdown by the guest OS, or the loss of a standby. */
+const findEditBlocker = ({ context: { observed }, edited, previous }: Attempt): string | undefined =>
+  findSourceBlocker(observed, previous) === undefined
+    ? (findSourceBlocker(observed, edited) ?? findNetworkChangeRefusal(observed, previous, edited))
+    : undefined;
+
+const formatFailure = (attempt: Attempt, cause: string): string =>
+  `the edit of the template's ${listEdits(attempt).join(", ").slice(0, 256)} is left out, because a replica could not start ` +
+  `with it: ${cause.slice(0, 768)}`;
+
+/** The standby of a VM that runs, or else the replica that has to boot it. */
+function findAwaitedSide(view: PairView): PairSide {
+  const running = findRunningSide(view);
+  return running === undefined
+    ? (view.sides.find(({ node }) => node === view.notes.coldStart?.node) ?? findOwnerSide(view))
+    : peerOf(view, running);
+}
+
+/** The time is not reset while the error is absent, as it is whenever a failed VMI is recreated. */
+function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
+  const {
+    view,
+    context: { observed },
+  } = attempt;
+  const side = findAwaitedSide(view);
+  if (isStopRequested(view) || view.isInSync || (hasStarted(side) && !isSideDown(side))) {
+    return { ...fallback, failingSince: undefined };
+  }
+  const error = findError(attempt, fallback, side);
+  if (error === undefined) {
+    return fallback;
+  }
+  const { failingSince = new Date(observed.nowMs).toISOString() } = fallback;
+  const timeoutMs = ERROR_TIMEOUTS_MS[findRunningSide(view) === undefined ? "boot" : "standby"];
+  return elapsedSince(Date.parse(failingSince), observed.nowMs) >= timeoutMs
+    ? abandonAttempt(attempt, fallback, error)
+    : { ...fallback, failingSince };
+}
+
+/** Only an explicit error ends a rollback, so that a start that is merely slow is interrupted at most once. */
+function findError({ context, view }: Attempt, { failure }: EditFallback, side: PairSide): string | undefined {
+  const { observed } = context;
+  const { vmi, state } = side;
+  if (state.blocker !== undefined) {
+    // No VMI shows that the edited rules leave no node to take this one's place.
+    return failure === undefined ? findSideMismatch(context, side, findRunningSide(view)) : undefined;
+  }
+  if (vmi === undefined) {
+    return observed.refusal;
+  }
+  const isOverdue =
+    isFinal(vmi) || elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), observed.nowMs) >= START_TIMEOUT_MS;
+  return (
+    findInstanceError(observed, side) ??
+    (isOverdue && failure === undefined ? `the replica on ${side.node} did not start` : undefined)
+  );
+}
+
+/** The edit is not at fault if the replica was created without it: before it was made, or after its rollback. */
+function abandonAttempt(attempt: Attempt, fallback: EditFallback, error: string): EditFallback {
+  const { view, edited } = attempt;
+  const lacksEdit = startsWithOther(attempt, fallback, extractPinnedTemplate(edited));
+  const cause = lacksEdit || fallback.failure !== undefined ? findEditBlocker(attempt) : error;
+  const next = beginAttempt(view, fallback, cause === undefined ? undefined : formatFailure(attempt, cause));
+  const needsStop = cause === undefined ? lacksEdit : startsWithOther(attempt, fallback, fallback.template);
+  return needsStop ? { ...next, abortedCycle: readPower(view).cycle } : next;
+}
+
+/** The purpose for which a failed start has to be stopped, if any. A stop that has begun completes without a hold. */
+export const findRollbackHold = ({ pin }: GuestContext, view: PairView): string | undefined =>
+  pin?.fallback?.abortedCycle === readPower(view).cycle && !isStopRequested(view)
+    ? "to start with another template"
+    : undefined;
+
+/** Returns why a VMI that has no QEMU yet has to be recreated. */
+export function findAbandonedVmi({ observed, pin }: GuestContext, side: PairSide): string | undefined {
+  const { fallback } = pin ?? {};
+  return fallback !== undefined &&
+    isOlder(fallback, side) &&
+    (fallback.failure ?? findInstanceError(observed, side)) !== undefined
+    ? "it has not started, and its template is outdated"
+    : undefined;
+}
