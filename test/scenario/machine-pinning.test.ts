@@ -6,6 +6,7 @@ import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import type { ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
+import { planProtectedVm } from "../../src/operator/core/protected-vm.ts";
 import { PresetScenario, protectVm } from "./preset-scenario.ts";
 
 const onNetwork = (networkName: string): Json => ({ networks: [{ name: "lan", multus: { networkName } }] });
@@ -452,6 +453,25 @@ describe("a failing edit of a template", () => {
     scenario.cluster.findAttachment = () => bridge;
     await scenario.play(restart);
     expect(scenario.networks).toEqual(["late", "late"]);
+  });
+
+  test("is not assumed because a lost node has a taint", async () => {
+    const scenario = await startEdited({}, { labels: { version: "2" } });
+    const taints = [{ key: "node.kubernetes.io/out-of-service", effect: "NoExecute" }];
+    scenario.cluster.patch("Node", { namespace: "", name: "node-b" }, { spec: { taints } });
+    await scenario.play("power node-b off; wait 140");
+    expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+  });
+
+  test("never deletes a replica in use whose VMI is not reported as Running", async () => {
+    const scenario = await startEdited({ livenessProbe: { tcpSocket: { port: 22 } } });
+    const { cluster, replicas } = scenario;
+    for (const { metadata } of replicas) {
+      cluster.setStatus("VirtualMachineInstance", metadata, { phase: "Scheduled" });
+    }
+    const observed = cluster.observe("shop/web", { previous: undefined, refusal: undefined }, cluster.nowMs);
+    const { actions } = planProtectedVm(present(observed, "the VM"));
+    expect(actions.map(({ tag }) => tag)).toEqual(["applyPair"]);
   });
 
   test("is not rolled back if the VM was stopped on request", async () => {

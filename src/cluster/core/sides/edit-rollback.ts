@@ -172,12 +172,12 @@ function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
 }
 
 /** Only an explicit error ends a rollback, so that a start that is merely slow is interrupted at most once. */
-function findError({ context, view }: Attempt, { failure }: EditFallback, side: PairSide): string | undefined {
-  const { observed } = context;
+function findError(attempt: Attempt, { failure }: EditFallback, side: PairSide): string | undefined {
+  const { observed } = attempt.context;
   const { vmi, state } = side;
   if (state.blocker !== undefined) {
     // No VMI shows that the edited rules leave no node to take this one's place.
-    return failure === undefined ? findSideMismatch(context, side, findRunningSide(view)) : undefined;
+    return failure === undefined ? findNewMismatch(attempt, side) : undefined;
   }
   if (vmi === undefined) {
     return observed.refusal;
@@ -188,6 +188,14 @@ function findError({ context, view }: Attempt, { failure }: EditFallback, side: 
     findInstanceError(observed, side) ??
     (isOverdue && failure === undefined ? `the replica on ${side.node} did not start` : undefined)
   );
+}
+
+/** Finds why the edit excludes the side's node. A cause that holds without it, such as a lost node's taint, does not count. */
+function findNewMismatch({ context, view, edited, previous }: Attempt, side: PairSide): string | undefined {
+  const [before, after] = [previous, edited].map((source) =>
+    findSideMismatch({ observed: context.observed, source }, side, findRunningSide(view)),
+  );
+  return after === before ? undefined : after;
 }
 
 /** The edit is not at fault if the replica was created without it: before it was made, or after its rollback. */
