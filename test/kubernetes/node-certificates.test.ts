@@ -545,6 +545,17 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     stopping.abort();
     credentials.close();
   });
+
+  test("an operator whose clock is behind the API server's replaces nothing", async () => {
+    const certificates = startOperator({ nowMs: () => Date.now() });
+    const readAll = async (): Promise<string[]> => {
+      await certificates.reconcile();
+      return [await readBundle(), textOf(await readSecret("twinrun-quorum-tls"), "tls.crt")];
+    };
+    const before = await readAll();
+    const clock = jest.spyOn(Date, "now").mockReturnValue(Date.now() - 100 * 86_400_000);
+    expect(await readAll().finally(() => clock.mockRestore())).toEqual(before);
+  });
 });
 
 /** Requests a rotation as a user does. */
@@ -581,14 +592,3 @@ async function readRequestStatus(name: string): Promise<RequestStatus> {
 
 const awaitVerdict = (name: string): Promise<unknown> =>
   waitFor("verdict", async () => (await readRequestStatus(name)).conditions?.[0]);
-
-test("an operator whose clock is behind the API server's replaces nothing", async () => {
-  const certificates = startOperator({ nowMs: () => Date.now() });
-  const readAll = async (): Promise<string[]> => {
-    await certificates.reconcile();
-    return [await readBundle(), textOf(await readSecret("twinrun-quorum-tls"), "tls.crt")];
-  };
-  const before = await readAll();
-  const clock = jest.spyOn(Date, "now").mockReturnValue(Date.now() - 100 * 86_400_000);
-  expect(await readAll().finally(() => clock.mockRestore())).toEqual(before);
-});
