@@ -6,8 +6,8 @@ export type DailyWindow = { readonly fromMinute: number; readonly lengthMinutes:
 const DAY_MINUTES = 1_440;
 const TIME = "((?:[01][0-9]|2[0-3]):[0-5][0-9])";
 
-/** Undefined for a malformed or empty range, or an unknown zone. */
-export function parseDailyWindow(text: string): DailyWindow | undefined {
+/** Undefined for a missing, malformed or empty range, or an unknown zone. */
+export function parseDailyWindow(text = ""): DailyWindow | undefined {
   const [, from = "", to = "", timeZone = ""] = new RegExp(`^${TIME}-${TIME} (.+)$`).exec(text) ?? [];
   if (from === to || !isTimeZone(timeZone)) {
     return undefined;

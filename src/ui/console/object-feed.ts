@@ -151,5 +151,5 @@ async function watchObjects(feed: Feed, from: string): Promise<ReflectorEvent> {
 /** managedFields are often longer than the rest of the object. */
 const withoutManagedFields = (object: ConsoleObject): ConsoleObject => ({
   ...object,
-  metadata: { ...object.metadata, managedFields: undefined } as ConsoleObject["metadata"],
+  metadata: { ...object.metadata, managedFields: undefined },
 });

@@ -145,8 +145,8 @@ export function adviseNewerReplica(context: GuestContext, view: PairView): strin
     return `only the replica on ${one.node} can boot, and it may be stale: ${formatCommand(one.node)}`;
   }
   // Engines that refuse each other have compared newer facts than these reports.
-  const isDisputed = usable.some(({ report }) =>
-    report?.conditions.some(({ reason }) => reason === "GenerationConflict"),
+  const isDisputed = usable.some(
+    ({ report }) => report?.conditions.some(({ reason }) => reason === "GenerationConflict") === true,
   );
   const complete = usable.find((side) => !isDisputed && continuesReplica(side, peerOf(view, side)));
   return complete === undefined

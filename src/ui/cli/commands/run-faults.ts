@@ -79,8 +79,9 @@ async function clearNode(session: Session, [target, ...more]: readonly string[])
       "faults clear --all-namespaces needs one NODE or NODE/COMPONENT, and takes no NAME or --namespace",
     );
   }
-  const vms = sortObjects(await listObjects<ProtectedVmView>(session, kinds.protectedVm)).filter(({ status }) =>
-    status?.faults?.some(({ node, component }) => [node, `${node}/${component}`].includes(target)),
+  const vms = sortObjects(await listObjects<ProtectedVmView>(session, kinds.protectedVm)).filter(
+    ({ status }) =>
+      status?.faults?.some(({ node, component }) => [node, `${node}/${component}`].includes(target)) === true,
   );
   const offers = vms.flatMap((vm) => {
     const offer = offerClear(vm, target);

@@ -40,7 +40,7 @@ function checkShutdown(config: Json): Finding {
 /** The kubelet reports no hostPath or Block volumes. */
 function checkFileSystems(stats: Json): readonly Finding[] {
   const volumes = readObjects(stats, "pods")
-    .filter((pod) => readText(pod, "podRef", "name")?.startsWith("virt-launcher-"))
+    .filter((pod) => readText(pod, "podRef", "name")?.startsWith("virt-launcher-") === true)
     .flatMap((pod) => readObjects(pod, "volume"))
     // The state of a TPM or of UEFI does not grow.
     .filter((volume) => readText(volume, "pvcRef", "name")?.startsWith("persistent-state-for-") === false);
