@@ -130,6 +130,8 @@ function provideModules(tree: string): void {
     readFileSync(join(root, "package-lock.json"), "utf8").replaceAll(/"name": "twinrun",\s+"version": ".*"/g, ""),
   );
   if (checkoutLock === releaseLock) {
+    // With any other lock file, the release's setup script would run `npm ci`, which empties the directory behind the link.
+    copyFileSync(join(checkout, "package-lock.json"), join(tree, "package-lock.json"));
     symlinkSync(join(checkout, "node_modules"), join(tree, "node_modules"));
   } else {
     execFileSync("bash", ["config/tools/setup.sh", "modules"], { cwd: tree, stdio: "ignore" });
