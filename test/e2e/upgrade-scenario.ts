@@ -222,7 +222,9 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
       const counts = runningVms.map(({ name }) => seen.filter(({ guest }) => guest.startsWith(`${name}-`)).length);
-      expect(counts).toEqual(before.map((vm) => 2 + (what === "upgrade" ? countRenewals(vm, from) : 0)));
+      // Operators before 0.3.0 do not renew a VM for another hook.
+      const renews = what === "upgrade" || (what === "rollback" && !["0.1.0", "0.2.0"].includes(earlier.tag));
+      expect(counts).toEqual(before.map((vm) => 2 + (renews ? countRenewals(vm, from) : 0)));
     }
     const { items } = await platform.cluster.list(pairs, { namespace: systemNamespace });
     const opened = items.map((pair) => parseGuestPair(pair, pair.metadata.name));
