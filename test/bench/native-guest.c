@@ -51,7 +51,11 @@ static uint8_t *ram;
 static void *region;
 static int listener, taps[2];
 /* `vector` is large enough for a QEMUIOVector. */
-static struct request { uint64_t vector[8]; struct iovec data; bool is_busy; } requests[DEPTH_MAX];
+static struct request {
+  uint64_t vector[8];
+  struct iovec data;
+  bool is_busy;
+} requests[DEPTH_MAX];
 
 static uint64_t now_ns(void) {
   struct timespec now;
@@ -217,7 +221,7 @@ static void on_command(void *unused) {
     submit_writes();
   }
   dprintf(client, "{\"atMs\":%f,\"pages\":%lu,\"pausedMs\":%f,\"writes\":%lu}", (double)now_ns() / 1e6, pages,
-    (double)paused_ns / 1e6, writes);
+          (double)paused_ns / 1e6, writes);
   close(client);
 }
 
@@ -235,7 +239,10 @@ static void on_machine_ready(void *notifier, void *unused) {
 }
 
 __attribute__((constructor)) static void start_native_guest(void) {
-  static struct { void (*notify)(void *, void *); void *links[2]; } notifier = { .notify = on_machine_ready };
+  static struct {
+    void (*notify)(void *, void *);
+    void *links[2];
+  } notifier = { .notify = on_machine_ready };
   if (qemu_add_machine_init_done_notifier && getenv("TWINRUN_GUEST") != NULL) {
     qemu_add_machine_init_done_notifier(&notifier);
   }

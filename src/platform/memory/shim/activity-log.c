@@ -87,8 +87,9 @@ void init_activity_log(char **arguments) {
     logs[index] = (struct log){ .fd = -1 };
   }
   int fd = memfd_create("twinrun-activity", MFD_CLOEXEC);
-  void *at = fd < 0 || ftruncate(fd, sizeof *activity) != 0 ? MAP_FAILED
-    : (void *)syscall(SYS_mmap, NULL, sizeof *activity, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+  void *at = fd < 0 || ftruncate(fd, sizeof *activity) != 0
+               ? MAP_FAILED
+               : (void *)syscall(SYS_mmap, NULL, sizeof *activity, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
   if (at != MAP_FAILED) {
     activity = at;
   } else if (fd >= 0) {
@@ -218,8 +219,8 @@ static bool log_extents(struct slot *slot, struct log *log, uint32_t generation,
   }
   /* Another thread may have done the work meanwhile. */
   to = is_marked(slot, generation, from, to) ? from : to;
-  bool may_write = LOAD(slot->error) != 0 || (from == to && !needs_deadline(log))
-    || write_log(slot, log, generation, from, to) || abandon_log(slot, log);
+  bool may_write = LOAD(slot->error) != 0 || (from == to && !needs_deadline(log)) || write_log(slot, log, generation, from, to)
+                   || abandon_log(slot, log);
   unlock_log(log);
   return may_write;
 }
@@ -268,7 +269,9 @@ ssize_t pwritev64v2(int fd, const struct iovec *iov, int count, off_t offset, in
 
 static bool log_request(const struct iocb *request) {
   size_t bytes = request->aio_lio_opcode == IOCB_CMD_PWRITE ? request->aio_nbytes
-    : request->aio_lio_opcode == IOCB_CMD_PWRITEV ? sum_bytes((const struct iovec *)request->aio_buf, (int)request->aio_nbytes) : 0;
+                 : request->aio_lio_opcode == IOCB_CMD_PWRITEV
+                   ? sum_bytes((const struct iovec *)request->aio_buf, (int)request->aio_nbytes)
+                   : 0;
   return log_activity((int)request->aio_fildes, request->aio_offset, bytes);
 }
 

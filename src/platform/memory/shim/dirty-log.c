@@ -37,25 +37,31 @@ enum { COMMAND_STOP, COMMAND_START, COMMAND_SYNC };
 enum status { STATUS_OK, STATUS_NO_SYMBOLS, STATUS_NOT_STARTED, STATUS_NO_MEMORY, STATUS_MIGRATING, STATUS_SELF_TEST_FAILED };
 enum { BLOCK_COMPARED = 1, BLOCK_CANARY = 2 };
 
-struct block { uint64_t address; uint32_t pages, first_group, flags, pad; };
+struct block {
+  uint64_t address;
+  uint32_t pages, first_group, flags, pad;
+};
 struct header {
   uint32_t version, request_fd, status, responses;        /* 0: written by the shim */
   uint32_t checkpoints, losses, sync_ns, pad;             /* 16: `losses` counts syncs that may have missed writes */
   uint32_t command, requests, groups_count, blocks_count; /* 32: written by the engine */
   struct block blocks[MAPPINGS];                          /* 48 */
 };
-_Static_assert(offsetof(struct header, blocks) == 48 && sizeof(struct header) <= HEADER_BYTES, "layout is shared with dirty-log.ts");
+_Static_assert(offsetof(struct header, blocks) == 48 && sizeof(struct header) <= HEADER_BYTES,
+               "layout is shared with dirty-log.ts");
 
 /* QEMU's constants. Logging is requested in the name of the dirty limit, which KubeVirt never sets. */
 enum { DIRTY_MEMORY_MIGRATION = 2, GLOBAL_DIRTY_MIGRATION = 1 << 0, GLOBAL_DIRTY_LIMIT = 1 << 2 };
-struct snapshot { uint64_t start, end, words[]; };
+struct snapshot {
+  uint64_t start, end, words[];
+};
 
 extern unsigned global_dirty_tracking QEMU_SYMBOL;
 extern bool tcg_allowed QEMU_SYMBOL;
 extern void memory_global_dirty_log_start(unsigned flags, void **error) QEMU_SYMBOL; /* `error` is ignored before QEMU 9.1. */
 extern void memory_global_dirty_log_stop(unsigned flags) QEMU_SYMBOL;
-extern struct snapshot *memory_region_snapshot_and_clear_dirty(void *region, uint64_t at, uint64_t bytes,
-  unsigned client) QEMU_SYMBOL;
+extern struct snapshot *memory_region_snapshot_and_clear_dirty(void *region, uint64_t at, uint64_t bytes, unsigned client)
+  QEMU_SYMBOL;
 extern void memory_region_set_dirty(void *region, uint64_t at, uint64_t bytes) QEMU_SYMBOL;
 extern void *memory_region_from_host(void *address, uint64_t *offset) QEMU_SYMBOL;
 extern void *qemu_ram_block_from_host(void *address, bool round_offset, uint64_t *offset) QEMU_SYMBOL;
@@ -79,7 +85,10 @@ static bool is_logging;
 
 /* ---- QEMU's log ---- */
 
-struct ram { void *region; uint64_t offset, pages; };
+struct ram {
+  void *region;
+  uint64_t offset, pages;
+};
 
 /* Looked up for each use, because a block can be resized or unplugged. */
 static bool find_ram(const struct block *block, struct ram *ram) {
@@ -96,7 +105,8 @@ static bool find_ram(const struct block *block, struct ram *ram) {
 
 /* NULL unless the snapshot has the expected layout: whole words, beginning with the block's first page. */
 static struct snapshot *take_snapshot(const struct ram *ram) {
-  struct snapshot *snapshot = memory_region_snapshot_and_clear_dirty(ram->region, 0, ram->pages * PAGE_BYTES, DIRTY_MEMORY_MIGRATION);
+  struct snapshot *snapshot =
+    memory_region_snapshot_and_clear_dirty(ram->region, 0, ram->pages * PAGE_BYTES, DIRTY_MEMORY_MIGRATION);
   if (snapshot->start == ram->offset && snapshot->end == ram->offset + (ram->pages + 63) / 64 * 64 * PAGE_BYTES) {
     return snapshot;
   }
@@ -301,16 +311,17 @@ static void on_request(void *opaque) {
 
 static bool has_symbols(void) {
   return &global_dirty_tracking && memory_global_dirty_log_start && memory_global_dirty_log_stop
-    && memory_region_snapshot_and_clear_dirty && memory_region_set_dirty && memory_region_from_host && qemu_ram_block_from_host
-    && qemu_ram_get_offset && qemu_ram_get_used_length && qemu_set_fd_handler && runstate_is_running && pause_all_vcpus
-    && resume_all_vcpus && g_free;
+         && memory_region_snapshot_and_clear_dirty && memory_region_set_dirty && memory_region_from_host && qemu_ram_block_from_host
+         && qemu_ram_get_offset && qemu_ram_get_used_length && qemu_set_fd_handler && runstate_is_running && pause_all_vcpus
+         && resume_all_vcpus && g_free;
 }
 
 void init_dirty_log(void) {
   memfd = memfd_create("twinrun-dirty-log", MFD_CLOEXEC);
   int request_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-  void *at = memfd < 0 || request_fd < 0 || ftruncate(memfd, HEADER_BYTES) != 0 ? MAP_FAILED
-    : (void *)syscall(SYS_mmap, NULL, (size_t)HEADER_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, memfd, (off_t)0);
+  void *at = memfd < 0 || request_fd < 0 || ftruncate(memfd, HEADER_BYTES) != 0
+               ? MAP_FAILED
+               : (void *)syscall(SYS_mmap, NULL, (size_t)HEADER_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, memfd, (off_t)0);
   if (at == MAP_FAILED) {
     close(memfd);
     close(request_fd);

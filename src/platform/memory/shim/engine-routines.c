@@ -15,7 +15,10 @@
 enum { HASH_BYTES = 16 };
 enum { LIST_QUEUED, LIST_RUNNING, LIST_DONE };
 
-struct write { const uint8_t *data; uint64_t bytes, offset; };
+struct write {
+  const uint8_t *data;
+  uint64_t bytes, offset;
+};
 
 /* OpenSSL's, from the Node binary. */
 extern uint8_t *SHA256(const uint8_t *data, size_t bytes, uint8_t *digest) __attribute__((weak));

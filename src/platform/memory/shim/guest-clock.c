@@ -45,11 +45,15 @@ extern int64_t cpu_get_clock(void) QEMU_SYMBOL;
 extern int64_t cpu_get_ticks(void) QEMU_SYMBOL;
 extern void *qemu_add_vm_change_state_handler_prio(void (*callback)(void *, bool, int), void *opaque, int priority) QEMU_SYMBOL;
 
-struct clock { int64_t *offset, saved; };
+struct clock {
+  int64_t *offset, saved;
+};
 static struct clock time_clock, tick_clock;
-static struct { int64_t ns, ticks; } started;
-static bool is_own_pause;                             /* The guest was paused by a checkpoint or by the engine. */
-static enum { SET, SKIP } kvmclock;                   /* Whether QEMU's KVM_SET_CLOCK is applied. */
+static struct {
+  int64_t ns, ticks;
+} started;
+static bool is_own_pause;           /* The guest was paused by a checkpoint or by the engine. */
+static enum { SET, SKIP } kvmclock; /* Whether QEMU's KVM_SET_CLOCK is applied. */
 static int64_t kvmclock_lost;
 static uint64_t kvmclock_at_stop;
 static bool is_tsc_set;
@@ -151,7 +155,10 @@ static int raw_ioctl(int fd, unsigned long request, void *argument) {
 
 /* Sets KVM's TSC to the value that QEMU is about to restore, so that all vCPUs get the same offset. */
 static void set_tsc(int vcpu, uint64_t desired) {
-  struct { struct kvm_msrs head; struct kvm_msr_entry entry; } current = { .head.nmsrs = 1, .entry.index = MSR_TSC };
+  struct {
+    struct kvm_msrs head;
+    struct kvm_msr_entry entry;
+  } current = { .head.nmsrs = 1, .entry.index = MSR_TSC };
   uint64_t offset;
   struct kvm_device_attr attribute = { .group = KVM_VCPU_TSC_CTRL, .attr = KVM_VCPU_TSC_OFFSET, .addr = (uintptr_t)&offset };
   if (raw_ioctl(vcpu, KVM_GET_DEVICE_ATTR, &attribute) == 0 && raw_ioctl(vcpu, KVM_GET_MSRS, &current) == 1) {

@@ -19,7 +19,9 @@
 
 enum { BLOCK_BYTES = 256, BUFFER_BYTES = 1 << 20 };
 
-struct record { uint32_t zeros, bytes; } __attribute__((packed));
+struct record {
+  uint32_t zeros, bytes;
+} __attribute__((packed));
 
 extern bool runstate_is_running(void) QEMU_SYMBOL;
 

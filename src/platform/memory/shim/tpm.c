@@ -28,15 +28,26 @@ enum { CMD_INIT = 2, CMD_GET_STATEBLOB = 12, CMD_SET_STATEBLOB = 13, CMD_SET_DAT
 enum { BLOB_PERMANENT = 1, BLOB_VOLATILE, BLOB_SAVESTATE };
 enum { INIT_DELETE_VOLATILE = 1, RESULT_NO_BLOB = 0x800, RESULT_BYTES = 4, BLOB_HEADER_BYTES = 16, BLOB_BYTES_MAX = 256 << 10 };
 
-struct tpm_list { struct tpm_list *next; struct { char *id; } *value; };
+struct tpm_list {
+  struct tpm_list *next;
+  struct {
+    char *id;
+  } *value;
+};
 extern struct tpm_list *qmp_query_tpm(void **error) QEMU_SYMBOL;
 extern void *qemu_find_tpm_be(const char *id) QEMU_SYMBOL;
 extern void tpm_backend_finish_sync(void *backend) QEMU_SYMBOL;
 
 /* swtpm's responses: u32 result, flags, total length and length, big-endian, followed by the blob. */
-static struct blob { size_t bytes; uint8_t response[BLOB_BYTES_MAX]; } blobs[BLOB_SAVESTATE], *recording;
+static struct blob {
+  size_t bytes;
+  uint8_t response[BLOB_BYTES_MAX];
+} blobs[BLOB_SAVESTATE], *recording;
 static const uint8_t zeros[BLOB_HEADER_BYTES];
-static struct { const uint8_t *at; size_t bytes; } replay;
+static struct {
+  const uint8_t *at;
+  size_t bytes;
+} replay;
 
 static int last_pair[2] = { -1, -1 }, control_fd = -1, data_fd = -1;
 static ino_t control_inode;
@@ -66,8 +77,8 @@ int socketpair(int domain, int type, int protocol, int fds[2]) {
 static void detect_sockets(int fd, const struct msghdr *message) {
   const struct cmsghdr *control = CMSG_FIRSTHDR(message);
   if (control != NULL && control->cmsg_type == SCM_RIGHTS && memcmp(CMSG_DATA(control), &last_pair[1], sizeof(int)) == 0
-      && message->msg_iov->iov_len == 4 && read_word(message->msg_iov->iov_base, 0) == CMD_SET_DATAFD
-      && qmp_query_tpm && qemu_find_tpm_be && tpm_backend_finish_sync) {
+      && message->msg_iov->iov_len == 4 && read_word(message->msg_iov->iov_base, 0) == CMD_SET_DATAFD && qmp_query_tpm
+      && qemu_find_tpm_be && tpm_backend_finish_sync) {
     control_fd = fd;
     control_inode = read_inode(fd);
     data_fd = last_pair[0];

@@ -44,7 +44,11 @@ struct field {
   void *exists;
 };
 typedef int transfer(void *file, void *value, size_t size, const struct field *field);
-struct field_type { const char *name; transfer *load, *save; void *reserved[4]; };
+struct field_type {
+  const char *name;
+  transfer *load, *save;
+  void *reserved[4];
+};
 
 extern const struct field_type vmstate_info_bool QEMU_SYMBOL, vmstate_info_uint16 QEMU_SYMBOL, vmstate_info_uint32 QEMU_SYMBOL,
   vmstate_info_uint64 QEMU_SYMBOL, vmstate_info_unused_buffer QEMU_SYMBOL, vmstate_info_uint8 QEMU_SYMBOL,
@@ -137,7 +141,8 @@ static size_t count_fields(const struct field *fields) {
     if (field->name == NULL) {
       return count;
     }
-    if (!is_readable(field->name, 1) || field->exists != NULL || field->offset > DEVICE_BYTES_MAX || field->size > QUEUE_BYTES_MAX) {
+    if (!is_readable(field->name, 1) || field->exists != NULL || field->offset > DEVICE_BYTES_MAX
+        || field->size > QUEUE_BYTES_MAX) {
       break;
     }
   }
@@ -148,7 +153,7 @@ static size_t count_fields(const struct field *fields) {
 static size_t measure_plain(const struct field *field) {
   const struct field_type *type = field->type;
   bool is_plain = type == &vmstate_info_bool || type == &vmstate_info_uint16 || type == &vmstate_info_uint32
-    || type == &vmstate_info_uint64 || type == &vmstate_info_unused_buffer;
+                  || type == &vmstate_info_uint64 || type == &vmstate_info_unused_buffer;
   if (!is_plain || type == NULL || (field->flags & ~(VMS_SINGLE | VMS_ARRAY | VMS_BUFFER))) {
     return 0;
   }
@@ -229,7 +234,7 @@ static bool saves_same_bytes(const struct array *array, void **stock, void **cha
     memset(find_queues(array->queues, sample->device) + used[i] * array->queues->size, 1, array->queues->size);
     ssize_t bytes = save(stock, sample->device, sample->expected, sizeof sample->expected);
     is_same = bytes > 0 && save(changed, sample->device, sample->actual, sizeof sample->actual) == bytes
-      && memcmp(sample->expected, sample->actual, (size_t)bytes) == 0;
+              && memcmp(sample->expected, sample->actual, (size_t)bytes) == 0;
   }
   free(sample);
   return is_same;
@@ -268,8 +273,9 @@ static uint32_t replace_fields(void **description, void *context) {
       void *changed[DESCRIPTION_WORDS];
       memcpy(changed, description, sizeof changed);
       changed[word] = array->fields;
-      return !saves_same_bytes(array, description, changed) ? QUEUES_DIFFERENT
-        : write_constant(&description[word], &changed[word], sizeof *changed) ? QUEUES_FAST : QUEUES_READ_ONLY;
+      return !saves_same_bytes(array, description, changed)                        ? QUEUES_DIFFERENT
+             : write_constant(&description[word], &changed[word], sizeof *changed) ? QUEUES_FAST
+                                                                                   : QUEUES_READ_ONLY;
     }
   }
   return QUEUES_NOT_FOUND;
@@ -300,7 +306,8 @@ static uint32_t find_and_replace(const char *name, uint32_t (*replace)(void **fo
     if (segment->p_type != PT_LOAD || !(segment->p_flags & PF_W)) {
       continue;
     }
-    void **word = (void **)((program.dlpi_addr + segment->p_vaddr) & -sizeof *word), **end = word + segment->p_filesz / sizeof *word;
+    void **word = (void **)((program.dlpi_addr + segment->p_vaddr) & -sizeof *word),
+         **end = word + segment->p_filesz / sizeof *word;
     for (; result == QUEUES_NOT_FOUND && word + DESCRIPTION_WORDS <= end; word++) {
       if ((uintptr_t)*word > program.dlpi_addr && is_readable(*word, name_bytes) && memcmp(*word, name, name_bytes) == 0) {
         result = replace(word, context);
@@ -324,7 +331,10 @@ static void on_machine_ready(void *notifier, void *unused) {
 }
 
 void skip_unused_queues(void) {
-  static struct { void (*notify)(void *, void *); void *links[2]; } notifier = { .notify = on_machine_ready };
+  static struct {
+    void (*notify)(void *, void *);
+    void *links[2];
+  } notifier = { .notify = on_machine_ready };
   if (!vmstate_save_state || !qio_channel_file_new_fd || !qemu_file_new_output || !qemu_put_buffer || !qemu_fclose || !object_unref
       || !qemu_add_machine_init_done_notifier || !dl_iterate_phdr(select_qemu, NULL)) {
     shared->queue_saving = QUEUES_NOT_FOUND;
