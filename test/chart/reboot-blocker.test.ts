@@ -1,11 +1,11 @@
-/** kured's decision on the chart's rules, with the flags of docs/guides/upgrade-hosts.md. */
+/** kured's decision on the chart's rules, with the flags of docs/guides/maintenance.md. */
 import { expect, test } from "@jest/globals";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { read } from "../repository.ts";
 import { encodeSeries, renderRules, runRuleTests } from "./alert-rules.ts";
 import type { Json } from "./chart.ts";
 
-const [, filter = ""] = /--alert-filter-regexp=(\S+)/.exec(read("docs/guides/upgrade-hosts.md").text) ?? [];
+const [, filter = ""] = /--alert-filter-regexp=(\S+)/.exec(read("docs/guides/maintenance.md").text) ?? [];
 
 /** kured queries ALERTS, and blocks if a series has a value other than 0 and a name that matches. It reads no node label. */
 const expectBlocked = (minute: number, ...blocked: readonly string[]): readonly Json[] =>
