@@ -177,7 +177,7 @@ function revoked({ identity }: RevocableCertificate): NetFailure {
   const peer = identity === undefined ? "the peer" : encodePeerUri(identity);
   return new NetFailure(
     { code: "UntrustedCertificate", reason: "CERT_REVOKED" },
-    `the certificate of ${peer} is revoked: issue a new one once that host can be trusted again (docs/concepts/security.md)`,
+    `the certificate of ${peer} is revoked: issue a new one once that host can be trusted again (docs/guides/certificates.md)`,
   );
 }
 
