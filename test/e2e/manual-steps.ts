@@ -14,16 +14,30 @@ const root = join(import.meta.dirname, "../..");
 /** The plugin's commands that prompt. A test has no terminal. */
 const PROMPTING = /^kubectl twinrun (failover|retired release|maintenance \S+ begin) .*/gm;
 
-/** The shell blocks under the heading of a numbered step. */
-export const readStep = (page: string, step: number): readonly string[] => readBlocks(page, `${step}. `);
+/** The shell blocks under the heading of a numbered step. On a page with several procedures, `procedure` is the heading of one. */
+export function readStep(page: string, step: number, procedure?: string): readonly string[] {
+  return procedure === undefined
+    ? readBlocks(page, `${step}. `)
+    : listBlocks(findSection(readSection(page, procedure), `### ${step}. `, procedure), "sh");
+}
 
 /** The blocks of one language under a heading. */
 export function readBlocks(page: string, heading: string, language = "sh"): readonly string[] {
-  const sections = readFileSync(join(root, "docs/guides", page), "utf8").split(/^## /m);
-  const section = present(
-    sections.find((each) => each.startsWith(heading)),
-    `${page} has a heading ${heading}`,
-  );
+  return listBlocks(readSection(page, heading), language);
+}
+
+function readSection(page: string, heading: string): string {
+  return findSection(readFileSync(join(root, "docs/guides", page), "utf8"), `## ${heading}`, page);
+}
+
+/** The text from a heading, such as `## Install`, to the next one of its level. */
+function findSection(text: string, heading: string, textName: string): string {
+  const [level = ""] = heading.split(" ");
+  const section = text.split(new RegExp(`^(?=${level} )`, "m")).find((each) => each.startsWith(heading));
+  return present(section, `${textName} has a heading ${heading}`);
+}
+
+function listBlocks(section: string, language: string): readonly string[] {
   const blocks = [...section.matchAll(/^```(\w+)\n(.*?)^```/gms)];
   return blocks.flatMap(([, name, block = ""]) => (name === language ? [block] : []));
 }

@@ -1,5 +1,5 @@
 /**
- * The pages "A node is lost for good" and "Replace a server", followed command by command. The VM is an adopted
+ * The page "Replace or remove a server", followed command by command. The VM is an adopted
  * VirtualMachine whose own replica is on node-b, because that replica cannot move to another node.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -16,8 +16,10 @@ import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
 
 const guest = { name: "web", kind: "busybox", address: "10.77.0.71" } as const;
-const lostNode = (step: number): readonly string[] => readStep("lost-node.md", step);
-const replaceServer = (step: number): readonly string[] => readStep("replace-server.md", step);
+const PAGE = "replace-server.md";
+const removal = (step: number): readonly string[] => readStep(PAGE, step, "Remove a working server");
+const lostNode = (step: number): readonly string[] => readStep(PAGE, step, "Recover from a lost server");
+const replacement = (step: number): readonly string[] => readStep(PAGE, step, "Add a replacement");
 
 describeOnCluster(import.meta.filename)("following the manual,", () => {
   let platform: Platform;
@@ -42,18 +44,18 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
     }
   }
 
-  /** Steps 3 to 5 of "Replace a server". */
+  /** Steps 1 to 3 of "Add a replacement". */
   async function addServer(node: string): Promise<void> {
     const names = { "node-b": node };
-    const [list = "", remove = ""] = replaceServer(3);
+    const [list = "", remove = ""] = replacement(1);
     const volumes = [...(await runBlocks(platform, [list], names)).matchAll(/^(pvc-\S+) +(\S+) +(\S+)/gm)];
     for (const [, VOLUME = "", , CLAIM = ""] of volumes.filter(([, , namespace]) => namespace === tenantNamespace)) {
       await runBlocks(platform, [remove], { CLAIM, VOLUME });
     }
-    const [allow = "", wait = ""] = replaceServer(4);
+    const [allow = "", wait = ""] = replacement(2);
     await runBlocks(platform, [allow], names);
     await platform.lab.powerOn(node);
-    await runBlocks(platform, [wait, ...replaceServer(5)], names);
+    await runBlocks(platform, [wait, ...replacement(3)], names);
     const [, member] = present(
       /data-twinrun-etcd-(\d)/.exec(volumes.join()) ?? undefined,
       `${node} had an etcd member`,
@@ -90,7 +92,7 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
       await runBlocks(platform, lostNode(6), { CLAIM });
       await kubectl(platform, "wait", `pvc/${CLAIM}`, "--for=delete", "--namespace", tenantNamespace, "--timeout=2m");
       await waitUntil("its etcd member is Pending", async () =>
-        (await runBlocks(platform, lostNode(7))).includes("Pending"),
+        (await runBlocks(platform, replacement(3))).includes("Pending"),
       );
     },
     2 * faultMsMax,
@@ -110,11 +112,11 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
   test(
     "the server that runs the VM is replaced, and the VM's new volume gets a complete copy",
     async () => {
-      await runBlocks(platform, replaceServer(1));
+      await runBlocks(platform, removal(1));
       await destroyServer("node-b");
-      await runBlocks(platform, replaceServer(2));
+      await runBlocks(platform, removal(2));
       await addServer("node-b");
-      await runBlocks(platform, replaceServer(6));
+      await runBlocks(platform, replacement(4));
       await twinrun(platform, "verify", guest.name, "--namespace", tenantNamespace);
       await twinrun(platform, "switchover", guest.name, "--to", "node-b", "--namespace", tenantNamespace);
       await witness.waitForReplies();
