@@ -31,10 +31,8 @@ const version = readVersion();
 const imageNames = ["twinrun", "twinrun-hook", "twinrun-vault"];
 
 /** The first command on the page that starts with these words. */
-function findCommand(start: string): string {
-  const blocks = [...read("docs/start/install.md").text.matchAll(/^```sh\n(.*?)^```/gms)].map(
-    ([, block = ""]) => block,
-  );
+function findCommand(start: string, page = "docs/start/install.md"): string {
+  const blocks = [...read(page).text.matchAll(/^```sh\n(.*?)^```/gms)].map(([, block = ""]) => block);
   const commands = blocks.flatMap((block) => block.replaceAll(/\\\n\s*/g, "").split("\n"));
   return present(
     commands.find((command) => command.startsWith(start)),
@@ -167,7 +165,8 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
     );
 
     test("the API server accepts the sample unchanged", async () => {
-      expect(await runShell(findCommand("kubectl apply --filename config"), root)).toContain("web created");
+      const applySample = findCommand("kubectl apply --filename config", "docs/guides/protect.md");
+      expect(await runShell(applySample, root)).toContain("web created");
       await runShell(`kubectl label protectedvm web --namespace ${tenantNamespace} twinrun.dev/allow-delete=true`);
       await runShell(`kubectl delete protectedvm web --namespace ${tenantNamespace}`);
     });
