@@ -138,7 +138,7 @@ Other objects:
         namespace, or of the vault's namespace. See docs/guides/protect.md.
     rotate-authority:
       - TEXT
-      - Annotation of a CA Secret. Any value starts a CA rotation. See docs/guides/certificates.md#rotate-the-ca.
+      - Annotation of a CA Secret. Any value starts a CA rotation. See docs/guides/certificates.md.
     restored:
       - TEXT
       - >-
