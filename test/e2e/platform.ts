@@ -54,6 +54,8 @@ export type PlatformOptions = {
   readonly hasOlderLauncher?: true;
   /** The cluster has what hook.mode=Plugin needs. */
   readonly hasPlugins?: true;
+  /** The API groups whose requests the API server records. */
+  readonly auditedGroups?: readonly string[];
   readonly log: (line: string) => void;
 };
 
@@ -90,7 +92,7 @@ export async function sharePlatform(options: SharedOptions): Promise<Platform> {
 /** Starts a new cluster. Resolves when everything of Twinrun is ready. */
 export async function startPlatform(options: PlatformOptions): Promise<Platform> {
   await sharedCluster?.stop(); // Even an idle cluster takes CPU time.
-  const { kinds, releases = [], log } = options;
+  const { kinds, releases = [], auditedGroups, log } = options;
   const launchers = await provideLaunchers(options);
   const own = options.images ?? (await provideTwinrunImages(log));
   const images = [...launchers.map(({ archive }) => archive), ...own, ...releases.flatMap((each) => each.images)];
@@ -102,7 +104,13 @@ export async function startPlatform(options: PlatformOptions): Promise<Platform>
       disks[kind] = rootDisk;
     }
   }
-  const lab = await startLab({ ...options.topology, images, hasMutatingPolicies: options.hasPlugins, log });
+  const lab = await startLab({
+    ...options.topology,
+    images,
+    hasMutatingPolicies: options.hasPlugins,
+    auditedGroups,
+    log,
+  });
   let kubevirt: LabKubevirt | undefined;
   const platform = new Platform(lab, async () => {
     await kubevirt?.stop();

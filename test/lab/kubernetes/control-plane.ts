@@ -49,6 +49,8 @@ export type ControlPlaneOptions = {
   readonly findsServicesByName?: boolean;
   /** Enables MutatingAdmissionPolicies, which are off by default in this version. */
   readonly hasMutatingPolicies?: boolean | undefined;
+  /** The API server records the requests to these API groups; see {@link ControlPlane.auditLogPath}. */
+  readonly auditedGroups?: readonly string[] | undefined;
   /** The API server accepts the ID tokens of this provider; a user's name is the token's subject. */
   readonly oidc?: { readonly issuer: string; readonly clientId: string; readonly caPath: string };
 };
@@ -138,6 +140,11 @@ export class ControlPlane {
 
   get url(): string {
     return this.#settings.url;
+  }
+
+  /** A file of audit events, one JSON object per line. */
+  get auditLogPath(): string {
+    return join(this.#settings.directory, "audit.jsonl");
   }
 
   /** CA for additional user and node certificates. */
@@ -304,6 +311,21 @@ export class ControlPlane {
     ];
   }
 
+  /** Returns the API server's flags for the policy. */
+  #writeAuditPolicy(): string[] {
+    const { directory, auditedGroups } = this.#settings;
+    if (auditedGroups === undefined) {
+      return [];
+    }
+    const path = join(directory, "audit-policy.json");
+    const rules = [{ level: "Metadata", resources: auditedGroups.map((group) => ({ group })) }];
+    writeFileSync(
+      path,
+      JSON.stringify({ apiVersion: "audit.k8s.io/v1", kind: "Policy", omitStages: ["RequestReceived"], rules }),
+    );
+    return [`--audit-policy-file=${path}`, `--audit-log-path=${this.auditLogPath}`];
+  }
+
   #listApiServerArguments(): string[] {
     const { directory, address, port, findsServicesByName = false, oidc, hasMutatingPolicies = false } = this.#settings;
     const { authority: ca, server, kubeletClient, frontClient, tokenKey } = this.#certificates;
@@ -320,6 +342,7 @@ export class ControlPlane {
       ...[`--service-account-signing-key-file=${tokenKey.privatePath}`],
       ...[`--kubelet-client-certificate=${kubeletClient.certPath}`, `--kubelet-client-key=${kubeletClient.keyPath}`],
       "--kubelet-preferred-address-types=InternalIP",
+      ...this.#writeAuditPolicy(),
       ...(hasMutatingPolicies
         ? ["--feature-gates=MutatingAdmissionPolicy=true", "--runtime-config=admissionregistration.k8s.io/v1beta1=true"]
         : []),

@@ -31,6 +31,7 @@ export type KubernetesLabOptions = {
   readonly images?: readonly string[];
   /** Directory for the nodes' disks (several GiB). */
   readonly diskBase?: string;
+  readonly auditedGroups?: readonly string[] | undefined;
   readonly hasMutatingPolicies?: boolean | undefined;
   readonly log?: (line: string) => void;
 };
@@ -65,6 +66,7 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
             dataDirectory: join(directory, controlPlaneNode, "var-lib/etcd"),
           }),
       with: ["kube-controller-manager", "kube-scheduler"],
+      auditedGroups: options.auditedGroups,
       hasMutatingPolicies: options.hasMutatingPolicies,
     });
     log("the control plane is ready");

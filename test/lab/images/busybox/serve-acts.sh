@@ -4,7 +4,7 @@
 # is in it; changes so many MiB of memory over and over, until it is told to stop (storm: half of its memory at most); tells its
 # devices. As a shop: opens it (serve-orders, on ports 7600 to 7607), names its ledger, lets it dawdle; and until it is told to rest,
 # keeps so many loops busy, rewrites so many MiB of memory (24 at most) when it has nothing else to do, or writes a journal of
-# about 5 MiB a second to the second half of its disk.
+# about 5 MiB a second to the second half of its disk. It is also the control service of test/acceptance/guest.ts.
 
 # An i6300esb, for which this kernel has no driver: two stages of a second each, after which it fires.
 start_watchdog() {
@@ -48,13 +48,25 @@ write_journal() {
   usleep 300000
 }
 
+# A freeze needs a file system, and the first disk has none. The size excludes a cloud-init disk.
+mount_spare_disk() {
+  for disk in $(ls /sys/block | grep '^vd[b-z]'); do
+    [ -d /files ] || [ "$(cat "/sys/block/$disk/size")" -lt 65536 ] || mount_disk "$disk"
+  done
+  [ -d /files ]
+}
+
+mount_disk() { mke2fs "/dev/$1" >/dev/null 2>&1 && mkdir -p /files && mount "/dev/$1" /files; }
+
+token_sector=262143 # The last one of 128 MiB.
+
 read -r act argument || exit 0
 case $act in
   reboot) reboot -f ;;
   panic) echo 1 >/proc/sys/kernel/sysrq && echo c >/proc/sysrq-trigger ;;
   poweroff) poweroff -f ;;
   hang) start_watchdog ;;
-  mount) mke2fs "/dev/$argument" >/dev/null 2>&1 && mkdir -p /files && mount "/dev/$argument" /files && echo done ;;
+  mount) mount_disk "$argument" && echo done ;;
   write) echo "$argument" >/files/line && sync && cat /files/line ;;
   scribble) echo "$argument" >/files/draft && echo done ;; # In memory for a while.
   draw) printf '\033[?25l%s' "$argument" >/dev/tty1 && echo done ;; # Without a cursor, which blinks.
@@ -90,4 +102,14 @@ case $act in
   journal) make_noise && until_rest write_journal && echo done ;;
   rest) rm -f /tmp/churning && echo done ;;
   devices) echo $(ls /sys/block | grep ^vd) $(ls /sys/class/net | grep ^eth) $(nproc) ;;
+  boot) cat /proc/sys/kernel/random/boot_id ;;
+  store) echo "$argument" | dd of=/dev/vda seek=$token_sector conv=sync,notrunc,fsync oflag=direct 2>/dev/null && echo done ;;
+  load) dd if=/dev/vda skip=$token_sector count=1 iflag=direct 2>/dev/null | head -n 1 ;;
+  size)
+    last=$(($(cat /sys/block/vda/size) - 1))
+    echo $((512 * last + $(dd if=/dev/vda skip=$last count=1 iflag=direct 2>/dev/null | wc -c)))
+    ;;
+  lockup) echo 0 >/proc/sys/kernel/panic && echo 1 >/proc/sys/kernel/sysrq && echo c >/proc/sysrq-trigger ;;
+  agent) grep -qs guest_agent /sys/class/virtio-ports/*/name && echo yes || echo no ;;
+  touch) mount_spare_disk && touch /files/touched && echo done || echo no ;;
 esac

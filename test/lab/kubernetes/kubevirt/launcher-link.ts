@@ -11,7 +11,7 @@ import type { DomainReport } from "./domain-report.ts";
 import { findLauncher, hasQemu, type LauncherProcess } from "./pod-processes.ts";
 import { podPaths, type Vmi } from "./vmi.ts";
 
-export type LauncherCommand = "pause" | "unpause" | "reset" | "shutdown" | "destroy";
+export type LauncherCommand = "pause" | "unpause" | "reset" | "freeze" | "unfreeze" | "shutdown" | "destroy";
 
 export type LinkOptions = {
   readonly podUid: string;

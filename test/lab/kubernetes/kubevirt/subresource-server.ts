@@ -1,7 +1,7 @@
 /**
  * Stand-in for virt-api: the aggregated API `subresources.kubevirt.io` and the eviction webhook for launcher pods.
  *
- *   PUT virtualmachineinstances/NAME/{pause,unpause,reset}    virtualmachines/NAME/{start,stop,restart}
+ *   PUT virtualmachineinstances/NAME/{pause,unpause,reset,freeze,unfreeze}    virtualmachines/NAME/{start,stop,restart}
  *   GET virtualmachineinstances/NAME/{vnc,console}, with a WebSocket: instance-streams.ts
  *   PUT expand-vm-spec, GET virtualmachines/NAME/expand-spec: presets.ts
  *   eviction of a pod whose VMI has evictionStrategy External: sets status.evacuationNodeName and refuses with 429
@@ -149,7 +149,7 @@ export class SubresourceServer {
   }
 
   async #commandVmi(key: string, verb: string): Promise<ApiReply> {
-    if (verb !== "pause" && verb !== "unpause" && verb !== "reset") {
+    if (verb !== "pause" && verb !== "unpause" && verb !== "reset" && verb !== "freeze" && verb !== "unfreeze") {
       return refuse(404, `the lab has no ${verb}`);
     }
     const vmi = this.#options.controller.findVmi(key);
@@ -268,7 +268,7 @@ function refuse(code: number, message: string): ApiReply {
 }
 
 const verbs: Readonly<Record<string, readonly string[]>> = {
-  virtualmachineinstances: ["pause", "unpause", "reset"],
+  virtualmachineinstances: ["pause", "unpause", "reset", "freeze", "unfreeze"],
   virtualmachines: ["start", "stop", "restart"],
 };
 

@@ -84,7 +84,8 @@ export function planVmiStatus(observed: ObservedVmi): VmiStatus {
   const nodeName = pod?.spec.nodeName;
   const isPlaced = nodeName !== undefined && phase !== "Scheduling" && phase !== "Pending";
   return {
-    ...vmi.status,
+    ...Object.fromEntries(Object.entries(vmi.status ?? {}).filter(([key]) => key !== "fsFreezeStatus")),
+    ...describeFreeze(observed),
     phase,
     ...(isPlaced ? { nodeName, runtimeUser: 107 } : {}),
     ...(pod !== undefined && nodeName !== undefined ? { activePods: { [pod.metadata.uid]: nodeName } } : {}),
@@ -95,6 +96,9 @@ export function planVmiStatus(observed: ObservedVmi): VmiStatus {
     ...describeLauncher(pod),
   };
 }
+
+const describeFreeze = ({ report }: ObservedVmi): object =>
+  report?.isFrozen === true ? { fsFreezeStatus: "frozen" } : {};
 
 function describeLauncher(pod: LauncherPod | undefined): object {
   const image = pod?.spec.containers?.find(({ name }) => name === "compute")?.image;

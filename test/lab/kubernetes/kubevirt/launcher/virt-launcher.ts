@@ -7,7 +7,7 @@
  * The command socket serves HTTP instead of KubeVirt's gRPC. Its client is the lab's controller, acting as virt-handler:
  *
  *   POST /sync          a VMI as JSON: starts the domain; later calls hotplug disks and check for a pause (below)
- *   POST /unpause, /pause, /shutdown, /destroy, /reset
+ *   POST /unpause, /pause, /shutdown, /destroy, /reset, /freeze, /unfreeze
  *   GET  /events        streams the domain's state as JSON lines, starting with the current one
  *
  * KubeVirt behaviour that affects Twinrun is reproduced:
@@ -23,7 +23,7 @@ import { createServer, type IncomingMessage, type ServerResponse } from "node:ht
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { encodeDisks, encodeDomain } from "../domain-xml.ts";
-import { type DomainChoices, type DomainReport, parseChoices } from "../domain-report.ts";
+import { agentPollAnnotation, type DomainChoices, type DomainReport, parseChoices } from "../domain-report.ts";
 import { type Vmi, domainNameOf, migrationTargetAnnotation, podPaths } from "../vmi.ts";
 import { defineDomain, deviceLayouts, layoutVariable } from "./device-layout.ts";
 import { HookSidecars } from "./hook-sidecars.ts";
@@ -51,6 +51,7 @@ const layout = deviceLayouts.find((each) => each === process.env[layoutVariable]
 const qemuTimeoutMs = Number(flags["qemu-timeout"]) * 1_000;
 const defaultGraceSeconds = 30;
 const shutdownRetryMs = 2_000;
+const agentPollMs = 5_000;
 
 class Launcher {
   readonly #hooks: HookSidecars;
@@ -59,6 +60,7 @@ class Launcher {
   /** Paused on purpose: a sync leaves it alone. */
   #isPauseRequested = false;
   #isStarted = false;
+  #isFrozen = false;
   /** Set once the domain is defined. */
   #startTimeout: NodeJS.Timeout | undefined;
   #choices: DomainChoices | undefined;
@@ -127,6 +129,12 @@ class Launcher {
       case "/reset":
         await runVirsh("reset", domain);
         return;
+      case "/freeze":
+        await runVirsh("domfsfreeze", domain);
+        return;
+      case "/unfreeze":
+        await runVirsh("domfsthaw", domain);
+        return;
       default:
         throw new Error(`unknown command ${command}`);
     }
@@ -183,6 +191,22 @@ class Launcher {
       await this.#exit("Failed"); // Its event may have come before the response to the start.
     }
     this.#readState();
+    if (vmi.metadata.annotations?.[agentPollAnnotation] !== undefined) {
+      void this.#pollGuestAgent();
+    }
+  }
+
+  async #pollGuestAgent(): Promise<never> {
+    const request = JSON.stringify({ execute: "guest-fsfreeze-status" });
+    for (;;) {
+      await sleep(agentPollMs);
+      // As in KubeVirt, the last status remains while the agent does not respond.
+      const reply = await runVirsh("qemu-agent-command", domain, "--timeout", "2", request).catch(() => undefined);
+      if (reply !== undefined && reply.includes("frozen") !== this.#isFrozen) {
+        this.#isFrozen = !this.#isFrozen;
+        this.#readState();
+      }
+    }
   }
 
   /** Defines the domain as the hooks edit it, and returns that. */
@@ -226,7 +250,7 @@ class Launcher {
       this.#mustReadAgain = false;
       const now = await readDomainState(domain);
       if (now !== undefined && this.#report.state !== "ended") {
-        this.#publish(this.#choices === undefined ? now : { ...now, choices: this.#choices });
+        this.#publish(this.#choices === undefined ? now : { ...now, choices: this.#choices, isFrozen: this.#isFrozen });
       }
     }
   }
