@@ -1,5 +1,6 @@
-# A test VM and client pod for `make demo CLUSTER=existing`, on a cluster with KubeVirt and Multus.
+# A test VM and client pod for `make demo CLUSTER=existing` and `make e2e CLUSTER=existing`, on a cluster with KubeVirt and Multus.
 # Copy this file, adapt the network, addresses and storage, and pass the copy as GUEST=FILE.
+# Anyone on its network can hang the VM or power it off.
 apiVersion: v1
 kind: Namespace
 metadata:
@@ -50,6 +51,13 @@ spec:
     nodeSelector: { kubernetes.io/os: linux } # any two nodes that fit
   virtualMachineTemplate:
     spec:
+      # With CDI, uncomment this and replace the containerDisk by `dataVolume: { name: counter-system }`. That enables the cases
+      # for resizing, snapshots, export and import.
+      # dataVolumeTemplates:
+      #   - metadata: { name: counter-system }
+      #     spec:
+      #       source: { registry: { url: "docker://quay.io/containerdisks/debian:12" } }
+      #       storage: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 4Gi } } }
       template:
         spec:
           terminationGracePeriodSeconds: 0
@@ -67,6 +75,7 @@ spec:
               interfaces:
                 - name: lan
                   bridge: {}
+                  macAddress: "02:77:00:00:00:3c"
           volumes:
             - name: system
               containerDisk: { image: "quay.io/containerdisks/debian:12" }
@@ -76,7 +85,7 @@ spec:
                   version: 2
                   ethernets:
                     lan:
-                      match: { name: "en*" }
+                      match: { macaddress: "02:77:00:00:00:3c" }
                       addresses: [10.77.0.60/24]
                 userData: |
                   #cloud-config
@@ -86,7 +95,7 @@ spec:
                       content: |
                         #!/usr/bin/env python3
                         # "N" in; N on the disk; "N COUNT LAST" out, of which COUNT and LAST live in memory only.
-                        import os, socketserver
+                        import os, socketserver, subprocess, threading
                         class Conversation(socketserver.StreamRequestHandler):
                             def handle(self):
                                 count, last = 0, "-"
@@ -99,7 +108,24 @@ spec:
                                         count += 1
                                         self.wfile.write(f"{number} {count} {last}\n".encode())
                                         last = number
+                        # The control service that test/acceptance/guest.ts describes.
+                        scripts = {
+                            "boot": "cat /proc/sys/kernel/random/boot_id",
+                            "store": 'echo "$1" >/var/lib/token && sync && echo done',
+                            "load": "cat /var/lib/token",
+                            "size": "n=$(blockdev --getsz /dev/vda); dd if=/dev/vda of=/dev/null skip=$((n - 1)) && echo $((n * 512))",
+                            "devices": "echo $(ls /sys/block | grep ^vd) $(ls /sys/class/net | grep ^e) $(nproc)",
+                            "agent": "systemctl is-active --quiet qemu-guest-agent && echo yes || echo no",
+                            "touch": "touch /var/lib/touched && echo done",
+                            "lockup": "echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger",
+                            "poweroff": "poweroff",
+                        }
+                        class Control(socketserver.StreamRequestHandler):
+                            def handle(self):
+                                name, *words = self.rfile.readline().decode().split()
+                                subprocess.run(["sh", "-c", scripts[name], "sh", *words], stdout=self.connection)
                         socketserver.ThreadingTCPServer.allow_reuse_address = True
+                        threading.Thread(target=socketserver.ThreadingTCPServer(("", 7400), Control).serve_forever).start()
                         socketserver.ThreadingTCPServer(("", 7000), Conversation).serve_forever()
                     - path: /etc/systemd/system/counter.service
                       content: |

@@ -45,8 +45,8 @@ function run(command: readonly string[], settings: NodeJS.ProcessEnv): { status:
 }
 const runKind = (settings: NodeJS.ProcessEnv = {}): ReturnType<typeof run> =>
   run(["/bin/bash", join(home, "config/kind/run.sh")], settings);
-const runFaults = (settings: NodeJS.ProcessEnv): ReturnType<typeof run> =>
-  run([process.execPath, join(root, "test/demo/chapters/existing.ts"), "--faults", "all"], settings);
+const runSuite = (settings: NodeJS.ProcessEnv): ReturnType<typeof run> =>
+  run([process.execPath, join(root, "test/acceptance/main.ts")], settings);
 
 beforeEach(() => {
   home = mkdtempSync(join(tmpdir(), "twinrun-kind-"));
@@ -123,12 +123,16 @@ test.each([
 test("the chart and the sample use exactly the images that are loaded, and a failure is reported with its cause", () => {
   expect(runKind().status).toBe(0);
   const IMAGE_REGISTRY = findCall("make").at(-1)?.split("=")[1];
-  // Applying the sample fails only after the fake has read it. Deleting the VM fails too.
-  writeFileSync(join(home, "bin/kubectl"), "\ncase $1 in apply | delete) exit 1 ;; esac\n", { flag: "a" });
-  const { status, output } = runFaults({ IMAGE_REGISTRY });
+  // Applying the sample fails only after the fake has read it.
+  writeFileSync(join(home, "bin/kubectl"), "\ncase $1 in apply) exit 1 ;; esac\n", { flag: "a" });
+  const { status, output } = runSuite({ IMAGE_REGISTRY, CASES: "install,switchover,failover,snapshot" });
   expect(status).toBe(1);
-  expect(output).toContain('failed: the demo completes "Create a protected VM"');
-  expect(read("calls")).toMatch(/support-bundle.*\nkubectl label protectedvm.*\nkubectl delete protectedvm/);
+  expect(output.split("\nCases\n")[1]?.split("\n").slice(0, 4)).toEqual([
+    expect.stringMatching(/install +passed/),
+    expect.stringMatching(/switchover +FAILED .* kubectl apply .* exit status 1/),
+    expect.stringMatching(/failover +FAILED/),
+    expect.stringMatching(/snapshot +skipped .* dataVolumeTemplates/),
+  ]);
   expect(() => parseCommandLine(findCall("kubectl twinrun support-bundle").slice(2))).not.toThrow();
 
   const chart = templateChart({ vault: optionalParts.vault }, "--set", findCall("helm install").at(-1) ?? "");
@@ -137,3 +141,18 @@ test("the chart and the sample use exactly the images that are loaded, and a fai
   expect(listImages(chart.stdout)).toEqual(loaded);
   expect([...listImages(read("applied"))]).toEqual([[...loaded][0]]);
 });
+
+test("the suite changes neither an installation nor a VM that it has not created", () => {
+  const replies = `case "$1 $2" in "get deployments") echo '{"items":[{}]}' ;; "get protectedvm" | "get crd") echo {} ;; esac`;
+  writeFileSync(join(home, "bin/kubectl"), `\n${replies}\n`, { flag: "a" });
+  expect(runSuite({})).toEqual({ status: 1, output: expect.stringContaining("VM counter exists without the label") });
+  expect(read("calls")).not.toMatch(/^(?!kubectl get|kubectl twinrun support-bundle|helm list)./m);
+}, 60_000);
+
+test.each([{ CASES: "swichover" }, { SWITCHOVERS: "0" }, { ADDRESS: "10.77.0.60" }, { GUEST: "package.json" }])(
+  "the suite refuses %j before it contacts the cluster",
+  (settings) => {
+    expect(runSuite(settings)).toEqual({ status: 2, output: expect.stringContaining(Object.keys(settings).join()) });
+    expect(read("calls")).toBe("");
+  },
+);

@@ -11,7 +11,6 @@ import { mergeJson } from "../../../src/lib/json-merge.ts";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { queryGuest, sendGuestCommand } from "../../lab/guest-commands.ts";
-import { guestPorts } from "../../lab/guests.ts";
 import { findLauncher } from "../../lab/kubernetes/kubevirt/pod-processes.ts";
 import { podPaths, type Vmi } from "../../lab/kubernetes/kubevirt/vmi.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
@@ -105,28 +104,6 @@ describeOnCluster(import.meta.filename)("power", () => {
       expect(faults).toEqual([]);
       expect(acknowledgedCount).toBeGreaterThan(0);
       expect((await waitUntilProtected()).status?.term).toBe(1);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "a hung guest OS is reset in its pods",
-    async () => {
-      const readInstances = (): Promise<string> => get("vmi", "--output=jsonpath={.items[*].metadata.uid}");
-      const before = await readInstances();
-      await sendGuestCommand(platform.lab, guest, "panic");
-      await expect(
-        platform.lab.execute("c", [
-          "timeout",
-          "5",
-          "bash",
-          "-c",
-          `true <>/dev/tcp/${guest.address}/${guestPorts.echo}`,
-        ]),
-      ).rejects.toThrow();
-      await run("reset", "--yes");
-      await expectBooted();
-      expect(await readInstances()).toBe(before);
     },
     faultMsMax,
   );

@@ -1,4 +1,4 @@
-/** `kubectl twinrun resize` on a cluster: a template VM on block volumes, and an adopted VM on images. */
+/** `kubectl twinrun resize` beyond the acceptance suite: a rollback, and block volumes. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { formatDial, queryGuest } from "../../lab/guest-commands.ts";
 import { guestPorts } from "../../lab/guests.ts";
@@ -55,30 +55,13 @@ describeOnCluster(import.meta.filename)("resize", () => {
   }
 
   test(
-    "an image grows under a counting client, and the failover after it loses nothing",
+    "a VM that fits on no node comes back with its previous hardware",
     async () => {
       await platform.apply(buildMachine(adopted));
       await platform.apply(buildProtection(adopted));
       await platform.waitUntilReady(adopted.name, faultMsMax / 2);
-      await growAndFailOver(adopted, await ClusterWitness.watch(platform, adopted), 2_048);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "one restart adds a CPU, memory, a disk and an interface, and the VM keeps its data",
-    async () => {
-      const before = await readSectors(adopted, 0, "sha1sum");
       await run("resize adopted --cpus 2 --memory 160Mi --add-disk data=64Mi --nic second=lan --restart now");
-      expect(await readDevices(adopted)).toBe("vda vdb eth0 eth1 2");
-      expect(await readSectors(adopted, 0, "sha1sum")).toBe(before);
-    },
-    faultMsMax,
-  );
-
-  test(
-    "a VM that fits on no node comes back with its previous hardware",
-    async () => {
+      await platform.waitUntilReady(adopted.name, faultMsMax / 4);
       await expect(run("resize adopted --cpus 200 --remove-disk data --restart now")).rejects.toThrow(
         /Insufficient cpu/,
       );
@@ -94,7 +77,7 @@ describeOnCluster(import.meta.filename)("resize", () => {
   );
 
   test(
-    "block volumes grow too",
+    "a block volume grows under a counting client, and the failover after it loses nothing",
     async () => {
       await growAndFailOver(block, await ClusterWitness.start(platform, block), 256);
     },

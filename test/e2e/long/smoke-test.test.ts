@@ -1,7 +1,6 @@
-/** `kubectl twinrun doctor --smoke-test` on a cluster without a registry, so its VM has to boot from Twinrun's own image. */
+/** Interruptions of `kubectl twinrun doctor --smoke-test`. The acceptance suite has a complete run. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { once } from "node:events";
-import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { kubectl, spawnTwinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
@@ -23,35 +22,6 @@ describeOnCluster(import.meta.filename)("the smoke test", () => {
   afterAll(async () => {
     await platform.stop();
   }, timeoutMs);
-
-  test(
-    "passes on nodes that report their probes, and leaves nothing",
-    async () => {
-      const child = spawnTwinrun(platform, [...command, "--output", "wide"]);
-      child.stderr.pipe(process.stderr);
-      const [output] = await Promise.all([text(child.stdout), once(child, "exit")]);
-      log(output);
-      expect(child.exitCode).toBe(0);
-      expect(output.match(/ok +Shim:/g)).toHaveLength(3);
-      for (const check of [
-        "Protect",
-        "Write",
-        "Verify",
-        "Failover",
-        "Read",
-        "ProtectAgain",
-        "VerifyAgain",
-        "Pause",
-        "Resume",
-        "Tracking",
-        "Cleanup",
-      ]) {
-        expect(output).toMatch(new RegExp(`ok +${check}:`));
-      }
-      expect(await listLeftovers()).toBe("");
-    },
-    timeoutMs,
-  );
 
   test.each([
     ["SIGINT", 130],

@@ -5,7 +5,7 @@
  *
  * usage: counting-client.ts HOST PORT
  *
- * Prints a JSON line (CountingReport in chapters/existing.ts) five times a second, and exits when stdin closes.
+ * Prints a JSON line (CountingReport in guest.ts) five times a second, and exits when stdin closes.
  */
 import { connect } from "node:net";
 
