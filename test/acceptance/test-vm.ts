@@ -271,7 +271,7 @@ export class TestVm {
     ];
     const own = `${kinds.join()} ${this.scope} --selector ${OWN_SELECTOR}`;
     if ((await commands.list(own)).length > 0) {
-      await commands.show(`kubectl delete ${own} --ignore-not-found --cascade foreground ${commands.timeoutFlag}`);
+      await commands.show(`kubectl delete ${own} --ignore-not-found --cascade=foreground ${commands.timeoutFlag}`);
     }
   }
 }

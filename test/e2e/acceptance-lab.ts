@@ -38,7 +38,7 @@ export function configureSuite({ lab }: Platform): Readonly<Record<string, strin
     metadata: { annotations: { [agentPollAnnotation]: "true" } },
     spec: { domain: { devices: { interfaces } } },
   };
-  const programs = [...requirePrograms(["kubectl", "helm"]).values(), process.execPath];
+  const programs = [process.execPath, ...requirePrograms(["helm", "kubectl"]).values()];
   return {
     PATH: [...programs.map((path) => dirname(path)), process.env["PATH"]].join(":"),
     KUBECONFIG: lab.kubeconfigPath,

@@ -31,10 +31,9 @@ export const hardwareCases: readonly Case[] = [
       await vm.provideWithControl();
       const mib = Math.ceil(Number(await guest.query("size")) / MIB) + 128;
       await vm.expectConnectionKept("there", () => vm.twinrun("resize", `--disk ${manifest.diskName}=${mib}Mi --yes`));
-      const bytes = Number(await guest.query("size"));
-      assert(bytes >= mib * MIB, `the guest OS sees only ${bytes} bytes`);
+      assert.equal(Number(await guest.query("size")), mib * MIB);
       await vm.expectConnectionKept("elsewhere", () => vm.twinrun("failover", "--yes"));
-      assert.equal(Number(await guest.query("size")), bytes);
+      assert.equal(Number(await guest.query("size")), mib * MIB);
     },
   },
   {
