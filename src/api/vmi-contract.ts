@@ -24,6 +24,8 @@ export const vmiAnnotations = {
   macTranslation: "twinrun.dev/mac-translation",
   /** The image of the hook, and so of the shim, that the VMI was created with. */
   hookImage: "twinrun.dev/hook-image",
+  /** Written by the user. Any value but `on` turns the shim's optional speed-ups off, so a typo cannot prevent a start. */
+  speedups: "twinrun.dev/speedups",
 } as const;
 
 /** Label with the guest's name, on every object that the operator creates for it. */
@@ -55,6 +57,7 @@ export const qemuEnvironment = {
   guest: "TWINRUN_GUEST",
   node: "TWINRUN_NODE",
   macTranslation: "TWINRUN_MAC_TRANSLATION",
+  speedups: "TWINRUN_SPEEDUPS",
 } as const;
 
 /** A directory of the pod that QEMU and the engine share for sockets and pipes; the agent creates it, owned by QEMU's user. */

@@ -31,10 +31,15 @@ const CHIPSET_REGISTERS = 0xfed1_c000;
 const QUEUE = { select: 0x16, size: 0x18, enable: 0x1c, descriptors: 0x20, available: 0x28, used: 0x30 };
 
 type Qemu = { readonly pid: number; readonly qmp: QmpClient; readonly directory: string };
-type Options = { readonly hasShim: boolean; readonly queuesCount: number; readonly extra?: readonly string[] };
+type Options = {
+  readonly hasShim: boolean;
+  readonly queuesCount: number;
+  readonly extra?: readonly string[];
+  readonly speedups?: "off";
+};
 
 /** The VM stays paused and its clocks are fixed, so that two processes have the same state. */
-async function start(build: QemuBuild, { hasShim, queuesCount, extra = [] }: Options): Promise<Qemu> {
+async function start(build: QemuBuild, { hasShim, queuesCount, extra = [], speedups }: Options): Promise<Qemu> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-saving-"));
   const args = [
     ..."-S -nodefaults -display none -machine q35 -accel tcg -m 64 -rtc base=2020-01-01,clock=vm".split(" "),
@@ -44,7 +49,7 @@ async function start(build: QemuBuild, { hasShim, queuesCount, extra = [] }: Opt
     ...["-qmp", `unix:${directory}/qmp,server=on,wait=off`, "-global", "migration.send-configuration=off"],
     ...["-qtest", `unix:${directory}/qtest,server=on,wait=off`, "-D", `${directory}/log`, ...extra],
   ];
-  const env = { ...process.env, LD_PRELOAD: hasShim ? SHIM_PATH : "" };
+  const env = { ...process.env, LD_PRELOAD: hasShim ? SHIM_PATH : "", TWINRUN_SPEEDUPS: speedups };
   const child = spawn("setpriv", ["--pdeathsig", "KILL", build.binary, ...args], { env, stdio: "ignore" });
   const exited = once(child, "exit");
   cleanUps.push(async () => {
@@ -97,6 +102,9 @@ async function save({ qmp, directory }: Qemu): Promise<Buffer> {
   return readFileSync(filename);
 }
 
+const readWrittenBytes = ({ pid }: Qemu): number =>
+  Number(/wchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, "utf8"))?.[1]);
+
 const findDifference = (one: Buffer, other: Buffer): number | undefined =>
   one.equals(other) ? undefined : one.findIndex((byte, at) => byte !== other[at]);
 
@@ -121,13 +129,11 @@ describe.each(builds)("$name", (build) => {
     await writeRegisters(qemu, listWrites(1));
     const expected = await save(qemu);
     const checkpointer = await Checkpointer.open(qemu.qmp, join(qemu.directory, "fifo"));
-    const readWrittenBytes = (): number =>
-      Number(/wchar: (\d+)/.exec(readFileSync(`/proc/${qemu.pid}/io`, "utf8"))?.[1]);
     for (let round = 0; round < 3; round += 1) {
-      const [state, beforeBytes] = [allocateState().fill(1, 0, 2 ** 20), readWrittenBytes()];
+      const [state, beforeBytes] = [allocateState().fill(1, 0, 2 ** 20), readWrittenBytes(qemu)];
       const { stateBytes } = await checkpointer.capture(() => undefined, state);
       expect(findDifference(state.subarray(0, stateBytes), expected)).toBeUndefined();
-      expect(readWrittenBytes() - beforeBytes).toBeLessThan(stateBytes / 8);
+      expect(readWrittenBytes(qemu) - beforeBytes).toBeLessThan(stateBytes / 8);
     }
     await checkpointer.close();
   });
@@ -156,6 +162,23 @@ describe.each(builds)("$name", (build) => {
     expect(new Set(log.match(/(?<=virtqueues|modern_state|ICH9LPC)\/(vqs?|chip_config)\[\d+\]/g))).toEqual(
       new Set(["/vq[0]", "/vqs[0]", "/chip_config[1]"]),
     );
+  });
+
+  test("with the speed-ups off, QEMU works as without the shim, and a checkpoint has the same state", async () => {
+    const qemu = await start(build, { hasShim: true, queuesCount: 1, speedups: "off" });
+    const shim = openShim(qemu.pid);
+    expect(shim.slowSavingReason).toContain("TWINRUN_SPEEDUPS");
+    shim.close();
+    const path = "/machine/peripheral/serial-bus";
+    expect(await qemu.qmp.execute("qom-get", { path, property: "ioeventfd" })).toBe(true);
+    const checkpointer = await Checkpointer.open(qemu.qmp, join(qemu.directory, "fifo"));
+    const [state, beforeBytes] = [allocateState(), readWrittenBytes(qemu)];
+    const { stateBytes } = await checkpointer.capture(() => undefined, state);
+    await checkpointer.close();
+    expect(readWrittenBytes(qemu) - beforeBytes).toBeGreaterThanOrEqual(stateBytes);
+    await qemu.qmp.execute("human-monitor-command", { "command-line": "trace-event vmstate_save_state_loop on" });
+    expect(findDifference(state.subarray(0, stateBytes), await save(qemu))).toBeUndefined();
+    expect(readFileSync(join(qemu.directory, "log")).includes("virtqueues/vq[1024]")).toBe(true);
   });
 
   test("virtio-serial has no eventfds unless the command line asks for them, and SCSI keeps its own", async () => {

@@ -243,6 +243,7 @@ export class LocalLauncher implements GuestLauncher {
         stdio: ["ignore", logFile, logFile],
         env: {
           ...this.#environmentOf(guest),
+          TWINRUN_SPEEDUPS: process.env["TWINRUN_SPEEDUPS"],
           // Output starts held, so that nothing leaves before an engine has allowed it.
           ...(shim === undefined ? {} : { LD_PRELOAD: shim, TWINRUN_SHIM: "1", TWINRUN_OUTPUT: "held" }),
         },

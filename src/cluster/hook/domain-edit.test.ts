@@ -1,7 +1,9 @@
 import { describe, expect, test } from "@jest/globals";
+import { aVmi } from "../../../test/fixtures/cluster/hooked-vmi.ts";
 import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { type DomainEditRequest, DomainFailure, planDomainEdit } from "./domain-edit.ts";
 import type { DomainBlocker } from "./domain-blockers.ts";
+import { parseVmi } from "./hooked-vmi.ts";
 
 const QEMU = "http://libvirt.org/schemas/domain/qemu/1.0";
 const request: DomainEditRequest = {
@@ -113,6 +115,16 @@ describe("command line", () => {
     const incoming = "<qemu:arg value='-incoming'/><qemu:arg value='defer'/>";
     expect(edit(domain(""))).not.toContain(incoming);
     expect(edit(domain(""), standby)).toContain(incoming);
+  });
+
+  test.each([
+    [undefined, undefined],
+    ["on", undefined],
+    ["off", "off"],
+    ["false", "off"],
+  ])("twinrun.dev/speedups: %s reaches the shim as %s", (speedups, value) => {
+    const edited = edit(domain(""), { ...request, ...parseVmi(aVmi({ speedups })) });
+    expect(/'TWINRUN_SPEEDUPS' value='(\w*)'/.exec(edited)?.[1]).toBe(value);
   });
 
   test("other hooks' QEMU settings are preserved, with their preloaded libraries after the shim", () => {

@@ -18,6 +18,7 @@ export type HookedVmi = {
   readonly tscFrequency?: number | undefined;
   /** The interfaces whose pod requests another MAC address than the VM's, or whose peer does. */
   readonly macTranslations?: readonly MacTranslation[] | undefined;
+  readonly speedups?: "off" | undefined;
 };
 
 export type VmiFailureDetail =
@@ -79,8 +80,12 @@ export function parseVmi(json: string): HookedVmi {
     cpu: readPinnedCpu(annotations),
     tscFrequency: readTscFrequency(annotations),
     macTranslations: readMacTranslations(annotations),
+    speedups: readSpeedups(annotations),
   };
 }
+
+const readSpeedups = (annotations: unknown): HookedVmi["speedups"] =>
+  (readField(annotations, vmiAnnotations.speedups) ?? "on") === "on" ? undefined : "off";
 
 function readMacTranslations(annotations: unknown): readonly MacTranslation[] | undefined {
   const text = readField(annotations, vmiAnnotations.macTranslation);

@@ -58,6 +58,7 @@ export const SLOW_SAVING_REASONS = [
   "the shim does not recognize how this build of QEMU describes its queues: report the QEMU version",
   "the shim's self-test produced a different device state than QEMU: report the QEMU version",
   "QEMU may not call mprotect on its own data: check its seccomp and SELinux policies",
+  'the annotation twinrun.dev/speedups or the variable TWINRUN_SPEEDUPS is not "on": remove it and restart the VM',
 ] as const;
 
 export const MODES = ["open", "held", "closed", "leased"] as const;

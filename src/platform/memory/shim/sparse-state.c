@@ -70,7 +70,7 @@ static void append_block(const uint8_t *data, size_t bytes) {
 }
 
 bool is_sparse_pipe(const struct stat *file) {
-  return S_ISFIFO(file->st_mode) && (file->st_mode & S_ISVTX) && runstate_is_running != NULL;
+  return uses_speedups && S_ISFIFO(file->st_mode) && (file->st_mode & S_ISVTX) && runstate_is_running != NULL;
 }
 
 ssize_t write_sparse_state(int fd, const struct iovec *iov, int count) {

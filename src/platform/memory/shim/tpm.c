@@ -114,7 +114,7 @@ static bool respond_with_blob(uint32_t type) {
     return respond(zeros, BLOB_HEADER_BYTES);
   }
   struct blob *blob = &blobs[type - BLOB_PERMANENT];
-  bool is_cached = is_checkpoint && is_complete(blob);
+  bool is_cached = uses_speedups && is_checkpoint && is_complete(blob);
   is_checkpoint &= type != BLOB_SAVESTATE;
   if (is_cached) {
     return respond(blob->response, blob->bytes);

@@ -60,7 +60,7 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
     env: {
       PATH: process.env["PATH"] ?? "/usr/bin:/bin",
       LC_ALL: "C",
-      ...omitUndefined({ LD_PRELOAD: preload }),
+      ...omitUndefined({ LD_PRELOAD: preload, TWINRUN_SPEEDUPS: process.env["TWINRUN_SPEEDUPS"] }),
     },
   });
   closeSync(output);
