@@ -222,6 +222,12 @@ describe("a VM that must stay paused", () => {
     expect(await readAfter(libvirt, line)).toBe(line);
   });
 
+  test("disk data that looks like the command passes", async () => {
+    const disk = await openChannel("nbd");
+    shim.setMayRun(false);
+    expect(await readAfter(disk, cont)).toBe(cont);
+  });
+
   test("stays blocked after the engine exits, until the next engine allows it to run", async () => {
     const libvirt = await openChannel("monitor");
     shim.setMayRun(false);

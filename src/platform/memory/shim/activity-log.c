@@ -229,7 +229,7 @@ bool log_activity(int fd, off_t offset, size_t bytes) {
   struct stat file;
   uint32_t count = activity ? LOAD(activity->slot_count) : 0;
   /* The file is identified each time, because QEMU reopens its images. */
-  if (count == 0 || bytes == 0 || offset < 0 || syscall(SYS_fstat, fd, &file) != 0) {
+  if (count == 0 || (ssize_t)bytes <= 0 || offset < 0 || syscall(SYS_fstat, fd, &file) != 0) {
     return true;
   }
   for (uint32_t index = 0; index < count && index < SLOTS; index++) {

@@ -27,6 +27,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -211,16 +212,25 @@ static void free_buffers(void) {
   }
 }
 
+/* Also fails if the bitmap exceeds the memfd, or a block exceeds the bitmap: a wrong table must not crash the VM. */
 static bool allocate_buffers(void) {
-  mapped_bytes = (size_t)header->groups_count * (1 + GROUP_WORDS) * sizeof(uint32_t);
+  struct stat file;
+  size_t groups_count = __atomic_load_n(&header->groups_count, __ATOMIC_RELAXED);
+  mapped_bytes = groups_count * (1 + GROUP_WORDS) * sizeof(uint32_t);
+  if (syscall(SYS_fstat, memfd, &file) != 0 || (size_t)file.st_size < HEADER_BYTES + mapped_bytes) {
+    return false;
+  }
   void *at = (void *)syscall(SYS_mmap, NULL, mapped_bytes, PROT_READ | PROT_WRITE, MAP_SHARED, memfd, (off_t)HEADER_BYTES);
   if (at == MAP_FAILED) {
     return false;
   }
   summary = at;
-  bitmap = summary + header->groups_count;
+  bitmap = summary + groups_count;
   for (; blocks_count < header->blocks_count && blocks_count < MAPPINGS; blocks_count++) {
     struct block block = blocks[blocks_count] = header->blocks[blocks_count];
+    if (block.first_group > groups_count || block.pages > (groups_count - block.first_group) * GROUP_WORDS * 32) {
+      return false;
+    }
     copies[blocks_count] = NULL;
     if ((block.flags & BLOCK_COMPARED) && (copies[blocks_count] = calloc(block.pages, PAGE_BYTES)) == NULL) {
       return false;

@@ -68,7 +68,9 @@ static int64_t read_ticks(void) {
   return (int64_t)__builtin_ia32_rdtsc();
 }
 
-static int64_t clamp_lost(int64_t lost) {
+/* Returns the time since `state_taken_at`, as far as it is compensated. */
+static int64_t measure_outage_ns(void) {
+  int64_t lost = (int64_t)((uint64_t)read_ns() - shared->state_taken_at);
   return lost < 0 ? 0 : lost < COMPENSATION_NS_MAX ? lost : COMPENSATION_NS_MAX;
 }
 
@@ -103,7 +105,7 @@ static bool find_offsets(void) {
 static void on_resume(void) {
   int64_t lost = time_clock.saved - *time_clock.offset;
   if (shared->state_taken_at != 0) {
-    kvmclock_lost = clamp_lost(read_ns() - (int64_t)shared->state_taken_at);
+    kvmclock_lost = measure_outage_ns();
     advance_clocks(kvmclock_lost);
   } else if (is_own_pause && lost > COMPENSATION_NS_MAX) {
     kvmclock_lost = COMPENSATION_NS_MAX;
@@ -170,7 +172,7 @@ static void set_tsc(int vcpu, uint64_t desired) {
 static void advance_tsc(int vcpu, struct kvm_msrs *msrs) {
   for (struct kvm_msr_entry *entry = msrs->entries; entry < msrs->entries + msrs->nmsrs; entry++) {
     if (entry->index == MSR_TSC) {
-      int64_t khz = raw_ioctl(vcpu, KVM_GET_TSC_KHZ, NULL), lost = clamp_lost(read_ns() - (int64_t)shared->state_taken_at);
+      int64_t khz = raw_ioctl(vcpu, KVM_GET_TSC_KHZ, NULL), lost = measure_outage_ns();
       entry->data += khz > 0 ? (uint64_t)(lost / 1000 * khz / 1000) : 0;
       if (!is_tsc_set) {
         set_tsc(vcpu, entry->data);

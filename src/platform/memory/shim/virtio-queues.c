@@ -128,6 +128,10 @@ static bool is_readable(const void *address, size_t bytes) {
   return is_in_segment(PT_LOAD, address, bytes);
 }
 
+static bool is_structure(const void *address, size_t bytes) {
+  return (uintptr_t)address % sizeof(void *) == 0 && is_readable(address, bytes);
+}
+
 static int select_qemu(struct dl_phdr_info *object, size_t size, void *unused) {
   (void)size, (void)unused;
   program = *object;
@@ -136,12 +140,12 @@ static int select_qemu(struct dl_phdr_info *object, size_t size, void *unused) {
 
 /* Returns 0 unless this is a short list of unconditional fields. */
 static size_t count_fields(const struct field *fields) {
-  for (size_t count = 0; count <= FIELDS_MAX && is_readable(&fields[count], sizeof *fields); count++) {
+  for (size_t count = 0; count <= FIELDS_MAX && is_structure(&fields[count], sizeof *fields); count++) {
     const struct field *field = &fields[count];
     if (field->name == NULL) {
       return count;
     }
-    if (!is_readable(field->name, 1) || field->exists != NULL || field->offset > DEVICE_BYTES_MAX
+    if (!is_readable(field->name, 1) || field->exists != NULL || field->offset >= DEVICE_BYTES_MAX
         || field->size > QUEUE_BYTES_MAX) {
       break;
     }
@@ -188,7 +192,8 @@ static bool build_fields(struct array *array, void **description, int word) {
   }
   const struct field *queues = &stock[plain];
   if (queues->count != QUEUES || (queues->flags & ~VMS_POINTER) != (VMS_STRUCT | VMS_ARRAY)
-      || !is_readable(queues->description, DESCRIPTION_WORDS * sizeof(void *))
+      || ((queues->flags & VMS_POINTER) && queues->offset % sizeof(void *) != 0)
+      || !is_structure(queues->description, DESCRIPTION_WORDS * sizeof(void *))
       || !measure_queue(array, queues->description[word], queues->size)) {
     return false;
   }
