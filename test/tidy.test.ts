@@ -135,10 +135,12 @@ describe("layout", () => {
     expect(tooLong.sort()).toEqual(exceptions);
   });
 
-  test("C is only in the preload shim, and in the benchmarks' native VM, which is linked with it", () => {
+  test("C is only in the preload shim, and in the fuzz targets and the benchmarks' native VM, which are linked with it", () => {
     const c = paths.filter((path) => /[.](c|cc|cpp|h|hpp|s)$/i.test(path));
     expectNone(
-      c.filter((path) => !path.startsWith("src/platform/memory/shim/") && path !== "test/bench/native-guest.c"),
+      c.filter(
+        (path) => !/^(src\/platform\/memory|test\/fuzz)\/shim\//.test(path) && path !== "test/bench/native-guest.c",
+      ),
     );
   });
 

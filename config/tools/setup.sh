@@ -36,7 +36,7 @@ modules_stamp=node_modules/.twinrun-lock-hash
 # Prints the members of a group, or the dependencies of a step. The for-* groups are Makefile targets.
 list_members() {
   case $1 in
-    for-lint) echo modules shellcheck actionlint ;;
+    for-lint) echo modules shellcheck actionlint clang-format-19 gcc libc6-dev ;;
     for-system) echo host-tools etcd-server lua5.4 postgresql-contrib mariadb-server-core mariadb-client-core swtpm ;;
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
@@ -92,6 +92,7 @@ requirements=(
   "iptables iptables"
   "openssl openssl"
   "shellcheck shellcheck"
+  "clang-format-19 clang-format-19"
   "qemu-system-x86_64 qemu-system-x86"
   "qemu-img qemu-utils"
   "/usr/share/OVMF/OVMF_CODE.fd|/usr/share/OVMF/OVMF_CODE_4M.fd ovmf"

@@ -24,11 +24,12 @@ export async function runTestFiles(step: JestStep, files: readonly string[], run
   const scratch = mkdtempSync(join(tmpdir(), "twinrun-jest-"));
   const summary = join(scratch, "summary.json");
   const program = step.onKvm ? ["bash", "test/kvm/machine/run.sh"] : [...jest, `--maxWorkers=${step.workers ?? 2}`];
+  const wrapper = step.isSanitized ? ["bash", "test/runner/sanitized.sh"] : [];
   // A test that timed out keeps running, and without --forceExit Jest would wait for it.
   const options = ["--runTestsByPath", "--ci", "--json", `--outputFile=${summary}`, "--forceExit"];
   const { titles } = step;
   const filter = titles === undefined ? [] : [`--testNamePattern=${titles.map(escapePattern).join("|")}`];
-  const { status } = await run([...program, ...files, ...options, ...filter], { env: { ...step.env } });
+  const { status } = await run([...wrapper, ...program, ...files, ...options, ...filter], { env: { ...step.env } });
   const triesCount = Number(readJson(`${summary}.tries`) ?? 1);
   const reported = parseJestResults(readJson(summary), files).map((result) => ({ ...result, triesCount }));
   const results = titles === undefined ? reported : restrictToTitles(reported, titles);
