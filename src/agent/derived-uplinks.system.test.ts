@@ -71,3 +71,33 @@ test("the uplink of a VM in a pod is the cable of the node's bridge, also after 
     await Promise.all([pod.exited, node.exited]);
   }
 }, 60_000);
+
+test("a lost carrier counts as a local failure only if the port is disabled, or no other port has one", async () => {
+  const script = `
+    const { isFailureLocal, isPathUp } = await import(${JSON.stringify(new URL("net-interfaces.ts", import.meta.url).href)});
+    console.log("{}");
+    process.stdin.on("data", () => console.log(JSON.stringify([isPathUp(["office"]), isFailureLocal([["direct"]])])));`;
+  const peer = startInNamespaces("sh", "-c", "echo {}; exec cat");
+  const node = startInNamespaces(process.execPath, "--input-type=module", "--eval", script);
+  const isLocalWith = (office: "up" | "down"): Promise<boolean> => {
+    peer.ip(`link set office ${office}`);
+    return until(`the other port is ${office}`, async () => {
+      node.child.stdin.write("\n");
+      const [isUp, isLocal] = (await node.readLine()) as boolean[];
+      return isUp === (office === "up") ? isLocal : undefined;
+    });
+  };
+  try {
+    await Promise.all([peer.readLine(), node.readLine()]);
+    ["direct", "office", "veth01"].forEach((name, index) =>
+      node.ip(`link add ${name} index ${100 + index} up type veth peer name ${name} netns ${peer.pid}`),
+    );
+    peer.ip("link set veth01 up");
+    expect([await isLocalWith("up"), await isLocalWith("down")]).toEqual([false, true]);
+    node.ip("link set direct down");
+    expect(await isLocalWith("up")).toBe(true);
+  } finally {
+    [peer, node].forEach(({ child }) => child.kill("SIGKILL"));
+    await Promise.all([peer.exited, node.exited]);
+  }
+}, 60_000);

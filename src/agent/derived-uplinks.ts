@@ -1,5 +1,5 @@
 /** Derived uplinks of a node's guests: each is derived when the guest gets a QEMU, and again as the host's network changes. */
-import { type DerivedUplink, deriveUplink, type ReadInterface } from "./core/uplink-derivation.ts";
+import { type DerivedUplink, deriveUplink, type ReadInterface, type UplinkPath } from "./core/uplink-derivation.ts";
 import { type Attachment, isPathUp, listAttachments, openHostInterfaces } from "./net-interfaces.ts";
 import type { GuestUplinks } from "./uplinks.ts";
 
@@ -40,6 +40,10 @@ export class DerivedUplinks {
         { uplinks: uplinks.map((uplink) => ({ name: uplink.name, up: readState(uplink) })), problem },
       ]),
     );
+  }
+
+  listPaths(guest: string): readonly UplinkPath[] | undefined {
+    return this.#guests.get(guest)?.uplinks.flatMap(({ paths }) => paths);
   }
 }
 

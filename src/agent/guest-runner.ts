@@ -296,7 +296,7 @@ export class GuestRunner {
     this.#assignment = assignment;
     const state = this.#supervisor.report?.state;
     this.#log.info({ state }, "replacing the engine, because its assignment has changed");
-    this.#supervisor.restart(planEngineReplacement(state));
+    this.#supervisor.restart(planEngineReplacement(state, this.#uplinks === "down"));
     this.#supervisor.reconcilePower();
   }
 
@@ -322,7 +322,7 @@ export class GuestRunner {
 
   #stop(stopOptions: EngineStopOptions): Promise<void> {
     this.#siteFailover.cancelUnblock();
-    return this.#supervisor.stop(stopOptions);
+    return this.#supervisor.stop({ ...stopOptions, isCutOff: this.#uplinks === "down" });
   }
 
   /**

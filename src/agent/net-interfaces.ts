@@ -1,9 +1,10 @@
 /** Network interfaces as sysfs shows them: those of this host, and those through which a QEMU is attached to it. */
-import { readdirSync, readFileSync, readlinkSync, statfsSync } from "node:fs";
-import type { NetInterface, ReadInterface, UplinkPath } from "./core/uplink-derivation.ts";
+import { existsSync, readdirSync, readFileSync, readlinkSync, statfsSync } from "node:fs";
+import { type NetInterface, POD_PORT, type ReadInterface, type UplinkPath } from "./core/uplink-derivation.ts";
 
 const HOST = "/sys/class/net";
 const SYSFS_MAGIC = 0x62656572;
+const IFF_UP = 1;
 const LOWER = "lower_";
 
 /** Interfaces and descriptors disappear at any time. */
@@ -65,6 +66,22 @@ export function openHostInterfaces(): ReadInterface {
 /** Reads `operstate`, because a read of `carrier` waits for the lock of all network configuration. */
 export const isPathUp = (path: UplinkPath): boolean =>
   path.every((name) => ["up", "unknown"].includes(readText(`${HOST}/${name}/operstate`)));
+
+/**
+ * True if the cause of these paths' failure is at this host: it has disabled or removed them, as in a shutdown, or none of its
+ * ports has a carrier. Any other loss of the carrier may be that of a direct cable whose other end has failed.
+ */
+export function isFailureLocal(paths: readonly UplinkPath[]): boolean {
+  const isDisabled = (name: string): boolean => (Number(readText(`${HOST}/${name}/flags`)) & IFF_UP) === 0;
+  return paths.every((path) => path.some(isDisabled)) || !listPorts().some((name) => isPathUp([name]));
+}
+
+/** The physical ports, or the veths that are the cables of a host in a container. */
+function listPorts(): readonly string[] {
+  const names = listFiles(HOST).filter((name) => !POD_PORT.test(name));
+  const physical = names.filter((name) => existsSync(`${HOST}/${name}/device`));
+  return physical.length > 0 ? physical : names.filter((name) => readInterface(HOST, name)?.kind === "linked");
+}
 
 /** A NIC's interface on this host, or why it is unknown. */
 export type Attachment = { readonly name: string } | { readonly problem: string };

@@ -7,10 +7,11 @@ import { isTrue } from "../api/conditions.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { isUsableForPeer, needsUplinkHandOver } from "./core/uplink-hand-over.ts";
-import { evaluateUplinks, stepUplinks, type UplinkWatch } from "./core/uplink-watch.ts";
+import { evaluateUplinks, stepUplinks, type UplinkHealth, type UplinkWatch } from "./core/uplink-watch.ts";
 import { DerivedUplinks } from "./derived-uplinks.ts";
 import type { FaultRecorder } from "./fault-recorder.ts";
 import type { GuestRunner } from "./guest-runner.ts";
+import { isFailureLocal } from "./net-interfaces.ts";
 import type { NodeHeartbeats } from "./node-heartbeat.ts";
 import { type GuestUplinks, readUplinks, type UplinkStatus } from "./uplinks.ts";
 
@@ -31,6 +32,8 @@ export type UplinkMonitorOptions = {
 type WatchedGuest = {
   /** Undefined until its uplinks are known. */
   seen?: GuestUplinks;
+  /** As last sent to the runner. */
+  health?: UplinkHealth;
   watch: UplinkWatch;
   isUp: boolean;
   /** When `isUp` last changed. */
@@ -94,6 +97,7 @@ export class UplinkMonitor {
       };
       this.#guests.set(runner, watched);
       if (seen !== undefined) {
+        this.#updateHealth(runner, watched, seen);
         this.#record(runner, watched, seen, nowMs);
         this.#handOverIfNeeded(runner, watched, nowMs);
       }
@@ -102,6 +106,16 @@ export class UplinkMonitor {
       }
     }
     heartbeats?.setGuestsWithoutUplink(unusable);
+  }
+
+  #updateHealth(runner: GuestRunner, watched: WatchedGuest, { uplinks }: GuestUplinks): void {
+    const health = evaluateUplinks(uplinks, () =>
+      isFailureLocal(this.#derived.listPaths(runner.assignment.guest) ?? uplinks.map(({ name }) => [name])),
+    );
+    if (health !== (watched.health ?? "up")) {
+      watched.health = health;
+      runner.setHealth(health);
+    }
   }
 
   #record(runner: GuestRunner, watched: WatchedGuest, seen: GuestUplinks, nowMs: number): void {
@@ -114,13 +128,9 @@ export class UplinkMonitor {
     if (JSON.stringify(seen) === JSON.stringify(watched.seen)) {
       return;
     }
-    const health = evaluateUplinks(uplinks);
-    if (health !== evaluateUplinks(watched.seen?.uplinks ?? [])) {
-      runner.setHealth(health);
-    }
     watched.seen = seen;
     faults.retainLinks(guest, { uplinks: uplinks.map(({ name }) => name) });
-    const isUp = health === "up";
+    const isUp = uplinks.every(({ up }) => up);
     if (isUp !== watched.isUp) {
       watched.isUp = isUp;
       watched.sinceMs = nowMs;

@@ -29,7 +29,7 @@ export type DerivedUplink = {
 
 export type Derivation = DerivedUplink | { readonly problem: string };
 
-const POD_PORT = /^veth/;
+export const POD_PORT = /^veth/;
 const NAMED_PORTS_MAX = 8;
 
 /** `attachment` is the VM's interface on the host: its tap, the veth of its pod, or the parent of its macvlan. */

@@ -34,5 +34,14 @@ test.each([
   [[true, false], "degraded"],
   [[false, false], "down"],
 ])("uplinks whose states are %j count as %s", (states, expected) => {
-  expect(evaluateUplinks(states.map((up, index) => ({ name: `eth${index}`, up })))).toBe(expected);
+  expect(
+    evaluateUplinks(
+      states.map((up, index) => ({ name: `eth${index}`, up })),
+      () => true,
+    ),
+  ).toBe(expected);
+});
+
+test("a node is not cut off by a failure that its peer may have caused", () => {
+  expect(evaluateUplinks([{ name: "direct", up: false }], () => false)).toBe("degraded");
 });

@@ -26,14 +26,14 @@ export function stepUplinks(
   return { watch: after, events };
 }
 
-/** The state of a guest's uplinks on this node. `degraded`: only some of them are down. */
+/** `down`: all of a guest's uplinks are down, for a cause at this node. `degraded`: any other failure of an uplink. */
 export type UplinkHealth = "up" | "degraded" | "down";
 
-export function evaluateUplinks(uplinks: readonly ObservedUplink[]): UplinkHealth {
+export function evaluateUplinks(uplinks: readonly ObservedUplink[], isLocal: () => boolean): UplinkHealth {
   if (uplinks.every(({ up }) => up)) {
     return "up";
   }
-  return uplinks.some(({ up }) => up) ? "degraded" : "down";
+  return uplinks.some(({ up }) => up) || !isLocal() ? "degraded" : "down";
 }
 
 function encodeEvent(node: string, { name, up }: ObservedUplink): FaultEvent {

@@ -18,7 +18,7 @@ const RECONNECT_TICKS = 10;
 const EXCLUDING_CHANGES: ReadonlySet<QuorumChange["tag"]> = new Set(["takeOver", "runAlone", "replacePeer"]);
 
 export class CutOffGuard {
-  /** True while all of the VM's uplinks on this node are down. */
+  /** True while all of the VM's uplinks are down, and a failure of the peer cannot be the cause. */
   isCutOff = false;
   readonly #readStore: () => PairStoreReport | undefined;
   /** Retained while no server responds, because a request would wait for one. */
