@@ -55,6 +55,8 @@ export class LeaderElection {
   readonly #clock: Clock;
   readonly #log: Log;
   #observation: Observation | undefined;
+  /** The Lease as the last attempt has written it; undefined if that failed. */
+  #written: Lease | undefined;
   /** The time by our clock, taken before the request was sent. */
   #renewedAtMs = -Infinity;
   /** The last logged reason for not leading or renewing. */
@@ -132,7 +134,7 @@ export class LeaderElection {
   async #tryAcquireOrRenew(signal: AbortSignal): Promise<"ours" | "taken" | "failed"> {
     const startedAtMs = this.#clock.nowMs();
     try {
-      const isOurs = await this.#claim(signal);
+      const isOurs = await this.#renewOrClaim(signal);
       if (isOurs) {
         this.#renewedAtMs = startedAtMs;
       }
@@ -150,10 +152,24 @@ export class LeaderElection {
     }
   }
 
-  async #claim(signal: AbortSignal): Promise<boolean> {
+  /** A renewal skips the read, so that a leader outlasts a slower API server. A conflict shows that the Lease has changed. */
+  async #renewOrClaim(signal: AbortSignal): Promise<boolean> {
+    const written = this.#written;
+    this.#written = undefined;
+    try {
+      return await this.#claim(signal, written);
+    } catch (error) {
+      if (written !== undefined && error instanceof KubeFailure && error.detail.code === "Conflict") {
+        return this.#claim(signal);
+      }
+      throw error;
+    }
+  }
+
+  async #claim(signal: AbortSignal, known?: Lease): Promise<boolean> {
     const { cluster, namespace, name, identity } = this.#options;
     const options = { signal, timeoutMs: this.#timing.renewMs / 2 };
-    const lease = await cluster.read<Lease>({ kind: leases, namespace, name }, options);
+    const lease = known ?? (await cluster.read<Lease>({ kind: leases, namespace, name }, options));
     this.#observation = observeLease(this.#observation, lease?.metadata.resourceVersion, this.#clock.nowMs());
     const candidate = { identity, timing: this.#timing };
     if (!mayAcquireLease(lease?.spec, this.#observation, { ...candidate, nowMs: this.#clock.nowMs() })) {
@@ -162,9 +178,12 @@ export class LeaderElection {
     const spec = acquireLeaseSpec(lease?.spec, candidate, encodeMicroTime(new Date()));
     if (lease === undefined) {
       const metadata = { namespace, name };
-      await cluster.create<Lease>({ apiVersion: leases.apiVersion, kind: leases.kind, metadata, spec }, options);
+      this.#written = await cluster.create<Lease>(
+        { apiVersion: leases.apiVersion, kind: leases.kind, metadata, spec },
+        options,
+      );
     } else {
-      await cluster.replace<Lease>({ ...lease, spec }, options);
+      this.#written = await cluster.replace<Lease>({ ...lease, spec }, options);
     }
     return true;
   }
