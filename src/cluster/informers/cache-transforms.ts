@@ -28,7 +28,7 @@ import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-to
 import { claimNameOf } from "../core/guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../core/guest/original-spec.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
-import { PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
+import { PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
@@ -214,7 +214,7 @@ export function trimClaim(object: RawObject): Trimmed<Claim> {
     metadata: {
       ...trimToTwinrunKeys(object, {
         labels: [STATE_CLAIM_LABEL],
-        annotations: [PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION],
+        annotations: [PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION],
       }),
       ...trimOwners(object),
     },

@@ -20,6 +20,8 @@ const TRIM_STEP_BYTES = 256 * 1024 * 1024;
 const ZEROS = Buffer.alloc(1024 * 1024);
 /** The largest sector size, and the smallest unit in which volumes allocate. */
 const BLOCK_BYTES = 4096;
+const KEEP_SIZE = 1;
+const STAT_BLOCK_BYTES = 512;
 const KEEP_SIZE_AND_PUNCH_HOLE = 3;
 const BLKDISCARD = 0x1277;
 
@@ -35,10 +37,20 @@ function* splitRange({ offset, bytes }: Range, unit: number): Generator<Range> {
   }
 }
 
-/** Afterwards the range reads as zeros. A step rejects if the volume fails. */
+/** Afterwards the range reads as zeros. A preallocated image stays preallocated. A step rejects if the volume fails. */
 export function* planZeroing({ file }: Disk, range: Range): Generator<RangeStep> {
   for (const part of splitRange(range, ZERO_STEP_BYTES)) {
-    yield async () => (await tryPunchHole(file, part)) || overwriteData(file, part);
+    yield () => zeroRange(file, part);
+  }
+}
+
+async function zeroRange(file: FileHandle, range: Range): Promise<void> {
+  const { size, blocks } = await file.stat();
+  if (!(await tryPunchHole(file, range))) {
+    await overwriteData(file, range);
+  } else if (size > 0 && blocks * STAT_BLOCK_BYTES >= size) {
+    // SAFETY: integers only. After a failure the range is a hole, which has the same content.
+    await fallocateAsync(file.fd, KEEP_SIZE, range.offset, range.bytes);
   }
 }
 

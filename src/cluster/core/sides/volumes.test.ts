@@ -72,3 +72,12 @@ test.each([
     expect(renderClaimSpec(readObject(spec))?.resources).toEqual({ requests: { storage } });
   },
 );
+
+test.each([
+  ["Filesystem", "true", true],
+  ["Filesystem", "false", undefined],
+  ["Block", "true", undefined],
+])("the copy of a %s claim whose preallocation is %s has preallocation %s", (volumeMode, value, expected) => {
+  const annotations = { "cdi.kubevirt.io/storage.preallocation": value };
+  expect(readObject(planReceiver({ volumeMode }, true, { annotations }), "spec")["preallocation"]).toBe(expected);
+});

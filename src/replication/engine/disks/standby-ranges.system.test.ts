@@ -76,6 +76,19 @@ describe.each([
     expect(writtenBytes).toBe(hasHoles ? 0 : 1024 + MIB - 512 + 4096);
   });
 
+  if (hasHoles && kind === "file") {
+    test.each([
+      ["sparse", DATA_BYTES, MIB],
+      ["preallocated", DISK_BYTES, DISK_BYTES],
+    ])("zeros leave a %s image so", async (_, allocatedBytes, expectedBytes) => {
+      run("fallocate", "--length", String(allocatedBytes), image);
+      disk.zero(MIB, DISK_BYTES - MIB);
+      await disk.sync();
+      expect(statSync(image).blocks * 512).toBe(expectedBytes);
+      expect(readFileSync(image).equals(Buffer.alloc(DISK_BYTES).fill(7, 0, MIB))).toBe(true);
+    });
+  }
+
   if (hasHoles) {
     test("a trim frees the space", async () => {
       disk.trim(MIB, DISK_BYTES - MIB);
