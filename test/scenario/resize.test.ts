@@ -163,14 +163,34 @@ test("no claim grows if the other one cannot", async () => {
   expect([listRequests(scenario), readStatus(scenario).message]).toEqual([before, expect.stringContaining("quota")]);
 });
 
-test("expanding the VM's own claim grows the disk, and the other claim", async () => {
+test.each([
+  [1, 19_505],
+  [0.97, 19_505],
+  [0.93, 20_480],
+])("with %d of a claim usable, it grows to %i MiB, in which KubeVirt does not enlarge the disk", async (share, mib) => {
   const scenario = await start(SOURCES.adopted);
-  const spec = { resources: { requests: { storage: "20Gi" } } };
-  scenario.cluster.patch("PersistentVolumeClaim", { namespace: "shop", name: "web-disk" }, { spec });
-  await scenario.play("crash-always; wait 10");
-  expect(listRequests(scenario)).toEqual(["20Gi", "20480Mi"]);
+  scenario.cluster.storage.usableShare = share;
+  scenario.edit("ProtectedVM", { hardware: growth });
+  await scenario.play("crash-always; wait 20");
+  expect(listRequests(scenario)).toEqual([`${mib}Mi`, `${mib}Mi`]);
   expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 18 * GIB }] });
 });
+
+test.each([
+  [1, 19_353],
+  [0.93, 18_432],
+])(
+  "expanding the VM's own claim, of which %d is usable, grows the other one, and the disk to %i MiB",
+  async (share, mib) => {
+    const scenario = await start(SOURCES.adopted);
+    scenario.cluster.storage.usableShare = share;
+    const spec = { resources: { requests: { storage: "20Gi" } } };
+    scenario.cluster.patch("PersistentVolumeClaim", { namespace: "shop", name: "web-disk" }, { spec });
+    await scenario.play("crash-always; wait 10");
+    expect(listRequests(scenario)).toEqual(["20Gi", "20480Mi"]);
+    expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: mib * 2 ** 20 }] });
+  },
+);
 
 describe.each(["", "kill node-a; wait 12"])("a size that the storage cannot provide (%s)", (failover) => {
   async function mistype(): Promise<PresetScenario> {
@@ -179,7 +199,7 @@ describe.each(["", "kill node-a; wait 12"])("a size that the storage cannot prov
     await scenario.play(failover);
     scenario.edit("ProtectedVM", { hardware: { disks: [{ name: "system", size: "2000Gi" }] } });
     await scenario.play("wait 3");
-    expect(listRequests(scenario)).toContain("2275556Mi");
+    expect(listRequests(scenario)).toContain("2167196Mi");
     return scenario;
   }
 
@@ -187,7 +207,7 @@ describe.each(["", "kill node-a; wait 12"])("a size that the storage cannot prov
     const scenario = await mistype();
     scenario.edit("ProtectedVM", { hardware: growth });
     await scenario.play("wait 10");
-    expect(listRequests(scenario)).toEqual(["20480Mi", "20480Mi"]);
+    expect(listRequests(scenario)).toEqual(["19505Mi", "19505Mi"]);
     expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 18 * GIB }] });
   });
 
@@ -209,7 +229,7 @@ test("a user's expansion of the VM's own claim can be lowered", async () => {
     await scenario.play("wait 8");
   }
   expect(listRequests(scenario)).toEqual(["20Gi", "20480Mi"]);
-  expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 18 * GIB }] });
+  expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 19_353 * 2 ** 20 }] });
 });
 
 test("no claim is expanded under a QEMU of an earlier release", async () => {

@@ -2,6 +2,7 @@
 import type { GuestPair } from "../../src/api/guest-pair.ts";
 import { type Json, readText } from "../../src/lib/json-merge.ts";
 import { parseQuantity } from "../../src/lib/quantity.ts";
+import { formatShortVolume } from "../../src/replication/core/short-volume.ts";
 
 type Store = { listKind(kind: string): readonly { spec?: Json | undefined; status?: Json }[] };
 
@@ -22,6 +23,8 @@ export class SimulatedStorage {
   reportsSizes = true;
   /** A larger request stays pending. */
   claimBytesMax = Infinity;
+  /** The share of a claim that its file system leaves for an image. Only for a cluster with one disk. */
+  usableShare: number | undefined;
   readonly #store: Store;
   readonly #bytes = new Map<string, number>();
 
@@ -43,8 +46,17 @@ export class SimulatedStorage {
   report({ spec }: GuestPair, disk: string, record: { readonly isInSync: boolean } | undefined): Json {
     const key = `${spec.guest}/${disk}`;
     const requested = record?.isInSync === true ? spec.diskSizes?.find(({ id }) => id === disk)?.bytes : undefined;
-    const bytes = Math.max(this.#bytes.get(key) ?? 9 * 2 ** 30, requested ?? 0);
+    const before = this.#bytes.get(key) ?? 9 * 2 ** 30;
+    const bytes = Math.max(before, requested ?? 0);
+    if (bytes > this.#usableBytes) {
+      return { bytes: before, growth: formatShortVolume("node-a", this.#usableBytes, bytes) };
+    }
     this.#bytes.set(key, bytes);
     return this.reportsSizes ? { bytes } : {};
+  }
+
+  get #usableBytes(): number {
+    const capacities = this.#store.listKind("PersistentVolumeClaim").map((claim) => readCapacity(claim) ?? Infinity);
+    return this.usableShare === undefined ? Infinity : this.usableShare * Math.min(...capacities);
   }
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { claimBytesFor, diskBytesFor } from "./volume-overhead.ts";
+import { claimBytesFor, diskBytesFor, tightClaimBytesFor, tightDiskBytesFor } from "./volume-overhead.ts";
 
 const MIB = 2 ** 20;
 const sizes = [
@@ -19,4 +19,11 @@ test.each([
   [10_240, 9_216],
 ])("a Filesystem claim of %i MiB holds a disk of %i MiB", (claim, disk) => {
   expect(diskBytesFor(claim * MIB, "Filesystem")).toBe(disk * MIB);
+});
+
+test("KubeVirt enlarges no disk in its tight claim, and a tight disk needs no larger claim", () => {
+  const enlarge = (claim: number): number => Math.floor(((1 - 0.055) * claim) / MIB) * MIB;
+  const isWrong = (claim: number, disk: number): boolean =>
+    tightClaimBytesFor(disk, "Filesystem") > claim || enlarge(tightClaimBytesFor(disk, "Filesystem")) > disk;
+  expect(sizes.filter((claim) => isWrong(claim, tightDiskBytesFor(claim, "Filesystem"))).slice(0, 5)).toEqual([]);
 });

@@ -11,7 +11,7 @@ const SMALL_VOLUME_EXTRA_BYTES = 20 * MIB;
 export const addFileSystemOverhead = (bytes: number): number =>
   Math.ceil((bytes * (1 + FILE_SYSTEM_SHARE) + (bytes < SMALL_BYTES ? SMALL_VOLUME_EXTRA_BYTES : 0)) / MIB) * MIB;
 
-/** KubeVirt enlarges an image to about this share of its claim. Less space than that may be left after a file system has grown. */
+/** The share of a claim that any usual file system has left for an image, also after it has grown. */
 const IMAGE_SHARE = 0.9;
 
 /** The request of a claim on which a disk can grow to `bytes`. */
@@ -25,5 +25,16 @@ export function diskBytesFor(bytes: number, volumeMode: string | undefined): num
   const fitting = volumeMode === "Block" ? claimMebibytes : Math.min(claimMebibytes * IMAGE_SHARE, afterOverhead);
   return Math.max(0, Math.floor(fitting)) * MIB;
 }
+
+/** Each new pod enlarges an image to this share of its claim, or of its file system if that is smaller. With CDI it is 0.94. */
+const KUBEVIRT_SHARE = 0.945;
+
+/** The request of a claim in which KubeVirt does not enlarge a disk of `bytes`. Its file system may be too small for the disk. */
+export const tightClaimBytesFor = (bytes: number, volumeMode: string | undefined): number =>
+  volumeMode === "Block" ? bytes : Math.ceil(bytes / MIB / KUBEVIRT_SHARE) * MIB;
+
+/** The inverse of {@link tightClaimBytesFor}. */
+export const tightDiskBytesFor = (bytes: number, volumeMode: string | undefined): number =>
+  Math.floor(Math.floor(bytes / MIB) * (volumeMode === "Block" ? 1 : KUBEVIRT_SHARE)) * MIB;
 
 export const encodeMebibytes = (bytes: number): string => `${Math.ceil(bytes / MIB)}Mi`;

@@ -2,6 +2,10 @@
  * Online disk growth, in the operator: expands the standby's claim, then the primary's, and then gives the engines the size
  * (replication/engine/growth/disk-growth.ts). Until then the VM has the old size, which fits both.
  *
+ * A claim is first made so tight that KubeVirt leaves the image alone. Otherwise each new standby's pod would enlarge it, and each
+ * switchover would compare the whole disk. If its file system then lacks space, the claim gets more; KubeVirt counts only usable
+ * space, so it still leaves the image alone. A claim that a user has expanded keeps its size, and the disk grows less.
+ *
  * An expansion that the storage has not carried out follows the request down again, as far as Kubernetes allows.
  */
 import { DISK_BYTES_MAX } from "../../../api/hardware-limits.ts";
@@ -9,11 +13,18 @@ import { readPath, readText } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { formatSize } from "../../../lib/size.ts";
 import type { DiskSize } from "../../../replication/core/assignment.ts";
+import { reportsShortVolume } from "../../../replication/core/short-volume.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Action } from "../guest/plan-types.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
 import type { ResizeNote } from "../../../api/resize-notes.ts";
-import { claimBytesFor, diskBytesFor, encodeMebibytes } from "../objects/volume-overhead.ts";
+import {
+  claimBytesFor,
+  diskBytesFor,
+  encodeMebibytes,
+  tightClaimBytesFor,
+  tightDiskBytesFor,
+} from "../objects/volume-overhead.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import { type DiskClaim, listDiskClaims } from "./added-claims.ts";
@@ -36,6 +47,8 @@ type Disk = {
   readonly claims: readonly DiskClaim[];
   /** As last reported by a primary; 0 if unknown. */
   readonly bytes: number;
+  /** The primary has found too little space on a volume. */
+  readonly lacksSpace: boolean;
 };
 
 type DiskPlan = { readonly isReady?: true; readonly action?: Action; readonly waitsFor?: string };
@@ -58,6 +71,8 @@ const capacityOf = ({ object }: DiskClaim): number =>
 const isOwnRequest = (claim: DiskClaim): boolean =>
   parseQuantity(claim.object?.metadata.annotations?.[REQUESTED_ANNOTATION] ?? "") === requestOf(claim);
 const modeOf = ({ object }: DiskClaim): string | undefined => object?.spec?.volumeMode;
+const neededBytesOf = ({ lacksSpace }: Disk, claim: DiskClaim, requested: number): number =>
+  (lacksSpace ? claimBytesFor : tightClaimBytesFor)(requested, modeOf(claim));
 
 export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
   const owner = findOwnerSide(view);
@@ -67,10 +82,11 @@ export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
       id,
       claims: claims.filter(({ volume }) => volume === id),
       bytes: readDiskBytes(context, view, id) ?? 0,
+      lacksSpace: reportsShortVolume(findReport(owner, id)?.growth),
     };
     const specified = readSpecifiedBytes(context, id);
     const noted = Number(readPath(view.notes.resize, "expanded", id) ?? 0);
-    const expanded = Math.max(limitToOriginal(disk, noted), findExpandedBytes(disk, specified));
+    const expanded = decideExpandedBytes(disk, noted, specified);
     const given = view.pair.spec.diskSizes?.find((each) => each.id === id)?.bytes ?? 0;
     // A size that was reached outlives its override: a replica that missed it, or was recreated from the template, needs it.
     const requested = Math.max(specified, expanded, given <= disk.bytes ? given : 0, findOutgrownBytes(disk));
@@ -105,16 +121,22 @@ function findExpandedBytes({ claims, bytes }: Disk, specified: number): number {
   }
   const isExpanded =
     !isOwnRequest(original) &&
-    requestOf(original) > Math.max(requestOf(copy), capacityOf(copy), claimBytesFor(specified, modeOf(original)));
-  return isExpanded ? Math.min(diskBytesFor(requestOf(original), modeOf(original)), DISK_BYTES_MAX) : 0;
+    requestOf(original) !== claimBytesFor(specified, modeOf(original)) &&
+    requestOf(original) > Math.max(requestOf(copy), capacityOf(copy), tightClaimBytesFor(specified, modeOf(original)));
+  return isExpanded ? Math.min(tightDiskBytesFor(requestOf(original), modeOf(original)), DISK_BYTES_MAX) : 0;
 }
 
-/** A user may lower the request of the original claim again. */
-function limitToOriginal({ claims, bytes }: Disk, noted: number): number {
-  const original = claims.find(({ side }) => side.isOrigin);
-  return original?.object === undefined
-    ? noted
-    : Math.min(noted, Math.max(bytes, diskBytesFor(requestOf(original), modeOf(original))));
+/** Returns the size that follows from a user's expansion of the original claim, whose request the user may also lower again. */
+function decideExpandedBytes(disk: Disk, noted: number, specified: number): number {
+  const original = disk.claims.find(({ side }) => side.isOrigin);
+  if (original?.object === undefined) {
+    return noted;
+  }
+  const reduced = diskBytesFor(requestOf(original), modeOf(original));
+  // The report ends once the size is reduced, so the note has to retain that decision.
+  const limit =
+    disk.lacksSpace || noted === reduced ? reduced : tightDiskBytesFor(requestOf(original), modeOf(original));
+  return Math.min(Math.max(noted, findExpandedBytes(disk, specified)), Math.max(disk.bytes, limit));
 }
 
 /** A VM that boots from the larger of two block devices uses all of it, so the other one has to follow. Returns 0 otherwise. */
@@ -122,17 +144,23 @@ const findOutgrownBytes = ({ claims, bytes }: Disk): number =>
   claims.some((claim) => modeOf(claim) === "Block" && capacityOf(claim) > 0 && capacityOf(claim) < bytes) ? bytes : 0;
 
 /** Kubernetes accepts a lower request only if it is still above the claim's capacity. */
-function planLowering({ claims }: Disk, requested: number, plan: DiskPlan): DiskPlan {
-  const lowestFor = (claim: DiskClaim): number =>
+function planLowering(disk: Disk, requested: number, plan: DiskPlan): DiskPlan {
+  const highestFor = (claim: DiskClaim): number =>
     Math.max(claimBytesFor(requested, modeOf(claim)), capacityOf(claim) + MIB);
   // Earlier releases did not mark their requests.
   const isBlocking = (claim: DiskClaim): boolean =>
-    !claim.side.isOrigin && capacityOf(claim) < claimBytesFor(requested, modeOf(claim)) && plan.isReady !== true;
-  const excessive = claims.find(
+    !claim.side.isOrigin && capacityOf(claim) < neededBytesOf(disk, claim, requested) && plan.isReady !== true;
+  const excessive = disk.claims.find(
     (claim) =>
-      capacityOf(claim) > 0 && requestOf(claim) >= lowestFor(claim) + MIB && (isOwnRequest(claim) || isBlocking(claim)),
+      capacityOf(claim) > 0 &&
+      requestOf(claim) >= highestFor(claim) + MIB &&
+      (isOwnRequest(claim) || isBlocking(claim)),
   );
-  return excessive === undefined ? plan : { ...plan, action: requestStorage(excessive, lowestFor(excessive)) };
+  if (excessive === undefined) {
+    return plan;
+  }
+  const bytes = Math.max(neededBytesOf(disk, excessive, requested), capacityOf(excessive) + MIB);
+  return { ...plan, action: requestStorage(excessive, bytes) };
 }
 
 function requestStorage({ claim }: DiskClaim, bytes: number): Extract<Action, { tag: "patchObject" }> {
@@ -144,7 +172,8 @@ function requestStorage({ claim }: DiskClaim, bytes: number): Extract<Action, { 
   return { tag: "patchObject", kind: "PersistentVolumeClaim", name: claim, patch };
 }
 
-function planDisk({ id, claims, bytes }: Disk, requested: number): DiskPlan {
+function planDisk(disk: Disk, requested: number): DiskPlan {
+  const { id, claims, bytes } = disk;
   const reports = claims.map(({ side }) => findReport(side, id));
   if (reports.every((report) => (report?.bytes ?? bytes) >= requested)) {
     return { isReady: true };
@@ -154,7 +183,7 @@ function planDisk({ id, claims, bytes }: Disk, requested: number): DiskPlan {
   if (unable !== undefined) {
     return { waitsFor: explainUnable(unable.side) };
   }
-  const neededFor = (claim: DiskClaim): number => claimBytesFor(requested, modeOf(claim));
+  const neededFor = (claim: DiskClaim): number => neededBytesOf(disk, claim, requested);
   const short = claims.find((claim) => capacityOf(claim) < neededFor(claim));
   if (short === undefined) {
     return { isReady: true, waitsFor: reports.at(-1)?.growth ?? "waiting for both replicas, which have to be in sync" };

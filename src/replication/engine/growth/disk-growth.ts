@@ -19,13 +19,14 @@ import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { DiskSizeReport } from "../../core/assignment.ts";
 import type { DiskRange } from "../../core/frames.ts";
 import type { Message } from "../../core/messages.ts";
+import { formatShortVolume } from "../../core/short-volume.ts";
 import { readFully } from "../disks/granule-hashes.ts";
 import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import { findMachineDisk } from "../disks/resolved-disks.ts";
 import type { Guest } from "../guest/guest.ts";
 import { stateName } from "../guest/side-predicates.ts";
 import type { Replication } from "../session/replication.ts";
-import { findRequestedBytes, formatShortVolume, type GrowthParts, readDiskCapacity } from "./growth-parts.ts";
+import { findRequestedBytes, type GrowthParts, readDiskCapacity } from "./growth-parts.ts";
 
 const CHUNK_BYTES = 2 ** 20;
 const HOLE_BYTES_MAX = 2 ** 30;

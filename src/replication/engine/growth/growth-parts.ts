@@ -1,5 +1,4 @@
 /** What the primary and the standby share for growing a disk; see disk-growth.ts. */
-import { formatSize } from "../../../lib/size.ts";
 import { measureDisk, type OpenedDisk } from "../../../platform/memory/block-device.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { EngineConfig } from "../../core/assignment.ts";
@@ -34,6 +33,3 @@ export const findRequestedBytes = ({ diskSizes = [] }: EngineConfig, id: string)
 /** The size to which a disk can grow on its volume. */
 export const readDiskCapacity = (disk: OpenedDisk): number =>
   disk.isDevice ? measureDisk(disk) : readImageCapacity(`/proc/self/fd/${disk.file.fd}`);
-
-export const formatShortVolume = (node: string, capacity: number, bytes: number): string =>
-  `the volume on ${node} has space for ${formatSize(capacity)}, and the disk needs ${formatSize(bytes)}: expand it`;

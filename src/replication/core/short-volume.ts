@@ -1,0 +1,7 @@
+/** An engine's report that a disk cannot grow for lack of space. The operator acts on it, so every release has the same text. */
+import { formatSize } from "../../lib/size.ts";
+
+export const formatShortVolume = (node: string, capacity: number, bytes: number): string =>
+  `the volume on ${node} has space for ${formatSize(capacity)}, and the disk needs ${formatSize(bytes)}: expand it`;
+
+export const reportsShortVolume = (growth = ""): boolean => /^the volume on \S+ has space for /.test(growth);
