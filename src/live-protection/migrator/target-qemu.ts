@@ -2,7 +2,7 @@
 import { statSync, truncateSync } from "node:fs";
 import type { Socket } from "node:net";
 import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
-import { findSpaceShortage } from "../../replication/engine/disks/image-space.ts";
+import { findSpaceShortage } from "../../platform/linux/image-space.ts";
 import { resolveDisks, type ResolvedDisk } from "../../replication/engine/disks/resolved-disks.ts";
 import { QemuFiles } from "../../replication/engine/disks/qemu-files.ts";
 import { convertDisksToRaw } from "../../replication/engine/disks/raw-disks.ts";

@@ -7,8 +7,8 @@ import { LineSplitter } from "../net/line-splitter.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 
 export type QmpQuery = {
-  /** A command without arguments. */
   readonly execute: string;
+  readonly arguments?: object;
   readonly id: string;
   readonly timeoutMs: number;
   /** The limit on bytes received up to the end of the response. */
@@ -29,7 +29,7 @@ export async function readRunState(qmpPath: string, timeoutMs: number): Promise<
 /** Resolves with what the command returns, or with undefined if QEMU refuses it. Rejects if there is no response. */
 export function queryMonitor(
   qmpPath: string,
-  { execute, id, timeoutMs, receivedBytesMax }: QmpQuery,
+  { execute, arguments: args, id, timeoutMs, receivedBytesMax }: QmpQuery,
 ): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const socket = connectPinned(qmpPath);
@@ -39,7 +39,7 @@ export function queryMonitor(
     const lines = new LineSplitter();
     let receivedBytes = 0;
     socket.once("connect", () => {
-      socket.write(`{"execute":"qmp_capabilities"}\n${JSON.stringify({ execute, id })}\n`);
+      socket.write(`{"execute":"qmp_capabilities"}\n${JSON.stringify({ execute, arguments: args, id })}\n`);
     });
     socket.on("data", (chunk: Buffer) => {
       receivedBytes += chunk.length;

@@ -51,6 +51,7 @@ beforeEach(async () => {
   bench = await VaultBench.create([site]);
   vault = await bench.start({ sites: { here: {} } });
   mkdirSync(join(host.directory, "volume"));
+  execFileSync("mount", ["-t", "tmpfs", "none", join(host.directory, "volume")]);
   path = join(host.directory, "volume/disk.img");
   content = randomBytes(bytes);
   writeFileSync(path, content);
@@ -64,6 +65,7 @@ afterEach(async () => {
   couriers.close();
   launcher.close();
   await pod?.end();
+  execFileSync("umount", ["--lazy", join(host.directory, "volume")]);
   await host.close();
   await bench.remove();
 });
@@ -190,6 +192,16 @@ async function queryQemu(line: string): Promise<string> {
   }
 }
 
+function resizeVolume(size: number): void {
+  execFileSync("mount", ["-o", `remount,size=${size}`, join(host.directory, "volume")]);
+}
+
+/** Leaves too little space for the disk at the vault. */
+function shrinkVolume(): void {
+  truncateSync(path, bytes / 2);
+  resizeVolume(0.75 * bytes);
+}
+
 const waitForProblem = (words: string): Promise<boolean> =>
   until(words, () => (couriers.readReport(name)?.trouble?.message.includes(words) === true ? true : undefined));
 
@@ -204,8 +216,16 @@ test("the engine gets the pod's QEMU when its volume has what the guest wrote, a
   expect(existsSync(join(host.runDirectory, name, "recovery-lack.json"))).toBe(false);
 });
 
-test("an unpause is refused during a failback, and a pod whose guest ran anyway is replaced", async () => {
+test("a shorter image is extended, and the QEMU in which the guest boots knows the new size", async () => {
   truncateSync(path, bytes / 2);
+  await startFailback();
+  await until("the engine has a QEMU", () => listReceived("guestFound")[0]);
+  expect(readFileSync(path).equals(content)).toBe(true);
+  expect(await queryQemu('{"execute":"query-block","id":"asked"}')).toContain(`"virtual-size": ${bytes}`);
+});
+
+test("an unpause is refused during a failback, and a pod whose guest ran anyway is replaced", async () => {
+  shrinkVolume();
   await startFailback();
   await waitForProblem("enlarge it here");
   expect(existsSync(join(host.directory, "recovery", `${name}.returning.json`))).toBe(true);
@@ -219,7 +239,7 @@ test("an unpause is refused during a failback, and a pod whose guest ran anyway 
 });
 
 test("a stalled failback reports why, and no engine gets a QEMU with partially restored disks", async () => {
-  truncateSync(path, bytes / 2);
+  shrinkVolume();
   const { done } = await startFailback();
   await waitForProblem("enlarge it here");
   const first = present(pod, "a pod");
@@ -234,7 +254,7 @@ test("a stalled failback reports why, and no engine gets a QEMU with partially r
   expect(listReceived("guestFound")).toEqual([]);
   expect(listReceived("configure").filter((message) => "found" in message && message.found !== null)).toEqual([]);
 
-  truncateSync(path, bytes);
+  resizeVolume(4 * bytes);
   await host.sendFromEngine(name, { tag: "exiting", reason: "failed", message: "the guest could not be started" });
   await startPod();
   await done;

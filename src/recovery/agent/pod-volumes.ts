@@ -22,7 +22,10 @@ export type PodVolumes = Omit<PodFailbackSpec, "point"> & {
 };
 
 /** An entry of QEMU's `query-block`. */
-type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string; readonly ro?: boolean } };
+type BlockEntry = {
+  readonly qdev?: string;
+  readonly inserted?: { readonly file: string; readonly ro?: boolean; readonly "node-name"?: string };
+};
 
 /** The response takes a few KiB per disk. */
 const DISKS_QUERY = {
@@ -47,14 +50,14 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
   try {
     const files = podDisks
       .filter((disk) => !isSkipped(disk))
-      .map(({ id, device }) => ({ id, path: findFile(entries, id, device) }));
-    const disks = files.map(({ id, path }) => {
+      .map(({ id, device }) => ({ id, device, path: findFile(entries, id, device) }));
+    const disks = files.map(({ id, device, path }) => {
       const { fd } = walkInRoot(qemu.qemuRoot, path);
       fds.push(fd);
       if (!isDiskOf(qemu, fd)) {
         throw new Error(`disk ${id} is not a file or block device that the VM's QEMU has open: delete its pod`);
       }
-      return { id, path: `/proc/${process.pid}/fd/${fd}` };
+      return { id, path: `/proc/${process.pid}/fd/${fd}`, node: findDisk(entries, device)?.inserted?.["node-name"] };
     });
     const inPod = files.map(({ id, path }) => ({ id, path: resolveInRoot(qemu.qemuRoot, path) }));
     return { disks, inPod, afresh: podDisks.filter(isSkipped).map(({ id }) => id), close };

@@ -37,6 +37,7 @@ import { type DiskRun, HASH_BYTES, REQUESTED_RUNS_MAX, type RestorePoint } from 
 import { ChangeSampler } from "./change-sampler.ts";
 import { CourierFailure } from "./courier-failure.ts";
 import { listDiffering, readDiskExtents, roundUpToSectors } from "./disk-shipping.ts";
+import { extendPodImage } from "./image-extension.ts";
 import { MARK_GRANULE_BYTES, type MarkedRun, readMarks, splitRun } from "./marked-runs.ts";
 import { recordRestore } from "./volume-check.ts";
 import { restoreFirmware } from "../client/firmware-restore.ts";
@@ -254,7 +255,7 @@ export class DiskFailback {
   /** Prefetches the next window's hashes over a second connection while the current one is compared. */
   async #compare(vault: VaultReader, writer: PointWriter, work: DiskWork & { readonly from: number }): Promise<void> {
     const { diskRef, disk, from } = work;
-    const path = this.#pathOf(disk);
+    const { path } = this.#findLocal(disk);
     const local = await openForReading(path);
     const hashing = await this.#connect();
     const requestHashes = (window: MarkedRun): Promise<Buffer> =>
@@ -291,24 +292,25 @@ export class DiskFailback {
     this.#options.onProgress(sum(this.#doneBytes.values()), sum(disks.map(({ bytes }) => bytes)));
   }
 
-  #pathOf({ id }: StoredDisk): string {
-    const path = this.#options.failback.disks.find((each) => each.id === id)?.path;
-    if (path === undefined) {
+  #findLocal({ id }: StoredDisk): FailbackTarget["disks"][number] {
+    const local = this.#options.failback.disks.find((each) => each.id === id);
+    if (local === undefined) {
       const message = `the VM has no disk ${id} here any more, and had one at the vault: assign it, or export the disks there`;
       throw new CourierFailure({ code: "DiskReadFailed" }, message);
     }
-    return path;
+    return local;
   }
 
   async #openDisk(disk: StoredDisk): Promise<OpenedDisk> {
-    const path = this.#pathOf(disk);
-    const opened = await openForWriting(path).catch((cause: unknown) => {
-      const detail = cause instanceof Error ? cause.message : String(cause);
-      throw new CourierFailure(
-        { code: "DiskReadFailed" },
-        `disk ${disk.id} cannot be written: ${detail}; repair its volume`,
-      );
-    });
+    const local = this.#findLocal(disk);
+    const opened = await extendPodImage(local, disk.bytes, this.#options.failback.qmpPath)
+      .then(() => openForWriting(local.path))
+      .catch((cause: unknown) => {
+        throw new CourierFailure(
+          { code: "DiskReadFailed" },
+          `disk ${disk.id} cannot be written: ${messageOf(cause)}; repair its volume`,
+        );
+      });
     // KubeVirt enlarges the file of a volume whenever it makes a pod for it, so a longer one is usual.
     if (roundUpToSectors(opened.bytes) < disk.bytes) {
       await opened.file.close();
@@ -324,7 +326,7 @@ export class DiskFailback {
       const { version, disks: marked, points, writer, stamps } = JSON.parse(text) as ChangedBlocksHeader;
       const unproven = disks
         .filter(({ id }) => !this.#hasRestored || stamps?.[id] !== null)
-        .map((disk) => ({ id: disk.id, path: this.#pathOf(disk) }));
+        .map((disk) => this.#findLocal(disk));
       const isSame = hasSizesOf(marked, disks) && areUnmodified(unproven, stamps);
       if ((version as number) !== CHANGED_BLOCKS_VERSION || writer !== null || points.length === 0 || !isSame) {
         return undefined;

@@ -2,14 +2,15 @@
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { getPriority, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CourierChild } from "../../../test/fixtures/recovery/courier-child.ts";
 import { VaultProcess } from "../../../test/fixtures/recovery/vault-process.ts";
-import { issueShared } from "../../../test/fixtures/replication/agent-host.ts";
+import { issueShared, until } from "../../../test/fixtures/replication/agent-host.ts";
 import { buildRecoveryOrder } from "../../../test/fixtures/replication/guest-assignment.ts";
+import { qemuBinary } from "../../../test/lab/guests.ts";
 import { SNAPSHOTS_MAX } from "../../lib/snapshot-names.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { Throttle } from "../../platform/telemetry/throttle.ts";
@@ -83,6 +84,7 @@ async function perform(
 ): Promise<SnapshotProgress> {
   const id = randomUUID();
   const recordPath = pathOf("record.json");
+  const qmpPath = [pathOf(`${guest.name}.qmp`)].find(existsSync);
   const courier = new CourierChild({
     order: buildRecoveryOrder({ guest, vault: target(), tls: await issueShared("here", "site") }),
     node: "a",
@@ -90,7 +92,8 @@ async function perform(
     restoring: {
       task: { ...task, id, step: "Disks" },
       term: 1,
-      disks: disks.map((each) => ({ id: each, path: pathOf(each) })),
+      disks: disks.map((each) => ({ id: each, path: pathOf(each), node: qmpPath === undefined ? undefined : each })),
+      qmpPath,
       qemu: { pid, qemuRoot: "/" },
       recordPath,
       replica: {
@@ -153,6 +156,29 @@ test(
       writeRestoreRecord(pathOf("record.json"), { isPartial: true });
       expect(await restore("bad", "mixed")).not.toHaveProperty("savedAs");
       expect(listDiffering(bad)).toEqual([]);
+    } finally {
+      qemu.kill();
+    }
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "extends a pod's image that is shorter than in the point",
+  async () => {
+    const [guest, good, qmpPath] = [guestOf("short"), randomBytes(2 * MIB), pathOf("short.qmp")];
+    writeFileSync(pathOf("short"), good);
+    await perform({ action: "Take", target: "long" }, ["short"], process.pid, guest);
+    writeFileSync(pathOf("short"), good.subarray(0, MIB));
+    const qemu = spawn(qemuBinary, [
+      ...["-M", "none", "-S", "-display", "none", "-qmp", `unix:${qmpPath},server=on,wait=off`],
+      ...["-blockdev", `file,node-name=short,filename=${pathOf("short")}`],
+    ]);
+    try {
+      await until("QEMU listens", () => existsSync(qmpPath) || undefined);
+      const task = { action: "Restore", target: "long", savedAs: "short" } as const;
+      expect(await perform(task, ["short"], process.pid, guest)).toMatchObject({ state: "Done" });
+      expect(readFileSync(pathOf("short")).equals(good)).toBe(true);
     } finally {
       qemu.kill();
     }

@@ -29,6 +29,7 @@ import type { RestorePoint, VaultSnapshots } from "../core/wire/vault-wire.ts";
 import { decideRetryMs } from "./courier-failure.ts";
 import { DiskFailback } from "./disk-failback.ts";
 import { roundUpToSectors } from "./disk-shipping.ts";
+import { readExtensionLimit } from "./image-extension.ts";
 import { sendOfflinePoint } from "./offline-point.ts";
 import { readRestoreRecord, writeRestoreRecord } from "./restore-record.ts";
 import { checkVolumes, recordRestore } from "./volume-check.ts";
@@ -183,12 +184,19 @@ export class RestoreCourier {
     const { vault, credentials } = attempt;
     const { savedAs: name = "", target, point: number = target, grant } = job.task;
     const point = await vault.requestRestore(config.order.guest, String(number), grant);
-    const { disks, remarks } = matchPointDisks(point.disks, attempt.disks, job.afresh);
+    const limits = job.disks.map((disk, index) => ({
+      id: disk.id,
+      bytes: Math.max(attempt.disks[index]?.bytes ?? 0, readExtensionLimit(disk)),
+    }));
+    const { disks, remarks } = matchPointDisks(point.disks, limits, job.afresh);
     const savedAs = (await this.#save(attempt, name)) === undefined ? undefined : name;
     // Looked up first: for a QEMU that has exited meanwhile, no files would be found and none written.
     const firmwareFiles = findFirmwareFiles(job.qemu);
     const firmware = await this.#downloadFirmware(vault, point);
     writeRestoreRecord(job.recordPath, { isPartial: true });
+    if (disks.some(({ id, bytes }) => attempt.disks.some((local) => local.id === id && local.bytes < bytes))) {
+      this.#base = undefined; // It says nothing about the part by which an image is extended.
+    }
     this.#copier ??= new DiskFailback({
       config,
       failback: { point, disks: job.disks, qmpPath: job.qmpPath },

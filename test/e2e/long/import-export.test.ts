@@ -22,6 +22,8 @@ import { removeConfirmed } from "../../../src/ui/console/confirmed-deletion.ts";
 
 const MIB = 2 ** 20;
 const diskBytes = 192 * MIB;
+/** At its first start, KubeVirt enlarges the disk to 94 % of its claim of 224 MiB. */
+const enlargedBytes = 210 * MIB;
 /** More than goes over the connection before it is broken. */
 const contentBytes = 120 * MIB;
 const nodes = ["node-a", "node-b"];
@@ -165,9 +167,9 @@ describeOnCluster(import.meta.filename)("disk images", () => {
       await twinrun(...importAs("bare", "source.vmdk", "bare.json"), "--wait");
       await twinrun("export", "bare", "-f", file("bare.ova"), "--live", "--yes");
       // As an earlier attempt at a larger disk would have left it.
-      writeFileSync(file("bare.raw.disk.part"), Buffer.alloc(diskBytes + MIB, 1));
+      writeFileSync(file("bare.raw.disk.part"), Buffer.alloc(enlargedBytes + MIB, 1));
       await twinrun("export", "bare", "-f", file("bare.raw"), "--live", "--yes");
-      expect(statSync(file("bare.raw")).size).toBe(diskBytes);
+      expect(statSync(file("bare.raw")).size).toBe(enlargedBytes);
       const compared = qemuImg("compare", "-f", "raw", "-F", "raw", file("source.raw"), file("bare.raw"));
       expect(compared).toContain("Images are identical");
       const dry = await twinrun(...importAs("again", "bare.ova", "bare.json"), "--dry-run");

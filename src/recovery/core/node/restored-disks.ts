@@ -12,7 +12,10 @@ export class RestoreRefusal extends Failure<{ readonly code: "NotRestorable" }> 
   }
 }
 
-/** `ignored`: ephemeral disks and CDs. `remarks` name the other disks that are left out. Throws a {@link RestoreRefusal}. */
+/**
+ * `local` has the largest size that each disk can take. `ignored`: ephemeral disks and CDs. `remarks` name the other disks that are
+ * left out. Throws a {@link RestoreRefusal}.
+ */
 export function matchPointDisks(
   stored: Disks,
   local: Disks,

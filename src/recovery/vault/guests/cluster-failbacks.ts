@@ -319,5 +319,5 @@ function formatDiskMismatch(
   return before === undefined || mismatched === undefined
     ? undefined
     : `disk ${mismatched.id} is new or has grown: ${site} can accept the VM once it has such a disk of ${mismatched.bytes} bytes ` +
-        `(${formatSize(mismatched.bytes)}) or more`;
+        `(${formatSize(mismatched.bytes)}) or more; a cluster extends an image if its volume has the space`;
 }

@@ -231,7 +231,8 @@ export type CourierConfig = {
 };
 export type FailbackTarget = {
   readonly point: NonNullable<GuestLocation["returnPoint"]>;
-  readonly disks: readonly { readonly id: string; readonly path: string }[];
+  /** `node` is the block node of a disk that a pod's QEMU has open. */
+  readonly disks: readonly { readonly id: string; readonly path: string; readonly node?: string | undefined }[];
 };
 export type ToCourier =
   | { readonly tag: "configure"; readonly config: CourierConfig }

@@ -21,7 +21,8 @@ export type SnapshotProgress = {
 export type RestoreJob = {
   readonly task: SnapshotTask;
   readonly term: number;
-  readonly disks: readonly { readonly id: string; readonly path: string }[];
+  /** `node` is the disk's block node in QEMU. */
+  readonly disks: readonly { readonly id: string; readonly path: string; readonly node?: string | undefined }[];
   /** The pod's ephemeral disks, which are recreated at every boot. */
   readonly afresh?: readonly string[] | undefined;
   readonly qemu: { readonly pid: number; readonly qemuRoot: string };

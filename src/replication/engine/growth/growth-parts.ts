@@ -3,7 +3,7 @@ import { measureDisk, type OpenedDisk } from "../../../platform/memory/block-dev
 import type { Log } from "../../../platform/telemetry/log.ts";
 import type { EngineConfig } from "../../core/assignment.ts";
 import type { Side, SideEvent } from "../../core/side-state.ts";
-import { readImageCapacity } from "../disks/image-space.ts";
+import { readImageCapacity } from "../../../platform/linux/image-space.ts";
 import type { EngineRecovery } from "../engine-recovery.ts";
 import type { FailPoints } from "../fail-point.ts";
 import type { AttachedGuest } from "../guest/attached-guest.ts";

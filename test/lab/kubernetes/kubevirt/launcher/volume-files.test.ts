@@ -14,7 +14,7 @@ test("each start enlarges an image to 94 % of its claim, and never shrinks it", 
     return statSync(path).size / MIB;
   };
   try {
-    expect([512, 512, 569, 569].map(startWith)).toEqual([512, 512, 534, 534]);
+    expect([128, 128, 156, 156].map(startWith)).toEqual([128, 128, 146, 146]);
   } finally {
     rmSync(directory, { recursive: true });
   }

@@ -1,5 +1,5 @@
 /** Disk files that virt-launcher creates before it starts QEMU. */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import {
   chmodSync,
@@ -27,11 +27,6 @@ type VolumeStatus = {
 const mib = 1024 * 1024;
 /** CDI's default. Without CDI, KubeVirt uses 0.055. */
 const fileSystemOverhead = 0.06;
-/**
- * KubeVirt has no such limit. The claim of a smaller imported or recovered disk has extra space, into which KubeVirt enlarges it,
- * and a failback then refuses the shorter original.
- */
-const enlargedBytesMin = 512 * mib;
 
 /** Returns the formats of the images underneath containerDisks. */
 export function writeVolumeFiles(vmi: Vmi): ImageFormats {
@@ -89,16 +84,15 @@ function enlargeImage(path: string, claimBytes: number): void {
   const bytes = Math.floor(((1 - fileSystemOverhead) * usableBytes) / mib) * mib;
   if (bytes > size) {
     const preallocation = `--preallocation=${allocatedBytes >= size ? "falloc" : "off"}`;
-    execFileSync("qemu-img", ["resize", "-q", "-f", "raw", preallocation, path, String(bytes)], { stdio: "inherit" });
+    // KubeVirt only logs a failure, as on a read-only volume.
+    spawnSync("qemu-img", ["resize", "-q", "-f", "raw", preallocation, path, String(bytes)], { stdio: "inherit" });
   }
 }
 
 /** Creates a sparse image that fills its claim, or enlarges an existing one. */
 export function prepareImage(path: string, readBytes: () => number): void {
   if (existsSync(path)) {
-    if (statSync(path).size >= enlargedBytesMin) {
-      enlargeImage(path, readBytes());
-    }
+    enlargeImage(path, readBytes());
     return;
   }
   const bytes = readBytes();
