@@ -4,7 +4,7 @@ import { PAIR_STORE_CONFIG_MAP, type PairStoreData } from "../../src/api/pair-st
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { WitnessHost } from "../lab/kubernetes/witness-host.ts";
 import { kubectl, twinrun } from "./kubectl.ts";
-import { chart, type Platform, systemNamespace } from "./platform.ts";
+import { chart, type Platform, startPlatform, systemNamespace } from "./platform.ts";
 import { waitUntil } from "./wait-until.ts";
 import { formatHostPort } from "../../src/lib/host-port.ts";
 
@@ -42,11 +42,22 @@ export async function installWithWitness(platform: Platform, log: (line: string)
   witness.enableService([program, ...serve]);
 
   await platform.waitForPods(log);
+  log(await waitForRedundantStore(platform));
+  return witness;
+}
+
+/** Starts two nodes with a pair store. The control plane is a host of its own, so that the status stays readable. */
+export function startWithoutWitness(log: (line: string) => void): Promise<Platform> {
+  const installChart = (platform: Platform): Promise<void> =>
+    platform.installChart({ quorum: { store: "pair", witness: { kind: "none" } } }, log);
+  return startPlatform({ store: "pair", kinds: ["busybox"], topology: { nodes: twoServers.nodes }, installChart, log });
+}
+
+/** Resolves with the store's message. */
+export function waitForRedundantStore(platform: Platform): Promise<string> {
   const ref = { kind: kindOf("v1", "ConfigMap"), namespace: systemNamespace, name: PAIR_STORE_CONFIG_MAP };
-  const message = await waitUntil("the pair store is redundant", async () => {
+  return waitUntil("the pair store is redundant", async () => {
     const { data } = (await platform.cluster.read<KubeObject & { readonly data?: PairStoreData }>(ref)) ?? {};
     return data?.reason === "Redundant" && data.message;
   });
-  log(message);
-  return witness;
 }

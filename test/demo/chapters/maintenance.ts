@@ -1,5 +1,5 @@
 /**
- * `make demo CHAPTER=maintenance`: drains the primary node, power-cycles it and returns it to service. The guest is
+ * `make demo CHAPTER=maintenance`: drains the primary node, reboots it and returns it to service. The guest is
  * only briefly without a standby.
  */
 import { tenantNamespace } from "../../e2e/platform.ts";
@@ -17,9 +17,9 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   await shell.show(`kubectl twinrun maintenance ${node} begin --reason "new memory" --yes`);
   await shell.show(`kubectl twinrun maintenance ${node} status`);
   await shell.show(`kubectl twinrun status --namespace ${tenantNamespace}`);
-  narrator.announce("Power the node off and on");
+  narrator.announce("Reboot the node");
   demo.recordIncident("node off");
-  await shell.show(`make lab-power-off NODE=${node}`);
+  await shell.show(`make lab-shut-down NODE=${node}`);
   await shell.show(`kubectl get protectedvms --namespace ${tenantNamespace}`);
   await shell.show(`make lab-power-on NODE=${node}`);
   narrator.announce(`Return ${node} to service`);

@@ -18,7 +18,7 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
     client,
     apply: (object) => demo.apply(`${object.metadata.name}.yaml`, object),
     twinrun: (line) => shell.show(`kubectl twinrun ${line} --namespace ${tenantNamespace}`),
-    setPower: (node, state) => shell.show(`make lab-power-${state} NODE=${node}`),
+    setPower: (node, state) => shell.show(`make ${state === "on" ? "lab-power-on" : "lab-shut-down"} NODE=${node}`),
     announce: (step) => narrator.announce(step),
     log: (line) => narrator.log(line),
   });

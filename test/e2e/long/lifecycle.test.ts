@@ -1,5 +1,6 @@
 /** The steps of `make demo CHAPTER=operations`. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { shutDownNode } from "../../lab/host-shutdown.ts";
 import type { Check } from "../../demo/checks.ts";
 import { withHostVault } from "../host-vault.ts";
 import { twinrun } from "../kubectl.ts";
@@ -24,7 +25,7 @@ describeOnCluster(import.meta.filename)("lifecycle", () => {
       client: lab,
       apply: (object) => platform.apply(object),
       twinrun: async (line) => log(await twinrun(platform, ...line.split(" "), "--namespace", tenantNamespace)),
-      setPower: (node, state) => (state === "on" ? lab.powerOn(node) : lab.powerOff(node)),
+      setPower: (node, state) => (state === "on" ? lab.powerOn(node) : shutDownNode(lab, node)),
       announce: log,
       log,
     });

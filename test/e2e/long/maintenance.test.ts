@@ -4,6 +4,7 @@
  * are replaced.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { shutDownNode } from "../../lab/host-shutdown.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { launcherTagOf } from "../../lab/kubernetes/kubevirt/launcher-image.ts";
@@ -62,7 +63,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
       expect((await platform.readProtectedVm(guest))?.status?.primary?.node).toBe(standby);
       const refused = await maintenance(platform, standby, "begin");
       expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining(`maintenance ${primary} end`) });
-      await platform.lab.powerOff(primary);
+      await shutDownNode(platform.lab, primary);
       await witness.waitForReplies();
       const statusResult = await maintenance(platform, primary, "status");
       expect(statusResult.out).toMatch(

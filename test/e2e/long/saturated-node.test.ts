@@ -1,10 +1,11 @@
-/** Engines keep their share of a node on which other pods take all the CPU time that they can get. */
+/** Engines and the pair store keep their share of a node on which other pods take all the CPU time that they can get. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { availableParallelism } from "node:os";
 import { busyboxImage } from "../../lab/kubernetes/image-store.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl } from "../kubectl.ts";
-import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { startWithoutWitness, waitForRedundantStore } from "../two-servers.ts";
 import { expectCleanDeletion } from "../vm-deletion.ts";
 import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost } from "../witness.ts";
@@ -18,7 +19,6 @@ const hog = {
   kind: "Pod",
   metadata: { name: "hog", namespace: tenantNamespace },
   spec: {
-    nodeName: "node-a",
     terminationGracePeriodSeconds: 0,
     containers: [
       {
@@ -61,8 +61,15 @@ describeOnCluster(import.meta.filename)("a saturated node", () => {
       return (await listPods("reservation", "status.phase=Running", "spec.nodeName")).sort().join() === expected;
     });
 
+  async function saturate(nodeName: string): Promise<void> {
+    const pod = { ...hog, spec: { ...hog.spec, nodeName } };
+    await platform.apply(pod);
+    await kubectl(platform, "wait", "-n", tenantNamespace, "pod/hog", "--for=condition=Ready", "--timeout=5m");
+    await witness.waitForReplies();
+  }
+
   beforeAll(async () => {
-    platform = await sharePlatform({ store: "etcd", log });
+    platform = await startWithoutWitness(log);
     await platform.apply(buildProtectedGuest(other));
     witness = await ClusterWitness.start(platform, vm);
     await platform.waitUntilReady(other.name);
@@ -81,9 +88,7 @@ describeOnCluster(import.meta.filename)("a saturated node", () => {
         what: "a pod saturates the primary's node",
         ends: "there",
         inject: async ({ primary }) => {
-          await platform.apply(hog);
-          await kubectl(platform, "wait", "-n", tenantNamespace, "pod/hog", "--for=condition=Ready", "--timeout=5m");
-          await witness.waitForReplies();
+          await saturate(primary);
           const [agent = ""] = await listPods("agent", `spec.nodeName=${primary}`, "metadata.name");
           const inAgent = ["exec", "-n", systemNamespace, agent, "-c", "agent", "--"];
           const share = Number(await kubectl(platform, ...inAgent, "node", "--eval", MEASURE_SHARE));
@@ -93,6 +98,25 @@ describeOnCluster(import.meta.filename)("a saturated node", () => {
         },
       });
       expect((await platform.readProtectedVm(vm.name))?.status?.lastFailover).toBeUndefined();
+    },
+    faultMsMax,
+  );
+
+  test(
+    "the pair store on a saturated node grants the failover when the other node loses power",
+    async () => {
+      await waitForRedundantStore(platform);
+      await witness.injectAndRecover({
+        what: "the primary's node loses power while a pod saturates the standby's",
+        ends: "elsewhere",
+        inject: async ({ primary, standby }) => {
+          await saturate(standby);
+          await platform.lab.powerOff(primary);
+          await witness.waitForReplies();
+          await kubectl(platform, "delete", "-n", tenantNamespace, "pod/hog");
+          await platform.lab.powerOn(primary);
+        },
+      });
     },
     faultMsMax,
   );

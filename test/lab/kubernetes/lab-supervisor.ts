@@ -8,6 +8,7 @@ import { installConsole } from "../../e2e/chart-console.ts";
 import { buildProtectedGuest, type ManifestOptions } from "../../e2e/guest-manifests.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../../e2e/platform.ts";
 import { installWithWitness, twoServers } from "../../e2e/two-servers.ts";
+import { shutDownNode } from "../host-shutdown.ts";
 import { writeBootDisk } from "../boot-disk.ts";
 import { volumeFaults } from "./faulty-volumes.ts";
 import type { KubernetesLab } from "./lab.ts";
@@ -47,6 +48,14 @@ const commands: Readonly<Record<string, Command>> = {
     run: async (lab, names) => {
       await Promise.all(findPowerSwitches(lab, names).map((each) => each.powerOff()));
       return names.map((name) => `${name} is powered off`).join("\n");
+    },
+  },
+  "shut-down": {
+    usage: "NODE",
+    description: "shut the node down as systemd does: its network stops before its pods",
+    run: async (lab, [node = ""]) => {
+      await shutDownNode(lab, checkNode(lab, node));
+      return `${node} is shut down`;
     },
   },
   "power-on": {

@@ -202,6 +202,14 @@ export class LabNetwork {
     );
   }
 
+  /** Stops the node's interfaces from inside, as its network service does, until it boots again. */
+  stopInterfaces(node: string): void {
+    runBatch(
+      this.addressingOf(node).namespace,
+      ["lan-port", "repl", "mgmt"].map((name) => `link set ${name} down`),
+    );
+  }
+
   /** Takes all of the node's links down, as a power loss does. */
   dropCarrier(node: string): void {
     this.setCarriers(node, networkNames, "down");
