@@ -104,6 +104,9 @@ static void find_ram(void) {
   char line[400];
   uint64_t offset;
   FILE *maps = fopen("/proc/self/maps", "r");
+  if (maps == NULL) {
+    abort();
+  }
   while (ram == NULL && fgets(line, sizeof line, maps) != NULL) {
     ram = strstr(line, "memory-backend-memfd") ? (uint8_t *)strtoull(line, NULL, 16) : NULL;
   }
