@@ -3,6 +3,8 @@
 # is how libvirt finds that it is there, switches off (guest-shutdown), freezes the file system that serve-acts mounted and thaws it.
 # serve-agent.sh PORT, where PORT is the device of the channel.
 refuse() { echo '{"error": {"class": "GenericError", "desc": "see serve-agent.sh"}}'; }
+# As with qemu-ga, the port stays open: libvirt connects only while it is.
+exec <>"$1" >&0
 while :; do
   while read -r line; do
     case $line in
@@ -13,6 +15,6 @@ while :; do
       *'"guest-fsfreeze-status"'*) [ -e /tmp/frozen ] && echo '{"return": "frozen"}' || echo '{"return": "thawed"}' ;;
       *) refuse ;;
     esac
-  done <>"$1" >&0
+  done
   sleep 1 # Nobody has the other end open.
 done

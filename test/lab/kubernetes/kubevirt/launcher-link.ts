@@ -95,7 +95,7 @@ export class LauncherLink {
   }
 
   async #serve(launcher: LauncherProcess): Promise<void> {
-    const socketPath = `/proc/${launcher.pid}/root${podPaths.launcherSocket}`;
+    const socketPath = `/proc/${launcher.pid}/root${podPaths.controllerSocket}`;
     const vmi = this.#options.readVmi();
     if (vmi === undefined) {
       return;

@@ -182,6 +182,8 @@ export const podPaths = {
   ephemeral: "/var/run/kubevirt-ephemeral-disks",
   containerDisks: "/var/run/kubevirt/container-disks",
   launcherSocket: "/var/run/kubevirt/sockets/launcher-sock",
+  /** Only in the lab: HTTP for its controller. */
+  controllerSocket: "/var/run/kubevirt/sockets/controller-sock",
   disks: "/var/run/kubevirt-private/vmi-disks",
   kernelBoot: "/var/run/kubevirt/kernel-boot",
   hotplugDisks: "/var/run/kubevirt/hotplug-disks",

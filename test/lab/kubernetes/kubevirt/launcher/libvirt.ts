@@ -97,6 +97,17 @@ export function runVirsh(...args: string[]): Promise<string> {
   return virsh.run(args);
 }
 
+/** A session of its own, so that a hung guest OS delays no other command. */
+let agentVirsh: Virsh | undefined;
+
+/** Queries the guest agent. Returns undefined if it does not respond. */
+export async function readFreezeStatus(domain: string): Promise<string | undefined> {
+  agentVirsh ??= new Virsh();
+  const request = JSON.stringify({ execute: "guest-fsfreeze-status" });
+  const reply = await agentVirsh.run(["qemu-agent-command", domain, "--timeout", "5", request]).catch(() => "");
+  return /frozen|thawed/.exec(reply)?.[0];
+}
+
 /** Returns undefined if the domain was never started or has ended (KubeVirt does not retain domains). */
 export async function readDomainState(domain: string): Promise<DomainState | undefined> {
   try {

@@ -4,7 +4,7 @@
  * usage: node virt-launcher.ts --name NAME --namespace NAMESPACE --uid UID --hook-sidecars COUNT [--qemu-timeout SECONDS]
  *                              [--plugin-socket PATH]...
  *
- * The command socket serves HTTP instead of KubeVirt's gRPC. Its client is the lab's controller, acting as virt-handler:
+ * The lab's controller, acting as virt-handler, uses HTTP instead of KubeVirt's gRPC:
  *
  *   POST /sync          a VMI as JSON: starts the domain; later calls hotplug disks and check for a pause (below)
  *   POST /unpause, /pause, /shutdown, /destroy, /reset, /freeze, /unfreeze
@@ -25,9 +25,10 @@ import { parseArgs } from "node:util";
 import { encodeDisks, encodeDomain } from "../domain-xml.ts";
 import { agentPollAnnotation, type DomainChoices, type DomainReport, parseChoices } from "../domain-report.ts";
 import { type Vmi, domainNameOf, migrationTargetAnnotation, podPaths } from "../vmi.ts";
+import { serveCommands } from "./command-service.ts";
 import { defineDomain, deviceLayouts, layoutVariable } from "./device-layout.ts";
 import { HookSidecars } from "./hook-sidecars.ts";
-import { readDomainState, runVirsh, startLibvirt, watchDomainEvents } from "./libvirt.ts";
+import { readDomainState, readFreezeStatus, runVirsh, startLibvirt, watchDomainEvents } from "./libvirt.ts";
 import { mutateDomain } from "./plugin-hooks.ts";
 import { writeVolumeFiles } from "./volume-files.ts";
 
@@ -81,8 +82,9 @@ class Launcher {
       void this.#respond(request, response);
     });
     mkdirSync(`${podPaths.share}/sockets`, { recursive: true });
-    rmSync(podPaths.launcherSocket, { force: true });
-    server.listen(podPaths.launcherSocket);
+    rmSync(podPaths.controllerSocket, { force: true });
+    server.listen(podPaths.controllerSocket);
+    serveCommands(domain);
   }
 
   async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -197,12 +199,11 @@ class Launcher {
   }
 
   async #pollGuestAgent(): Promise<never> {
-    const request = JSON.stringify({ execute: "guest-fsfreeze-status" });
     for (;;) {
       await sleep(agentPollMs);
       // As in KubeVirt, the last status remains while the agent does not respond.
-      const reply = await runVirsh("qemu-agent-command", domain, "--timeout", "2", request).catch(() => undefined);
-      if (reply !== undefined && reply.includes("frozen") !== this.#isFrozen) {
+      const status = await readFreezeStatus(domain);
+      if (status !== undefined && (status === "frozen") !== this.#isFrozen) {
         this.#isFrozen = !this.#isFrozen;
         this.#readState();
       }
