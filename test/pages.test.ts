@@ -39,7 +39,9 @@ const findMakeMistake: CommandValidator = (words) => {
   const target = words.find((word) => !word.includes("=")) ?? "help";
   const variables = words.filter((word) => word.includes("=")).map((word) => word.split("=")[0] ?? "");
   const isRead = (name: string): boolean =>
-    programs.some(({ text }) => new RegExp(`[$][({]${name}\\b|\\b${name}\\b[^\\n]*process[.]env`).test(text));
+    programs.some(({ text }) =>
+      new RegExp(`[$][({]${name}\\b|\\b${name}\\b[^\\n]*process[.]env|\\bread(Number)?[(]"${name}"`).test(text),
+    );
   const unread = variables.find((name) => !isRead(name));
   if (!new RegExp(`^${target}:.*##`, "m").test(makefile)) {
     return `there is no target ${target}`;

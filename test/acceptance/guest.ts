@@ -1,6 +1,6 @@
 /**
- * The guest OS as a client sees it: one connection to its counting service, and its optional control service. That takes one line per
- * connection. config/samples/existing-cluster.yaml and test/lab/images/busybox/serve-acts.sh implement it:
+ * The guest OS as a client sees it: one connection to its counting service, and its optional control service, which takes one line
+ * per connection. config/samples/existing-cluster.yaml and test/lab/images/busybox/serve-acts.sh implement it:
  *
  *   boot          the kernel's boot ID
  *   store TOKEN   writes the token durably to the first disk; "done"

@@ -233,7 +233,7 @@ export class TestVm {
     return token;
   }
 
-  /** Asserts that the action boots the guest OS again, and that a persistent disk then has its last write, or else `restoredToken`. */
+  /** Asserts that the action boots the guest OS again, and that a persistent disk has its last write or `restoredToken`. */
   async expectBoot(act: () => Promise<unknown>, restoredToken?: string): Promise<void> {
     const guest = this.#guest;
     const bootId = await guest.query("boot");

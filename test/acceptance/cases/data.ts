@@ -115,7 +115,7 @@ export const importDisk: Case = {
     const templatePath = join(directory, "template.json");
     writeFileSync(templatePath, JSON.stringify(template));
     const flags = [
-      `--name ${vm.target} --template '${templatePath}' --nodes ${nodes}`,
+      `--format raw --name ${vm.target} --template '${templatePath}' --nodes ${nodes}`,
       ...(manifest.storageClass === undefined ? [] : [`--storage-class ${manifest.storageClass}`]),
     ];
     try {

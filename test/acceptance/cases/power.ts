@@ -102,6 +102,12 @@ export const liveness: Case = {
     await vm.patch("vm", { spec: { template: { spec: { startStrategy: null, livenessProbe } } } });
     await vm.expectBoot(() => vm.twinrun("restart", "--force --yes"));
     const before = await listVmiUids(context);
+    // A probe that fails on a healthy guest OS would reset it within this time.
+    const provenAtMs = Date.now() + (settings.bootSeconds + 40) * 1_000;
+    while (Date.now() < provenAtMs) {
+      context.commands.throwIfInterrupted();
+      await guest.waitForReplies();
+    }
     await vm.expectBoot(() => guest.send("lockup"));
     assert.deepEqual(await listVmiUids(context), before);
     assert.equal(await vm.countEvents("LivenessProbeFailed"), resetsCount + 1, "the probe did not fail exactly once");

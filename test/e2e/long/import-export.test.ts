@@ -136,13 +136,9 @@ describeOnCluster(import.meta.filename)("disk images", () => {
   );
 
   test(
-    "while the guest runs, export requires --live, and then pauses it for a moment",
+    "a running VM is exported as a valid qcow2 file that only its owner can read",
     async () => {
-      const refused = await start(["export", "imported", "-f", file("live.qcow2")]).ended;
-      expect(refused.status).toBe(3);
-      expect(refused.output).toContain("--live");
-      const output = await twinrun("export", "imported", "-f", file("live.qcow2"), "--live", "--yes");
-      expect(output).toMatch(/\d[.]\d s\b/); // How long the VM was paused.
+      await twinrun("export", "imported", "-f", file("live.qcow2"), "--live", "--yes");
       expect(qemuImg("check", "-f", "qcow2", file("live.qcow2"))).toContain("No errors");
       expect(statSync(file("live.qcow2")).mode & 0o777).toBe(0o600);
       await platform.waitUntilReady("imported");

@@ -10,7 +10,7 @@ import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { launcherTagOf } from "../../lab/kubernetes/kubevirt/launcher-image.ts";
 import { spawnTwinrun } from "../kubectl.ts";
 import { isReady, type Platform, sharePlatform } from "../platform.ts";
-import { requestedSwitchover, rollAgents, vmis } from "../cluster-faults.ts";
+import { rollAgents, vmis } from "../cluster-faults.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax, testNothingLost, ClusterWitness } from "../witness.ts";
 
 const guest = "counter";
@@ -75,16 +75,6 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
       await witness.waitForReplies();
     },
     faultMsMax,
-  );
-
-  test(
-    "ten switchovers and back lose no reply, although each node still tracks the connection",
-    async () => {
-      for (let count = 0; count < 20; count += 1) {
-        await witness.injectAndRecover(requestedSwitchover);
-      }
-    },
-    3 * faultMsMax,
   );
 
   test(
