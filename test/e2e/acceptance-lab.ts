@@ -1,7 +1,7 @@
 /** The lab as a cluster for the acceptance suite: it has KubeVirt's stand-in and Twinrun's images, but no installation. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { mergeJson, parseJsonObject, readPath, readText } from "../../src/lib/json-merge.ts";
+import { type Json, mergeJson, parseJsonObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import { calledGroups } from "../acceptance/routes.ts";
 import { provideTwinrunImages } from "../lab/kubernetes/images.ts";
 import { agentPollAnnotation } from "../lab/kubernetes/kubevirt/domain-report.ts";
@@ -56,16 +56,25 @@ export function configureSuite({ lab }: Platform): Readonly<Record<string, strin
   };
 }
 
-/** Lists the routes that Twinrun has called with success. The stand-in uses the same client library, under KubeVirt's account. */
+/** The operator's WebSockets have no user agent. The stand-in has the plugin's, but KubeVirt's account. */
+function isByTwinrun(event: Json): boolean {
+  const user = readText(event, "user", "username") ?? "";
+  return user.startsWith("system:serviceaccount:twinrun:") || (user === "admin" && event["userAgent"] === "twinrun");
+}
+
+/** The lookup of a missing object counts. */
+function isServed(event: Json): boolean {
+  const code = Number(readPath(event, "responseStatus", "code"));
+  return (
+    code < 400 || (code === 404 && event["verb"] === "get" && readText(event, "objectRef", "subresource") === undefined)
+  );
+}
+
 export function listReachedRoutes(auditLogPath: string): readonly string[] {
   const routes = readFileSync(auditLogPath, "utf8")
     .split("\n")
     .map((line) => parseJsonObject(line))
-    .filter(
-      (event) =>
-        event["userAgent"] === "twinrun" && readText(event, "user", "username")?.includes("kubevirt") === false,
-    )
-    .filter((event) => Number(readPath(event, "responseStatus", "code")) < 400)
+    .filter((event) => isByTwinrun(event) && isServed(event))
     .map((event) => {
       const parts = ["apiGroup", "resource", "subresource"].flatMap(
         (field) => readText(event, "objectRef", field) ?? [],

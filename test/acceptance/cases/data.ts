@@ -128,6 +128,8 @@ export const importDisk: Case = {
     }
     assert.equal(await guest.query("load"), token);
     await guest.connect();
+    await guest.waitForReplies();
+    await vm.remove(); // Other cases expect the manifest's volumes.
   },
 };
 
