@@ -116,12 +116,12 @@ export class Guest {
   }
 
   /** Repeats the line until there is a reply. */
-  async query(line: string): Promise<string> {
+  async query(line: string, seconds?: number): Promise<string> {
     let reply = "";
     await this.#commands.wait(async () => {
       reply = await this.send(line);
       return reply === "" ? `the guest OS does not reply to "${line}"` : undefined;
-    });
+    }, seconds);
     return reply;
   }
 

@@ -35,7 +35,7 @@ export class TestVm {
   readonly #guest: Guest;
   /** A creation that has failed is not tried again for every case. */
   readonly #creationErrors = new Map<string, string>();
-  #hasControl = false;
+  #hasControl: boolean | undefined;
   #isPrepared = false;
   readonly scope: string;
   /** The name and the namespace, as arguments. */
@@ -128,9 +128,11 @@ export class TestVm {
   /** Like {@link provide}, for a case that needs the control service. */
   async provideWithControl(form: Form = "any"): Promise<VmStatus> {
     const status = await this.provide(form);
-    for (let attempt = 0; attempt < 3 && !this.#hasControl; attempt += 1) {
-      this.#hasControl = /^[\da-f-]{36}$/.test(await this.#guest.send("boot"));
-    }
+    // It may start later than the counting service.
+    this.#hasControl ??= await this.#guest.query("boot", RECOVERY_SECONDS).then(
+      (reply) => /^[\da-f-]{36}$/.test(reply),
+      () => false,
+    );
     skipUnless(this.#hasControl, "the guest OS has no control service at CONTROL_PORT");
     return status;
   }
