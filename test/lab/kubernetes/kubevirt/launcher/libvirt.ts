@@ -66,7 +66,7 @@ class Virsh {
     return result;
   }
 
-  /** Without a terminal virsh echoes prompts and commands, and `echo` prints no newline. */
+  /** Without a terminal virsh echoes prompts and commands, of a long one only the end, and `echo` prints no newline. */
   async #execute(command: string): Promise<string> {
     this.#count += 1;
     const mark = `end-${this.#count}`;
@@ -79,7 +79,7 @@ class Virsh {
       }
       await new Promise<void>((resolve) => (this.#onOutput = resolve));
     }
-    const output = this.#output.slice(this.#output.indexOf(command) + command.length, this.#output.indexOf(end)).trim();
+    const output = this.#output.slice(this.#output.indexOf("\n"), this.#output.indexOf(end)).trim();
     if (/^error: /m.test(output)) {
       throw new Error(`virsh ${command}: ${output}`);
     }
