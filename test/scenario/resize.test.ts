@@ -313,3 +313,29 @@ test("the engines keep the grown size without the override, for a replica that h
   await scenario.play("wait 3");
   expect(scenario.cluster.listPairs()[0]?.spec.diskSizes).toEqual([{ id: "system", bytes: 18 * GIB }]);
 });
+
+test.each([
+  ["as the guest's", { cpu: { cores: 1 }, memory: { guest: "1Gi" } }, change],
+  [
+    "as requests",
+    { memory: null, resources: { requests: { cpu: "500m", memory: "1Gi" } } },
+    { cpus: 4, memory: "2Gi" },
+  ],
+])("a manifest with the size %s does not undo a resize when it is applied again", async (_, domain, hardware) => {
+  const scenario = new PresetScenario();
+  await scenario.play("node node-a zone=red; node node-b zone=red; vm web stopped lan");
+  scenario.edit("VirtualMachine", { template: { spec: { domain } } });
+  const { template } = scenario.readVmSpec();
+  await scenario.play(`${protectVm}; wait 20`);
+  resizeNow(scenario, hardware);
+  await reach(scenario, "Applied");
+  const readState = (): unknown[] => [
+    scenario.readVmSpec(),
+    readStatus(scenario),
+    ...["VirtualMachineInstance", "PersistentVolumeClaim"].map((kind) => listUids(scenario, kind)),
+  ];
+  const resized = readState();
+  scenario.edit("VirtualMachine", { template });
+  await scenario.play("wait 5");
+  expect(readState()).toEqual(resized);
+});

@@ -14,7 +14,7 @@
  */
 import type { ObjectMeta } from "../../api/object-meta.ts";
 import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
-import { isReserved } from "../../cluster/core/sides/adoption.ts";
+import { isReserved, patchVirtualMachine } from "../../cluster/core/sides/adoption.ts";
 import { type PartialPlan, planCreation, planUnprotectable } from "./creation.ts";
 import {
   findAnySource,
@@ -57,6 +57,8 @@ import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
 import { encodeId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
 import { applyReferenceGrace } from "./reference-grace.ts";
 import { planFieldRelease } from "../../cluster/core/guest/overridden-fields.ts";
+import { restoreOverrides } from "../../cluster/core/guest/resized-spec.ts";
+import { diffJson } from "../../lib/json-merge.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem, reportConnections } from "../../cluster/core/guest/guest-networks.ts";
 import { exemptNeededHosts } from "./needed-hosts.ts";
@@ -72,7 +74,18 @@ const RECHECK_MS = 5_000;
 const QUEUED_RECHECK_MS = 1_000;
 const STALLED_RECHECK_MS = 30_000;
 
+/** A reapplied manifest may undo a resize for a moment. No planner must see that, or it would retire the added disks. */
 export function planProtectedVm(observed: Observed): Plan {
+  const [{ virtualMachine }, spec] = [observed, restoreOverrides(observed)];
+  if (virtualMachine === undefined || spec === undefined) {
+    return planObserved(observed);
+  }
+  const plan = planObserved({ ...observed, virtualMachine: { ...virtualMachine, spec } });
+  const patch = patchVirtualMachine(virtualMachine, { spec: diffJson(virtualMachine.spec ?? {}, spec) });
+  return { ...plan, actions: [patch, ...plan.actions] };
+}
+
+function planObserved(observed: Observed): Plan {
   const view = observed.pair === undefined ? undefined : exemptNeededHosts(observed, viewPair(observed, observed.pair));
   const restore = planRestore(observed, identifyGuest(observed), view);
   if (restore !== undefined) {

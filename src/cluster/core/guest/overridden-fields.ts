@@ -7,6 +7,7 @@ import { OPERATOR_FIELD_MANAGER } from "../../../api/custom-resource.ts";
 import { isJson, isSameJson, type Json, parseJsonObject, readObject } from "../../../lib/json-merge.ts";
 import { ORIGINAL_ANNOTATION } from "./original-spec.ts";
 import { type Action, type Observed, patchesVm } from "./plan-types.ts";
+import { readResizeRecord } from "./resized-spec.ts";
 
 /** Waits for a pass in which no `other` action patches the VirtualMachine. */
 export function planFieldRelease({ virtualMachine }: Observed, other: readonly Action[]): readonly Action[] {
@@ -16,9 +17,10 @@ export function planFieldRelease({ virtualMachine }: Observed, other: readonly A
   const { namespace = "", name, annotations, resourceVersion, managedFields: before = [] } = virtualMachine.metadata;
   // The undo patch has no strategy for a VirtualMachine that was Manual or Halted.
   const spec = { ...parseJsonObject(annotations?.[ORIGINAL_ANNOTATION]), runStrategy: "Manual" };
+  const undos: readonly Json[] = [{ spec }, { spec: readObject(readResizeRecord(virtualMachine), "undo") }];
   const managedFields = before.map((entry) =>
     entry["manager"] === OPERATOR_FIELD_MANAGER
-      ? { ...entry, fieldsV1: omitRestoredFields(readObject(entry, "fieldsV1"), { spec }) }
+      ? { ...entry, fieldsV1: undos.reduce(omitRestoredFields, readObject(entry, "fieldsV1")) }
       : entry,
   );
   const patch = { metadata: { resourceVersion, managedFields } };

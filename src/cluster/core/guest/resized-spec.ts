@@ -5,25 +5,31 @@
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import {
   diffJson,
+  isJson,
   isSameJson,
   type Json,
   mergeJson,
   readObject,
   readObjects,
+  readPath,
   parseJsonObject,
 } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
-import { overrideHardware } from "../objects/hardware-overrides.ts";
+import { listChangedParts, overrideHardware } from "../objects/hardware-overrides.ts";
 import { readInstanceSpec } from "../objects/vm-hardware.ts";
 import { DEFERRED_ANNOTATION } from "./deferred-edit.ts";
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "./original-spec.ts";
 import type { Action, Observed } from "./plan-types.ts";
 
-/** On a VirtualMachine, as JSON: its `overrides`, the patch `undo` of its original spec, and the `macs` of its interfaces. */
+/**
+ * On a VirtualMachine, as JSON: its `overrides`, the `parts` that they change, the patch `undo` of its original spec, and the `macs`
+ * of its interfaces.
+ */
 export const RESIZED_ANNOTATION = "twinrun.dev/resized";
 
-const readRecord = ({ metadata }: VirtualMachine): Json => parseJsonObject(metadata.annotations?.[RESIZED_ANNOTATION]);
+export const readResizeRecord = ({ metadata }: VirtualMachine): Json =>
+  parseJsonObject(metadata.annotations?.[RESIZED_ANNOTATION]);
 
 /** A new VM from a template starts with its overrides. A VirtualMachine may be running already. */
 export function readAppliedOverrides({ pair, protectedVm: { spec } }: Observed): HardwareSpec | undefined {
@@ -43,7 +49,7 @@ export function buildResizedSpec({ protectedVm, virtualMachine }: Observed, over
   if (template !== undefined || virtualMachine === undefined) {
     return overrideHardware(template ?? {}, overrides, { name: protectedVm.metadata.name, isTemplate: true });
   }
-  const base = mergeJson(readOriginalSpec(virtualMachine), readObject(readRecord(virtualMachine), "undo"));
+  const base = mergeJson(readOriginalSpec(virtualMachine), readObject(readResizeRecord(virtualMachine), "undo"));
   return overrideHardware(base, overrides, { name: virtualMachine.metadata.name, isTemplate: false });
 }
 
@@ -53,14 +59,14 @@ export function buildResizedSpec({ protectedVm, virtualMachine }: Observed, over
  */
 export function planVmRewrite(observed: Observed, overrides: HardwareSpec = {}): readonly Action[] {
   const { virtualMachine: vm } = observed;
-  if (vm === undefined || isSameJson(readObject(readRecord(vm), "overrides"), overrides)) {
+  if (vm === undefined || isSameJson(readObject(readResizeRecord(vm), "overrides"), overrides)) {
     return [];
   }
   const { spec = {}, metadata } = vm;
-  const original = buildResizedSpec(observed, overrides);
+  const [base, original] = [buildResizedSpec(observed), buildResizedSpec(observed, overrides)];
   // After live protection, only the adopted spec has the identity that the guest knows.
   const current = Object.fromEntries(listInterfaces(spec).map(({ name, macAddress }) => [String(name), macAddress]));
-  const macs = mergeJson(readObject(readRecord(vm), "macs"), current);
+  const macs = mergeJson(readObject(readResizeRecord(vm), "macs"), current);
   const interfaces = listInterfaces(original).map((nic) => mergeJson(nic, { macAddress: macs[String(nic["name"])] }));
   const { firmware } = readObject(spec, "template", "spec", "domain");
   // A VMI that `virtctl start` creates in the meantime must not boot.
@@ -76,7 +82,12 @@ export function planVmRewrite(observed: Observed, overrides: HardwareSpec = {}):
     [ORIGINAL_ANNOTATION]: JSON.stringify({ ...diffJson(adopted, original), runStrategy }),
     // The original spec has the edit.
     [DEFERRED_ANNOTATION]: null,
-    [RESIZED_ANNOTATION]: JSON.stringify({ overrides, undo: diffJson(original, buildResizedSpec(observed)), macs }),
+    [RESIZED_ANNOTATION]: JSON.stringify({
+      overrides,
+      parts: listChangedParts(base, original),
+      undo: diffJson(original, base),
+      macs,
+    }),
   };
   const patch = { metadata: { annotations, resourceVersion: metadata.resourceVersion }, spec: diffJson(spec, adopted) };
   return [
@@ -87,6 +98,36 @@ export function planVmRewrite(observed: Observed, overrides: HardwareSpec = {}):
       patch,
     },
   ];
+}
+
+/** Returns the spec with its overrides again, if a manifest from before the resize has been applied. */
+export function restoreOverrides(observed: Observed): Json | undefined {
+  const { virtualMachine: vm } = observed;
+  const { overrides: written, parts } = vm === undefined ? {} : readResizeRecord(vm);
+  if (vm?.spec === undefined || !Array.isArray(parts)) {
+    return undefined;
+  }
+  const overrides = readAppliedOverrides(observed) ?? {};
+  const sized = overrideHardware(vm.spec, overrides, { name: vm.metadata.name, isTemplate: false });
+  const resources = restoreResources(vm.spec, buildResizedSpec(observed), buildResizedSpec(observed, overrides));
+  const changed = listChangedParts(vm.spec, sized);
+  const isReverted = changed.length > 0 || !isSameJson(resources, readResources(vm.spec));
+  return isReverted && isSameJson(written, overrides) && changed.every((part) => parts.includes(part))
+    ? mergeJson(sized, { template: { spec: { domain: diffJson({ resources: readResources(sized) }, { resources }) } } })
+    : undefined;
+}
+
+const readResources = (vmSpec: Json): Json => readObject(vmSpec, "template", "spec", "domain", "resources");
+
+/** Returns the requests and limits of `current`. Those that are as in `base` become as in `resized`; others are the owner's edits. */
+function restoreResources(current: Json, base: Json, resized: Json): Json {
+  const restore = (value: unknown, path: readonly string[]): unknown => {
+    if (isJson(value)) {
+      return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, restore(each, [...path, key])]));
+    }
+    return value === readPath(readResources(base), ...path) ? readPath(readResources(resized), ...path) : value;
+  };
+  return restore(readResources(current), []) as Json;
 }
 
 const listInterfaces = (vmSpec: Json): readonly Json[] =>

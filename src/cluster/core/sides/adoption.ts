@@ -252,7 +252,7 @@ function avoidHalt(spec: Json): Json {
   return wasStopped ? { ...others, runStrategy: "Manual" } : spec;
 }
 
-const patchVirtualMachine = (virtualMachine: VirtualMachine, patch: Json): Action =>
+export const patchVirtualMachine = (virtualMachine: VirtualMachine, patch: Json): Action =>
   patchAnyVersion(virtualMachine, withVersion(patch, virtualMachine.metadata.resourceVersion));
 
 export function patchAnyVersion({ metadata }: VirtualMachine, patch: Json): Action {
