@@ -10,6 +10,7 @@ import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext, PairResize } from "../pair/pair-spec.ts";
 import { isPoweredOff, isStopRequested } from "../guest/power-view.ts";
+import { checkRestart } from "../sides/start-check.ts";
 import { type GrowthPlan, planGrowth, readDiskBytes } from "./claim-growth.ts";
 import { findPendingChange } from "./pending-change.ts";
 import { findRestartDelayMs, type RestartInput, stepRestart } from "./restart-state.ts";
@@ -23,12 +24,22 @@ type Progress = Pick<HardwareStatus, "phase" | "message">;
 
 const AT_RESTART = "this takes effect when the VM is next stopped or restarted (kubectl twinrun restart)";
 
-const readInput = (context: GuestContext, view: PairView): RestartInput => ({
-  observed: context.observed,
-  view,
-  note: view.notes.resize ?? {},
-  pending: findPendingChange(context, view),
-});
+function readInput(context: GuestContext, view: PairView): RestartInput {
+  const { observed } = context;
+  const note = view.notes.resize ?? {};
+  const pending = findPendingChange(context, view);
+  const hasPlannedEdit = isEditPlanned(context, view, note);
+  const check = hasPlannedEdit ? checkRestart(observed, view) : undefined;
+  const problem = pending.problem ?? (check?.tag === "blocked" ? check.message : undefined);
+  return { observed, view, note, pending: { ...pending, problem }, hasPlannedEdit };
+}
+
+/** An adopted VirtualMachine may have been edited by someone who knows nothing of `restartAt`. */
+const isEditPlanned = ({ observed, source, pendingEdit }: GuestContext, view: PairView, note: ResizeNote): boolean =>
+  pendingEdit !== undefined &&
+  source.virtualMachine === undefined &&
+  !isStopRequested(view) &&
+  (note.step === "Stopping" || findRestartDelayMs(observed, note) !== undefined);
 
 /** The purpose for which the VM has to be stopped, if any. */
 export function findResizeHold(context: GuestContext, view: PairView): string | undefined {
@@ -112,8 +123,8 @@ function reportRequest({ pendingEdit }: GuestContext, input: RestartInput, growt
     return { phase: "Refused", message: problem };
   }
   const restart = pending.changes.length === 0 ? [] : [`${pending.changes.join(", ")}; ${formatRestartTime(input)}`];
-  const edit =
-    pendingEdit === undefined ? [] : [`the template's ${pendingEdit.fields.join(", ")} changed; ${AT_RESTART}`];
+  const when = input.hasPlannedEdit ? formatRestartTime(input) : AT_RESTART;
+  const edit = pendingEdit === undefined ? [] : [`the template's ${pendingEdit.fields.join(", ")} changed; ${when}`];
   const message = [...growth.messages, ...restart, ...edit].join("; ");
   return message === ""
     ? { phase: "Applied" }

@@ -39,6 +39,8 @@ export type RestartInput = {
   readonly view: PairView;
   readonly note: ResizeNote;
   readonly pending: PendingChange;
+  /** An edit of the template waits for `restartAt`. It needs only the stop, and has its own rollback (edit-rollback.ts). */
+  readonly hasPlannedEdit: boolean;
 };
 
 export function stepRestart(input: RestartInput): ResizeNote {
@@ -77,16 +79,20 @@ export function findRestartDelayMs({ protectedVm, nowMs }: Observed, note: Resiz
   return restartAt !== note.restartedAt && delayMs > -RESTART_WINDOW_MS ? delayMs : undefined;
 }
 
+const needsRestart = ({ pending, hasPlannedEdit }: RestartInput): boolean =>
+  pending.changes.length > 0 || hasPlannedEdit;
+
+const canApply = (input: RestartInput): boolean => needsRestart(input) && isUnblocked(input);
+
 /** A replica on an unavailable node could come back with the old hardware. */
-const canApply = ({ observed, view, pending }: RestartInput): boolean =>
-  pending.changes.length > 0 &&
+const isUnblocked = ({ observed, view, pending }: RestartInput): boolean =>
   pending.problem === undefined &&
   pending.actions.length === 0 &&
   !view.sides.some(isSideDown) &&
   (findExclusiveOperation(observed, view)?.kind ?? "Resize") === "Resize";
 
 function stepIdle(input: RestartInput): ResizeNote {
-  const { observed, view, note, pending } = input;
+  const { observed, view, note } = input;
   const { hardware = {} } = observed.protectedVm.spec;
   if (isSameJson(note.failed?.request, hardware)) {
     return note;
@@ -96,7 +102,7 @@ function stepIdle(input: RestartInput): ResizeNote {
   if (canApply(input) && mayStop(view, isDue)) {
     return { ...enter(input, "Stopping"), ...used };
   }
-  return pending.changes.length === 0 ? { ...note, ...used } : { ...note, failed: undefined };
+  return needsRestart(input) ? { ...note, failed: undefined } : { ...note, ...used };
 }
 
 /** A VM that has never started may be too large for that. */
