@@ -20,7 +20,7 @@ export const PIN_ANNOTATION = "twinrun.dev/pinned-machine";
 
 /** The state of cluster/core/sides/edit-rollback.ts. */
 export const editFallback = z.object({
-  /** The pod settings with which both replicas have last started. */
+  /** The pod settings with which both replicas have last started. One replica suffices for the labels. */
   pod: z.custom<Json>(isJson),
   /** The pinned template of the previous run, until the VM runs again. */
   template: z.custom<Json>(isJson).optional(),
@@ -31,6 +31,10 @@ export const editFallback = z.object({
   failingSince: optionalText,
   /** Why it is rolled back. */
   failure: optionalText,
+  /** The rollback includes the labels. */
+  restoresLabels: z.literal(true).optional(),
+  /** How often it was tried again, because a replica failed without it too. */
+  retriesCount: z.number().optional(),
   /** The power cycle whose start is given up. */
   abortedCycle: z.number().optional(),
 });

@@ -2,7 +2,7 @@
  * The operator's informer caches. Each kind has its own watch, so each may lag by its own time. The real operator
  * (src/operator/kube-protected-vm-cluster.ts) guards some writes against that, and exactly those are guarded here.
  */
-import type { Action } from "../../src/cluster/core/guest/plan-types.ts";
+import { type Action, type DesiredPair, needsCurrentReports } from "../../src/cluster/core/guest/plan-types.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import { StalePlanFailure } from "../../src/operator/protected-vm-reconciler.ts";
@@ -83,30 +83,21 @@ export class SimulatedCaches {
   }
 
   /** Throws if the real operator would plan again. Returns false if the API server would refuse a deletion. */
-  admit(action: Action, pair: ClusterObject | undefined): boolean {
+  admit(action: Action, pair: DesiredPair | undefined): boolean {
     if (action.tag === "deleteObject") {
       const { kind, name, uid, resourceVersion } = action;
       this.#assertCurrent("GuestPair", kind === "GuestPair" ? undefined : pair?.metadata);
       const isSameObject = uid === undefined || uid === this.#cluster.get(kind, name)?.metadata.uid;
       return isSameObject && this.#hasVersion(kind, name, resourceVersion);
     }
-    if (action.tag === "applyPair" && this.#replacesSide(action.pair, pair)) {
-      this.#assertCurrent("GuestPair", pair?.metadata);
+    if (action.tag === "applyPair" && pair !== undefined && needsCurrentReports(pair, action.pair)) {
+      this.#assertCurrent("GuestPair", pair.metadata);
     }
     if (action.tag === "patchObject") {
       const resourceVersion = readText(action.patch, "metadata", "resourceVersion");
       this.#assertCurrent(action.kind, { ...action.name, resourceVersion });
     }
     return true;
-  }
-
-  #replacesSide(desired: ClusterObject, pair: ClusterObject | undefined): boolean {
-    const [before, after] = [pair, desired].map((each) =>
-      ((each?.spec?.["sides"] ?? []) as readonly { node: string; vmi: Name }[]).map(
-        ({ node, vmi }) => `${node} ${vmi.namespace ?? ""}`,
-      ),
-    );
-    return before?.some((side) => after?.includes(side) === false) === true;
   }
 
   #assertCurrent(kind: string, seen: (Name & { readonly resourceVersion?: string | undefined }) | undefined): void {

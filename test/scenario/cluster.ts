@@ -127,6 +127,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   invalidText: string | undefined;
   /** The pod of a VMI that names this image waits for it forever. */
   missingImage: string | undefined;
+  leadingSinceMs = 0;
+  omitsReadyWhenStopped = true;
   hardwarePolicy: HardwarePolicy = "Report";
   /** False if CDI's imports for second replicas cannot reach their URLs. */
   canFetch = true;
@@ -391,6 +393,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         guardsGiveBack: this.guardsGiveBack,
         isolatesNeededHosts: this.isolatesNeededHosts,
         raisesMemoryLimits: true,
+        omitsReadyWhenStopped: this.omitsReadyWhenStopped,
         hardwarePolicy: this.hardwarePolicy,
       },
       virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),
@@ -438,6 +441,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       storeRedundancy: this.storeRedundancy,
       refusal: remembered.refusal,
       nowMs,
+      leadingSinceMs: this.leadingSinceMs,
     };
   }
 
@@ -735,7 +739,10 @@ export class SimulatedCluster implements ProtectedVmCluster {
   #create(object: ClusterObject): void {
     this.#refuse(object.kind);
     if (object.kind === "VirtualMachineInstance" && containsText(object, this.invalidText)) {
-      throw new RefusedBySimulation(`admission webhook denied the request: ${this.invalidText ?? ""} is invalid`);
+      const field = containsText(object.metadata.labels ?? {}, this.invalidText) ? "metadata.labels" : "spec";
+      throw new RefusedBySimulation(
+        `admission webhook denied the request: ${field}: ${this.invalidText ?? ""} is invalid`,
+      );
     }
     if (this.get(object.kind, object.metadata) === undefined) {
       this.put({ ...object });

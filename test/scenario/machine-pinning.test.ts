@@ -336,6 +336,24 @@ describe("an edit that waits for a restart", () => {
     expect(scenario.lines.find((line) => line.includes("the VM could not start again"))).toContain(message);
   });
 
+  test("gets it at restartAt, once, and only if the VM can start again", async () => {
+    const scenario = await PinScenario.start("template");
+    const { uids } = scenario;
+    scenario.editInstance({ domain: { memory: { guest: "2Ti" } } });
+    scenario.edit("ProtectedVM", { hardware: { restartAt: scenario.cluster.iso() } });
+    await scenario.play("crash-always; wait 10");
+    expect(scenario.hardware).toMatchObject({ phase: "Refused", message: expect.stringContaining("could not start") });
+    expect(scenario.uids).toEqual(uids);
+    scenario.editInstance({ domain: { memory: { guest: "2Gi" } } });
+    await scenario.play("wait 40");
+    scenario.expectProtected();
+    expect(scenario.hardware).toMatchObject({ phase: "Applied", memory: "2Gi" });
+    scenario.editInstance(onNetwork("vlan30"));
+    await scenario.play("wait 10");
+    expect(scenario.hardware).toMatchObject({ phase: "RestartRequired" });
+    expect(scenario.cluster.listPairs()[0]?.spec.power).toMatchObject({ state: "Running", cycle: 1 });
+  });
+
   test("does not reach the VirtualMachine that replaces the protection", async () => {
     const scenario = await PinScenario.start("template");
     scenario.editInstance(onNetwork("missing"));
@@ -441,6 +459,62 @@ describe("a failing edit of a template", () => {
     await scenario.play("wait 80");
     scenario.expectProtected();
     expect(scenario.networks).toEqual(["bogus", "bogus"]);
+  });
+
+  test("is tried less and less often while both templates fail", async () => {
+    const scenario = await startEdited(rejected);
+    scenario.cluster.missingImage = '"networkName":"lan"';
+    await scenario.play(`${restart}; wait 450`);
+    expect(scenario.lines.filter((line) => line.includes("ResizeFailed"))).toHaveLength(3);
+    scenario.cluster.missingImage = undefined;
+    await scenario.play("wait 20");
+    expectRolledBack(scenario, "bogus is invalid");
+  });
+
+  test("retains the labels, by which Services and NetworkPolicies select", async () => {
+    const labels = { tier: "quarantine" };
+    const scenario = await startEdited(rejectedProbe, { labels });
+    await scenario.play("kill node-b; wait 150");
+    expectRolledBack(scenario, "template's spec.readinessProbe is left out");
+    expect(scenario.replicas.at(-1)?.metadata.labels).toMatchObject(labels);
+  });
+
+  test("is not assumed of labels if a replica fails for another reason", async () => {
+    const scenario = await startEdited({}, { labels: { version: "2" } });
+    scenario.cluster.missingImage = '"networkName":"lan"';
+    await scenario.play("kill node-b; wait 150");
+    expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+  });
+
+  test("of labels restores the latest ones with which a replica has started", async () => {
+    const scenario = await startEdited({}, { labels: { version: "2" } });
+    await scenario.play("wait 1; kill node-b; wait 20");
+    scenario.editInstance({}, { labels: { version: "bogus" } });
+    await scenario.play("kill node-b; wait 150");
+    expectRolledBack(scenario, "metadata.labels.version");
+    expect(scenario.replicas.at(-1)?.metadata.labels).toMatchObject({ version: "2" });
+  });
+
+  test("gets its full time again after an outage of the operator", async () => {
+    const scenario = await startEdited(rejected);
+    await scenario.play(`${restart}; operator off; wait 60; operator on`);
+    scenario.cluster.leadingSinceMs = scenario.cluster.nowMs;
+    await scenario.play("wait 40");
+    expect(scenario.replicas).toEqual([]);
+    await scenario.play("wait 50");
+    expectRolledBack(scenario, "bogus is invalid");
+  });
+
+  test("does not stop a VM whose boot the operator's caches do not show yet", async () => {
+    const scenario = await startEdited(unpullable);
+    await scenario.play(restart);
+    ["GuestPair", "VirtualMachineInstance"].forEach((kind) => scenario.cluster.caches.setLag(kind, 45));
+    scenario.cluster.missingImage = undefined;
+    await scenario.play("wait 10");
+    const { uids } = scenario;
+    await scenario.play("wait 90");
+    expect(scenario.cluster.listPairs()[0]?.spec.power).toMatchObject({ state: "Running", cycle: 1 });
+    expect(scenario.uids).toEqual(uids);
   });
 
   test("applies if its network is created while the guest OS is shut down", async () => {

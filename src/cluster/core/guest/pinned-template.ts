@@ -89,11 +89,11 @@ export function extractPodSettings({ labels, annotations, spec }: Template): Jso
 }
 
 /** Replaces the pod settings of `source`, and before a boot also its fixed part, with those that have last worked. */
-export function applyFallback(source: GuestSource, { pod, template }: EditFallback): GuestSource {
+export function applyFallback(source: GuestSource, { pod, template, restoresLabels }: EditFallback): GuestSource {
   const { annotations, spec } = template === undefined ? source : applyPinnedTemplate(source, template);
   return {
     ...source,
-    labels: readObject(pod, "labels") as GuestSource["labels"],
+    labels: restoresLabels === true ? (readObject(pod, "labels") as GuestSource["labels"]) : source.labels,
     annotations: {
       ...filterKeys(annotations, (name) => !isPodAnnotation(name)),
       ...(readObject(pod, "annotations") as GuestSource["annotations"]),

@@ -6,6 +6,8 @@
  *
  * Both replicas must have the same fixed part, so a start that has to change it is aborted by a stop. Pod settings need only a new
  * VMI. A VM that runs is never stopped, and a fixed part with which it has run is never rolled back.
+ *
+ * Services and NetworkPolicies select by labels, so those are rolled back last, and only after an error that they can cause.
  */
 import { type EditFallback, editFallback, type MachinePin, parsePin } from "../../../api/pinned-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -29,6 +31,7 @@ import {
   isStopRequested,
   readPower,
 } from "../guest/power-view.ts";
+import type { Observed } from "../guest/plan-types.ts";
 import { isFinal } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findSideMismatch } from "../pair/replica-fit.ts";
@@ -38,6 +41,10 @@ import { findInstanceError } from "./start-failure.ts";
 const ERROR_TIMEOUTS_MS = { boot: 60_000, standby: 120_000 };
 /** A VMI that has not started by then counts as an error. */
 const START_TIMEOUT_MS = 300_000;
+/** While both templates fail, the time for the one that has worked doubles this often. */
+const DOUBLINGS_MAX = 3;
+/** Validation, admission control and the scheduler. */
+const LABEL_ERROR = /metadata\.labels|denied (the )?request|anti-affinity/;
 
 type Attempt = {
   readonly context: GuestContext;
@@ -57,7 +64,13 @@ export function decideFallback(context: GuestContext, view: PairView, stored: Ma
     return undefined;
   }
   const edited = hasRun && stored.template !== undefined ? applyPinnedTemplate(source, stored.template) : source;
-  const attempt = { context, view, stored, edited, previous: applyFallback(edited, before) };
+  const attempt = {
+    context,
+    view,
+    stored,
+    edited,
+    previous: applyFallback(edited, { ...before, restoresLabels: true }),
+  };
   // The previous template has the previous hardware, so a resize is rolled back first.
   if (!hasRun && view.notes.resize?.step !== undefined) {
     return { pod: before.pod, template: before.template };
@@ -91,6 +104,7 @@ function retainAcrossStop(view: PairView, fallback: EditFallback, pin: MachinePi
 const beginAttempt = ({ sides }: PairView, fallback: EditFallback, failure?: string): EditFallback => ({
   ...fallback,
   failure,
+  restoresLabels: undefined,
   failingSince: undefined,
   olderVmis: sides.flatMap(({ vmi }) => vmi?.metadata.uid ?? []),
 });
@@ -99,6 +113,11 @@ const isOlder = ({ olderVmis = [] }: EditFallback, { vmi }: PairSide): boolean =
   olderVmis.includes(vmi?.metadata.uid ?? "");
 const hasStarted = ({ vmi }: PairSide): boolean => vmi?.status?.phase === "Running";
 const listEdits = ({ previous, edited }: Attempt): readonly string[] => listTemplateEdits(previous, edited);
+const isLabelField = (field: string): boolean => field.startsWith("metadata.labels.");
+
+/** Nothing starts without an operator, so that time does not count. */
+const measureWaitMs = ({ nowMs, leadingSinceMs = 0 }: Observed, since = ""): number =>
+  elapsedSince(Math.max(Date.parse(since), leadingSinceMs), nowMs);
 
 /** True if the VM is being started, with another fixed part than `template`. */
 const startsWithOther = ({ stored }: Attempt, fallback: EditFallback, template: Json | undefined): boolean =>
@@ -112,7 +131,8 @@ function stepAttempt(attempt: Attempt, before: EditFallback): EditFallback {
   }
   const { virtualMachineTemplate, hardware } = attempt.context.observed.protectedVm.spec;
   const digest = sha256(JSON.stringify([virtualMachineTemplate, hardware]));
-  const fallback = digest === before.digest ? before : { ...beginAttempt(attempt.view, before), digest };
+  const fallback =
+    digest === before.digest ? before : { ...beginAttempt(attempt.view, before), digest, retriesCount: undefined };
   return isEdited ? checkEdit(attempt, fallback) : fallback;
 }
 
@@ -121,9 +141,19 @@ function checkEdit(attempt: Attempt, fallback: EditFallback): EditFallback {
   const { pod, failure } = fallback;
   const blocker = findEditBlocker(attempt);
   if (blocker !== undefined && failure === undefined) {
-    return beginAttempt(view, fallback, formatFailure(attempt, blocker));
+    return rollBack(attempt, fallback, blocker);
   }
-  return isProven(view, fallback) ? { pod: extractPodSettings(edited) ?? pod } : checkReplica(attempt, fallback);
+  return isProven(view, fallback)
+    ? { pod: extractPodSettings(edited) ?? pod }
+    : checkReplica(attempt, acceptLabels(attempt, fallback));
+}
+
+/** Both replicas may never be replaced between two edits, and a rollback would then restore labels that are long outdated. */
+function acceptLabels({ view, edited, previous }: Attempt, fallback: EditFallback): EditFallback {
+  const isAccepted =
+    fallback.failure === undefined && view.sides.some((side) => hasStarted(side) && !isOlder(fallback, side));
+  const pod = isAccepted ? extractPodSettings({ ...previous, labels: edited.labels }) : undefined;
+  return { ...fallback, pod: pod ?? fallback.pod };
 }
 
 /** Scheduling rules may admit only one of the two replicas. */
@@ -138,9 +168,13 @@ const findEditBlocker = ({ context: { observed }, edited, previous }: Attempt): 
     ? (findSourceBlocker(observed, edited) ?? findNetworkChangeRefusal(observed, previous, edited))
     : undefined;
 
-const formatFailure = (attempt: Attempt, cause: string): string =>
-  `the edit of the template's ${listEdits(attempt).join(", ").slice(0, 256)} is left out, because a replica could not start ` +
-  `with it: ${cause.slice(0, 768)}`;
+function rollBack(attempt: Attempt, fallback: EditFallback, cause: string, restoresLabels?: true): EditFallback {
+  const fields = listEdits(attempt).filter((field) => restoresLabels ?? !isLabelField(field));
+  const failure =
+    `the edit of the template's ${fields.join(", ").slice(0, 256)} is left out, because a replica could not start ` +
+    `with it: ${cause.slice(0, 768)}`;
+  return { ...beginAttempt(attempt.view, fallback, fields.length === 0 ? undefined : failure), restoresLabels };
+}
 
 /** The standby of a VM that runs, or else the replica that has to boot it. */
 function findAwaitedSide(view: PairView): PairSide {
@@ -150,6 +184,11 @@ function findAwaitedSide(view: PairView): PairSide {
     : peerOf(view, running);
 }
 
+/** An agent boots the VM before KubeVirt reports the VMI as Running. */
+const hasQemu = (side: PairSide): boolean =>
+  !isSideDown(side) &&
+  (hasStarted(side) || (side.report?.state === "booting" && side.report.wantedShape === undefined));
+
 /** The time is not reset while the error is absent, as it is whenever a failed VMI is recreated. */
 function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
   const {
@@ -157,7 +196,7 @@ function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
     context: { observed },
   } = attempt;
   const side = findAwaitedSide(view);
-  if (isStopRequested(view) || view.isInSync || (hasStarted(side) && !isSideDown(side))) {
+  if (isStopRequested(view) || view.isInSync || hasQemu(side)) {
     return { ...fallback, failingSince: undefined };
   }
   const error = findError(attempt, fallback, side);
@@ -165,10 +204,14 @@ function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
     return fallback;
   }
   const { failingSince = new Date(observed.nowMs).toISOString() } = fallback;
-  const timeoutMs = ERROR_TIMEOUTS_MS[findRunningSide(view) === undefined ? "boot" : "standby"];
-  return elapsedSince(Date.parse(failingSince), observed.nowMs) >= timeoutMs
+  return measureWaitMs(observed, failingSince) >= decideTimeoutMs(view, fallback)
     ? abandonAttempt(attempt, fallback, error)
     : { ...fallback, failingSince };
+}
+
+function decideTimeoutMs(view: PairView, { failure, retriesCount = 0 }: EditFallback): number {
+  const doublings = failure === undefined ? 0 : Math.min(retriesCount, DOUBLINGS_MAX);
+  return ERROR_TIMEOUTS_MS[findRunningSide(view) === undefined ? "boot" : "standby"] * 2 ** doublings;
 }
 
 /** Only an explicit error ends a rollback, so that a start that is merely slow is interrupted at most once. */
@@ -182,8 +225,7 @@ function findError(attempt: Attempt, { failure }: EditFallback, side: PairSide):
   if (vmi === undefined) {
     return observed.refusal;
   }
-  const isOverdue =
-    isFinal(vmi) || elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), observed.nowMs) >= START_TIMEOUT_MS;
+  const isOverdue = isFinal(vmi) || measureWaitMs(observed, vmi.metadata.creationTimestamp) >= START_TIMEOUT_MS;
   return (
     findInstanceError(observed, side) ??
     (isOverdue && failure === undefined ? `the replica on ${side.node} did not start` : undefined)
@@ -198,14 +240,28 @@ function findNewMismatch({ context, view, edited, previous }: Attempt, side: Pai
   return after === before ? undefined : after;
 }
 
-/** The edit is not at fault if the replica was created without it: before it was made, or after its rollback. */
 function abandonAttempt(attempt: Attempt, fallback: EditFallback, error: string): EditFallback {
   const { view, edited } = attempt;
   const lacksEdit = startsWithOther(attempt, fallback, extractPinnedTemplate(edited));
-  const cause = lacksEdit || fallback.failure !== undefined ? findEditBlocker(attempt) : error;
-  const next = beginAttempt(view, fallback, cause === undefined ? undefined : formatFailure(attempt, cause));
-  const needsStop = cause === undefined ? lacksEdit : startsWithOther(attempt, fallback, fallback.template);
+  const next = suspectsLabels(attempt, fallback, error)
+    ? rollBack(attempt, fallback, error, true)
+    : alternateTemplate(attempt, fallback, lacksEdit || fallback.failure !== undefined ? undefined : error);
+  const needsStop = next.failure === undefined ? lacksEdit : startsWithOther(attempt, fallback, fallback.template);
   return needsStop ? { ...next, abortedCycle: readPower(view).cycle } : next;
+}
+
+function suspectsLabels(attempt: Attempt, { failure, restoresLabels }: EditFallback, error: string): boolean {
+  const fields = listEdits(attempt);
+  const areLast = failure !== undefined || fields.every(isLabelField);
+  return areLast && restoresLabels !== true && fields.some(isLabelField) && LABEL_ERROR.test(error);
+}
+
+/** `editError` is undefined if the replica was created without the edit: before it was made, or after its rollback. */
+function alternateTemplate(attempt: Attempt, fallback: EditFallback, editError: string | undefined): EditFallback {
+  const cause = editError ?? findEditBlocker(attempt);
+  return cause === undefined
+    ? { ...beginAttempt(attempt.view, fallback), retriesCount: (fallback.retriesCount ?? 0) + 1 }
+    : rollBack(attempt, fallback, cause);
 }
 
 /** The purpose for which a failed start has to be stopped, if any. A stop that has begun completes without a hold. */
