@@ -34,6 +34,12 @@ data:
     end
     health.message = ready.message
     local degraded = { Unprotected = true, FailoverBlocked = true, NotConverging = true, NotRunning = true }
+    -- A VM runs alone from its boot until its standby has started. Degraded would fail a sync that waits for it.
+    local running, components = conditions.Running, conditions.ComponentsHealthy
+    if running ~= nil and running.status == "True" and components ~= nil and components.status == "True" then
+      local fiveMinutesAgo = os.date("%Y-%m-%dT%H:%M:%SZ", os.time(os.date("!*t")) - 300)
+      degraded.Unprotected = running.lastTransitionTime <= ready.lastTransitionTime or running.lastTransitionTime < fiveMinutesAgo
+    end
     if ready.status == "True" then
       health.status = "Healthy"
     elseif degraded[ready.reason] then

@@ -3,6 +3,7 @@
  * Argo CD runs them with gopher-lua, which implements Lua 5.1.
  */
 import { describe, expect, test } from "@jest/globals";
+import { encodeTime } from "../../src/lib/encode-time.ts";
 import { healthOf, lua } from "../fixtures/cluster/argocd-health.ts";
 
 type Json = Readonly<Record<string, unknown>>;
@@ -88,6 +89,21 @@ const withPower = (phase: string): Json => ({
     ],
   ])("of ProtectedVMs %s", (_what, object, health) => {
     expect(healthOf("ProtectedVM", { metadata, ...object })).toBe(health);
+  });
+
+  test.each([
+    { what: "has just booted", unready: 90, running: 60, healthy: "True", health: "Progressing" },
+    { what: "got no standby after its boot", unready: 400, running: 360, healthy: "True", health: "Degraded" },
+    { what: "has lost its standby since", unready: 30, running: 60, healthy: "True", health: "Degraded" },
+    { what: "has booted after a fault", unready: 90, running: 60, healthy: "False", health: "Degraded" },
+  ])("of an unprotected VM that $what", ({ unready, running, healthy, health }) => {
+    const ago = (seconds: number): string => encodeTime(Date.now() - seconds * 1_000);
+    const conditions = [
+      { ...condition("Ready", "False", "Unprotected"), lastTransitionTime: ago(unready) },
+      { ...condition("Running", "True", "Running"), lastTransitionTime: ago(running) },
+      { type: "ComponentsHealthy", status: healthy },
+    ];
+    expect(healthOf("ProtectedVM", { metadata, status: { conditions } })).toBe(`${health}: Unprotected.`);
   });
 
   test.each<[string, Json, string]>([
