@@ -9,6 +9,7 @@ import type { ClusterNode, Pod } from "../cluster/core/objects/cluster-objects.t
 import { findMaintenance } from "../cluster/core/objects/maintenance.ts";
 import { findNodeBlocker, type NodeBlocker, isNodeReady } from "../cluster/core/objects/node-eligibility.ts";
 import { listLatestReports, type PairLike, summarizePair } from "../cluster/core/objects/pair-summary.ts";
+import { findVmCondition } from "../cluster/core/objects/vm-views.ts";
 import { findReportedMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
 import { type Gauge, MetricsRegistry } from "../platform/telemetry/metrics.ts";
 import { isOffOnPurpose } from "../cluster/core/guest/power-view.ts";
@@ -269,7 +270,7 @@ class RecoveryGauges {
 
 /** Finds the reason of the condition Ready. */
 const findReason = (status: ProtectedVmStatus | undefined): string | undefined =>
-  status?.conditions?.find(({ type }) => type === "Ready")?.reason;
+  findVmCondition({ status }, "Ready")?.reason;
 
 /** A guest that migrates into its first protection is like one that was not started yet, unless it is paused for the switch. */
 function findRunning(status: ProtectedVmStatus, pair: PairLike): { runs: boolean; node: string } | undefined {

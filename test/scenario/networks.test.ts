@@ -36,7 +36,8 @@ test.each([
       scenario.cluster.listKind(kind).map(({ metadata, spec }) => [metadata.uid, metadata.annotations, spec]),
     );
   const before = read();
-  await run(scenario, `${protect}; annotate web twinrun.dev/allow-restart true; wait 3`);
+  // A missing network may be part of the same commit, so the VM waits a minute for it.
+  await run(scenario, `${protect}; annotate web twinrun.dev/allow-restart true; wait ${config === undefined ? 66 : 3}`);
   expect(readCondition(scenario, "Stalled")).toMatchObject({
     reason: "NotProtectable",
     message: expect.stringContaining(names),

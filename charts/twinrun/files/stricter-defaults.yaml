@@ -153,3 +153,8 @@ guests.raiseMemoryLimits:
   default: true
   earlier: false
   effect: a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs
+guests.omitReadyWhenStopped:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again

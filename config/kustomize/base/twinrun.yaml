@@ -317,6 +317,7 @@ data:
       "guests.maxReplicasPerNode": 100,
       "guests.move": true,
       "guests.namespace": "",
+      "guests.omitReadyWhenStopped": false,
       "guests.raiseMemoryLimits": false,
       "guests.shareNewReplicas": false,
       "hook.allowedSidecarImages": [],
@@ -337,6 +338,10 @@ data:
       "guests.isolateNeededHosts": {
         "default": false,
         "effect": "a host that fails repeatedly is isolated even without a replacement, which leaves its VMs unprotected"
+      },
+      "guests.omitReadyWhenStopped": {
+        "default": true,
+        "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
       },
       "guests.raiseMemoryLimits": {
         "default": true,
@@ -8129,6 +8134,8 @@ spec:
               value: "true"
             - name: TWINRUN_RAISE_MEMORY_LIMITS
               value: "false"
+            - name: TWINRUN_OMIT_READY_WHEN_STOPPED
+              value: "false"
             - name: TWINRUN_GUARD_GIVE_BACK
               value: "true"
             - name: TWINRUN_PROBING
@@ -9009,10 +9016,21 @@ spec:
     - name: after
       expression: >-
         variables.isInstance ? object.spec : object.spec.?template.?spec.orValue({})
+    # A manifest from before a resize lacks the parts that spec.hardware has changed, and the operator writes them again. That is
+    # admitted only while the VM runs, because KubeVirt could start a stopped one with the old hardware.
+    - name: resized
+      expression: >-
+        variables.isInstance || !('twinrun.dev/primary-node' in oldObject.metadata.?annotations.orValue({})) ? '' :
+        string(oldObject.metadata.?annotations[?'twinrun.dev/resized'].orValue('')).find('"parts":[^]]*')
+    - name: omittedDisks
+      expression: >-
+        variables.before.?volumes.orValue([]).map(each, string(each.name)).filter(name,
+        variables.resized.contains('"disk ' + name + '"') && !variables.after.?volumes.orValue([]).exists(each, each.name == name))
     # The operator leaves the volume of an earlier memory dump out, so a manifest may set it back.
     - name: volumesBefore
       expression: >-
         variables.before.?volumes.orValue([]).filter(each, variables.isInstance || !has(each.memoryDump))
+        .filter(each, !(each.name in variables.omittedDisks))
         .map(each, each.name + ' ' + each.?persistentVolumeClaim.?claimName.orValue('')
         + each.?dataVolume.?name.orValue('')) + variables.before.?utilityVolumes.orValue([]).map(each, each.name)
     - name: volumesAfter
@@ -9021,24 +9039,30 @@ spec:
         .map(each, each.name + ' ' + each.?persistentVolumeClaim.?claimName.orValue('')
         + each.?dataVolume.?name.orValue('')) + variables.after.?utilityVolumes.orValue([]).map(each, each.name)
     - name: cardsBefore
-      expression: variables.before.?domain.?devices.?interfaces.orValue([]).map(each, each.name + each.?state.orValue(''))
-    - name: cardsAfter
-      expression: variables.after.?domain.?devices.?interfaces.orValue([]).map(each, each.name + each.?state.orValue(''))
+      expression: >-
+        variables.before.?domain.?devices.?interfaces.orValue([])
+        .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')).map(each, each.name + each.?state.orValue(''))
     - name: sizeBefore
       expression: >-
-        [dyn(variables.before.?domain.?cpu.?sockets.orValue(0)), dyn(variables.before.?domain.?cpu.?cores.orValue(0)),
-        dyn(variables.before.?domain.?cpu.?threads.orValue(0)), dyn(variables.before.?domain.?memory.?guest.orValue('')),
-        dyn(variables.before.?domain.?cpu.?features.orValue([])), dyn(variables.before.?domain.?features.?hyperv.orValue({})),
-        dyn(variables.before.?domain.?resources.?requests.?memory.orValue(''))]
+        [dyn(variables.before.?domain.?cpu.?features.orValue([])), dyn(variables.before.?domain.?features.?hyperv.orValue({}))]
+        + (variables.resized.contains('"CPUs"') ? [] : [dyn(variables.before.?domain.?cpu.?sockets.orValue(0)),
+        dyn(variables.before.?domain.?cpu.?cores.orValue(0)), dyn(variables.before.?domain.?cpu.?threads.orValue(0))])
+        + (variables.resized.contains('"memory"') ? [] : [dyn(variables.before.?domain.?memory.?guest.orValue('')),
+        dyn(variables.before.?domain.?resources.?requests.?memory.orValue(''))])
+    - name: cardsAfter
+      expression: >-
+        variables.after.?domain.?devices.?interfaces.orValue([])
+        .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')).map(each, each.name + each.?state.orValue(''))
     - name: sizeAfter
       expression: >-
-        [dyn(variables.after.?domain.?cpu.?sockets.orValue(0)), dyn(variables.after.?domain.?cpu.?cores.orValue(0)),
-        dyn(variables.after.?domain.?cpu.?threads.orValue(0)), dyn(variables.after.?domain.?memory.?guest.orValue('')),
-        dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({})),
-        dyn(variables.after.?domain.?resources.?requests.?memory.orValue(''))]
+        [dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({}))]
+        + (variables.resized.contains('"CPUs"') ? [] : [dyn(variables.after.?domain.?cpu.?sockets.orValue(0)),
+        dyn(variables.after.?domain.?cpu.?cores.orValue(0)), dyn(variables.after.?domain.?cpu.?threads.orValue(0))])
+        + (variables.resized.contains('"memory"') ? [] : [dyn(variables.after.?domain.?memory.?guest.orValue('')),
+        dyn(variables.after.?domain.?resources.?requests.?memory.orValue(''))])
     # The operator replaces a host CPU model, an alias of a machine type, rebootPolicy and the capacity for hotplug in every
     # replica, so a manifest may set them back. An edit of accessCredentials or resources waits for the next restart. The other
-    # free fields concern only the pod.
+    # free fields concern only the pod, or are part of the size above.
     - name: changedSettings
       expression: >-
         [dyn(variables.before)].map(older,
@@ -9062,7 +9086,7 @@ spec:
         newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
         + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
         .filter(key, !(key in [
-        'maxSockets', 'model']))
+        'cores', 'maxSockets', 'model', 'sockets', 'threads']))
         .map(key, 'domain.cpu.' + string(key))
         + [dyn(variables.before.?domain.?devices.orValue({}))].map(older,
         [dyn(variables.after.?domain.?devices.orValue({}))].map(newer,
@@ -9083,7 +9107,7 @@ spec:
         newer.filter(key, key in older ? newer[key] != older[key] : !variables.isInstance || newer[key] != {})
         + older.filter(key, !variables.isInstance && !(key in newer)))[0])[0]
         .filter(key, !(key in [
-        'maxGuest']))
+        'guest', 'maxGuest']))
         .map(key, 'domain.memory.' + string(key))
         + (variables.isInstance ? [] :
         [dyn(oldObject.spec)].map(older,
@@ -9106,11 +9130,13 @@ spec:
         ['host-model', 'host-passthrough', string(variables.before.?domain.?cpu.?model.orValue(''))],
         'domain.machine.type': !variables.after.?domain.?machine.?type.orValue('').matches('[0-9][.][0-9]')
         || variables.after.domain.machine.type == variables.before.?domain.?machine.?type.orValue(''),
-        'networks': variables.after.?networks.orValue([]) == variables.before.?networks.orValue([]),
+        'networks': variables.after.?networks.orValue([]).filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"'))
+        == variables.before.?networks.orValue([]).filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')),
         'domain.devices.disks': variables.after.?domain.?devices.?disks.orValue([])
-        == variables.before.?domain.?devices.?disks.orValue([]).filter(old, size(dyn(old)) > 1
+        == variables.before.?domain.?devices.?disks.orValue([]).filter(old, size(dyn(old)) > 1 && !(old.name in variables.omittedDisks)
         || variables.after.?domain.?devices.?disks.orValue([]).exists(each, each.name == old.name)),
-        'domain.devices.interfaces': variables.after.?domain.?devices.?interfaces.orValue([]).all(each,
+        'domain.devices.interfaces': variables.after.?domain.?devices.?interfaces.orValue([])
+        .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')).all(each,
         variables.before.?domain.?devices.?interfaces.orValue([]).exists(old, old.name == each.name
         && [dyn(old)].map(older,
         [dyn(each)].map(newer,
@@ -9516,6 +9542,7 @@ spec:
     - name: isDown
       expression: >-
         oldObject.status.?conditions.orValue([]).exists(each, each.type == 'Ready' && each.reason == 'NotRunning')
+        || oldObject.status.?power.?phase.orValue('') == 'Stopped'
   validations:
     - expression: >-
         variables.volumesAfter == variables.volumesBefore

@@ -43,6 +43,7 @@ patches:
             "guests.maxReplicasPerNode": 0,
             "guests.move": false,
             "guests.namespace": "twinrun-guests",
+            "guests.omitReadyWhenStopped": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": true,
             "hook.allowedSidecarImages": [
@@ -123,6 +124,10 @@ patches:
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
+            },
+            "guests.omitReadyWhenStopped": {
+              "default": true,
+              "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
             },
             "guests.raiseMemoryLimits": {
               "default": true,
@@ -601,6 +606,8 @@ patches:
           - name: TWINRUN_ISOLATE_NEEDED_HOSTS
             value: "true"
           - name: TWINRUN_RAISE_MEMORY_LIMITS
+            value: "false"
+          - name: TWINRUN_OMIT_READY_WHEN_STOPPED
             value: "false"
           - name: TWINRUN_GUARD_GIVE_BACK
             value: "false"

@@ -51,6 +51,7 @@ patches:
             "guests.maxReplicasPerNode": 100,
             "guests.move": true,
             "guests.namespace": "twinrun-guests",
+            "guests.omitReadyWhenStopped": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": false,
             "hook.allowedSidecarImages": [],
@@ -113,6 +114,10 @@ patches:
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
+            },
+            "guests.omitReadyWhenStopped": {
+              "default": true,
+              "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
             },
             "guests.raiseMemoryLimits": {
               "default": true,
@@ -500,7 +505,7 @@ patches:
         path: /spec/template/spec/containers/0/env/2/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/5/value
+        path: /spec/template/spec/containers/0/env/6/value
         value: "false"
   - target:
       kind: Deployment

@@ -30,6 +30,7 @@ patches:
           guests.maxReplicasPerNode
           guests.move
           guests.namespace
+          guests.omitReadyWhenStopped
           guests.raiseMemoryLimits
           guests.shareNewReplicas
           hook.allowedSidecarImages
@@ -61,6 +62,7 @@ patches:
             "guests.maxReplicasPerNode": 100,
             "guests.move": true,
             "guests.namespace": "",
+            "guests.omitReadyWhenStopped": true,
             "guests.raiseMemoryLimits": true,
             "guests.shareNewReplicas": false,
             "hook.allowedSidecarImages": [],
@@ -115,6 +117,7 @@ patches:
           guests.maxReplicasPerNode
           guests.move
           guests.namespace
+          guests.omitReadyWhenStopped
           guests.raiseMemoryLimits
           guests.shareNewReplicas
           hook.allowedSidecarImages
@@ -134,7 +137,10 @@ patches:
         path: /spec/template/spec/containers/0/env/4/value
         value: "true"
       - op: replace
-        path: /spec/template/spec/containers/0/env/6/value
+        path: /spec/template/spec/containers/0/env/5/value
+        value: "true"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/7/value
         value: |-
           {
             "agentPort": 7002,

@@ -31,6 +31,7 @@ import { SWITCHOVER_CAUSE } from "../../cluster/core/faults/takeover-tracker.ts"
 import { encodeConditions, type Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
 import { isFromFuture } from "../../lib/elapsed.ts";
+import { isStoppedBySpec } from "../../cluster/core/guest/power-view.ts";
 import { encodeStall } from "../../cluster/core/guest/recorded-state.ts";
 import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
 import type { Findings } from "./plan-findings.ts";
@@ -101,7 +102,21 @@ export function planStatus(observed: Observed, findings: Findings, recovery?: Re
     ...encodeRecoveryStatus(recovery),
     ...monitoring.status,
   };
-  return { ...status, ...encodeHistory(observed, view, status) };
+  return { ...omitReadyIfStopped(observed, status), ...encodeHistory(observed, view, status) };
+}
+
+/**
+ * Helm 4 has no custom health checks, and waits for as long as Ready is present and not True. True would mean protected, so a VM
+ * that is stopped as specified has no Ready. `findVmCondition` derives it for Twinrun's own readers.
+ */
+function omitReadyIfStopped(observed: Observed, status: ProtectedVmStatus): ProtectedVmStatus {
+  const { settings, protectedVm } = observed;
+  const isOfHelm = protectedVm.metadata.annotations?.["meta.helm.sh/release-name"] !== undefined;
+  const isStopped = isStoppedBySpec(observed) && status.power?.phase === "Stopped";
+  const { conditions = [] } = status;
+  return settings.omitsReadyWhenStopped === true && isOfHelm && isStopped
+    ? { ...status, conditions: conditions.filter(({ type, reason }) => type !== "Ready" || reason !== "NotRunning") }
+    : status;
 }
 
 /** A guest with a dedicated quorum does not use the installation's. */

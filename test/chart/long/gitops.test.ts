@@ -248,6 +248,58 @@ describeWith(["etcd", "kube-apiserver", "helm4"], import.meta.filename)("Helm 4"
   );
 
   test(
+    "stops a VM, and does not roll that back",
+    async () => {
+      await startScenario("stopped");
+      const commit = (runState: string, template = buildTemplate()): Promise<void> =>
+        deploy(
+          [formatProtectedVm({ runState, virtualMachineTemplate: { spec: { template } } })],
+          "--rollback-on-failure",
+        );
+      await commit("Running");
+      await commit("Stopped");
+      expect(listReplicas()).toEqual([]);
+      // The policy admits this edit only while the VM is off.
+      const edited = mergeJson(buildTemplate(), { metadata: { annotations: { "kubevirt.io/ignitiondata": "{}" } } });
+      await commit("Stopped", edited);
+      await commit("Running");
+      expectProtected("node-a");
+    },
+    timeoutMs,
+  );
+
+  test(
+    "applies an adopted VirtualMachine again after a resize, and reverts the resize",
+    async () => {
+      await startScenario("resized");
+      const commit = async (hardware?: Json, template?: Json): Promise<void> => {
+        await deploy([formatMachine(template), formatAdoption({ hardware })], "--wait=legacy", "--rollback-on-failure");
+        await scenario.pass(35);
+      };
+      await commit();
+      const node = present(readText(scenario.listProtectedVms()[0], "status", "primary", "node"), "a primary");
+      const devices = { disks: [{ name: "logs", size: "9Gi" }], interfaces: [{ name: "backup", network: "backup" }] };
+      const hardware = { cpus: 2, memory: "2Gi", ...devices, restartAt: scenario.cluster.iso() };
+      await commit(hardware);
+      const uids = listUids();
+      await commit(hardware);
+      expectProtected(node, "2Gi");
+      const diskless = mergeJson(buildTemplate(), { spec: { volumes: [] } });
+      await expect(commit(hardware, diskless)).rejects.toThrow("volumes cannot be added, removed");
+      // The rollback has applied the manifest again, after which the operator repeats its changes.
+      await scenario.pass(5);
+      await commit();
+      expectProtected(node, "2Gi", "RestartRequired");
+      expect(listUids()).toEqual(uids);
+      await commit({ restartAt: scenario.cluster.iso() });
+      expectProtected(node);
+      const larger = deploy([formatMachine(buildTemplate("2Gi")), formatAdoption()], "--force-conflicts");
+      await expect(larger).rejects.toThrow("CPUs and memory cannot be changed");
+    },
+    timeoutMs,
+  );
+
+  test(
     "follows the guide through a live protection, a failover, a resize and its revert",
     async () => {
       await startScenario("adopted");

@@ -147,6 +147,8 @@ spec:
               value: {{ .Values.guests.isolateNeededHosts | quote }}
             - name: TWINRUN_RAISE_MEMORY_LIMITS
               value: {{ .Values.guests.raiseMemoryLimits | quote }}
+            - name: TWINRUN_OMIT_READY_WHEN_STOPPED
+              value: {{ .Values.guests.omitReadyWhenStopped | quote }}
             - name: TWINRUN_GUARD_GIVE_BACK
               value: {{ .Values.vault.guardGiveBack | quote }}
             {{- with include "twinrun.probing" . }}

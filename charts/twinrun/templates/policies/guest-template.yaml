@@ -61,6 +61,7 @@ spec:
     - name: isDown
       expression: >-
         oldObject.status.?conditions.orValue([]).exists(each, each.type == 'Ready' && each.reason == 'NotRunning')
+        || oldObject.status.?power.?phase.orValue('') == 'Stopped'
   validations:
     - expression: >-
         variables.volumesAfter == variables.volumesBefore

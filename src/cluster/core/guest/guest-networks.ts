@@ -49,7 +49,10 @@ export function findNetworkChangeRefusal(
     : (findMissingAttachment(observed, next) ?? findNetworkRefusal({ ...observed, pair: undefined }, next));
 }
 
-function findMissingAttachment({ protectedVm, findAttachment }: NetworkInput, vm: NetworkedVm): string | undefined {
+export function findMissingAttachment(
+  { protectedVm, findAttachment }: NetworkInput,
+  vm: NetworkedVm,
+): string | undefined {
   const missing = listAttachmentKeys(vm.spec, protectedVm.metadata.namespace ?? "").find(
     (key) => findAttachment !== undefined && findAttachment(key) === undefined,
   );

@@ -18,8 +18,19 @@ export type GuestPairView = Omit<ClusterObject, "spec"> & {
 };
 export type SideStatusView = NonNullable<GuestPairStatus["sides"]>[number];
 
-export function findVmCondition(vm: ProtectedVmView, type: ProtectedVmConditionType): KubeCondition | undefined {
-  return vm.status?.conditions?.find((each) => each.type === type);
+/** A stopped VM of a Helm release may have no Ready, which then follows from Running. */
+export function findVmCondition(
+  vm: { readonly status?: ProtectedVmView["status"] | undefined },
+  type: ProtectedVmConditionType,
+): KubeCondition | undefined {
+  const found = vm.status?.conditions?.find((each) => each.type === type);
+  if (found !== undefined || type !== "Ready") {
+    return found;
+  }
+  const running = findVmCondition(vm, "Running");
+  return running === undefined || running.status === "True"
+    ? undefined
+    : { ...running, type, ...(running.status === "False" && { reason: "NotRunning" }) };
 }
 
 /** True if the status describes an earlier generation of the spec. */
