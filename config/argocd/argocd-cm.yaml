@@ -37,6 +37,7 @@ data:
     -- A VM runs alone from its boot until its standby has started. Degraded would fail a sync that waits for it.
     local running, components = conditions.Running, conditions.ComponentsHealthy
     if running ~= nil and running.status == "True" and components ~= nil and components.status == "True" then
+      local os = require("os")
       local fiveMinutesAgo = os.date("%Y-%m-%dT%H:%M:%SZ", os.time(os.date("!*t")) - 300)
       degraded.Unprotected = running.lastTransitionTime <= ready.lastTransitionTime or running.lastTransitionTime < fiveMinutesAgo
     end
