@@ -9041,7 +9041,8 @@ spec:
     - name: cardsBefore
       expression: >-
         variables.before.?domain.?devices.?interfaces.orValue([])
-        .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')).map(each, each.name + each.?state.orValue(''))
+        .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"'))
+        .map(each, each.name + each.?state.orValue(''))
     - name: sizeBefore
       expression: >-
         [dyn(variables.before.?domain.?cpu.?features.orValue([])), dyn(variables.before.?domain.?features.?hyperv.orValue({}))]
@@ -9052,7 +9053,8 @@ spec:
     - name: cardsAfter
       expression: >-
         variables.after.?domain.?devices.?interfaces.orValue([])
-        .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')).map(each, each.name + each.?state.orValue(''))
+        .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"'))
+        .map(each, each.name + each.?state.orValue(''))
     - name: sizeAfter
       expression: >-
         [dyn(variables.after.?domain.?cpu.?features.orValue([])), dyn(variables.after.?domain.?features.?hyperv.orValue({}))]
@@ -9133,7 +9135,8 @@ spec:
         'networks': variables.after.?networks.orValue([]).filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"'))
         == variables.before.?networks.orValue([]).filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')),
         'domain.devices.disks': variables.after.?domain.?devices.?disks.orValue([])
-        == variables.before.?domain.?devices.?disks.orValue([]).filter(old, size(dyn(old)) > 1 && !(old.name in variables.omittedDisks)
+        == variables.before.?domain.?devices.?disks.orValue([]).filter(old,
+        size(dyn(old)) > 1 && !(old.name in variables.omittedDisks)
         || variables.after.?domain.?devices.?disks.orValue([]).exists(each, each.name == old.name)),
         'domain.devices.interfaces': variables.after.?domain.?devices.?interfaces.orValue([])
         .filter(each, !variables.resized.contains('"interface ' + string(each.name) + '"')).all(each,

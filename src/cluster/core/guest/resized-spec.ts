@@ -16,7 +16,7 @@ import {
 } from "../../../lib/json-merge.ts";
 import type { VirtualMachine } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
-import { listChangedParts, overrideHardware } from "../objects/hardware-overrides.ts";
+import { listResizedParts, overrideHardware } from "../objects/hardware-overrides.ts";
 import { readInstanceSpec } from "../objects/vm-hardware.ts";
 import { DEFERRED_ANNOTATION } from "./deferred-edit.ts";
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "./original-spec.ts";
@@ -84,7 +84,7 @@ export function planVmRewrite(observed: Observed, overrides: HardwareSpec = {}):
     [DEFERRED_ANNOTATION]: null,
     [RESIZED_ANNOTATION]: JSON.stringify({
       overrides,
-      parts: listChangedParts(base, original),
+      parts: listResizedParts(base, original),
       undo: diffJson(original, base),
       macs,
     }),
@@ -110,7 +110,7 @@ export function restoreOverrides(observed: Observed): Json | undefined {
   const overrides = readAppliedOverrides(observed) ?? {};
   const sized = overrideHardware(vm.spec, overrides, { name: vm.metadata.name, isTemplate: false });
   const resources = restoreResources(vm.spec, buildResizedSpec(observed), buildResizedSpec(observed, overrides));
-  const changed = listChangedParts(vm.spec, sized);
+  const changed = listResizedParts(vm.spec, sized);
   const isReverted = changed.length > 0 || !isSameJson(resources, readResources(vm.spec));
   return isReverted && isSameJson(written, overrides) && changed.every((part) => parts.includes(part))
     ? mergeJson(sized, { template: { spec: { domain: diffJson({ resources: readResources(sized) }, { resources }) } } })

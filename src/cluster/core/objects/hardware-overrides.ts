@@ -132,13 +132,13 @@ function addDisk(
 /** Describes each difference that needs a restart, such as `CPUs: 2 -> 4`. */
 export function listHardwareChanges(from: Json, to: Json): readonly string[] {
   const [before, after] = [describeParts(from), describeParts(to)];
-  return listChangedParts(from, to).map(
+  return listResizedParts(from, to).map(
     (part) => `${part}: ${before.get(part) ?? "absent"} -> ${after.get(part) ?? "absent"}`,
   );
 }
 
 /** Names the parts that differ. The chart's policy guest-devices has the same names. */
-export function listChangedParts(from: Json, to: Json): readonly string[] {
+export function listResizedParts(from: Json, to: Json): readonly string[] {
   const [before, after] = [describeParts(from), describeParts(to)];
   return [...new Set([...before.keys(), ...after.keys()])].filter((part) => before.get(part) !== after.get(part));
 }
