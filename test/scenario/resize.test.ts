@@ -192,6 +192,22 @@ test.each([
   },
 );
 
+// Release 0.3.0 noted the reduced size for every expansion. The copy of a 22G claim is smaller by a fraction of a MiB.
+test.each([1, 0.93])("a reduced size is final after KubeVirt has enlarged the image (%d usable)", async (share) => {
+  const scenario = await start(SOURCES.adopted);
+  const { storage } = scenario.cluster;
+  storage.usableShare = 0.93;
+  const spec = { resources: { requests: { storage: "22G" } } };
+  scenario.cluster.patch("PersistentVolumeClaim", { namespace: "shop", name: "web-disk" }, { spec });
+  await scenario.play("wait 10");
+  storage.usableShare = share;
+  storage.enlargeImages(19 * GIB);
+  for (let seconds = 0; seconds < 6; seconds += 1) {
+    await scenario.play("wait 1");
+    expect(readStatus(scenario)).toMatchObject({ phase: "Applied", disks: [{ bytes: 19 * GIB }] });
+  }
+});
+
 describe.each(["", "kill node-a; wait 12"])("a size that the storage cannot provide (%s)", (failover) => {
   async function mistype(): Promise<PresetScenario> {
     const scenario = await start(SOURCES.adopted);

@@ -55,6 +55,11 @@ export class SimulatedStorage {
     return this.reportsSizes ? { bytes } : {};
   }
 
+  /** Enlarges every image, as KubeVirt does when a VM starts. */
+  enlargeImages(bytes: number): void {
+    this.#bytes.forEach((_, key) => this.#bytes.set(key, bytes));
+  }
+
   get #usableBytes(): number {
     const capacities = this.#store.listKind("PersistentVolumeClaim").map((claim) => readCapacity(claim) ?? Infinity);
     return this.usableShare === undefined ? Infinity : this.usableShare * Math.min(...capacities);

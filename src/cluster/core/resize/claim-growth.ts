@@ -133,10 +133,12 @@ function decideExpandedBytes(disk: Disk, noted: number, specified: number): numb
     return noted;
   }
   const reduced = diskBytesFor(requestOf(original), modeOf(original));
-  // The report ends once the size is reduced, so the note has to retain that decision.
+  // The report ends once the size is reduced, so the note has to retain that decision, even if the disk is larger.
   const limit =
-    disk.lacksSpace || noted === reduced ? reduced : tightDiskBytesFor(requestOf(original), modeOf(original));
-  return Math.min(Math.max(noted, findExpandedBytes(disk, specified)), Math.max(disk.bytes, limit));
+    disk.lacksSpace || noted === reduced
+      ? reduced
+      : Math.max(disk.bytes, tightDiskBytesFor(requestOf(original), modeOf(original)));
+  return Math.min(Math.max(noted, findExpandedBytes(disk, specified)), limit);
 }
 
 /** A VM that boots from the larger of two block devices uses all of it, so the other one has to follow. Returns 0 otherwise. */
