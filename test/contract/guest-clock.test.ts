@@ -6,10 +6,15 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { present } from "../../src/lib/assert.ts";
+import { readStartTime } from "../../src/platform/memory/guest-process.ts";
 import { openShim, type Shim } from "../../src/platform/memory/shim.ts";
 import { Checkpointer } from "../../src/platform/qemu/device-state.ts";
 import { Standby } from "../../src/platform/qemu/standby.ts";
 import { monotonicMs } from "../../src/platform/telemetry/clock.ts";
+import { silentLog } from "../../src/platform/telemetry/log.ts";
+import type { EngineConfig, FoundGuest } from "../../src/replication/core/assignment.ts";
+import { Guest, type ReceivedState } from "../../src/replication/engine/guest/guest.ts";
 import { ClockWatch } from "../lab/clock-watch.ts";
 import { CLOCK_SECTOR, type GuestClocks, lostMs, readClocks } from "../fixtures/replication/clock-sector.ts";
 import {
@@ -36,25 +41,53 @@ afterEach(async () => {
 
 type Running = { readonly guest: GuestQemu; readonly shim: Shim; readonly checkpointer: Checkpointer };
 
-/** Kills `guest` and resumes it in `standbyQemu` after `outageMs`. */
-async function takeOver(
-  { guest, checkpointer }: Pick<Running, "guest" | "checkpointer">,
-  standbyQemu: GuestQemu,
-  outageMs: number,
-): Promise<void> {
-  const standbyShim = open(standbyQemu);
-  const standby = await Standby.prepare(standbyQemu.qmp, join(standbyQemu.directory, "incoming"));
+type Source = Pick<Running, "guest" | "checkpointer">;
+
+/** Copies the memory of `guest` to `standbyQemu`, kills it, and returns its last state. */
+async function captureAndKill({ guest, checkpointer }: Source, standbyQemu: GuestQemu): Promise<ReceivedState> {
   const state = Buffer.alloc(STATE_BYTES_MAX);
   cloneMemory(guest, standbyQemu);
-  let takenAtMs = 0;
+  let stateTakenAtMs = 0;
   const { stateBytes } = await checkpointer.capture(() => {
-    takenAtMs = monotonicMs();
+    stateTakenAtMs = monotonicMs();
     cloneMemory(guest, standbyQemu);
   }, state);
   await guest.kill();
+  return { deviceState: state.subarray(0, stateBytes), stateTakenAtMs, isBootOnly: false };
+}
+
+/** Kills the source and resumes it in `standbyQemu` after `outageMs`. */
+async function takeOver(source: Source, standbyQemu: GuestQemu, outageMs: number): Promise<void> {
+  const standbyShim = open(standbyQemu);
+  const standby = await Standby.prepare(standbyQemu.qmp, join(standbyQemu.directory, "incoming"));
+  const { deviceState, stateTakenAtMs } = await captureAndKill(source, standbyQemu);
   await sleep(outageMs);
-  standbyShim.setStateTakenAt(takenAtMs);
-  await standby.activate(state.subarray(0, stateBytes));
+  standbyShim.setStateTakenAt(stateTakenAtMs);
+  await standby.activate(present(deviceState, "a device state"));
+}
+
+/** Attaches as an engine does, which takes the standby's only monitor. */
+async function attach({ pid, qmp, directory, diskPath }: GuestQemu): Promise<Guest> {
+  qmp.close();
+  const found: FoundGuest = {
+    pid,
+    startTime: present(readStartTime(pid), "QEMU's start time"),
+    qmpPath: join(directory, "qmp"),
+    qemuRoot: "/",
+    sharedDirectory: directory,
+    startedAs: "standby",
+  };
+  const config = { disks: [{ id: "disk0", path: diskPath }], tracker: "auto" } as unknown as EngineConfig;
+  const ignore = (): void => undefined;
+  const guest = await Guest.attach(
+    found,
+    config,
+    { onDeath: ignore, onEvent: ignore, onRawProgress: ignore },
+    silentLog,
+  );
+  cleanUps.push(() => guest.close());
+  expect(guest.blockers).toEqual([]);
+  return guest;
 }
 
 function open(guest: GuestQemu): Shim {
@@ -155,6 +188,24 @@ describe.each(builds)("$name", (build) => {
     const last = await readClocks(standbyQemu);
     expectNotLost(lostMs(after, last), 50 * PAUSE_MS);
     expect(last.stepsBack).toBe(0);
+  });
+
+  test("a switchover adds the outage, although its state is loaded before the activation", async () => {
+    const source = await start(build);
+    const standbyQemu = await source.guest.startStandby();
+    cleanUps.push(() => standbyQemu.kill());
+    const standby = await attach(standbyQemu);
+    const first = await readClocks(source.guest);
+    await sleep(1000);
+    const before = await readClocks(source.guest);
+    const received = await captureAndKill(source, standbyQemu);
+    await sleep(OUTAGE_MS);
+    await standby.load(received);
+    // Not `activate`, which sets the capture time too late for KVM's TSC, but early enough for an emulated one.
+    await standby.qmp.execute("cont", {});
+    const after = await readClocks(standbyQemu);
+    expectNotLost(lostMs(before, after), OUTAGE_MS);
+    expectNotLost(lostTscMs(first, before, after), OUTAGE_MS);
   });
 
   test(
