@@ -86,7 +86,8 @@ export class Commands {
   /** Polls until `findCause` returns no reason to wait, and prints each new reason. Failed commands are retried. */
   async wait(findCause: () => Promise<string | undefined>, seconds = this.#timeoutSeconds): Promise<void> {
     const deadlineMs = Date.now() + seconds * 1_000;
-    for (let previous = ""; ; await sleep(1_000)) {
+    let previous = "";
+    for (;;) {
       this.throwIfInterrupted();
       const cause = await findCause().catch((error: unknown) => {
         if (error instanceof CommandFailure) {
@@ -104,6 +105,7 @@ export class Commands {
         this.#narrator.log(`waiting: ${cause}`);
       }
       previous = cause;
+      await sleep(1_000);
     }
   }
 

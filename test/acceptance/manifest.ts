@@ -21,7 +21,7 @@ export class Manifest {
 
   constructor(text: string, path: string) {
     const objects = parseAllDocuments(text)
-      .map((document): unknown => document.toJS())
+      .map((document) => document.toJS() as unknown)
       .filter(isJson);
     const [vm, ...more] = objects.filter(({ kind }) => kind === "ProtectedVM");
     const name = readText(vm, "metadata", "name");

@@ -46,7 +46,7 @@ export const faultCases: readonly Case[] = [
   {
     name: "switchover",
     description: "Switch over and back",
-    run: async ({ vm, settings }) => {
+    run: async ({ vm, settings }: CaseContext): Promise<void> => {
       await vm.provide();
       for (let count = 0; count < 2 * settings.roundTripsCount; count += 1) {
         await vm.expectConnectionKept("elsewhere", () => vm.twinrun("switchover"));

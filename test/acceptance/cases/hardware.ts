@@ -24,7 +24,7 @@ export const hardwareCases: readonly Case[] = [
   {
     name: "grow-disk",
     description: "Grow a DataVolume while the VM runs, and fail over",
-    run: async (context) => {
+    run: async (context: CaseContext): Promise<void> => {
       const { vm, guest, manifest } = context;
       vm.requireDataVolume();
       await requireExpansion(context);
@@ -39,7 +39,7 @@ export const hardwareCases: readonly Case[] = [
   {
     name: "resize",
     description: "Add a CPU, memory, a disk and an interface with one restart",
-    run: async (context) => {
+    run: async (context: CaseContext): Promise<void> => {
       const { vm } = context;
       vm.requireDataVolume();
       const { hardware } = await vm.provideWithControl();

@@ -19,7 +19,7 @@ export const powerCases: readonly Case[] = [
   {
     name: "pause",
     description: "Pause and resume",
-    run: async ({ vm, guest, commands }) => {
+    run: async ({ vm, guest, commands }: CaseContext): Promise<void> => {
       await vm.provide();
       await vm.expectConnectionKept("there", async () => {
         try {
@@ -34,7 +34,7 @@ export const powerCases: readonly Case[] = [
   {
     name: "reset",
     description: "Reset a hung guest OS in its pods",
-    run: async (context) => {
+    run: async (context: CaseContext): Promise<void> => {
       const { vm, guest } = context;
       await requireResetRoute(context);
       await vm.provideWithControl();
@@ -50,7 +50,7 @@ export const powerCases: readonly Case[] = [
   {
     name: "restart",
     description: "Restart in new pods",
-    run: async (context) => {
+    run: async (context: CaseContext): Promise<void> => {
       const { vm } = context;
       await vm.provideWithControl();
       const before = await listVmiUids(context);
@@ -61,7 +61,7 @@ export const powerCases: readonly Case[] = [
   {
     name: "stop",
     description: "Stop and start",
-    run: async ({ vm, guest }) => {
+    run: async ({ vm, guest }: CaseContext): Promise<void> => {
       const { primary } = await vm.provideWithControl();
       await vm.expectBoot(async () => {
         await vm.twinrun("stop", "--yes");
@@ -74,7 +74,7 @@ export const powerCases: readonly Case[] = [
   {
     name: "power-off",
     description: "Start again after the guest OS has powered off, with the run strategy Always",
-    run: async ({ vm, guest }) => {
+    run: async ({ vm, guest }: CaseContext): Promise<void> => {
       await vm.provideWithControl();
       await vm.patch("protectedvm", { spec: { runStrategy: "Always" } });
       const { primary } = await vm.waitUntilProtected();
