@@ -17,7 +17,10 @@ export UBSAN_OPTIONS=log_path=$reports/report:abort_on_error=1
 
 status=0
 # With 32 bits of address randomization, a program can be loaded where GCC 12's AddressSanitizer has its heap.
-setarch --addr-no-randomize "$@" || status=$?
+# A container's seccomp profile may refuse to turn it off.
+launcher=(setarch --addr-no-randomize)
+"${launcher[@]}" true 2>/dev/null || launcher=(env)
+"${launcher[@]}" "$@" || status=$?
 # QEMU's coroutines cause warnings, which do not count.
 if grep -rh -A 60 -E 'ERROR|runtime error' "$reports" >&2; then
   exit 1
