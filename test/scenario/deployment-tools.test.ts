@@ -1,6 +1,7 @@
-/** The conditions by which Helm, Argo CD and Flux wait for a VM. */
+/** The conditions by which Helm, Argo CD and Flux wait for a VM, and the manifests that they apply again. */
 import { expect, test } from "@jest/globals";
 import { maskVm } from "../../src/cluster/core/objects/operator-outage.ts";
+import { readHardware } from "../../src/cluster/core/objects/vm-hardware.ts";
 import { findVmCondition, type ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { PresetScenario, protectVm } from "./preset-scenario.ts";
@@ -33,4 +34,36 @@ test("a new VM waits a minute for its network before it stalls", async () => {
   expect(scenario.readCondition("Reconciling")).toMatchObject(missing);
   await scenario.play("wait 20");
   expect(scenario.readCondition("Stalled")).toMatchObject(missing);
+});
+
+test("a manifest without the added and the detached disk does not give one the claim of the other", async () => {
+  const scenario = new PresetScenario();
+  await scenario.play(`node node-a zone=red; node node-b zone=red; vm web stopped lan; ${protectVm}; wait 20`);
+  // The claim of system has the name that the new disk would get.
+  const disks = [
+    { name: "disk", size: "9Gi" },
+    { name: "system", state: "Absent" },
+  ];
+  scenario.edit("ProtectedVM", { hardware: { disks, restartAt: scenario.cluster.iso() } });
+  await scenario.play("wait 40");
+  const resized = readHardware(scenario.readVmSpec()).disks;
+  expect(resized).toMatchObject([{ name: "disk", claim: expect.stringContaining("web-disk-") }]);
+  scenario.edit("VirtualMachine", { template: { spec: { domain: { devices: { disks: [] } }, volumes: [] } } });
+  await scenario.play("wait 5");
+  expect(readHardware(scenario.readVmSpec()).disks).toEqual(resized);
+});
+
+test.each([
+  ["passed without a pending change", 0],
+  ["is more than an hour ago", 3_601_000],
+])("an edit does not restart the VM at a restartAt that %s", async (_, ageMs) => {
+  const scenario = new PresetScenario();
+  await scenario.play("node node-a zone=red; node node-b zone=red; apply web select=zone=red; wait 15");
+  scenario.edit("ProtectedVM", { hardware: { restartAt: new Date(scenario.cluster.nowMs - ageMs).toISOString() } });
+  await scenario.play("wait 2");
+  const template = { spec: { domain: { memory: { guest: "2Gi" } } } };
+  scenario.edit("ProtectedVM", { virtualMachineTemplate: { spec: { template } } });
+  await scenario.play("wait 10");
+  expect(scenario.cluster.readStored("shop/web")).toMatchObject({ status: { hardware: { phase: "RestartRequired" } } });
+  expect(scenario.readCondition("Ready")).toMatchObject({ status: "True" });
 });

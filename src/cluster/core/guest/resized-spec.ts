@@ -108,8 +108,10 @@ export function restoreOverrides(observed: Observed): Json | undefined {
     return undefined;
   }
   const overrides = readAppliedOverrides(observed) ?? {};
-  const sized = overrideHardware(vm.spec, overrides, { name: vm.metadata.name, isTemplate: false });
-  const resources = restoreResources(vm.spec, buildResizedSpec(observed), buildResizedSpec(observed, overrides));
+  // The manifest lacks a detached disk, whose claim must not become that of an added one.
+  const base = buildResizedSpec(observed);
+  const sized = overrideHardware(vm.spec, overrides, { name: vm.metadata.name, isTemplate: false }, base);
+  const resources = restoreResources(vm.spec, base, buildResizedSpec(observed, overrides));
   const changed = listResizedParts(vm.spec, sized);
   const isReverted = changed.length > 0 || !isSameJson(resources, readResources(vm.spec));
   return isReverted && isSameJson(written, overrides) && changed.every((part) => parts.includes(part))

@@ -16,10 +16,13 @@ import { hashedName } from "../../../api/guest-names.ts";
 /** A disk that is added to a VirtualMachine gets a claim of its own, which stays when protection ends. */
 export type DiskOwner = { readonly name: string; readonly isTemplate: boolean };
 
-/** Overrides that the spec meets already leave it as it is. The size of an existing disk is not part of the spec. */
-export function overrideHardware(vmSpec: Json, overrides: HardwareSpec, owner: DiskOwner): Json {
+/**
+ * Overrides that the spec meets already leave it as it is. The size of an existing disk is not part of the spec. The claim of an
+ * added disk gets a name that no disk of `base` has.
+ */
+export function overrideHardware(vmSpec: Json, overrides: HardwareSpec, owner: DiskOwner, base: Json = vmSpec): Json {
   const withNics = (overrides.interfaces ?? []).reduce(overrideNic, overrideSize(vmSpec, overrides));
-  const naming = { ...owner, takenClaims: readHardware(vmSpec).disks.map(({ claim }) => claim) };
+  const naming = { ...owner, takenClaims: readHardware(base).disks.map(({ claim }) => claim) };
   return (overrides.disks ?? []).reduce((spec, disk) => overrideDisk(spec, disk, naming), withNics);
 }
 
