@@ -304,7 +304,7 @@ test("doctor", () => {
       buildPod("quorum", "node-c"),
     ]),
     drPolicies: known(policies),
-    certificates: { tag: "unknown", why: 'User "tenant" cannot list resource "secrets"' },
+    certificates: { tag: "unknown", why: 'User "tenant" cannot list resource "secrets"', isDenied: true },
   });
   const groups = [
     checkCluster(facts),

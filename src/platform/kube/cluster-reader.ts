@@ -85,7 +85,10 @@ export async function tryLookup<Value>(response: Promise<Value>): Promise<Known<
       return { tag: "absent" };
     }
     if (isTolerableKubeError(error)) {
-      return error.detail.code === "NotFound" ? { tag: "absent" } : { tag: "unknown", why: error.message };
+      const { code } = error.detail;
+      return code === "NotFound"
+        ? { tag: "absent" }
+        : { tag: "unknown", why: error.message, ...(code === "Forbidden" && { isDenied: true }) };
     }
     throw error;
   }

@@ -52,7 +52,7 @@ export function unknownFinding(
         level: "unknown",
         check,
         message: `${subject}: ${fact.why}`,
-        remedy: "retry as a user with permission to read it",
+        ...(fact.isDenied === true && { remedy: "retry as a user with permission to read it" }),
       };
 }
 

@@ -28,7 +28,7 @@ test.each([
   { when: "it was fetched with a checksum", source: summed, pair: pairWith(), message: [] },
   { when: "it is yet to be fetched", source: summed, pair: { tag: "absent" }, message: [] },
   { when: "it was made empty", source: http, pair: pairWith(["iso"]), message: ["iso"] },
-  { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden" }, message: [[]] },
+  { when: "nobody can tell", source: http, pair: { tag: "unknown", why: "forbidden", isDenied: true }, message: [[]] },
   { when: "it was uploaded", source: { upload: {} }, pair: pairWith(), message: [] },
   { when: "it was uploaded and attached later", source: { upload: {} }, pair: pairWith(["iso"]), message: ["iso"] },
 ])("a CD on a volume, when $when", ({ source, pair, message }) => {

@@ -39,7 +39,8 @@ export function evaluateReadOnlyDisks(guest: GuestFacts, blockers: readonly Gues
     }
     if (isHidden) {
       const message = `disk ${name} is empty on the second replica unless it could be fetched there, which its GuestPair records`;
-      return [{ ...blocker, message, remedy: "retry as a user with permission to read it" }];
+      const remedy = pair.isDenied === true ? "retry as a user with permission to read it" : pair.why;
+      return [{ ...blocker, message, remedy }];
     }
     if (blank.includes(name)) {
       const message = `disk ${name} was not fetched for the second replica, where the VM reads zeros from it`;
