@@ -271,15 +271,17 @@ function hasTimedOut(context: Context): boolean {
   return hasLasted(findWaitStart(context), TIMEOUT_SECONDS[operation.action], observed) && !isNeeded;
 }
 
-const WAITING = "waiting for the VM's agents, which must be running and of the operator's version";
+const explainAgentWait = (isLate: boolean): string =>
+  `waiting for the VM's agents${isLate ? ", which must be running and of the operator's version" : ""}`;
 
 function awaitVault(context: Context, report: TaskReport | undefined): Change {
   const {
     view,
     operation: { action },
   } = context;
-  const message = report?.message ?? findCourier(view)?.trouble?.message ?? WAITING;
-  if (hasTimedOut(context)) {
+  const isLate = hasTimedOut(context);
+  const message = report?.message ?? findCourier(view)?.trouble?.message ?? explainAgentWait(isLate);
+  if (isLate) {
     return fail(`not done after ${TIMEOUT_SECONDS[action] / 60} minutes: ${message}`);
   }
   // The vault's newest point may lack the last writes of a VM that was powered off.
