@@ -4,8 +4,8 @@ import type { Commands } from "./commands.ts";
 import { type Manifest, OWN_SELECTOR } from "./manifest.ts";
 import type { Settings } from "./settings.ts";
 
-export const selectComponent = (name: string): string =>
-  `--namespace twinrun --selector app.kubernetes.io/component=${name}`;
+export const selectComponent = (...names: readonly string[]): string =>
+  `--namespace twinrun --selector 'app.kubernetes.io/component in (${names.join()})'`;
 
 export class Installation {
   readonly #commands: Commands;

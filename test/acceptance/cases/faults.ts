@@ -27,10 +27,10 @@ async function requireNoBystanders({ installation, manifest, settings }: CaseCon
   skipUnless(others.length === 0, `it would also affect ${others.join(", ")}; name it in CASES to run it anyway`);
 }
 
-async function replacePods(context: CaseContext, component: string): Promise<void> {
+async function replacePods(context: CaseContext, component: string, ...aliases: readonly string[]): Promise<void> {
   const { commands } = context;
   await requireNoBystanders(context);
-  const pods = `pods ${selectComponent(component)}`;
+  const pods = `pods ${selectComponent(component, ...aliases)}`;
   const { length } = await commands.list(pods);
   skipUnless(length > 0, `there are no ${component} pods in the namespace twinrun`);
   await commands.show(`kubectl delete ${pods} --grace-period 0 --force`);
@@ -101,7 +101,7 @@ export const faultCases: readonly Case[] = [
   {
     name: "quorum",
     description: "Delete all quorum pods",
-    run: surviving("there", (context) => replacePods(context, "quorum")),
+    run: surviving("there", (context) => replacePods(context, "quorum", "pair-store")),
   },
   {
     name: "drain",
