@@ -839,6 +839,10 @@ spec:
                           - state
                           - cycle
                         description: The spec.power that the agent has applied.
+                      resetsCount:
+                        description: The VM's resets since this replica's engine started.
+                        type: integer
+                        minimum: 0
                       livenessFailure:
                         type: object
                         properties:

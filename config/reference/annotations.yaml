@@ -202,7 +202,7 @@ Managed annotations:
       - On a ProtectedVM. The last value of `twinrun.dev/restart`, which is ignored if it is set again.
     last-reset:
       - TEXT
-      - On a ProtectedVM. The last value of `twinrun.dev/reset`, which is ignored if it is set again.
+      - On a ProtectedVM. The last value of `twinrun.dev/reset`, which is ignored if it is set again, or a note on a delayed reset.
     power-error:
       - TEXT
       - On a ProtectedVM. Why a start, restart or reset was refused.

@@ -228,6 +228,7 @@ const statusSide = struct({
   state: text(64).describe("The state within the role, such as protected or syncing."),
   guestState: guestState.optional(),
   power: sidePower.optional(),
+  resetsCount: counter().optional().describe("The VM's resets since this replica's engine started."),
   livenessFailure: livenessFailure.optional(),
   term: counter().describe("The term of the quorum's record as last read; 0 before the first read."),
   epoch: counter().describe("The newest checkpoint that this replica took or received."),

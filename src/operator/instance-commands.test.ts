@@ -7,10 +7,15 @@ import { KubeFailure } from "../platform/kube/kube-failure.ts";
 import { commandInstance } from "./instance-commands.ts";
 
 const name = { namespace: "shop", name: "web" };
+const delayed = { since: "2027-01-02T10:00:00.000Z", vmiName: "web", resetsCount: 0 };
 const cached = { metadata: { ...name, annotations: { [powerAnnotations.reset]: "true" } } };
 
 /** Performs the command twice, as a plan from a stale cache does. */
-async function performTwice(verb: "reset" | "pause", code?: "NotFound" | "Conflict"): Promise<Json> {
+async function performTwice(
+  verb: "reset" | "pause",
+  code?: "NotFound" | "Conflict" | "ServerTrouble",
+  says: string = code ?? "",
+): Promise<Json> {
   let stored: Json = cached;
   let callsCount = 0;
   const events: string[] = [];
@@ -20,13 +25,16 @@ async function performTwice(verb: "reset" | "pause", code?: "NotFound" | "Confli
     putSubresource: async () => {
       callsCount += 1;
       if (code !== undefined) {
-        throw new KubeFailure({ code, says: code }, code);
+        throw new KubeFailure({ code, says, status: 500 }, says);
       }
     },
   } as unknown as Cluster;
   const perform = (): Promise<void> =>
-    commandInstance(cluster, { tag: "commandInstance", name, verb }, cached as unknown as ProtectedVm, ({ reason }) =>
-      events.push(reason),
+    commandInstance(
+      cluster,
+      { tag: "commandInstance", name, verb, delayed },
+      cached as unknown as ProtectedVm,
+      ({ reason }) => events.push(reason),
     );
   await perform();
   await perform();
@@ -46,6 +54,15 @@ test("a reset that KubeVirt does not have is refused, and not repeated", async (
     callsCount: 1,
     events: ["PowerRefused"],
     annotations: [POWER_ERROR_ANNOTATION, "twinrun.dev/last-reset"],
+  });
+});
+
+test("a reset that virt-api has stopped waiting for stays open, and is not repeated", async () => {
+  const says = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)";
+  expect(await performTwice("reset", "ServerTrouble", says)).toEqual({
+    callsCount: 1,
+    events: [],
+    annotations: [powerAnnotations.reset, "twinrun.dev/last-reset"],
   });
 });
 

@@ -1,7 +1,9 @@
 /** Calls of KubeVirt's subresources of a VMI and of its VirtualMachine. */
 import type { ProtectedVm } from "../api/protected-vm.ts";
 import { encodeLastRequest, isRepeatedRequest, POWER_ERROR_ANNOTATION, powerAnnotations } from "../api/requests.ts";
+import { encodeDelayedReset, findDelayedReset } from "../cluster/core/guest/delayed-reset.ts";
 import type { Action, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
+import { RESET_EVENT } from "../cluster/core/power/power-plan.ts";
 import { cachedKinds } from "../cluster/informers/object-caches.ts";
 import { messageOf } from "../lib/failure.ts";
 import type { Cluster } from "../platform/kube/cluster.ts";
@@ -26,45 +28,57 @@ export async function commandInstance(
   { metadata: { namespace, name } }: ProtectedVm,
   record: (event: PlannedEvent) => void,
 ): Promise<void> {
-  const ref = { kind: cachedKinds.protectedVm, namespace, name };
-  const isReset = command.verb === "reset";
-  // A reset is not idempotent, and the cache may still have a request that was completed.
-  const request = isReset ? findResetRequest(await cluster.read<KubeObject>(ref)) : undefined;
-  if (isReset && request === undefined) {
+  if (command.verb === "reset") {
+    const ref = { kind: cachedKinds.protectedVm, namespace, name };
+    // A reset is not idempotent, and the cache may still have a request that was sent.
+    const request = findResetRequest(await cluster.read<KubeObject>(ref));
+    if (request !== undefined) {
+      await cluster.patch(ref, { metadata: { annotations: await reset(cluster, command, request, record) } });
+    }
     return;
   }
-  const error = await send(cluster, command);
-  if (error !== undefined) {
-    record({ type: "Warning", reason: "PowerRefused", message: error });
-  } else if (isReset) {
-    record({ type: "Normal", reason: "Reset", message: "the VM was reset" });
-  }
-  if (isReset) {
-    const annotations = {
-      [powerAnnotations.reset]: null,
-      [POWER_ERROR_ANNOTATION]: error ?? null,
-      ...encodeLastRequest(powerAnnotations.reset, request),
-    };
-    await cluster.patch(ref, { metadata: { annotations } });
-  }
+  await send(cluster, command).catch((error: unknown) => {
+    // Otherwise the VMI is in that state already, or has ended.
+    if (!hasKubeCode(error, "Conflict", "NotFound")) {
+      record({ type: "Warning", reason: "PowerRefused", message: formatFailure(command, error) });
+    }
+  });
 }
 
 function findResetRequest(vm: KubeObject | undefined): string | undefined {
   const annotations = vm?.metadata.annotations;
-  return isRepeatedRequest(annotations, powerAnnotations.reset) ? undefined : annotations?.[powerAnnotations.reset];
+  const wasSent = isRepeatedRequest(annotations, powerAnnotations.reset) || findDelayedReset(annotations) !== undefined;
+  return wasSent ? undefined : annotations?.[powerAnnotations.reset];
 }
 
-/** Returns the error message, if any. */
-async function send(cluster: CommandCluster, { name, verb }: InstanceCommand): Promise<string | undefined> {
+/** Returns the annotations that record the result. */
+async function reset(
+  cluster: CommandCluster,
+  command: InstanceCommand,
+  request: string,
+  record: (event: PlannedEvent) => void,
+): Promise<Readonly<Record<string, string | null>>> {
+  const completed = { [powerAnnotations.reset]: null, ...encodeLastRequest(powerAnnotations.reset, request) };
   try {
-    await cluster.putSubresource({ kind: verb === "restart" ? vmKind : kind, ...name }, verb, {});
-    return undefined;
+    await send(cluster, command);
+    record(RESET_EVENT);
+    return { [POWER_ERROR_ANNOTATION]: null, ...completed };
   } catch (error) {
-    const message = `KubeVirt did not ${verb} the VM: ${messageOf(error)}`;
-    if (verb === "reset") {
-      return `${message}; use kubectl twinrun restart --force, which also works before KubeVirt 1.5`;
+    if (command.delayed !== undefined && isTimeout(error)) {
+      return encodeLastRequest(powerAnnotations.reset, encodeDelayedReset(command.delayed, request));
     }
-    // The VMI is in that state already, or has ended.
-    return hasKubeCode(error, "Conflict", "NotFound") ? undefined : message;
+    const message = `${formatFailure(command, error)}; use kubectl twinrun restart --force, which also works before KubeVirt 1.5`;
+    record({ type: "Warning", reason: "PowerRefused", message });
+    return { [POWER_ERROR_ANNOTATION]: message, ...completed };
   }
 }
+
+const send = (cluster: CommandCluster, { name, verb }: InstanceCommand): Promise<unknown> =>
+  cluster.putSubresource({ kind: verb === "restart" ? vmKind : kind, ...name }, verb, {});
+
+/** virt-api reports its own timeout as an internal error, in the words of Go's HTTP client. */
+const isTimeout = (error: unknown): boolean =>
+  hasKubeCode(error, "TimedOut") || /deadline exceeded|Client\.Timeout/.test(messageOf(error));
+
+const formatFailure = ({ verb }: InstanceCommand, error: unknown): string =>
+  `KubeVirt did not ${verb} the VM: ${messageOf(error)}`;

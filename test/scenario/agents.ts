@@ -555,6 +555,7 @@ export class SimulatedAgents {
     return {
       power,
       guestState: isPaused ? "Paused" : undefined,
+      resetsCount: status?.["resetsCount"],
       livenessFailure: at === undefined ? undefined : { at, message: "no response" },
     };
   }

@@ -47,6 +47,17 @@ describe.each([
     return lines;
   }
 
+  test("the wait for a reset whose call has timed out ends when the VM is reset", async () => {
+    await begin("vm db", ...ADOPT);
+    await request("reset");
+    const { patch, evaluate } = offerPower(readVm(), "reset");
+    scenario.cluster.patch("ProtectedVM", name, patch);
+    expect((await run("slow-reset", "wait 30")).match(/reset VirtualMachineInstance/g)).toHaveLength(1);
+    expect(evaluate(readVm()).tag).toBe("waiting");
+    await run("late-reset", "wait 3");
+    expect(evaluate(readVm()).tag).toBe("done");
+  });
+
   test("each action's wait ends only after its effect, and the VM is never down", async () => {
     await begin("vm db", ...ADOPT);
     expect(await request("pause")).toContain("pause VirtualMachineInstance");

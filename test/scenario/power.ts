@@ -3,12 +3,15 @@
  *
  *   hang NODE    the VMIs there fail their liveness probes until they are reset
  *   no-reset     KubeVirt is too old to reset a VMI
+ *   slow-reset   the calls to reset a VMI time out
+ *   late-reset   KubeVirt carries out those calls
  */
 import { locationAnnotations, POWER_ERROR_ANNOTATION, powerAnnotations } from "../../src/api/requests.ts";
 import { GUEST_LABEL } from "../../src/api/vmi-contract.ts";
 import type { Action, DesiredPair } from "../../src/cluster/core/guest/plan-types.ts";
 import type { ClusterObject, ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
-import { readObject, readText } from "../../src/lib/json-merge.ts";
+import { encodeDelayedReset } from "../../src/cluster/core/guest/delayed-reset.ts";
+import { readObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planVm, planVmCommand, type Vm } from "../lab/kubernetes/kubevirt/vm-plan.ts";
 import type { Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import type { SimulatedCluster } from "./cluster.ts";
@@ -44,13 +47,24 @@ export function runStateChanges(cluster: SimulatedCluster, { metadata }: Cluster
 }
 
 const withoutReset = new WeakSet<SimulatedCluster>();
+const delayedResets = new WeakMap<SimulatedCluster, ObjectName[]>();
+
+function resetInstance(cluster: SimulatedCluster, name: ObjectName): void {
+  const count = Number(readPath(cluster.get("VirtualMachineInstance", name)?.status, "resetsCount") ?? 0);
+  cluster.setStatus("VirtualMachineInstance", name, { hungAt: null, resetsCount: count + 1 });
+}
 
 export function runInstanceCommand(
   cluster: SimulatedCluster,
-  { name, verb }: Extract<Action, { tag: "commandInstance" }>,
+  { name, verb, delayed }: Extract<Action, { tag: "commandInstance" }>,
   vm: ClusterObject["metadata"],
 ): void {
-  if (verb === "restart") {
+  const queue = delayedResets.get(cluster);
+  if (queue !== undefined && delayed !== undefined) {
+    queue.push(name);
+    const request = readText(vm.annotations, powerAnnotations.reset) ?? "";
+    cluster.annotate(vm.name, "twinrun.dev/last-reset", encodeDelayedReset(delayed, request));
+  } else if (verb === "restart") {
     cluster.patch("VirtualMachine", name, planVmCommand(verb, ...read(cluster, name)) ?? {});
   } else if (verb === "reset") {
     cluster.annotate(vm.name, "twinrun.dev/last-reset", vm.annotations?.[powerAnnotations.reset]);
@@ -58,7 +72,7 @@ export function runInstanceCommand(
     if (withoutReset.has(cluster)) {
       cluster.annotate(vm.name, POWER_ERROR_ANNOTATION, "KubeVirt did not reset the VM");
     } else {
-      cluster.setStatus("VirtualMachineInstance", name, { hungAt: null });
+      resetInstance(cluster, name);
     }
   } else {
     cluster.setStatus("VirtualMachineInstance", name, { guest: verb === "pause" ? "paused" : null });
@@ -104,6 +118,12 @@ export const listPowerCommands = (
     }
   },
   "no-reset": () => void withoutReset.add(cluster),
+  "slow-reset": () => void delayedResets.set(cluster, []),
+  "late-reset": () =>
+    delayedResets
+      .get(cluster)
+      ?.splice(0)
+      .forEach((name) => resetInstance(cluster, name)),
   "no-stop-policy": () => {
     cluster.hasStopPolicy = false;
   },

@@ -176,6 +176,18 @@ describe("a VM with a liveness probe", () => {
     },
   );
 
+  test("is not restarted if KubeVirt resets it after the call has timed out", async () => {
+    await protect(withProbe());
+    const lines = await play("slow-reset; hang node-a; wait 30; late-reset; wait 100");
+    expect([countResets(lines), readState()]).toEqual([1, "Protected"]);
+    expect(lines).not.toMatch(/restarted|PowerRefused/);
+  });
+
+  test("is restarted if no reset follows a call that has timed out", async () => {
+    await protect(withProbe());
+    expect(await play("slow-reset; hang node-a; wait 125")).toMatch(/PowerRefused.*restarted.*runs the guest/s);
+  });
+
   test("is restarted if KubeVirt cannot reset it", async () => {
     await protect(withProbe());
     expect(await play("no-reset; hang node-a; wait 25")).toMatch(/LivenessProbeFailed.*restarted.*runs the guest/s);

@@ -88,7 +88,7 @@ function encodeActionable(side: SideStatus): string {
     contentKey(side),
     verificationKey(side),
     plannedWorkKey(side),
-    [side.guestState, side.power?.state, side.power?.cycle, side.livenessFailure],
+    [side.guestState, side.power?.state, side.power?.cycle, side.livenessFailure, side.resetsCount],
     side.tracking,
     side.clientNetwork,
     side.hardwareFaults?.map(({ part, code }) => [part, code]),

@@ -184,12 +184,15 @@ function encodeVerification(report: VerificationReport | undefined): SideStatus[
   };
 }
 
-type RolePart = Pick<SideStatus, "role" | "state" | "guestState" | "term" | "epoch" | "primaryNode" | "outputMode">;
+type RolePart = Pick<
+  SideStatus,
+  "role" | "state" | "guestState" | "resetsCount" | "term" | "epoch" | "primaryNode" | "outputMode"
+>;
 
 function planRole(view: SideView, before: SideStatus | undefined): RolePart {
   const { report, supervision } = view;
   if (report !== null && supervision === "running") {
-    const { role, state, guestState, epoch, outputMode } = report;
+    const { role, state, guestState, resetsCount, epoch, outputMode } = report;
     // A new engine knows neither before it has read the record; what is known is not forgotten.
     const term = Math.max(report.term, before?.term ?? 0);
     const primaryNode = report.primaryNode === "" ? before?.primaryNode : report.primaryNode;
@@ -199,7 +202,7 @@ function planRole(view: SideView, before: SideStatus | undefined): RolePart {
       term,
       epoch,
       outputMode,
-      ...omitUndefined({ guestState, primaryNode }),
+      ...omitUndefined({ guestState, resetsCount, primaryNode }),
     };
   }
   return planWithoutEngine(view, before);

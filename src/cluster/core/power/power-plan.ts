@@ -12,6 +12,7 @@ import {
   powerAnnotations,
   requestAnnotations,
 } from "../../../api/requests.ts";
+import { type DelayedReset, findDelayedReset, RESET_DELAY_SECONDS_MAX } from "../guest/delayed-reset.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
@@ -46,6 +47,8 @@ export type PowerPlan = {
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
 };
+
+export const RESET_EVENT: PlannedEvent = { type: "Normal", reason: "Reset", message: "the VM was reset" };
 
 type Outcome = { readonly action: Action; readonly event?: PlannedEvent };
 
@@ -106,7 +109,7 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
     switchoverCause: input.check.tag === "needsSwitchover" ? input.check.cause : undefined,
     status: reportPower(input, power),
     autoRestart,
-    waitsFor: pause.waitsFor,
+    waitsFor: pause.waitsFor ?? explainResetWait(observed),
     actions: [
       ...pause.actions,
       ...planRetainedRestart(input),
@@ -139,7 +142,7 @@ function planRetainedRestart({ observed, request, check }: CheckedInput): readon
 
 const isPaused = ({ report }: PairSide): boolean => report?.guestState === "Paused";
 
-const command = ({ vmiName }: PairSide, verb: "pause" | "unpause" | "reset"): Action => ({
+const command = ({ vmiName }: PairSide, verb: "pause" | "unpause"): Action => ({
   tag: "commandInstance",
   name: vmiName,
   verb,
@@ -228,8 +231,25 @@ function planReset({ observed, view }: PowerInput, isStopping: boolean): readonl
   // QEMU would return to its state before the first boot, which an engine takes for a QEMU without a guest.
   return isPaused(side) || observed.protectedVm.spec.runState === "Paused"
     ? [refuse(powerAnnotations.reset, "a paused VM cannot be reset: resume it first")]
-    : [{ action: command(side, "reset") }];
+    : planResetCall(observed, side);
 }
+
+function planResetCall(observed: Observed, { vmiName, report }: PairSide): readonly Outcome[] {
+  const since = new Date(observed.nowMs).toISOString();
+  const current: DelayedReset = { since, vmiName: vmiName.name, resetsCount: report?.resetsCount ?? 0 };
+  const delayed = findDelayedReset(observed.protectedVm.metadata.annotations);
+  if (delayed === undefined) {
+    return [{ action: { tag: "commandInstance", name: vmiName, verb: "reset", delayed: current } }];
+  }
+  if (current.vmiName === delayed.vmiName && current.resetsCount > delayed.resetsCount) {
+    return [{ ...clear(powerAnnotations.reset), event: RESET_EVENT }];
+  }
+  const message = `no reset was seen within ${RESET_DELAY_SECONDS_MAX} s; if the VM hangs, use kubectl twinrun restart --force`;
+  return hasLasted(delayed.since, RESET_DELAY_SECONDS_MAX, observed) ? [refuse(powerAnnotations.reset, message)] : [];
+}
+
+const explainResetWait = ({ protectedVm }: Observed): string | undefined =>
+  findDelayedReset(protectedVm.metadata.annotations) === undefined ? undefined : "KubeVirt to reset the VM";
 
 /** Removes requests whose effect is in the GuestPair. A leftover force-stop would cut the next shutdown short. */
 function planCompleted({ observed, check }: CheckedInput, { state }: PairPower): readonly Outcome[] {

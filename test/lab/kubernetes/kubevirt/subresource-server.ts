@@ -12,6 +12,7 @@ import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:https";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
+import { setTimeout as sleep } from "node:timers/promises";
 import { formatHostPort } from "../../../../src/lib/host-port.ts";
 import { findIpFamily } from "../../../../src/lib/ip-address.ts";
 import type { Cluster } from "../../../../src/platform/kube/cluster.ts";
@@ -159,8 +160,10 @@ export class SubresourceServer {
     if (vmi.status?.phase !== "Running") {
       return refuse(409, "VMI is not running");
     }
-    await this.#options.controller.send(vmi, verb);
-    return accepted;
+    // virt-api waits 10 s for virt-handler, which carries on with the command.
+    const timedOut = refuse(500, "context deadline exceeded (Client.Timeout exceeded while awaiting headers)");
+    const sent = this.#options.controller.send(vmi, verb).then(() => accepted);
+    return Promise.race([sent, sleep(10_000, timedOut, { ref: false })]);
   }
 
   /** Queues a state change request for the VM controller. */

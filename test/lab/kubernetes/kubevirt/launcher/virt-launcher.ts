@@ -53,6 +53,8 @@ const qemuTimeoutMs = Number(flags["qemu-timeout"]) * 1_000;
 const defaultGraceSeconds = 30;
 const shutdownRetryMs = 2_000;
 const agentPollMs = 5_000;
+/** KubeVirt's six polls of a hung guest agent fill libvirt's five slots for a client, and other calls wait behind them. */
+const hungAgentDelayMs = 15_000;
 
 class Launcher {
   readonly #hooks: HookSidecars;
@@ -62,6 +64,7 @@ class Launcher {
   #isPauseRequested = false;
   #isStarted = false;
   #isFrozen = false;
+  #hasAgentReplied = false;
   /** Set once the domain is defined. */
   #startTimeout: NodeJS.Timeout | undefined;
   #choices: DomainChoices | undefined;
@@ -129,6 +132,7 @@ class Launcher {
         await runVirsh("destroy", domain);
         return;
       case "/reset":
+        await sleep(this.#hasAgentReplied && (await readFreezeStatus(domain)) === undefined ? hungAgentDelayMs : 0);
         await runVirsh("reset", domain);
         return;
       case "/freeze":
@@ -203,6 +207,7 @@ class Launcher {
       await sleep(agentPollMs);
       // As in KubeVirt, the last status remains while the agent does not respond.
       const status = await readFreezeStatus(domain);
+      this.#hasAgentReplied ||= status !== undefined;
       if (status !== undefined && (status === "frozen") !== this.#isFrozen) {
         this.#isFrozen = !this.#isFrozen;
         this.#readState();
