@@ -139,6 +139,14 @@ export class CheckpointLoop {
     return this.#inFlight[0]?.capturedAtMs;
   }
 
+  /** When the oldest packet that still waits for a checkpoint or an acknowledgement was buffered. */
+  get outputWaitsSinceMs(): number | undefined {
+    const oldest = this.#inFlight.find(({ outputSinceMs }) => outputSinceMs !== undefined);
+    return this.#isRunningEpochs && !this.#options.hasEnded()
+      ? (oldest ?? this.#guest.shim.gate).outputSinceMs
+      : undefined;
+  }
+
   start(sendsPerMs: number): void {
     this.#isRunningEpochs = true;
     this.#recordResumed(monotonicMs());

@@ -42,19 +42,26 @@ function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
       broken.resolve("the guest");
     },
   };
-  const gate = { mode: "held", onOutput: nothing, position: () => 0, countNewPackets: () => 0 };
+  const gate = {
+    mode: "held",
+    onOutput: nothing,
+    position: () => 0,
+    countNewPackets: () => 0,
+    outputSinceMs,
+    releaseThrough: nothing,
+  };
   const stats = new CheckpointMeter(undefined);
   const missingPages = new PageSet(PAGES);
   const replication = new Replication({
     session: "1",
     guest: {
       checkpointer: { capture },
-      shim: { gate: { ...gate, outputSinceMs, releaseThrough: nothing }, setQuiet: nothing },
+      shim: { gate, setQuiet: nothing },
       isBusy: () => false,
       memory: { pageCount: PAGES, scan, read },
     },
     disks: { setEpoch: (epoch: number) => seen.epochs.push(epoch), acknowledge: nothing, endSession: nothing },
-    connection: { backlogBytes: 0, send: nothing },
+    connection: { backlogBytes: 0, send: nothing, cork: nothing },
     contract: { minIntervalMs: 5, maxIntervalMs: 1_000, maxAddedLatencyMs: 50 },
     missingPages,
     stats,
@@ -62,7 +69,7 @@ function beginCheckpoint(writtenCount = 10, outputSinceMs?: number) {
     log: silentLog,
   } as unknown as ConstructorParameters<typeof Replication>[0]);
   replication.startEpochs(1);
-  return { replication, stopped, devicesVerified, seen, missingPages, broken, captured, stats };
+  return { replication, stopped, devicesVerified, seen, missingPages, broken, captured, stats, gate };
 }
 
 test("a guest that stops after its session has ended is not scanned, and no epoch begins", async () => {
@@ -104,4 +111,18 @@ test("[added-latency] added latency is counted from when the shim held the packe
   replication.end(1);
   expect(stats.totals().hold?.count).toBe(1);
   expect(stats.totals().hold?.ms).toBeGreaterThan(60_000);
+});
+
+test("a packet counts as waiting before its checkpoint, and until that is acknowledged", async () => {
+  const { replication, stopped, devicesVerified, captured, gate } = beginCheckpoint(10, 7);
+  expect(replication.outputWaitsSinceMs).toBe(7);
+  stopped.resolve(undefined);
+  await turn();
+  gate.outputSinceMs = undefined;
+  devicesVerified.resolve(true);
+  await captured.promise;
+  expect(replication.outputWaitsSinceMs).toBe(7);
+  replication.release(1);
+  expect(replication.outputWaitsSinceMs).toBeUndefined();
+  replication.end(1);
 });

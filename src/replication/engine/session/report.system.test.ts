@@ -175,3 +175,15 @@ test.each(["primary", "standby"] as const)("in a conflict of generations, a %s r
   expect(conflict).toContain("force-owner");
   expect(conflict).not.toMatch(/host-[ab]/);
 });
+
+test.each([
+  [400, 50, "True"],
+  [600, 50, "False"],
+  [600, 1000, "True"],
+])("a packet that has been waiting for %i ms under a limit of %i: %s", (nowMs, maxAddedLatencyMs, status) => {
+  const stats = new CheckpointMeter();
+  stats.addLatency(5);
+  const contract = { maxAddedLatencyMs, maxIntervalMs: 1000 };
+  const snapshot = { stats, contract, outputMode: "held", nowMs, outputWaitsSinceMs: 0 } as const;
+  expect(conditionOf("LatencyWithinBound", {}, snapshot)).toMatchObject({ status });
+});
