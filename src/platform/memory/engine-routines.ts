@@ -1,4 +1,4 @@
-/** The routines of shim/engine-routines.c. They run on the threads of libuv's pool. */
+/** The engine's routines in the shim's library. Those of shim/engine-routines.c run on the threads of libuv's pool. */
 import { fileURLToPath } from "node:url";
 import { addressOf, loadFunction } from "./libc.ts";
 
@@ -7,7 +7,7 @@ export type PlacedData = { readonly offset: number; readonly data: Uint8Array };
 const HASH_BYTES = 16;
 const LIBRARY = fileURLToPath(new URL("../../../build/twinrun-shim.so", import.meta.url));
 
-// SAFETY: the prototypes are those of the C file. Loaded at once, because an upgrade may replace the library later.
+// SAFETY: the prototypes are those of the C files. Loaded at once, because an upgrade may replace the library later.
 const { callAsync: writeListAsync } = loadFunction(
   LIBRARY,
   "uint32_t twinrun_write_list(int fd, void *writes, uint32_t count)",
@@ -17,6 +17,24 @@ const { callAsync: hashUnitsAsync } = loadFunction(
   "int twinrun_hash_units(void *data, size_t bytes, size_t unitBytes, void *hashes)",
 );
 const copyList = loadFunction(LIBRARY, "int twinrun_copy_list(int fd, void *requests, uint32_t count, void *state)");
+
+// The loops over an epoch's pages, in shim/page-copy.c and shim/page-deltas.c. Their callers check the sizes of all buffers.
+export const copyPagesNatively = loadFunction(
+  LIBRARY,
+  "int twinrun_copy_pages(void *guest, void *mapped, int isWrite, void *starts, void *counts, uint32_t runsCount, void *data)",
+).call;
+export const writeBlocksNatively = loadFunction(
+  LIBRARY,
+  "int twinrun_write_blocks(void *guest, void *mapped, void *pages, void *masks, uint32_t count, void *data)",
+).call;
+export const compareBlocksNatively = loadFunction(
+  LIBRARY,
+  "uint32_t twinrun_compare_blocks(void *data, void *sent, uint32_t count, void *masks, void *changes)",
+).call;
+export const sortPagesNatively = loadFunction(
+  LIBRARY,
+  "uint32_t twinrun_sort_pages(void *pages, void *plan, uint32_t count, void *cache, void *masks, void *changes)",
+).call;
 
 /** Writes in order, and resolves with the writes that are not complete. The caller repeats the first to learn its error. */
 export async function writeList<Write extends PlacedData>(fd: number, writes: readonly Write[]): Promise<Write[]> {

@@ -43,6 +43,7 @@ function openGuest(isSealed: boolean) {
   return {
     used: ram.subarray(USED_FROM * PAGE_BYTES, (USED_FROM + USED) * PAGE_BYTES),
     mapped,
+    block,
     copy: new PageCopy(process.pid, [block], mapped),
     countMappings: () => readFileSync("/proc/self/maps", "utf8").split(name).length - 2,
   };
@@ -98,12 +99,38 @@ test.each([
 
 test("a page is admitted after one copy, only while the VM is busy, and the mapping ends when it is idle", () => {
   jest.useFakeTimers({ doNotFake: ["performance"] });
-  const { mapped } = openGuest(true);
-  const read = (): boolean => mapped.read(FIRST_PAGE, Buffer.alloc(PAGE_BYTES), 0);
-  mapped.recordUse(5_000);
+  const guest = openGuest(true);
+  const read = (): boolean => isReadThroughMapping(guest, FIRST_PAGE);
   expect([read(), read()]).toEqual([false, false]);
-  mapped.recordUse(1);
+  guest.mapped.use(5_000);
   expect([read(), read()]).toEqual([false, true]);
   jest.advanceTimersByTime(30_000);
   expect([read(), read()]).toEqual([false, false]);
 });
+
+test("no more than 512 MiB are mapped", () => {
+  const guest = openGuest(true);
+  guest.mapped.use(5_000);
+  const pages = Uint32Array.from({ length: 8193 }, (_, window) => FIRST_PAGE + 16 * window);
+  guest.copy.writeBlocks(pages, new Uint32Array(2 * pages.length).fill(1), Buffer.alloc(128 * pages.length));
+  expect([...pages.slice(-2)].map((page) => isReadThroughMapping(guest, page))).toEqual([true, false]);
+});
+
+test("of two deltas for one page the later wins, although the first admits the page", () => {
+  const { used, mapped, copy } = openGuest(true);
+  mapped.use(5_000);
+  const pages = new Uint32Array(2).fill(FIRST_PAGE + USED_FROM);
+  copy.writeBlocks(pages, Uint32Array.of(1, 0, 1, 0), Buffer.alloc(128, 1).fill(2, 64));
+  expect(used[0]).toBe(2);
+});
+
+/** The system call is given the address of a decoy, which has other content than the memfd. */
+function isReadThroughMapping({ block, mapped }: ReturnType<typeof openGuest>, page: number): boolean {
+  const [decoy, target, run] = [Buffer.alloc(PAGE_BYTES, 7), Buffer.alloc(PAGE_BYTES), new PageRuns(1)];
+  run.add(page, 1);
+  new PageCopy(process.pid, [{ ...block, firstPage: page, address: Number(addressOf(decoy)) }], mapped).read(
+    run,
+    target,
+  );
+  return !target.equals(decoy);
+}

@@ -11,15 +11,16 @@
  * The cache has what the stream carried last, acknowledged or not, which is right because the standby applies the stream in order
  * and a new session begins with an empty table.
  */
+import { assert } from "../../../lib/assert.ts";
 import { WIRE_BLOCK_BYTES } from "../../core/frames.ts";
+import { compareBlocksNatively, sortPagesNatively } from "../../../platform/memory/engine-routines.ts";
 import type { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 
-const BLOCK_WORDS = WIRE_BLOCK_BYTES / 8;
-const PAGE_WORDS = PAGE_BYTES / 8;
 const STATE_MASK_BLOCKS = 32;
-/** Most of a device state is the zeros of unused virtio queues, which are skipped in steps of this size. */
-const SKIP_BLOCKS = 8 * STATE_MASK_BLOCKS;
+/** What shim/page-deltas.c does with a page. Its plan has the action plus ACTIONS times the page's slot in the cache. */
+const ACTION = { send: 0, store: 1, compare: 2 } as const;
+const ACTIONS = 4;
 /** The cache holds 8 MiB of pages. A guest that writes little touches little of that memory. */
 const SLOTS = 2048;
 const REJECTED_HASH_BITS = 16;
@@ -31,7 +32,6 @@ export class DeltaBuffer {
   masks = new Uint32Array(1024);
   /** Untouched memory costs nothing, so it is sized for the worst case. */
   data = Buffer.allocUnsafeSlow(1024 * 1024);
-  words = wordsOf(this.data);
   pageCount = 0;
   blockCount = 0;
 
@@ -44,21 +44,32 @@ export class DeltaBuffer {
     }
     if (this.data.length < pageCountMax * PAGE_BYTES) {
       this.data = Buffer.allocUnsafeSlow(2 * pageCountMax * PAGE_BYTES);
-      this.words = wordsOf(this.data);
     }
   }
-}
 
-/** Two views of the same bytes. */
-type EpochPages = { readonly pages: Buffer; readonly words: BigInt64Array };
+  /** Drops the pages in which no block has changed. */
+  dropUnchanged(): void {
+    const { pages, masks, pageCount } = this;
+    let to = 0;
+    for (let from = 0; from < pageCount; from += 1) {
+      if (masks[2 * from] !== 0 || masks[2 * from + 1] !== 0) {
+        pages[to] = pages[from] as number;
+        masks[2 * to] = masks[2 * from] as number;
+        masks[2 * to + 1] = masks[2 * from + 1] as number;
+        to += 1;
+      }
+    }
+    this.pageCount = to;
+  }
+}
 
 export class SentPages {
   readonly #slotOf = new Map<number, number>();
   readonly #pageAt = new Float64Array(SLOTS).fill(-1);
   /** 1 where the page was written again since the hand last passed its slot. */
   readonly #isUsed = new Uint8Array(SLOTS);
-  readonly #sent = new BigInt64Array(SLOTS * PAGE_WORDS);
-  readonly #sentBytes = Buffer.from(this.#sent.buffer);
+  readonly #sent = Buffer.allocUnsafeSlow(SLOTS * PAGE_BYTES);
+  #plan = new Uint32Array(0);
   /** Marks the hashes of the pages that a full cache has turned away lately. A collision only admits a page early. */
   readonly #rejected = new Uint8Array(2 ** REJECTED_HASH_BITS);
   #rejectedCount = 0;
@@ -71,27 +82,29 @@ export class SentPages {
   sort(runs: PageRuns, pages: Buffer, deltas: DeltaBuffer, full: PageRuns): void {
     full.clear();
     deltas.clear(runs.pageCount);
-    const words = wordsOf(pages);
-    const source = { pages, words };
+    assert(runs.pageCount * PAGE_BYTES <= pages.length, "the buffer has all pages of the epoch");
+    if (this.#plan.length < runs.pageCount) {
+      this.#plan = new Uint32Array(2 * runs.pageCount);
+    }
+    const plan = this.#plan;
     let at = 0;
     for (let run = 0; run < runs.length; run += 1) {
       const end = runs.start(run) + runs.count(run);
       for (let page = runs.start(run); page < end; page += 1, at += 1) {
         const slot = this.#slotOf.get(page);
-        if (slot !== undefined) {
+        if (slot === undefined) {
+          plan[at] = this.#admit(page) ? ACTION.store + ACTIONS * this.#allocateSlot(page) : ACTION.send;
+          full.add(page, 1);
+        } else {
           this.#isUsed[slot] = 1;
-          this.#addDelta(slot, source, at, deltas);
-          continue;
+          plan[at] = ACTION.compare + ACTIONS * slot;
+          deltas.pages[deltas.pageCount++] = page;
         }
-        if (this.#admit(page)) {
-          this.#sent.set(words.subarray(at * PAGE_WORDS, (at + 1) * PAGE_WORDS), this.#allocateSlot(page) * PAGE_WORDS);
-        }
-        if (full.pageCount !== at) {
-          pages.copyWithin(full.pageCount * PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES);
-        }
-        full.add(page, 1);
       }
     }
+    // SAFETY: `pages`, `plan` and `deltas` are large enough for all pages, and each slot lies in the cache.
+    deltas.blockCount = sortPagesNatively(pages, plan, at, this.#sent, deltas.masks, deltas.data);
+    deltas.dropUnchanged();
   }
 
   /** Clears the cache, because some pages bypass it and deltas against their cached content would be wrong. */
@@ -125,34 +138,11 @@ export class SentPages {
     this.#pageAt[slot] = page;
     return slot;
   }
-
-  #addDelta(slot: number, { pages, words }: EpochPages, at: number, deltas: DeltaBuffer): void {
-    // Many dirty pages are unchanged. The native comparison is faster, and loads the others into the CPU's cache.
-    const sentStart = slot * PAGE_BYTES;
-    if (
-      pages.compare(this.#sentBytes, sentStart, sentStart + PAGE_BYTES, at * PAGE_BYTES, (at + 1) * PAGE_BYTES) === 0
-    ) {
-      return;
-    }
-    const from = at * PAGE_WORDS;
-    const sent = slot * PAGE_WORDS;
-    const index = deltas.pageCount;
-    deltas.pages[index] = this.#pageAt[slot] as number;
-    deltas.masks[2 * index] = collectChanges(words, from, this.#sent, sent, deltas);
-    deltas.masks[2 * index + 1] = collectChanges(
-      words,
-      from + PAGE_WORDS / 2,
-      this.#sent,
-      sent + PAGE_WORDS / 2,
-      deltas,
-    );
-    deltas.pageCount = index + 1;
-  }
 }
 
 /** Finds what has changed in the device state, most of which is as it was an epoch ago. */
 export class SentState {
-  #sent = new BigInt64Array(0);
+  #sent = Buffer.alloc(0);
   #bytes = 0;
   masks = new Uint32Array(0);
   readonly changes = new DeltaBuffer();
@@ -164,84 +154,18 @@ export class SentState {
    */
   compare(state: Buffer, stateBytes: number): boolean {
     const blocks = Math.ceil(stateBytes / WIRE_BLOCK_BYTES);
-    const words = wordsOf(state);
+    const paddedBytes = blocks * WIRE_BLOCK_BYTES;
+    assert(paddedBytes <= state.length, "the state's buffer extends to a block boundary");
+    state.fill(0, stateBytes, paddedBytes);
     if (this.#bytes !== stateBytes) {
       this.#bytes = stateBytes;
-      this.#sent = words.slice(0, roundUp(blocks, STATE_MASK_BLOCKS) * BLOCK_WORDS);
+      this.#sent = Buffer.from(state.subarray(0, paddedBytes));
       this.masks = new Uint32Array(Math.ceil(blocks / STATE_MASK_BLOCKS));
       return false;
     }
-    this.changes.clear(Math.ceil((blocks * WIRE_BLOCK_BYTES) / PAGE_BYTES) + 1);
-    state.fill(0, stateBytes, blocks * WIRE_BLOCK_BYTES);
-    const sentBytes = Buffer.from(this.#sent.buffer);
-    const isSame = (first: number, count: number): boolean => {
-      const [start, end] = [first * WIRE_BLOCK_BYTES, Math.min(blocks, first + count) * WIRE_BLOCK_BYTES];
-      return state.compare(sentBytes, start, end, start, end) === 0;
-    };
-    this.masks.fill(0);
-    for (let first = 0; first < blocks; first += STATE_MASK_BLOCKS) {
-      if (first % SKIP_BLOCKS === 0 && isSame(first, SKIP_BLOCKS)) {
-        first += SKIP_BLOCKS - STATE_MASK_BLOCKS;
-      } else if (!isSame(first, STATE_MASK_BLOCKS)) {
-        const [at, count] = [first * BLOCK_WORDS, Math.min(STATE_MASK_BLOCKS, blocks - first)];
-        this.masks[first / STATE_MASK_BLOCKS] = collectChanges(words, at, this.#sent, at, this.changes, count);
-      }
-    }
+    this.changes.clear(Math.ceil(paddedBytes / PAGE_BYTES));
+    // SAFETY: both states, the masks and the changes are large enough for `blocks`.
+    this.changes.blockCount = compareBlocksNatively(state, this.#sent, blocks, this.masks, this.changes.data);
     return true;
   }
-}
-
-/**
- * Appends up to 32 blocks that differ to `changes` and brings `sent` up to date; returns which they are. It is the inner loop
- * of shipping: hence words instead of bytes, and no view made for a block.
- */
-// eslint-disable-next-line max-params -- places in two arrays, without an object for each call
-function collectChanges(
-  words: BigInt64Array,
-  from: number,
-  sent: BigInt64Array,
-  sentFrom: number,
-  changes: DeltaBuffer,
-  blocks = 32,
-): number {
-  const out = changes.words;
-  let outAt = changes.blockCount * BLOCK_WORDS;
-  let mask = 0;
-  for (let block = 0; block < blocks; block += 1) {
-    const at = from + block * BLOCK_WORDS;
-    const sentAt = sentFrom + block * BLOCK_WORDS;
-    if (!isSameBlock(words, at, sent, sentAt)) {
-      for (let word = 0; word < BLOCK_WORDS; word += 1) {
-        const value = words[at + word] as bigint;
-        out[outAt + word] = value;
-        sent[sentAt + word] = value;
-      }
-      outAt += BLOCK_WORDS;
-      mask |= 1 << block;
-    }
-  }
-  changes.blockCount = outAt / BLOCK_WORDS;
-  return mask >>> 0;
-}
-
-/** Unrolled and by 64 bits, which V8 compares without allocating: half the time of a loop over 32-bit words. */
-function isSameBlock(left: BigInt64Array, at: number, right: BigInt64Array, rightAt: number): boolean {
-  return (
-    left[at] === right[rightAt] &&
-    left[at + 1] === right[rightAt + 1] &&
-    left[at + 2] === right[rightAt + 2] &&
-    left[at + 3] === right[rightAt + 3] &&
-    left[at + 4] === right[rightAt + 4] &&
-    left[at + 5] === right[rightAt + 5] &&
-    left[at + 6] === right[rightAt + 6] &&
-    left[at + 7] === right[rightAt + 7]
-  );
-}
-
-function wordsOf(bytes: Buffer): BigInt64Array {
-  return new BigInt64Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 3);
-}
-
-function roundUp(value: number, unit: number): number {
-  return Math.ceil(value / unit) * unit;
 }
