@@ -68,6 +68,26 @@ export class TestVm {
     );
   }
 
+  /** Adds a disk with a restart. In an adopted VM its claim would outlive `unprotect`, and be in the way of the next run. */
+  async addDisk(disk: string, otherFlags = ""): Promise<void> {
+    await this.expectBoot(async () => {
+      await this.twinrun("resize", `--add-disk ${disk}=64Mi --restart now --yes ${otherFlags}`);
+      const volumes = readObjects(
+        await this.#commands.find(`vm ${this.target}`),
+        "spec",
+        "template",
+        "spec",
+        "volumes",
+      );
+      for (const volume of volumes.filter(({ name }) => name === disk)) {
+        await this.markAsOwn(
+          "pvc",
+          present(readText(volume, "persistentVolumeClaim", "claimName"), "the disk's claim"),
+        );
+      }
+    });
+  }
+
   async read(): Promise<ProtectedVm | undefined> {
     return (await this.#commands.find(`protectedvm ${this.target}`)) as ProtectedVm | undefined;
   }

@@ -16,7 +16,7 @@ export const thaw: Case = {
     skipUnless((await guest.query("agent")) === "yes", "the guest OS runs no guest agent");
     if ((await guest.query("touch")) !== "done") {
       vm.requireDataVolume();
-      await vm.expectBoot(() => vm.twinrun("resize", "--add-disk files=64Mi --restart now --yes"));
+      await vm.addDisk("files");
       assert.equal(await guest.query("touch"), "done");
     }
     const thawsCount = await vm.countEvents("Thawed");

@@ -45,14 +45,9 @@ export const hardwareCases: readonly Case[] = [
       const { hardware } = await vm.provideWithControl();
       const { count, cpus } = await readDevices(context);
       const network = hardware?.interfaces?.find((each) => each.network !== "pod")?.network;
-      const added = [
-        `--add-disk disk${count}=64Mi`,
-        ...(network === undefined ? [] : [`--nic nic${count}=${network}`]),
-      ];
-      await vm.expectBoot(() =>
-        vm.twinrun("resize", `--cpus +1 --memory +32Mi ${added.join(" ")} --restart now --yes`),
-      );
-      assert.deepEqual(await readDevices(context), { count: count + added.length, cpus: cpus + 1 });
+      const nics = network === undefined ? [] : [`--nic nic${count}=${network}`];
+      await vm.addDisk(`disk${count}`, ["--cpus +1 --memory +32Mi", ...nics].join(" "));
+      assert.deepEqual(await readDevices(context), { count: count + 1 + nics.length, cpus: cpus + 1 });
       assert.notEqual((await vm.waitUntilProtected()).hardware?.memory, hardware?.memory);
     },
   },
