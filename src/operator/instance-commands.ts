@@ -1,7 +1,7 @@
 /** Calls of KubeVirt's subresources of a VMI and of its VirtualMachine. */
 import type { ProtectedVm } from "../api/protected-vm.ts";
 import { encodeLastRequest, isRepeatedRequest, POWER_ERROR_ANNOTATION, powerAnnotations } from "../api/requests.ts";
-import { encodeDelayedReset, findDelayedReset } from "../cluster/core/guest/delayed-reset.ts";
+import { encodeDelayedReset, findDelayedReset } from "../cluster/core/objects/delayed-reset.ts";
 import type { Action, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
 import { RESET_EVENT } from "../cluster/core/power/power-plan.ts";
 import { cachedKinds } from "../cluster/informers/object-caches.ts";

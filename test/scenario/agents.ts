@@ -7,7 +7,7 @@ import type { HardwareFault } from "../../src/api/hardware-fault.ts";
 import { type FaultRecord, stepFaults } from "../../src/cluster/core/faults/fault-log.ts";
 import { type PeerWatch, stepPeers } from "../../src/agent/core/peer-watch.ts";
 import { SWITCHOVER_CAUSE } from "../../src/cluster/core/faults/takeover-tracker.ts";
-import { isSameJson, type Json, readObject, readText } from "../../src/lib/json-merge.ts";
+import { isSameJson, type Json, readObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import type { Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
 import type { Override, QuorumName, QuorumRecord } from "../../src/replication/core/quorum-record.ts";
@@ -555,7 +555,7 @@ export class SimulatedAgents {
     return {
       power,
       guestState: isPaused ? "Paused" : undefined,
-      resetsCount: status?.["resetsCount"],
+      resetsCount: readPath(status, "resetsCount"),
       livenessFailure: at === undefined ? undefined : { at, message: "no response" },
     };
   }

@@ -53,7 +53,7 @@ describe.each([
     const { patch, evaluate } = offerPower(readVm(), "reset");
     scenario.cluster.patch("ProtectedVM", name, patch);
     expect((await run("slow-reset", "wait 30")).match(/reset VirtualMachineInstance/g)).toHaveLength(1);
-    expect(evaluate(readVm()).tag).toBe("waiting");
+    expect(evaluate(readVm())).toEqual({ tag: "waiting", message: "waiting for KubeVirt to reset the VM" });
     await run("late-reset", "wait 3");
     expect(evaluate(readVm()).tag).toBe("done");
   });

@@ -10,7 +10,7 @@ import { locationAnnotations, POWER_ERROR_ANNOTATION, powerAnnotations } from ".
 import { GUEST_LABEL } from "../../src/api/vmi-contract.ts";
 import type { Action, DesiredPair } from "../../src/cluster/core/guest/plan-types.ts";
 import type { ClusterObject, ObjectName } from "../../src/cluster/core/objects/cluster-objects.ts";
-import { encodeDelayedReset } from "../../src/cluster/core/guest/delayed-reset.ts";
+import { encodeDelayedReset } from "../../src/cluster/core/objects/delayed-reset.ts";
 import { readObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import { planVm, planVmCommand, type Vm } from "../lab/kubernetes/kubevirt/vm-plan.ts";
 import type { Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";

@@ -1,5 +1,6 @@
 /** Power actions on a ProtectedVM, shared by the CLI and the console: preconditions, prompts, patches and progress. */
 import { encodeLastRequest, POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../api/requests.ts";
+import { findDelayedReset } from "../../cluster/core/objects/delayed-reset.ts";
 import {
   findMigration,
   findVmCondition,
@@ -45,10 +46,13 @@ function waiting(vm: ProtectedVmView): WaitStep {
 }
 
 /** Ready says nothing about a pending pause or resume, because the VM stays protected. */
-const waitingForKubeVirt = (vm: ProtectedVmView, verb: "pause" | "resume"): WaitStep =>
+const waitingForKubeVirt = (vm: ProtectedVmView, verb: "pause" | "resume" | "reset"): WaitStep =>
   isRunning(vm) ? { tag: "waiting", message: `waiting for KubeVirt to ${verb} the VM` } : waiting(vm);
 
 const UNACCEPTED: WaitStep = { tag: "waiting", message: "waiting for the operator" };
+
+const explainPending = (vm: ProtectedVmView): WaitStep =>
+  findDelayedReset(vm.metadata.annotations) === undefined ? UNACCEPTED : waitingForKubeVirt(vm, "reset");
 
 function evaluateStart(vm: ProtectedVmView): WaitStep {
   const { primary, power } = vm.status ?? {};
@@ -137,7 +141,7 @@ export function offerPower(
     },
     patch: encodePatch(vm, rule, stops && isForced),
     evaluate: (current) =>
-      findInterruption(current, rule) ?? (isPending(current, rule) ? UNACCEPTED : rule.evaluate(current)),
+      findInterruption(current, rule) ?? (isPending(current, rule) ? explainPending(current) : rule.evaluate(current)),
   };
 }
 

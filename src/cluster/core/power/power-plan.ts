@@ -12,7 +12,7 @@ import {
   powerAnnotations,
   requestAnnotations,
 } from "../../../api/requests.ts";
-import { type DelayedReset, findDelayedReset, RESET_DELAY_SECONDS_MAX } from "../guest/delayed-reset.ts";
+import { type DelayedReset, findDelayedReset, RESET_DELAY_SECONDS_MAX } from "../objects/delayed-reset.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
