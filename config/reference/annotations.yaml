@@ -128,6 +128,9 @@ Other objects:
     recovery-secrets:
       - NAME,...
       - Namespace annotation. The Secrets that the monitoring probes of VMs recovered into this namespace may use.
+    speedups:
+      - "off"
+      - Annotation of a VM's template. Turns the shim's speed-ups off from the next restart. See docs/troubleshooting/symptoms.md.
     allow-stale:
       - "true"
       - Label of a snapshot, clone or export. Allows the copy of a stale claim. See docs/guides/backup-restore.md.
