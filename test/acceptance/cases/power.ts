@@ -33,7 +33,7 @@ export const powerCases: readonly Case[] = [
   },
   {
     name: "reset",
-    description: "Reset a hung guest OS in its pods",
+    description: "Reset a hung and a healthy guest OS in its pods",
     run: async (context: CaseContext): Promise<void> => {
       const { vm, guest } = context;
       await requireResetRoute(context);
@@ -44,6 +44,8 @@ export const powerCases: readonly Case[] = [
         assert.equal(await guest.send("boot"), "", "the guest OS does not hang");
         await vm.twinrun("reset", "--yes");
       });
+      // With a hung guest agent, KubeVirt's call may time out. This one is answered.
+      await vm.expectBoot(() => vm.twinrun("reset", "--yes"));
       assert.deepEqual(await listVmiUids(context), before);
     },
   },
