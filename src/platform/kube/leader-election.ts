@@ -17,7 +17,7 @@ import {
   type Observation,
   observeLease,
 } from "./election-state.ts";
-import { KubeFailure } from "./kube-failure.ts";
+import { hasKubeCode, KubeFailure } from "./kube-failure.ts";
 import { kindOf, type KubeObject } from "./kube-object.ts";
 import { encodeMicroTime } from "./micro-time.ts";
 import { sleep } from "../telemetry/sleep.ts";
@@ -159,7 +159,7 @@ export class LeaderElection {
     try {
       return await this.#claim(signal, written);
     } catch (error) {
-      if (written !== undefined && error instanceof KubeFailure && error.detail.code === "Conflict") {
+      if (written !== undefined && hasKubeCode(error, "Conflict")) {
         return this.#claim(signal);
       }
       throw error;
