@@ -97,6 +97,10 @@ describe("corpus", () => {
 
     { wrong: "no runs", bytes: frame(2, [u32(0), some(4096)]), code: "BadFrame", message: /0 runs/ },
     { wrong: "more runs than bytes", bytes: frame(2, [u32(600), some(4096)]), code: "BadFrame", message: /600 runs/ },
+    { wrong: "a record beyond its batch", bytes: frame(26, [u32(0x100, 2), u64(0n), some(1)]), code: "BadFrame" },
+    { wrong: "half a record", bytes: frame(26, [u32(0x200, 0), u64(0n), u32(0x200, 0)]), code: "BadFrame" },
+    { wrong: "a record of an unknown type", bytes: frame(26, [u32(0x400, 0), u64(0n)]), code: "BadFrame" },
+    { wrong: "a flush with data", bytes: frame(26, [u32(0x200, 1), u64(0n), some(1)]), code: "BadFrame" },
     { wrong: "4 billion runs", bytes: frame(2, [u32(0xffffffff), some(4096)]), code: "BadFrame", message: /runs/ },
     { wrong: "runs and no bytes", bytes: frame(2, [u32(1, 0, 1, 0).subarray(0, 12)]), code: "BadFrame" },
     { wrong: "half a page", bytes: frame(2, [u32(1, 0, 1), some(2048)]), code: "BadFrame", message: ["1", "2048"] },

@@ -16,13 +16,14 @@ import {
   PAGES_OFFSET,
   viewCaptureAreas,
 } from "./capture-layout.ts";
-import { duplicateEventfd, signalEventfd } from "./eventfd.ts";
-import { cannotShrink, flock, openMapping, openPidfd, readNonblocking, watchReadable } from "./libc.ts";
+import { duplicateEventfd, signalEventfd, watchEventfd } from "./eventfd.ts";
+import { flock, openPidfd } from "./libc.ts";
 import { type CaptureHeader, PageBudget } from "./page-budget.ts";
 import { CACHE_PAGES_MAX, TABLE_PAGES } from "./page-table.ts";
 import { PAGE_BYTES } from "./ram-blocks.ts";
+import { mapSealedMemory, type SealedMemory } from "./sealed-memory.ts";
 import { SPEEDUPS_OFF_REASON } from "./shim-layout.ts";
-import { LOCK_EX_NB, openMemfd } from "./shim.ts";
+import { LOCK_EX_NB } from "./shim.ts";
 
 export const CAPTURE_PROGRESS = { none: 0, stopped: 1, saved: 2, resumed: 3, declined: 4 } as const;
 
@@ -81,8 +82,7 @@ export class CapturePermit {
   constructor(pid: number) {
     const opened = this.#resources;
     try {
-      const fd = openCapture(pid, opened);
-      const { bytes } = opened.adopt(openMapping(fd, CAPTURE_BYTES), (mapping) => mapping.close());
+      const { fd, bytes } = openCapture(pid, opened);
       this.#header = viewHeader(bytes);
       this.#areas = viewCaptureAreas(bytes);
       if (this.#load(WORD.version) !== VERSION) {
@@ -93,15 +93,10 @@ export class CapturePermit {
       }
       const pidfd = opened.adopt(openPidfd(pid), closeSync);
       this.#permitFd = opened.adopt(duplicateEventfd(pidfd, this.#load(WORD.permitFd)), closeSync);
-      const progressFd = opened.adopt(duplicateEventfd(pidfd, this.#load(WORD.progressFd)), closeSync);
-      const count = Buffer.alloc(8);
-      const watcher = watchReadable(progressFd, () => {
-        // SAFETY: the buffer has the 8 bytes that are read.
-        readNonblocking(progressFd, count, count.length);
+      watchEventfd(pidfd, this.#load(WORD.progressFd), opened, () => {
         this.#onProgress?.();
         this.budget.confirmHold();
       });
-      opened.defer(() => watcher.close());
       this.#cache = new AllocatedRange(fd, CACHE_OFFSET, CACHE_PAGES_MAX);
       this.#pages = new AllocatedRange(fd, PAGES_OFFSET, TABLE_PAGES);
       this.budget = new PageBudget(this.#header, () => this.#signalShim());
@@ -231,14 +226,14 @@ export class CapturePermit {
   }
 }
 
-function openCapture(pid: number, opened: DisposableStack): number {
-  const fd = openMemfd(pid, LINK);
-  if (fd === undefined || !cannotShrink(opened.adopt(fd, closeSync), CAPTURE_BYTES)) {
+function openCapture(pid: number, opened: DisposableStack): SealedMemory {
+  const memory = mapSealedMemory(pid, LINK, CAPTURE_BYTES, opened);
+  if (memory === undefined) {
     throw new Error(OTHER_RELEASE);
   }
   // SAFETY: integers only.
-  if (flock(fd, LOCK_EX_NB) !== 0) {
+  if (flock(memory.fd, LOCK_EX_NB) !== 0) {
     throw new Error("another process has locked the shim's memory: replace this replica, or restart the VM");
   }
-  return fd;
+  return memory;
 }

@@ -15,7 +15,8 @@ const FREE_BYTES_MAX = 80 * 1024 * 1024;
 export class PayloadMemory {
   /** By size. */
   readonly #free = new Map<number, ArrayBuffer[]>();
-  readonly #lent = new WeakSet<ArrayBufferLike>();
+  /** The number of owners of each buffer that is in use. */
+  readonly #lent = new WeakMap<ArrayBufferLike, number>();
   #freeBytes = 0;
   /** The least that was free since the last trim. */
   #unusedBytes = 0;
@@ -30,14 +31,24 @@ export class PayloadMemory {
     const memory = reused ?? Buffer.allocUnsafeSlow(size).buffer;
     this.#freeBytes -= reused === undefined ? 0 : size;
     this.#unusedBytes = Math.min(this.#unusedBytes, this.#freeBytes);
-    this.#lent.add(memory);
+    this.#lent.set(memory, 1);
     return Buffer.from(memory, 0, bytes);
   };
+
+  /** Divides the buffer that contains `part` among `count` owners. It is reused once each of them has released it. */
+  share({ buffer }: Uint8Array, count: number): void {
+    if (this.#lent.has(buffer)) {
+      this.#lent.set(buffer, count);
+    }
+  }
 
   /** Returns the buffer that contains `part`, if it is from this pool. Nothing may read any part of it afterwards. */
   readonly release = ({ buffer }: Uint8Array): void => {
     const size = buffer.byteLength;
-    if (size >= POOLED_BYTES_MIN && this.#lent.delete(buffer) && this.#freeBytes + size <= FREE_BYTES_MAX) {
+    const ownersCount = size < POOLED_BYTES_MIN ? 0 : (this.#lent.get(buffer) ?? 0);
+    if (ownersCount > 1) {
+      this.#lent.set(buffer, ownersCount - 1);
+    } else if (this.#lent.delete(buffer) && this.#freeBytes + size <= FREE_BYTES_MAX) {
       const free = this.#free.get(size) ?? [];
       this.#free.set(size, free);
       free.push(buffer as ArrayBuffer);

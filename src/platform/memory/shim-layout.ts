@@ -66,6 +66,8 @@ export const SLOW_SAVING_REASONS = [
 
 export const MODES = ["open", "held", "closed", "leased"] as const;
 export type GateMode = (typeof MODES)[number];
+/** A lease under which packets also wait for the write ring. Only a shim that has that ring knows it. */
+export const MODE_CONFIRMED = 4;
 
 /** The engine's permission for the VM to run. Until an engine sets it, the VM may run. */
 export const MAY_RUN = { unknown: 0, no: 1, yes: 2 } as const;

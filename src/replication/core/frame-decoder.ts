@@ -13,6 +13,7 @@
  */
 import { present } from "../../lib/assert.ts";
 import { countSetBits } from "../../lib/bits.ts";
+import { parseDiskRecords } from "./disk-records.ts";
 import {
   DEVICE_STATE_BYTES_MAX,
   DISK_HASH_BYTES,
@@ -220,6 +221,7 @@ const DECODERS: Readonly<Record<FrameTag, (payload: Payload) => Frame>> = {
   pages: decodePages,
   zeroPages: decodeZeroPages,
   diskWrite: decodeDiskWrite,
+  diskBatch: decodeDiskBatch,
   diskZero: decodeDiskZero,
   diskTrim: (payload) => ({ ...decodeDiskZero(payload), tag: "diskTrim" }),
   diskGrow: (payload) => ({ ...decodeDiskZero(payload), tag: "diskGrow" }),
@@ -291,6 +293,15 @@ function decodeDiskWrite(payload: Payload): Frame {
     throw malformedFrame(tag, `offset ${offset}`);
   }
   return { tag: "diskWrite", epoch, payloadBytes: length, disk, offset, data: retainPayload(payload, 16) };
+}
+
+function decodeDiskBatch(payload: Payload): Frame {
+  const { tag, epoch, length } = payload.header;
+  const records = parseDiskRecords(retainPayload(payload, 0));
+  if (records === undefined) {
+    throw malformedFrame(tag, "an invalid record");
+  }
+  return { tag: "diskBatch", epoch, payloadBytes: length, records };
 }
 
 function decodeDiskZero(payload: Payload): Extract<Frame, { tag: "diskZero" }> {

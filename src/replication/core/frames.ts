@@ -33,6 +33,7 @@
  *   17 guestFreeze       >= 0  u8 index into `FREEZE_TAGS`, text in UTF-8                  (revision 4)
  *   24 diskGrow           > 0  as diskZero: the range that is added at the end of the disk (revision 7)
  *   25 diskTrim          >= 0  as diskZero, but the range may have any content afterwards  (revision 9)
+ *   26 diskBatch         >= 0  writes and flushes, see disk-records.ts                     (revision 9)
  *
  * The epoch is the one whose state the frame is part of; 0 is the bulk copy before the first. 32 bits would be used up
  * within a year at 200 checkpoints a second. A run is `counts[i]` guest pages from global page number `starts[i]`; page
@@ -62,6 +63,7 @@
  */
 import { assert } from "../../lib/assert.ts";
 import { countSetBits } from "../../lib/bits.ts";
+import { DISK_RECORD_BYTES, type DiskRecord } from "./disk-records.ts";
 import { encodeMessageText } from "./message-codec.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { Failure } from "../../lib/failure.ts";
@@ -98,6 +100,7 @@ export const FRAME_TYPES = {
   guestFreeze: 17,
   diskGrow: 24,
   diskTrim: 25,
+  diskBatch: 26,
 } as const;
 export type FrameTag = keyof typeof FRAME_TYPES;
 
@@ -106,6 +109,7 @@ export const MESSAGE_BYTES_MAX = 64 * 1024;
 export const PAGES_PER_FRAME_MAX = 16 * 1024;
 export const ZERO_RUNS_PER_FRAME_MAX = 128 * 1024;
 export const DISK_WRITE_BYTES_MAX = 40 * 1024 * 1024;
+const DISK_BATCH_BYTES_MAX = 4 * 1024 * 1024;
 export const DEVICE_STATE_BYTES_MAX = 64 * 1024 * 1024;
 export const DISK_HASHES_PER_FRAME_MAX = 64 * 1024;
 export const VERIFIED_UNITS_MAX = 16 * 1024;
@@ -120,6 +124,7 @@ export const PAYLOAD_LIMITS: Readonly<Record<FrameTag, { readonly minBytes: numb
   diskWrite: { minBytes: 16 + 1, maxBytes: 16 + DISK_WRITE_BYTES_MAX },
   diskZero: { minBytes: 24, maxBytes: 24 },
   diskTrim: { minBytes: 24, maxBytes: 24 },
+  diskBatch: { minBytes: DISK_RECORD_BYTES, maxBytes: DISK_BATCH_BYTES_MAX },
   diskGrow: { minBytes: 24, maxBytes: 24 },
   deviceState: { minBytes: 1, maxBytes: DEVICE_STATE_BYTES_MAX },
   epochEnd: { minBytes: 20, maxBytes: 20 },
@@ -147,6 +152,7 @@ const IN_ANY_EPOCH: ReadonlySet<FrameTag> = new Set<FrameTag>([
   "diskWrite",
   "diskZero",
   "diskTrim",
+  "diskBatch",
   "guestFreeze",
 ]);
 const IN_NUMBERED_EPOCH: ReadonlySet<FrameTag> = new Set<FrameTag>([
@@ -170,7 +176,7 @@ export type RunTable = { readonly starts: Uint32Array; readonly counts: Uint32Ar
 export type EpochTotals = {
   /** Pages in pages, zeroPages and pageDeltas frames. */
   readonly pageCount: number;
-  /** Number of diskWrite, diskZero, diskTrim and diskGrow frames. */
+  /** Number of diskWrite, diskZero, diskTrim and diskGrow frames, and of the records in diskBatch frames. */
   readonly diskRecords: number;
   /** Sum of `payloadBytes` of the epoch's frames without epochEnd. */
   readonly bytes: number;
@@ -211,6 +217,12 @@ export type Frame =
       readonly disk: number;
       readonly offset: number;
       readonly data: Uint8Array;
+    }
+  | {
+      readonly tag: "diskBatch";
+      readonly epoch: number;
+      readonly payloadBytes: number;
+      readonly records: readonly DiskRecord[];
     }
   | ({ readonly tag: "diskZero"; readonly epoch: number; readonly payloadBytes: number } & DiskRange)
   | ({ readonly tag: "diskTrim"; readonly epoch: number; readonly payloadBytes: number } & DiskRange)
@@ -303,6 +315,10 @@ export function encodeDiskWrite(epoch: number, disk: number, offset: number, dat
   writeDisk(view, disk);
   writeUint64(view, HEADER_BYTES + 8, offset);
   return [head, data];
+}
+
+export function encodeDiskBatch(epoch: number, records: Uint8Array): FrameParts {
+  return [encodeHead({ tag: "diskBatch", epoch, bodyBytes: 0, data: records }), records];
 }
 
 export function encodeDiskZero(epoch: number, disk: number, offset: number, bytes: number): FrameParts {

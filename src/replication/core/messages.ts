@@ -12,7 +12,7 @@
  *     | changesWanted {positions}        ------>  |   before the disks would be compared
  *     | <------         changedRuns, changesEnd   |
  *     | epoch 1: pages, writes, device state, epochEnd ->|
- *     | <------                      ack {epoch}  |   the epoch is fully received
+ *     | <------                      ack {epoch}  |   the epoch is fully received, and its awaited flushes are durable
  *     | checkLoad {session}              ------>  |   loads the device state into a scratch QEMU
  *     | <------    loadChecked {session} or stale |
  *     |   (quorum grants declareInSync)           |
@@ -153,6 +153,8 @@ export const aMessage = aVariant({
   heartbeat: { sequence: aNumber, echo: aNumber, waitedUs: optional(aNumber) },
   syncBegin: { session: aName, ram: aBasis, disks: aBasis },
   ack: { session: aName, epoch: aNumber },
+  /** The standby's disks are making progress, and the next acknowledgement is waiting for them. */
+  flushing: { session: aName },
   /** `generation` is sent only if the primary has stored it, so that the standby's is never ahead. */
   inSync: { session: aName, epoch: aNumber, version: aNumber, generation: optional(aGeneration) },
   /** Requests proof that the standby's QEMU can load the newest device state. If it cannot, the response is `stale`. */

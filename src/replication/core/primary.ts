@@ -308,11 +308,7 @@ function whileSyncing(draft: Draft, event: SideEvent, state: StateOf<"syncing">)
   }
   switch (event.tag) {
     case "copied":
-      return event.session !== state.session
-        ? draft
-        : draft
-            .becomePrimary({ ...state, copied: true })
-            .add({ tag: "startEpochs", session: state.session, first: draft.side.epoch + 1 });
+      return event.session === state.session ? onCopied(draft, state) : draft;
     case "captured":
       return event.session === state.session ? onFirstCaptured(draft, event.epoch, state) : draft;
     case "quorumAnswered":
@@ -324,6 +320,16 @@ function whileSyncing(draft: Draft, event: SideEvent, state: StateOf<"syncing">)
     default:
       return draft;
   }
+}
+
+/** Only a leased gate makes packets wait for disk writes, and no client may see one that follows the first epoch unconfirmed. */
+function onCopied(draft: Draft, state: StateOf<"syncing">): Draft {
+  if (state.mode === "HighAvailability") {
+    draft.add({ tag: "leaseOutput" });
+  }
+  return draft
+    .becomePrimary({ ...state, copied: true })
+    .add({ tag: "startEpochs", session: state.session, first: draft.side.epoch + 1 });
 }
 
 function onFirstCaptured(draft: Draft, epoch: number, state: StateOf<"syncing">): Draft {
@@ -396,13 +402,7 @@ function requestLoadCheck(draft: Draft, { session, link, mode, epochs }: Session
 
 function declare(draft: Draft, state: StateOf<"declaring">): Draft {
   draft.becomePrimary({ ...state, requested: true });
-  if (state.requested) {
-    return draft;
-  }
-  if (state.mode === "HighAvailability") {
-    draft.add({ tag: "leaseOutput" }); // Once requested, InSync may be granted even without a response.
-  }
-  return draft.requestChange({ tag: "declareInSync", epoch: state.epochs.acked });
+  return state.requested ? draft : draft.requestChange({ tag: "declareInSync", epoch: state.epochs.acked });
 }
 
 function onDeclareResponse(draft: Draft, event: QuorumResponseEvent, state: StateOf<"declaring">): Draft {

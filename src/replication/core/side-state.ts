@@ -62,7 +62,7 @@ export type PendingQuorumRequest = {
 
 /**
  * A session's epochs as the primary sees them; `first` completed the standby's state. In HighAvailability an epoch is a
- * batch of guest writes, which complete when it is acknowledged.
+ * batch of guest writes, which clients learn of only when it is acknowledged.
  */
 export type EpochProgress = { readonly first: number; readonly captured: number; readonly acked: number };
 
@@ -316,7 +316,7 @@ export type Effect =
   /**
    * Capture epochs from `first` on, each reported by `captured`. Output is buffered from the first epoch's pause, or
    * immediately after `copyMemory`. In HighAvailability an epoch is the guest's writes since the previous one, and a
-   * write completes only with its epoch's `releaseOutput` or the end of the session.
+   * client learns of a write only after its epoch's `releaseOutput` or the end of the session.
    */
   | { readonly tag: "startEpochs"; readonly session: SessionId; readonly first: number }
   /** Capture one more epoch immediately and leave the guest stopped; completes with `captured` and `final`. */

@@ -21,8 +21,8 @@
  * - A replica whose generation is ahead of the record or of the primary is not overwritten without an override (generation.ts).
  *
  * A HighAvailability session replicates disks but not memory. Its epochs are batches of guest writes, and what waits for an
- * acknowledgement is the completion of a write, not network output. Its invariants:
- * - A write completes only when the standby has it, or while output is buffered (so no client can observe it), or when
+ * acknowledgement is the completion of a write or, with durable commits, the output that follows it. Its invariants:
+ * - A write completes only when the standby has it, or while later output is buffered (so no client can observe it), or when
  *   the record is Stale and names us. So a standby that boots has every externally visible write.
  * - Output passes under a lease that expires before the standby's timeout (timing.ts), even if the engine dies; on a loss it
  *   is buffered and the guest paused before the quorum request. This is the only rule that assumes equal clock rates, and

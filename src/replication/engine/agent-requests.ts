@@ -72,6 +72,7 @@ export class AgentRequests {
         this.#parts.otherSite.update(message);
         return;
       case "freezeNews":
+        this.#parts.attached.primaryDisks?.drainRing(); // The frozen point has to include the VM's last writes.
         this.#parts.recovery.freeze.onAgentUpdate(message.news);
         return;
       case "groupCut":
@@ -221,8 +222,8 @@ export class AgentRequests {
   }
 
   /**
-   * Applies a change of mode or a full resync once the quorum is reachable. Either may cost the guest its standby for a
-   * moment, and a healthy guest would pause if the quorum could not let it run alone.
+   * Applies a change of mode or of `durableCommits`, or a full resync, once the quorum is reachable. Each may cost the guest its
+   * standby for a moment, and a healthy guest would pause if the quorum could not let it run alone.
    */
   applyPendingChanges(): void {
     if (this.#parts.machine.isOver || !this.#canQuorumDecide) {
@@ -232,7 +233,7 @@ export class AgentRequests {
     if (mode !== this.#parts.side.mode) {
       this.#parts.post({ tag: "modeAsked", mode });
     }
-    if (this.#parts.resync.mustRestart) {
+    if (this.#parts.resync.mustRestart || this.#parts.sessions.replication?.hasOutdatedGuarantee === true) {
       this.#parts.sessions.fail();
     }
   }

@@ -176,6 +176,7 @@ export class EngineRecovery {
       writer,
       writerBefore: guest.hasRun ? writer : null,
       settle: () => Promise.resolve(),
+      drain: () => primaryDisks.drainRing(),
     };
     this.source.openDisks(disks, guest.hasRun || guest.isIncoming ? this.#markUnmirroredWrites : undefined);
   }

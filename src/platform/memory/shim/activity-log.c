@@ -20,7 +20,6 @@
 #include <linux/aio_abi.h>
 #include <linux/futex.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -86,15 +85,8 @@ void init_activity_log(char **arguments) {
   for (int index = 0; index < SLOTS; index++) {
     logs[index] = (struct log){ .fd = -1 };
   }
-  int fd = memfd_create("twinrun-activity", MFD_CLOEXEC);
-  void *at = fd < 0 || ftruncate(fd, sizeof *activity) != 0
-               ? MAP_FAILED
-               : (void *)syscall(SYS_mmap, NULL, sizeof *activity, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-  if (at != MAP_FAILED) {
-    activity = at;
-  } else if (fd >= 0) {
-    close(fd);
-  }
+  int fd;
+  activity = map_shared_memory("twinrun-activity", sizeof *activity, &fd);
 }
 
 static void open_log(struct slot *slot, struct log *log) {
@@ -227,6 +219,7 @@ static bool log_extents(struct slot *slot, struct log *log, uint32_t generation,
 
 bool log_activity(int fd, off_t offset, size_t bytes) {
   struct stat file;
+  record_image_write(fd, offset, bytes);
   uint32_t count = activity ? LOAD(activity->slot_count) : 0;
   /* The file is identified each time, because QEMU reopens its images. */
   if (count == 0 || (ssize_t)bytes <= 0 || offset < 0 || syscall(SYS_fstat, fd, &file) != 0) {
@@ -244,12 +237,8 @@ bool log_activity(int fd, off_t offset, size_t bytes) {
 
 /* ---- the calls with which QEMU's file driver changes an image; fallocate is in shim.c ---- */
 
-static size_t sum_bytes(const struct iovec *iov, int count) {
-  size_t bytes = 0;
-  for (int index = 0; index < count; index++) {
-    bytes += iov[index].iov_len;
-  }
-  return bytes;
+static bool log_vector(int fd, off_t offset, const struct iovec *iov, int count) {
+  return log_activity(fd, offset, sum_bytes(iov, count < 0 ? 0 : (size_t)count));
 }
 
 ssize_t pwrite(int fd, const void *from, size_t bytes, off_t offset) {
@@ -258,25 +247,29 @@ ssize_t pwrite(int fd, const void *from, size_t bytes, off_t offset) {
 ssize_t pwrite64(int fd, const void *from, size_t bytes, off_t offset) __attribute__((alias("pwrite")));
 
 ssize_t pwritev(int fd, const struct iovec *iov, int count, off_t offset) {
-  return log_activity(fd, offset, sum_bytes(iov, count)) ? syscall(SYS_pwritev, fd, iov, count, offset, 0l) : -1;
+  return log_vector(fd, offset, iov, count) ? syscall(SYS_pwritev, fd, iov, count, offset, 0l) : -1;
 }
 ssize_t pwritev64(int fd, const struct iovec *iov, int count, off_t offset) __attribute__((alias("pwritev")));
 
 ssize_t pwritev2(int fd, const struct iovec *iov, int count, off_t offset, int flags) {
-  return log_activity(fd, offset, sum_bytes(iov, count)) ? syscall(SYS_pwritev2, fd, iov, count, offset, 0l, flags) : -1;
+  return log_vector(fd, offset, iov, count) ? syscall(SYS_pwritev2, fd, iov, count, offset, 0l, flags) : -1;
 }
 ssize_t pwritev64v2(int fd, const struct iovec *iov, int count, off_t offset, int flags) __attribute__((alias("pwritev2")));
 
 static bool log_request(const struct iocb *request) {
-  size_t bytes = request->aio_lio_opcode == IOCB_CMD_PWRITE ? request->aio_nbytes
-                 : request->aio_lio_opcode == IOCB_CMD_PWRITEV
-                   ? sum_bytes((const struct iovec *)request->aio_buf, (int)request->aio_nbytes)
-                   : 0;
-  return log_activity((int)request->aio_fildes, request->aio_offset, bytes);
+  int fd = (int)request->aio_fildes;
+  if (request->aio_lio_opcode == IOCB_CMD_PWRITEV) {
+    return log_vector(fd, request->aio_offset, (const struct iovec *)request->aio_buf, (int)request->aio_nbytes);
+  }
+  return request->aio_lio_opcode != IOCB_CMD_PWRITE || log_activity(fd, request->aio_offset, request->aio_nbytes);
 }
 
 /* libaio's function, which returns a negative errno. An error belongs to the first request, so the batch ends before one. */
 int io_submit(aio_context_t context, long count, struct iocb **requests) {
+  /* A recent QEMU probes for this kind of flush. If that fails it calls fdatasync, where the write ring sees it. */
+  if (count > 0 && requests[0]->aio_lio_opcode == IOCB_CMD_FDSYNC && has_write_ring()) {
+    return -EINVAL;
+  }
   long logged = 0;
   while (logged < count && log_request(requests[logged])) {
     logged++;

@@ -1,5 +1,5 @@
 /**
- * Observer of each write to this side's disks. It is called on a primary before the write completes for the guest, and
+ * Observer of each write to this side's disks. It is called on a primary in the order in which the guest made them, and
  * on a standby before the write is applied.
  */
 export interface DiskWriteWatcher {

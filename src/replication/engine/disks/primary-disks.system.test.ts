@@ -31,6 +31,10 @@ class Stream implements DiskStream, DiskCopies {
     this.sendDisk(disk, offset, data);
   }
 
+  sendDiskBatch(): void {
+    throw new Error("these disks have no write ring");
+  }
+
   sendDiskWriteZero(disk: number, offset: number, bytes: number): void {
     this.sendDiskZero(disk, offset, bytes);
   }

@@ -25,6 +25,11 @@ export class DiskRequestMeter {
     return [...this.#inFlight].find(({ startedAtMs, timeoutMs }) => nowMs > startedAtMs + timeoutMs)?.timeoutMs;
   }
 
+  /** When the oldest request in flight began; Infinity if there is none. */
+  get oldestStartedAtMs(): number {
+    return Math.min(...[...this.#inFlight].map(({ startedAtMs }) => startedAtMs));
+  }
+
   /** Runs `request`, which counts as `count` requests. With 0, it is left out of the totals. */
   async measure(request: () => Promise<unknown>, timeoutMs: number, count: number): Promise<void> {
     const entry = { startedAtMs: monotonicMs(), timeoutMs };

@@ -167,6 +167,7 @@ export class CourierServer {
     feed: SegmentFeed,
     message: Exclude<ToSource, { tag: "begin" | "kept" | "offered" }>,
   ): void {
+    this.#source.disks()?.drain?.(); // The courier may have read those writes from the disks.
     if (message.tag === "logSent") {
       feed.removeLog(message.piece);
     } else if (message.tag === "differing") {

@@ -2,9 +2,9 @@
  * Recovery source of one side: tracks the disk blocks that the vault is missing, and feeds them to a courier while this
  * side is the sender (sender-role.ts).
  *
- * It sees each write before it completes for the guest, or before a standby applies it. Between two epochs both sides'
+ * It sees the guest's writes in their order, and each before a standby applies it. Between two epochs both sides'
  * disks are identical, so both can refer to a point there; that is where a primary with a standby cuts. A guest that
- * runs alone can be cut in any turn of the event loop, because every completed write has been seen by then.
+ * runs alone can be cut in any turn of the event loop, once the write ring is drained.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -136,7 +136,6 @@ export class SegmentFeed {
     use(disk);
   }
 
-  /** Must be called before the write is acknowledged to the guest. */
   writeDisk(epoch: number, disk: number, offset: number, data: Uint8Array): void {
     if (!this.#writes.isAborted) {
       this.#writes.write(encodeDiskWrite(epoch, disk, offset, Buffer.from(data)));

@@ -14,6 +14,8 @@ export type SourceDisks = {
   readonly standby?: string | undefined;
   /** Resolves when all writes that this side has received are on the disks. */
   readonly settle: () => Promise<void>;
+  /** On a primary, reports the writes that have completed for the VM without this engine. */
+  readonly drain?: (() => void) | undefined;
 };
 
 export type WrittenRun = { readonly disk: number; readonly offset: number; readonly bytes: number };

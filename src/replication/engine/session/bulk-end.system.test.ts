@@ -52,6 +52,7 @@ async function beginCopy(ram: "full" | "firmware", revision = PROTOCOL_REVISION)
   const replication: Replication = new Replication({
     guest: { shim: {}, memory },
     disks: {
+      drainRing: () => undefined,
       sizes: [],
       changes: { merge: () => new Map() },
       beginSession: () => false,

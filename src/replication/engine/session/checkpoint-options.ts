@@ -39,6 +39,8 @@ export type CheckpointLoopOptions = {
   readonly hasEnded: () => boolean;
   /** The epoch that the guest is in. */
   readonly epoch: () => number;
+  /** Sends the disk writes that precede the checkpoint. `isEncoded`: the shim has taken it, and the guest may run again. */
+  readonly drainWrites: (isEncoded: boolean) => void;
   /** Begins the next epoch, and returns the totals of the disk writes in the one that ends. */
   readonly nextEpoch: () => EpochWrites;
 };

@@ -1,9 +1,29 @@
 /** Applies the disk frames of a session to the standby's disks. */
+import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
+import type { DiskRecord } from "../../core/disk-records.ts";
 import type { Frame } from "../../core/frames.ts";
 import type { DiskWriteWatcher } from "../disks/disk-write-watcher.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 
-export type SessionDiskFrame = Extract<Frame, { tag: "diskWrite" | "diskZero" | "diskTrim" | "diskGrow" }>;
+/** A frame or a record that changes a disk. */
+export type SessionDiskFrame =
+  Extract<Frame, { tag: "diskZero" | "diskTrim" | "diskGrow" }> | Extract<DiskRecord, { tag: "diskWrite" }>;
+
+export type SessionDiskStep = SessionDiskFrame | DiskRecord;
+
+/** Returns the steps of a frame. The writes of a batch share its buffer, and each of them releases it. */
+export function listDiskSteps(
+  frame: SessionDiskFrame | Extract<Frame, { tag: "diskBatch" }>,
+): readonly SessionDiskStep[] {
+  if (frame.tag !== "diskBatch") {
+    return [frame];
+  }
+  const writes = frame.records.filter((record) => record.tag === "diskWrite");
+  if (writes[0] !== undefined) {
+    payloadMemory.share(writes[0].data, writes.length);
+  }
+  return frame.records;
+}
 
 export function applyDiskFrame(
   frame: SessionDiskFrame,

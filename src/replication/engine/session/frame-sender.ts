@@ -152,9 +152,10 @@ export class FrameSender {
 
   /**
    * Returns a promise while the guest's disk writes and flushes have to wait. They wait for neither the share nor the
-   * link while `isStopping` returns true, because the guest is then paused until QEMU has the last reply.
+   * link while `isStopping` returns true, because the guest is then paused until QEMU has the last reply. With `isAhead`, they
+   * otherwise wait for `wakeWrites`.
    */
-  writeBackpressure(isStopping: () => boolean): Promise<void> | undefined {
+  writeBackpressure(isStopping: () => boolean, isAhead = false): Promise<void> | undefined {
     if (this.#stall?.isStalled() === true) {
       if (this.isQueueFull) {
         this.end();
@@ -164,6 +165,9 @@ export class FrameSender {
     }
     if (isStopping() && this.backlogBytes <= STOP_BACKLOG_BYTES_MAX) {
       return undefined;
+    }
+    if (isAhead && !isStopping() && !this.#hasEnded) {
+      return this.#awaitCapacityOrStop(undefined);
     }
     const backpressure = this.#backpressureUntil(() => (isStopping() ? 0 : this.#writePace.nextAtMs));
     return backpressure === undefined ? undefined : this.#awaitCapacityOrStop(backpressure);
@@ -230,7 +234,7 @@ export class FrameSender {
       : undefined;
   }
 
-  #awaitCapacityOrStop(backpressure: Promise<void>): Promise<void> {
+  #awaitCapacityOrStop(backpressure: Promise<void> | undefined): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
         clearInterval(poll);
@@ -243,7 +247,7 @@ export class FrameSender {
         }
       }, STALL_POLL_MS).unref();
       this.#waitingWrites.add(wake);
-      void backpressure.then(wake);
+      void backpressure?.then(wake);
     });
   }
 

@@ -18,7 +18,7 @@ import { CHUNK_BYTES } from "./verification-image.ts";
 import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 import { readMemory } from "./verification-memory.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
-import type { SessionDiskFrame } from "./disk-frames.ts";
+import type { SessionDiskStep } from "./disk-frames.ts";
 
 type HashRequest = Extract<Frame, { tag: "verifyWanted" }>;
 
@@ -63,7 +63,7 @@ export class VerificationResponder {
   }
 
   /** To be called before the writes of an epoch are given to the disks. */
-  beforeWrites(writes: readonly SessionDiskFrame[]): void {
+  beforeWrites(writes: readonly SessionDiskStep[]): void {
     const response = this.#response;
     if (response !== undefined && writes.some((write) => touchesUnread(response, write))) {
       response.isStale = true;
@@ -152,7 +152,10 @@ export class VerificationResponder {
   }
 }
 
-function touchesUnread({ request, unreadOffset }: HashResponse, write: SessionDiskFrame): boolean {
+function touchesUnread({ request, unreadOffset }: HashResponse, write: SessionDiskStep): boolean {
+  if (write.tag === "diskFlush") {
+    return false;
+  }
   const bytes = write.tag === "diskWrite" ? write.data.length : write.bytes;
   return (
     write.disk === request.area - 1 &&
