@@ -1735,6 +1735,13 @@ spec:
                       description: "If false, the standby is verified only on request (kubectl twinrun verify), or if it
                         may be stale. Default: true."
                       type: boolean
+                    durableCommits:
+                      description: "If true, clients see nothing until the standby has received all earlier disk writes
+                        and has made the flushed ones durable. Writes then do not wait for the
+                        standby, and after a blackout either host boots the VM. A change briefly
+                        interrupts the protection. Default: the installation's setting
+                        durableCommits."
+                      type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
                       message: must not be greater than maxIntervalMs
@@ -4188,6 +4195,13 @@ spec:
                     verifyOnSchedule:
                       description: "If false, the standby is verified only on request (kubectl twinrun verify), or if it
                         may be stale. Default: true."
+                      type: boolean
+                    durableCommits:
+                      description: "If true, clients see nothing until the standby has received all earlier disk writes
+                        and has made the flushed ones durable. Writes then do not wait for the
+                        standby, and after a blackout either host boots the VM. A change briefly
+                        interrupts the protection. Default: the installation's setting
+                        durableCommits."
                       type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
