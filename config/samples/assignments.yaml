@@ -32,4 +32,4 @@ guests:
         - tap,id=net0,ifname=tap0,script=no,downscript=no,vhost=off
         - -device
         - virtio-net-pci,netdev=net0,mac=52:54:00:00:00:01,romfile=
-    checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1000 }
+    checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1000, durableCommits: true }

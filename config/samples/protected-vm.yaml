@@ -41,5 +41,5 @@ spec:
   storage:
     first: { storageClassName: fast-a }
     second: { storageClassName: fast-b }
-  checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1000, verifyEvery: 7d }
+  checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1000, verifyEvery: 7d, durableCommits: true }
   failover: { detectionTimeoutMs: 500, reprotect: Automatic }

@@ -130,6 +130,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   leadingSinceMs = 0;
   omitsReadyWhenStopped = true;
   limitsSlowdown = false;
+  hasDurableCommits = false;
   hardwarePolicy: HardwarePolicy = "Report";
   /** False if CDI's imports for second replicas cannot reach their URLs. */
   canFetch = true;
@@ -396,6 +397,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         raisesMemoryLimits: true,
         omitsReadyWhenStopped: this.omitsReadyWhenStopped,
         limitsSlowdown: this.limitsSlowdown,
+        hasDurableCommits: this.hasDurableCommits,
         hardwarePolicy: this.hardwarePolicy,
       },
       virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),

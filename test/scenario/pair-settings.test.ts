@@ -25,6 +25,24 @@ test.each([
 });
 
 test.each([
+  { installation: "a new", hasDurableCommits: true, unset: true },
+  { installation: "an upgraded", hasDurableCommits: false, unset: undefined },
+])("in $installation installation, a VM without durableCommits gets $unset", async ({ hasDurableCommits, unset }) => {
+  const scenario = await protect();
+  const listInstances = (): unknown => scenario.cluster.listKind("VirtualMachineInstance").map(({ metadata }) => metadata);
+  const instances = listInstances();
+  scenario.cluster.hasDurableCommits = hasDurableCommits;
+  await scenario.play("operator on");
+  for (const durableCommits of [null, false, true, null]) {
+    scenario.edit("ProtectedVM", { checkpoint: { durableCommits } });
+    await scenario.play("wait 2");
+    const [pair] = scenario.cluster.listKind("GuestPair");
+    expect(readPath(pair, "spec", "checkpoint", "durableCommits")).toBe(durableCommits ?? unset);
+  }
+  expect(listInstances()).toEqual(instances);
+});
+
+test.each([
   { annotation: "twinrun.dev/replication-mib-per-second", value: "100", field: "linkMiBPerSecond" },
   { annotation: "twinrun.dev/uplinks", value: "eth1", field: "uplinks" },
 ])("a node's $annotation ends when it is removed", async ({ annotation, value, field }) => {

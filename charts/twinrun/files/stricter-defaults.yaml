@@ -163,3 +163,8 @@ guests.limitSlowdown:
   default: false
   earlier: true
   effect: a VM that dirties memory too fast is slowed by 50 % at most, and then loses its protection
+guests.durableCommits:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: after a blackout the standby may lack confirmed commits, so only the primary's node boots the VM

@@ -312,6 +312,7 @@ data:
       "confirmDecreases": true,
       "extendedStatus": true,
       "guests.allowNetworkLoss": false,
+      "guests.durableCommits": false,
       "guests.followRunStrategy": true,
       "guests.isolateNeededHosts": true,
       "guests.limitSlowdown": true,
@@ -335,6 +336,10 @@ data:
       "admissionPolicies.denyVmDeletion": {
         "default": true,
         "effect": "renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks"
+      },
+      "guests.durableCommits": {
+        "default": true,
+        "effect": "after a blackout the standby may lack confirmed commits, so only the primary's node boots the VM"
       },
       "guests.isolateNeededHosts": {
         "default": false,
@@ -1739,8 +1744,8 @@ spec:
                       description: "If true, clients see nothing until the standby has received all earlier disk writes
                         and has made the flushed ones durable. Writes then do not wait for the
                         standby, and after a blackout either host boots the VM. A change briefly
-                        interrupts the protection. Default: the installation's setting
-                        durableCommits."
+                        interrupts the protection. Default: the chart's guests.durableCommits; false
+                        on standalone hosts."
                       type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
@@ -4200,8 +4205,8 @@ spec:
                       description: "If true, clients see nothing until the standby has received all earlier disk writes
                         and has made the flushed ones durable. Writes then do not wait for the
                         standby, and after a blackout either host boots the VM. A change briefly
-                        interrupts the protection. Default: the installation's setting
-                        durableCommits."
+                        interrupts the protection. Default: the chart's guests.durableCommits; false
+                        on standalone hosts."
                       type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"
@@ -8164,6 +8169,8 @@ spec:
               value: "false"
             - name: TWINRUN_LIMIT_SLOWDOWN
               value: "true"
+            - name: TWINRUN_DURABLE_COMMITS
+              value: "false"
             - name: TWINRUN_GUARD_GIVE_BACK
               value: "true"
             - name: TWINRUN_PROBING

@@ -38,6 +38,7 @@ patches:
             "confirmDecreases": false,
             "extendedStatus": false,
             "guests.allowNetworkLoss": true,
+            "guests.durableCommits": false,
             "guests.followRunStrategy": false,
             "guests.isolateNeededHosts": true,
             "guests.limitSlowdown": true,
@@ -105,6 +106,10 @@ patches:
             "guests.allowNetworkLoss": {
               "default": false,
               "effect": "a new VM is protected even if its network cannot follow a failover"
+            },
+            "guests.durableCommits": {
+              "default": true,
+              "effect": "after a blackout the standby may lack confirmed commits, so only the primary's node boots the VM"
             },
             "guests.followRunStrategy": {
               "default": true,
@@ -616,6 +621,8 @@ patches:
             value: "false"
           - name: TWINRUN_LIMIT_SLOWDOWN
             value: "true"
+          - name: TWINRUN_DURABLE_COMMITS
+            value: "false"
           - name: TWINRUN_GUARD_GIVE_BACK
             value: "false"
           - name: TWINRUN_PROBING

@@ -46,6 +46,7 @@ patches:
             "confirmDecreases": false,
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
+            "guests.durableCommits": false,
             "guests.followRunStrategy": false,
             "guests.isolateNeededHosts": true,
             "guests.limitSlowdown": true,
@@ -103,6 +104,10 @@ patches:
             "confirmDecreases": {
               "default": true,
               "effect": "a script can reduce a VM's CPUs or memory with resize, without --yes"
+            },
+            "guests.durableCommits": {
+              "default": true,
+              "effect": "after a blackout the standby may lack confirmed commits, so only the primary's node boots the VM"
             },
             "guests.followRunStrategy": {
               "default": true,
@@ -510,7 +515,7 @@ patches:
         path: /spec/template/spec/containers/0/env/2/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/7/value
+        path: /spec/template/spec/containers/0/env/8/value
         value: "false"
   - target:
       kind: Deployment

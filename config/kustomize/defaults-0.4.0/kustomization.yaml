@@ -25,6 +25,7 @@ patches:
           confirmDecreases
           extendedStatus
           guests.allowNetworkLoss
+          guests.durableCommits
           guests.followRunStrategy
           guests.isolateNeededHosts
           guests.limitSlowdown
@@ -58,6 +59,7 @@ patches:
             "confirmDecreases": true,
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
+            "guests.durableCommits": true,
             "guests.followRunStrategy": true,
             "guests.isolateNeededHosts": false,
             "guests.limitSlowdown": false,
@@ -114,6 +116,7 @@ patches:
           confirmDecreases
           extendedStatus
           guests.allowNetworkLoss
+          guests.durableCommits
           guests.followRunStrategy
           guests.isolateNeededHosts
           guests.limitSlowdown
@@ -146,7 +149,10 @@ patches:
         path: /spec/template/spec/containers/0/env/6/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/8/value
+        path: /spec/template/spec/containers/0/env/7/value
+        value: "true"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/9/value
         value: |-
           {
             "agentPort": 7002,

@@ -67,6 +67,7 @@ export function listPlacementFields({ spec = {}, status = {} }: ProtectedVmView)
     ["Reprotect", failover?.reprotect],
     ["Detection", formatDetection(spec)],
     ["Latency bound", checkpoint && `${checkpoint.maxAddedLatencyMs} ms`],
+    ["Durable commits", checkpoint?.durableCommits?.toString()],
   ];
 }
 

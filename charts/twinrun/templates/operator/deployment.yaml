@@ -151,6 +151,8 @@ spec:
               value: {{ .Values.guests.omitReadyWhenStopped | quote }}
             - name: TWINRUN_LIMIT_SLOWDOWN
               value: {{ .Values.guests.limitSlowdown | quote }}
+            - name: TWINRUN_DURABLE_COMMITS
+              value: {{ .Values.guests.durableCommits | quote }}
             - name: TWINRUN_GUARD_GIVE_BACK
               value: {{ .Values.vault.guardGiveBack | quote }}
             {{- with include "twinrun.probing" . }}
