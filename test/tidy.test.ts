@@ -139,7 +139,7 @@ describe("layout", () => {
     const c = paths.filter((path) => /[.](c|cc|cpp|h|hpp|s)$/i.test(path));
     expectNone(
       c.filter(
-        (path) => !/^(src\/platform\/memory|test\/fuzz)\/shim\//.test(path) && path !== "test/bench/native-guest.c",
+        (path) => !/^(src\/platform\/memory|test\/fuzz)\/shim\//.test(path) && !path.startsWith("test/bench/native-"),
       ),
     );
   });

@@ -2,10 +2,12 @@
  * `make bench JSON=FILE`: measures all of Twinrun's performance targets in one run on the lab.
  *
  *   node test/bench/main.ts [--json FILE] [--only PART,...] [--baseline COMMIT] [--quick]
+ *     [--variants NAME,...] [--loads NAME,...] [--turns COUNT] [--standby-directory DIRECTORY] [--aio native|threads]
  *
  * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
  * --baseline names the commit that the parts `baseline` and `vault-cost` compare this checkout with.
+ * The flags of the second line are for the parts `native-disk` and `native-commits` (native-disk.ts).
  * --quick shortens everything to test the benchmark itself; its results are meaningless.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -28,7 +30,7 @@ import { measureMacTranslation } from "./mac-translation.ts";
 import { measureMonitoring } from "./monitoring.ts";
 import { measureMonitoringTurns } from "./monitoring-turns.ts";
 import { measureNativeCopy } from "./native-copy.ts";
-import { measureNativeDisk } from "./native-disk.ts";
+import { measureNativeDisk, parseDiskOptions } from "./native-disk.ts";
 import { measureNativePages } from "./native-pages.ts";
 import { measureNativeReplies, measureNativeUefi } from "./native-replies.ts";
 import { measureNeighbour } from "./neighbour.ts";
@@ -63,7 +65,8 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   "native-replies": measureNativeReplies,
   "native-uefi": measureNativeUefi,
   "native-pages": measureNativePages,
-  "native-disk": measureNativeDisk,
+  "native-disk": (bench) => measureNativeDisk(bench, "HighAvailability", diskOptions),
+  "native-commits": (bench) => measureNativeDisk(bench, "FaultTolerant", diskOptions),
   "native-copy": measureNativeCopy,
   "mac-translation": measureMacTranslation,
   processor: measureCpu,
@@ -108,6 +111,11 @@ const { values: flags } = parseArgs({
     json: { type: "string", default: "build/bench.json" },
     only: { type: "string", default: "" },
     baseline: { type: "string", default: "377fd027" },
+    variants: { type: "string" },
+    loads: { type: "string" },
+    turns: { type: "string" },
+    "standby-directory": { type: "string" },
+    aio: { type: "string" },
     quick: { type: "boolean", default: false },
   },
 });
@@ -151,6 +159,7 @@ function writeResults(results: readonly BenchResult[]): void {
 }
 
 const chosen = chooseParts();
+const diskOptions = parseDiskOptions(flags);
 const images = { busybox: await provideImage("busybox", log), debian: await provideImage("debian", log) };
 const bench = new Bench(images, flags.quick ? 0.2 : 1, log);
 const results: BenchResult[] = [];

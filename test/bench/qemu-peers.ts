@@ -10,8 +10,6 @@ import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-cl
 import { listGuestArguments, qemuBinary } from "../lab/guests.ts";
 import { addressOf, type Lab } from "../lab/hosts.ts";
 import type { PairHost, PlacedGuest } from "../lab/placement.ts";
-import type { Bench } from "./bench.ts";
-import { buildNativeGuest, placeNativeGuest } from "./native-guest.ts";
 
 export const PEER_NAME = "peer";
 const PORT = 7900;
@@ -56,26 +54,18 @@ export async function stopStockQemu({ qemu, monitor }: StockQemu): Promise<void>
   await ended;
 }
 
-/** Starts a native guest whose second disk is mirrored to qemu-nbd on host B. Each write waits for it. */
-export async function startMirroredGuest(bench: Bench, lab: Lab): Promise<void> {
-  const guest = placeNativeGuest(bench, lab, PEER_NAME, 1);
+/** Mirrors the second disk of a guest on host A to qemu-nbd on host B. Each write waits for it, but no flush reaches it. */
+export async function startMirror(lab: Lab, guest: PlacedGuest, source: StockQemu): Promise<void> {
   const { path } = present(guest.specs.b.disks[1], "a disk");
   const tls = ["--object", encodeCredentials(lab, "server"), "--tls-creds", "tls"];
   await lab.execute("b", [
     ...["sh", "-c", 'exec "$@" >/dev/null 2>&1', "-"],
     ...["qemu-nbd", "--fork", "--persistent", ...tls, "-f", "raw", "-b", peerHost, "-p", String(PORT), path],
   ]);
-  const source = await startStockQemu(lab, guest, "a", {
-    LD_PRELOAD: buildNativeGuest(lab),
-    TWINRUN_GUEST: PEER_NAME,
-    TWINRUN_RUN_DIRECTORY: lab.runDirectory("a"),
-  });
-  await bench.waitForServices(lab, guest);
   const server = { type: "inet", host: peerHost, port: String(PORT) };
   await execute(source, "blockdev-add", { "node-name": "target", driver: "nbd", server, "tls-creds": "tls" });
   const job = { "job-id": "mirror", device: "disk1", target: "target", sync: "none", "copy-mode": "write-blocking" };
   await execute(source, "blockdev-mirror", job);
-  source.monitor.close();
 }
 
 /** Migrates a guest from host A to host B, and returns the rate in MiB/s. */
