@@ -8,7 +8,7 @@ import { randomBytes } from "node:crypto";
 import { closeSync, fstatSync } from "node:fs";
 import { AllocatedRange } from "./allocated-range.ts";
 import { watchEventfd } from "./eventfd.ts";
-import { openPidfd } from "./libc.ts";
+import { openPidfd, wakeFutex } from "./libc.ts";
 import { payloadMemory, POOLED_BYTES_MAX } from "./payload-memory.ts";
 import { PAGE_BYTES } from "./ram-blocks.ts";
 import { mapSealedMemory, type SealedMemory } from "./sealed-memory.ts";
@@ -19,6 +19,7 @@ const WORD = {
   wakeFd: 1,
   completedHead: 2,
   pausedHead: 3,
+  sleepers: 4,
   takesWrites: 16,
   limit: 17,
   confirmed: 18,
@@ -31,6 +32,8 @@ const TOKEN_BYTES = 16;
 const DATA_BYTES = 4 * 1024 * 1024;
 /** The rest is for flushes, which the shim appends without looking for space. */
 const WINDOW_BYTES = DATA_BYTES - 64 * 1024;
+/** Flushes continue while the limit does not advance. */
+const BEYOND_LIMIT_BYTES_MAX = 1024 * 1024;
 /** A record's header, in which the length of its data is at this offset. Both are multiples of 16 bytes. */
 const HEADER = { bytes: 16, lengthAt: 4 } as const;
 
@@ -43,6 +46,7 @@ export class WriteRing {
   #header: Buffer;
   #data: Buffer;
   #tail: number;
+  #limit = 0;
   /** Called from the event loop; see {@link wakeAfter}. */
   onWake: () => void = () => undefined;
 
@@ -114,8 +118,12 @@ export class WriteRing {
   /** Returns a pooled copy of the next records before `through`, which must be after the tail. Throws if there are none. */
   take(through: number): Buffer {
     const available = (through - this.#tail) >>> 0;
+    // A pod that ignored the limit could otherwise fill this process's memory.
+    if (available > DATA_BYTES || !isPositionReached(this.#limit + BEYOND_LIMIT_BYTES_MAX, through)) {
+      throw new RangeError(`its next ${available} bytes exceed its limit`);
+    }
     let bytes = 0;
-    while (bytes < available && available <= DATA_BYTES) {
+    while (bytes < available) {
       const at = (this.#tail + bytes) & (DATA_BYTES - HEADER.bytes);
       const end = bytes + HEADER.bytes + this.#data.readUInt32LE(at + HEADER.lengthAt);
       if (bytes > 0 && end > POOLED_BYTES_MAX) {
@@ -123,8 +131,8 @@ export class WriteRing {
       }
       bytes = end;
     }
-    if (bytes === 0 || bytes > available) {
-      throw new RangeError(`the write ring has no whole record in its next ${available} bytes`);
+    if (bytes > available) {
+      throw new RangeError(`its next ${available} bytes end within a record`);
     }
     const records = payloadMemory.allocate(bytes);
     const copied = this.#data.copy(records, 0, this.#tail & (DATA_BYTES - 1));
@@ -138,14 +146,28 @@ export class WriteRing {
     this.#tail = this.head;
   }
 
-  /** Lets a leased gate pass the packets that follow the records before `position`. */
-  confirm(position: number): void {
+  /**
+   * Lets a leased gate pass the packets that follow the records before `position`. Returns true if a flush was waiting for that, whose
+   * record is about to follow.
+   */
+  confirm(position: number): boolean {
     Atomics.store(this.#words, WORD.confirmed, position);
+    const hasSleepers = Atomics.load(this.#words, WORD.sleepers) !== 0;
+    if (hasSleepers) {
+      wakeFutex(this.#words.subarray(WORD.confirmed));
+    }
+    return hasSleepers;
   }
 
   /** Lets the shim reuse the space before `position`, which must not be after the tail. */
   makeSpace(position: number): void {
-    Atomics.store(this.#words, WORD.limit, position + WINDOW_BYTES);
+    this.#limit = (position + WINDOW_BYTES) | 0;
+    Atomics.store(this.#words, WORD.limit, this.#limit);
+  }
+
+  /** Sends further writes to the socket, until the next {@link makeSpace}. */
+  withdrawSpace(): void {
+    Atomics.store(this.#words, WORD.limit, this.#tail);
   }
 
   /** Requests one call of `onWake`, once `bytes` follow the present head, or at a flush that packets will wait for. */

@@ -3,29 +3,32 @@
  * the VM's flushes. A mirror never forwards a flush, so those are taken from fdatasync.
  *
  * The engine offers the ring in the NBD handshake. A request that the ring does not take goes to the socket, where the engine can
- * delay its reply. So nothing here ever waits. The engine empties the ring before it reads from a socket, which preserves the order
+ * delay its reply. So no write waits here. The engine empties the ring before it reads from a socket, which preserves the order
  * of any two requests of which one was made after the other had completed.
  *
  * QEMU skips a flush if no write to the image has completed since the previous flush began. That previous flush therefore also
  * stands for each write that the image had by then, and the mirror had not yet sent. There is none while the ring takes all writes,
- * because the mirror then sends without yielding. Otherwise such late writes precede the first write that reaches the image after
- * the flush, since they wait in order. Until that one is sent, every request counts as followed by a flush.
+ * because the mirror then sends without yielding. Otherwise every request counts as followed by a flush, until the
+ * first write that has reached the image after the flush is sent. The image has then changed, so the next flush is not skipped.
  *
  * The memfd "twinrun-writes" is a `struct ring`, mirrored in ../write-ring.ts. Positions are byte counters modulo 2^32.
  */
 #define _GNU_SOURCE
 #include <endian.h>
 #include <errno.h>
+#include <linux/futex.h>
 #include <sched.h>
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 #include "shim.h"
 
 enum { DISKS = 64, DATA_BYTES = 4 << 20, WRITE_BYTES_MAX = 2 << 20, TOKEN_BYTES = 16 };
+enum { PACE_MS_MAX = 1000, PACE_POLL_NS = 20000000 };
 enum { RECORD_WRITE = 1, RECORD_FLUSH = 2 };
 /* QEMU has at most NBD_REQUESTS_MAX in flight on a connection. */
 enum { NBD_REQUEST_MAGIC = 0x25609513, NBD_REPLY_MAGIC = 0x67446698, NBD_WRITE = 1, NBD_REQUESTS_MAX = 16 };
@@ -54,7 +57,8 @@ struct ring {
   uint32_t head, wake_fd;
   uint32_t completed_head; /* The records before it may have completed for the VM without waiting for the standby. */
   uint32_t paused_head;    /* `head` during the last checkpoint that the shim encoded */
-  uint32_t pad1[12];
+  uint32_t sleepers;       /* threads that wait on `confirmed` as a futex */
+  uint32_t pad1[11];
   /* 64: written by the engine. */
   uint32_t takes_writes, limit; /* A write may end at `limit`, which leaves space for the flushes. */
   uint32_t confirmed;           /* The standby has acknowledged the records before it. */
@@ -85,6 +89,7 @@ static struct link {
   uint32_t reply_bytes_queued, reply_bytes_read;
   uint64_t socket_requests, socket_bytes_unsent, socket_reply_bytes_unread;
   bool has_used_socket, has_unflushed; /* since the last flush */
+  uint32_t flushed_head;               /* the position after its record */
   uint32_t late_writes;
   int image_fd;
   uint64_t marker_from, marker_to; /* the first write to the image since the flush */
@@ -143,6 +148,7 @@ static uint32_t copy_to_ring(uint32_t position, const void *from, size_t bytes) 
 static void append_flush(struct link *link) {
   struct record flush = { .disk = (uint8_t)(link - links), .type = RECORD_FLUSH, .offset = link->socket_requests };
   STORE(ring->head, copy_to_ring(ring->head, &flush, sizeof flush));
+  STORE(link->flushed_head, ring->head);
   link->has_unflushed = false;
 }
 
@@ -188,7 +194,7 @@ static void accept_offer(int fd, const uint8_t *offer) {
   if (fd > 0 && ring->token[0] != 0 && memcmp(offer, ring->token, TOKEN_BYTES) == 0 && disk < DISKS) {
     lock_ring();
     cancel_reservation(&links[disk]);
-    links[disk] = (struct link){ .fd = fd };
+    links[disk] = (struct link){ .fd = fd, .has_unflushed = links[disk].has_unflushed };
     STORE(links_count, disk < links_count ? links_count : disk + 1u);
     STORE(ring->is_linked[disk], 1);
     unlock_ring();
@@ -333,6 +339,7 @@ void record_image_write(int fd, off_t offset, size_t bytes) {
   }
 }
 
+/* Also while the disk has no connection: its earlier writes may still be flushed. */
 static struct link *find_image_link(int fd) {
   struct stat file;
   if (LOAD(links_count) == 0 || syscall(SYS_fstat, fd, &file) != 0) {
@@ -340,44 +347,78 @@ static struct link *find_image_link(int fd) {
   }
   uint64_t device = S_ISBLK(file.st_mode) ? file.st_rdev : file.st_dev, inode = S_ISBLK(file.st_mode) ? 0 : file.st_ino;
   for (uint32_t disk = 0; disk < LOAD(links_count); disk++) {
-    if (LOAD(links[disk].fd) != 0 && ring->images[disk].device == device && ring->images[disk].inode == inode) {
+    if (ring->images[disk].device == device && ring->images[disk].inode == inode) {
       return &links[disk];
     }
   }
   return NULL;
 }
 
-/* Returns the position after the record that stands for this flush. */
-static uint32_t begin_flush(struct link *link, int fd) {
+/* Not has_reached, because an idle disk's position may be any number of bytes behind. */
+static bool is_flush_in_flight(const struct link *link, uint32_t confirmed) {
+  return LOAD(link->flushed_head) - confirmed - 1 < LOAD(ring->head) - confirmed;
+}
+
+static bool is_paced(void) {
+  return LOAD(shared->mode) == MODE_CONFIRMED && LOAD(ring->takes_writes);
+}
+
+/* The wait is limited, because the engine may have died. No client sees the flush complete in that case. */
+static void await_previous_flush(const struct link *link) {
+  double until_ms = read_clock_ms(CLOCK_MONOTONIC) + PACE_MS_MAX;
+  __atomic_add_fetch(&ring->sleepers, 1, __ATOMIC_SEQ_CST);
+  for (uint32_t confirmed = LOAD(ring->confirmed);
+       is_paced() && is_flush_in_flight(link, confirmed) && read_clock_ms(CLOCK_MONOTONIC) < until_ms;
+       confirmed = LOAD(ring->confirmed)) {
+    syscall(SYS_futex, &ring->confirmed, FUTEX_WAIT, confirmed, &(struct timespec){ .tv_nsec = PACE_POLL_NS });
+  }
+  __atomic_sub_fetch(&ring->sleepers, 1, __ATOMIC_SEQ_CST);
+}
+
+static void publish_flush(struct link *link) {
   lock_ring();
   if (link->has_unflushed) {
     append_flush(link);
   }
-  bool is_congested = link->has_used_socket || link->socket_reply_bytes_unread > 0;
+  unlock_ring();
+  wake_ring_engine(is_paced());
+}
+
+/*
+ * A flush's record may be anywhere between its start and its end. At the start it lets an idle standby sync meanwhile. At the end it
+ * also covers the writes that have completed since. The standby repeats flushes one by one, so while packets wait for them, a flush
+ * ends only when the standby has completed the disk's previous one. Concurrent commits then share one sync there.
+ */
+int fdatasync(int fd) {
+  struct link *link = find_image_link(fd);
+  if (link == NULL) {
+    return (int)syscall(SYS_fdatasync, fd);
+  }
+  lock_ring();
+  bool is_congested = link->has_used_socket || link->socket_reply_bytes_unread > 0, needs_record = link->has_unflushed;
   link->has_used_socket = false;
   STORE(link->image_fd, fd);
   STORE(link->late_writes, is_congested ? LATE_UNTIL_NEXT_WRITE : LATE_NONE);
-  uint32_t position = ring->head;
   unlock_ring();
-  return position;
-}
+  bool is_early = needs_record && is_paced() && !is_flush_in_flight(link, LOAD(ring->confirmed));
+  if (is_early) {
+    publish_flush(link);
+  }
 
-/* The record precedes the local flush, so that the standby syncs meanwhile. */
-int fdatasync(int fd) {
-  struct link *link = find_image_link(fd);
-  uint32_t position = link == NULL ? 0 : begin_flush(link, fd);
-  if (link != NULL) {
-    wake_ring_engine(LOAD(shared->mode) == MODE_CONFIRMED);
+  int result = (int)syscall(SYS_fdatasync, fd), error = errno;
+
+  if (needs_record && !is_early) {
+    await_previous_flush(link);
+    publish_flush(link);
   }
-  int result = (int)syscall(SYS_fdatasync, fd);
-  if (link != NULL) {
-    /* If no packet is to wait for it, `completed_head` still has to follow, or the counters would wrap past it. */
-    position = LOAD(ring->takes_writes) ? position : LOAD(ring->confirmed);
-    lock_ring();
-    if (!has_reached(ring->completed_head, position)) {
-      STORE(ring->completed_head, position);
-    }
-    unlock_ring();
+  lock_ring();
+  /* If no packet is to wait for it, `completed_head` still has to follow, or the counters would wrap past it. */
+  uint32_t confirmed = LOAD(ring->confirmed);
+  uint32_t position = LOAD(ring->takes_writes) && is_flush_in_flight(link, confirmed) ? link->flushed_head : confirmed;
+  if (!has_reached(ring->completed_head, position)) {
+    STORE(ring->completed_head, position);
   }
+  unlock_ring();
+  errno = error;
   return result;
 }

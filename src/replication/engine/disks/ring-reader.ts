@@ -1,6 +1,6 @@
 /**
  * Reader of the shim's write ring (platform/memory/shim/write-ring.c). It passes the records to the primary's disks in batches, and
- * frees their space once the standby has them, which is all the backpressure that the ring needs.
+ * frees their space once the standby has them.
  *
  * A write in the ring has completed for the VM. So call `drain` before relying on having seen every completed write.
  */
@@ -22,6 +22,8 @@ export type RingSink = Pick<MirrorSink, "acknowledged" | "backpressure"> & {
 
 /** Nobody waits for a write before a flush or a packet follows it, so writes are gathered. */
 const GATHERED = { bytes: 512 * 1024, ms: 4 };
+/** Longer backpressure also closes the free space, in which a thousand small commits would fit. */
+const BACKPRESSURE_MS = 10;
 /** With these options QEMU does not call fdatasync for a flush, or sends one disk's requests from several threads. */
 const UNSUPPORTED_OPTION = /io_uring|iothread-vq-mapping|cache=unsafe|no-flush(?:=(?:on|yes|true)|"\s*:\s*true)/;
 
@@ -35,6 +37,9 @@ export class RingReader implements RingLink {
   #polledAt: number;
   #confirmed: number;
   #confirming: Promise<void> | undefined;
+  /** The position after the last flush, until that is confirmed. */
+  #flushedAt: number | undefined;
+  #isFlushExpected = false;
   #isMakingSpace = false;
   /** Called when the standby has more of the records. */
   onConfirmed: () => void = () => undefined;
@@ -79,8 +84,13 @@ export class RingReader implements RingLink {
     return isPositionReached(this.#confirmed, position);
   }
 
-  isDrained(position: number): boolean {
-    return isPositionReached(this.ring.tail, position);
+  /** True if `onConfirmed` follows by itself, and nothing that is sent now could be confirmed earlier. */
+  get isFlushing(): boolean {
+    return this.#flushedAt !== undefined || this.#isFlushExpected;
+  }
+
+  get isFlushInFlight(): boolean {
+    return this.#flushedAt !== undefined;
   }
 
   readonly drain = (): void => {
@@ -119,9 +129,10 @@ export class RingReader implements RingLink {
   }
 
   #drainThrough(position: number): void {
-    if (this.isDrained(position)) {
+    if (isPositionReached(this.ring.tail, position)) {
       return;
     }
+    this.#isFlushExpected = false;
     try {
       while (this.ring.tail !== position) {
         const bytes = this.ring.take(position);
@@ -133,6 +144,7 @@ export class RingReader implements RingLink {
         for (const record of records) {
           if (record.tag === "diskFlush") {
             this.#flushedRequests.set(record.disk, record.socketRequests);
+            this.#flushedAt = this.ring.tail;
           }
         }
       }
@@ -153,7 +165,9 @@ export class RingReader implements RingLink {
     void awaited.then(() => {
       this.#confirming = this.#confirming === awaited ? undefined : this.#confirming;
       this.#confirmed = position;
-      this.ring.confirm(position);
+      this.#flushedAt =
+        this.#flushedAt !== undefined && this.isConfirmed(this.#flushedAt) ? undefined : this.#flushedAt;
+      this.#isFlushExpected = this.ring.confirm(position);
       this.onConfirmed();
       this.#makeSpace();
     });
@@ -169,7 +183,9 @@ export class RingReader implements RingLink {
       return;
     }
     this.#isMakingSpace = true;
+    const timer = setTimeout(() => this.ring.withdrawSpace(), BACKPRESSURE_MS).unref();
     void full.then(() => {
+      clearTimeout(timer);
       this.#isMakingSpace = false;
       this.#makeSpace();
     });

@@ -5,6 +5,7 @@ import type { CheckpointLimits } from "../../core/assignment.ts";
 import type { Guest } from "../guest/guest.ts";
 import type { CheckpointMeter } from "./checkpoint-stats.ts";
 import type { EpochShipper } from "./epoch-shipper.ts";
+import type { EpochWrites } from "./epoch-writes.ts";
 import type { FrameSender } from "./frame-sender.ts";
 import type { GuestThrottle } from "./guest-throttle.ts";
 import type { Verification } from "./verification.ts";
@@ -44,5 +45,3 @@ export type CheckpointLoopOptions = {
   /** Begins the next epoch, and returns the totals of the disk writes in the one that ends. */
   readonly nextEpoch: () => EpochWrites;
 };
-
-export type EpochWrites = { readonly diskRecords: number; readonly bytes: number };

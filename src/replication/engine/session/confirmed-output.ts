@@ -24,7 +24,7 @@ export class ConfirmedOutput {
     this.#reader = reader;
     reader.onConfirmed = this.#update;
     gate.awaitWrites(this.#update);
-    gate.onOutput(this.#update);
+    gate.onOutput(() => (process.env["X_LAZY"] && reader.isFlushInFlight ? undefined : this.#update()));
     this.#update();
   }
 
@@ -54,7 +54,7 @@ export class ConfirmedOutput {
       this.#gate.releaseThrough(this.#releasableOutput);
       this.#releasableOutput = undefined;
     }
-    if (isNew && !this.#reader.isDrained(writes)) {
+    if (this.#marks.length > 0 && !this.#reader.isFlushing) {
       this.#reader.drain();
     }
   };

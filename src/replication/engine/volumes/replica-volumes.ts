@@ -303,7 +303,7 @@ export class ReplicaVolumes {
     }
   }
 
-  /** Set while the VM's writes must not complete, because the stored record would not recognize their volume. */
+  /** Set while the VM's writes have to be held back, because the stored record would not recognize their volume. */
   get requiredWrite(): Promise<void> | undefined {
     return this.#requiredWrite;
   }
