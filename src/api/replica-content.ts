@@ -41,6 +41,13 @@ export const replicaContent = struct({
     .describe(
       "True if the volumes hold the end of a shutdown with both replicas in sync. Either can then start the VM.",
     ),
+  hasAllCommits: z
+    .boolean("true or false")
+    .optional()
+    .describe(
+      "True for a standby with durable commits, as long as it is not known that the VM has run without it. It boots " +
+        "the VM by itself after a blackout.",
+    ),
   isChecked: z
     .boolean("true or false")
     .optional()

@@ -54,6 +54,8 @@ type Side = {
   holds?: string | undefined;
   /** The volumes hold the end of a clean stop. */
   isCleanStop?: boolean;
+  /** The volumes were declared in sync with durable commits, and this is the time since they could have booted the VM. */
+  durableSeconds?: number | undefined;
   /** The last engine has checked the volumes instead of booting. */
   isChecked?: boolean;
   /** A new engine reports before it has read the record of its volumes. */
@@ -79,6 +81,8 @@ export type Traffic = {
 };
 
 const SYNC_SECONDS = 3;
+/** See timing.ts. */
+const BOOT_GRACE_SECONDS = 15;
 /** The heartbeat timeout. */
 const SILENT_SECONDS = 3;
 /** See quorum-record.ts. */
@@ -533,7 +537,7 @@ export class SimulatedAgents {
     if (isClean && this.stopsCleanly && record?.isInSync === true && this.#holdsState(pair, record.peer)) {
       record.stoppedTerm = record.term;
       side.isCleanStop = true;
-      this.#sideOf(pair, record.peer).isCleanStop = true;
+      Object.assign(this.#sideOf(pair, record.peer), { isCleanStop: true, durableSeconds: undefined });
     }
   }
 
@@ -544,6 +548,24 @@ export class SimulatedAgents {
     if (isRequested && this.replicaOf(pair.spec.guest, node).mayBoot && this.#readsRecord(pair, node)) {
       this.#change(record, { term: record.term + 1, peer: record.owner, owner: node, isInSync: false });
       this.#cluster.log(node, "claims the stopped guest");
+    }
+  }
+
+  #hasAllCommits(pair: GuestPair, node: string): boolean {
+    const record = this.#records.get(pair.spec.guest);
+    return this.#sideOf(pair, node).durableSeconds !== undefined && record?.isInSync === true && record.peer === node;
+  }
+
+  #claimAfterBlackout(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
+    if (!this.#hasAllCommits(pair, node) || !this.replicaOf(pair.spec.guest, node).mayBoot) {
+      return;
+    }
+    const isRequested = (assign(pair, node).assignment.coldStart ?? "Claim") === "Claim";
+    const isWaiting = isRequested && !this.#sideOf(pair, record.owner).hasGuest && this.#readsRecord(pair, node);
+    side.durableSeconds = isWaiting ? (side.durableSeconds ?? 0) + 1 : 0;
+    if (side.durableSeconds > BOOT_GRACE_SECONDS) {
+      this.#change(record, { term: record.term + 1, peer: record.owner, owner: node, isInSync: false });
+      this.#cluster.log(node, "claims the guest after a blackout");
     }
   }
 
@@ -787,7 +809,8 @@ export class SimulatedAgents {
     const { isInSync } = record;
     side.state = isInSync ? "protected" : "syncing";
     this.#sideOf(pair, record.peer).holds = isInSync ? this.#findVmi(pair, record.peer)?.metadata.uid : undefined;
-    this.#sideOf(pair, record.peer).isCleanStop = false;
+    const durableSeconds = isInSync && pair.spec.checkpoint.durableCommits === true ? 0 : undefined;
+    Object.assign(this.#sideOf(pair, record.peer), { isCleanStop: false, durableSeconds });
     standby.follow(own, isInSync);
     this.#cluster.volumes.copy(own.volumes, standby.volumes, isInSync);
     this.snapshots.resync(pair, record.peer, isInSync);
@@ -896,6 +919,7 @@ export class SimulatedAgents {
       this.replicaOf(pair.spec.guest, node).release(assign(pair, node).request.releasedTerm);
       side.wanted = undefined;
       this.#claimColdStart(pair, { node, side, record });
+      this.#claimAfterBlackout(pair, { node, side, record });
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {
       this.#claimQemu(pair, node);
       this.#attach(pair, node);
@@ -943,7 +967,9 @@ export class SimulatedAgents {
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
       machine: this.machines.report(pair, this.#findVmi(pair, node), side.role),
-      ...(side.isLoading === true ? {} : this.replicaOf(pair.spec.guest, node).report(side)),
+      ...(side.isLoading === true
+        ? {}
+        : this.replicaOf(pair.spec.guest, node).report(side, this.#hasAllCommits(pair, node))),
       ...(this.engines === "current" && !this.migrators.outdated.has(node) ? { checksVolumes: true } : {}),
       ...this.#listHardware(node),
       ...this.#reportRenewal(pair, node),

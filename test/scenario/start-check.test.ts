@@ -212,3 +212,36 @@ describe.each(["template", "adopted"] as const)(
     });
   },
 );
+
+describe("after a blackout with durable commits", () => {
+  const DURABLE = 'spec web {"checkpoint":{"durableCommits":true}}';
+  const BLACKOUT = "power node-a off; power node-b off; wait 100";
+
+  test.each([
+    { source: "template", reprotect: "Automatic" },
+    { source: "adopted", reprotect: "Automatic" },
+    { source: "template", reprotect: "Manual" },
+  ] as const)("the standby's node alone boots the VM: $source, $reprotect", async ({ source, reprotect }) => {
+    const scenario = await StartScenario.start(source, `${DURABLE}; spec web {"failover":{"reprotect":"${reprotect}"}}`);
+    await scenario.play(`${BLACKOUT}; power node-b on; wait 45`);
+    expect(scenario.read().node).toBe("node-b");
+    expect(scenario.lines.join("\n")).toContain("node-b boots the VM once the quorum confirms");
+    expect(scenario.lines.join("\n")).not.toMatch(/force-owner|StartBlocked/);
+    await scenario.play('power node-a on; spec web {"failover":{"reprotect":"Automatic"}}; wait 30');
+    expect(scenario.readCondition("Ready")).toMatchObject({ reason: "Protected" });
+  });
+
+  test("the owner boots the VM if both nodes return", async () => {
+    const scenario = await StartScenario.start("template", DURABLE);
+    await scenario.play(`${BLACKOUT}; power node-b on; power node-a on; wait 45`);
+    expect(scenario.read().node).toBe("node-a");
+    scenario.expectNoLoss();
+  });
+
+  test("a standby that the VM has run without needs the override", async () => {
+    const scenario = await StartScenario.start("template", DURABLE);
+    await scenario.play(`power node-b off; wait 5; ${BLACKOUT}; power node-b on; wait 45`);
+    expect(scenario.read().node).toBeUndefined();
+    expect(scenario.readCondition("Ready")?.["message"]).toContain("--force-owner node-b");
+  });
+});

@@ -2598,6 +2598,10 @@ spec:
                             description: True if the volumes hold the end of a shutdown with both replicas in sync. Either can
                               then start the VM.
                             type: boolean
+                          hasAllCommits:
+                            description: True for a standby with durable commits, as long as it is not known that the VM has run
+                              without it. It boots the VM by itself after a blackout.
+                            type: boolean
                           isChecked:
                             description: True if the volumes of a stopped VM were examined for the end of its protection.
                             type: boolean
@@ -4892,6 +4896,10 @@ spec:
                           isCleanStop:
                             description: True if the volumes hold the end of a shutdown with both replicas in sync. Either can
                               then start the VM.
+                            type: boolean
+                          hasAllCommits:
+                            description: True for a standby with durable commits, as long as it is not known that the VM has run
+                              without it. It boots the VM by itself after a blackout.
                             type: boolean
                           isChecked:
                             description: True if the volumes of a stopped VM were examined for the end of its protection.

@@ -28,6 +28,6 @@ function contentOf({ primary, isInSync }: PairView, side: PairSide): ReplicaCont
   if (content === undefined || !isCurrent) {
     return content;
   }
-  const { state, message, generation, volumes } = content;
-  return { state, ...omitUndefined({ message, generation }), volumes };
+  const { state, message, hasAllCommits, generation, volumes } = content;
+  return { state, ...omitUndefined({ message, hasAllCommits, generation }), volumes };
 }

@@ -3,7 +3,7 @@ import { advanceAsOwner } from "./generation.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import type { QuorumRecord } from "./quorum-record.ts";
 import { startSide, step } from "./side.ts";
-import type { Effect, Side, SideEvent } from "./side-state.ts";
+import type { ColdStartRequest, Effect, Side, SideEvent } from "./side-state.ts";
 
 const shape = { qemuVersion: "", machine: "", ramBlocks: [], disks: [], devices: [] };
 const stopped: QuorumRecord = {
@@ -59,6 +59,41 @@ describe("a standby", () => {
       run("b", [claim, ready, read(), lost, ...events, received]).effects.findLast(({ tag }) => tag === "send");
     expect(respond()).toMatchObject({ message: { code: "TakeoverPending" } });
     expect(respond(read({ version: 4, peerState: "Stale" }))).toMatchObject({ message: { tag: "welcome" } });
+  });
+});
+
+describe("a standby with all commits", () => {
+  const ready: SideEvent = { tag: "guestReady", shape, holds: null, durableSince: { term: 1, version: 3 } };
+  const graceOver: SideEvent = { tag: "timerFired", timer: "bootGrace" };
+  const request = (coldStart: ColdStartRequest): SideEvent => ({ tag: "coldStartAsked", request: coldStart });
+  const linkUp: SideEvent = { tag: "linkUp", link: "l" };
+
+  test.each<[string, readonly SideEvent[], readonly string[]]>([
+    ["without a request", [read(), graceOver], ["takeOver"]],
+    ["after the record has moved", [read({ version: 5, lastRequestId: "b:4:settle" }), graceOver], ["takeOver"]],
+    ["not before its grace period is over", [request("Claim"), read(), read()], []],
+    ["not once the owner has run alone", [read(), read({ version: 4, peerState: "Stale" }), graceOver], []],
+    ["not from an earlier session", [read({ version: 5 }), graceOver], []],
+    ["not while the owner starts it", [read(), request("Wait"), graceOver], []],
+    ["not during a check of the volumes", [request("Check"), read(), graceOver], []],
+    ["not while the owner is connected", [linkUp, read(), graceOver], []],
+  ])("claims the VM %s", (_, events, requests) => {
+    expect(run("b", [ready, ...events]).requests).toEqual(requests);
+  });
+
+  test.each<[string, readonly SideEvent[]]>([
+    ["a link was up", [linkUp, { tag: "linkDown", link: "l", by: "closed" }]],
+    ["the quorum was down", [{ tag: "recordUnread" }]],
+    [
+      "its request has not reached the quorum",
+      [graceOver, { tag: "quorumAnswered", requestId: "n:3:takeOver", outcome: { tag: "unreachable" } }],
+    ],
+  ])("lets the owner go first again after %s", (_, events) => {
+    const before = run("b", [ready, read(), ...events]);
+    expect(before.side.timers).not.toContain("bootGrace");
+    const after = run("b", [ready, read(), ...events, read()]);
+    expect(after.effects.slice(before.effects.length)).toContainEqual({ tag: "startTimer", timer: "bootGrace" });
+    expect(after.requests).toEqual(before.requests);
   });
 });
 

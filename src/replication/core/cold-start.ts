@@ -1,54 +1,83 @@
 /**
- * Cold start on either replica after a clean stop.
+ * Cold start on either replica, after a clean stop or a blackout.
  *
  * A clean stop leaves the record InSync, and an owner boots only after `runAlone`, which makes it Stale. So while the record is
  * InSync in the term of the stop, the VM has not run since, and a standby that holds the end of that stop may request an ordinary
  * takeover. Both requests are made on the same version, so the quorum grants one of them. It needs no rule of its own for this.
+ *
+ * The same holds after a blackout for a standby that was declared in sync in a session with durable commits: while that declaration
+ * stands, clients have seen no commit that is not on its storage. It needs no request for this, but waits until any output lease has
+ * expired, and an owner that is alive or has returned too could ask first.
  *
  * The owner checks its volumes before `runAlone`, so that one that cannot boot leaves this choice open.
  *
  * The standby then owns the VM but has only its disks, and its next engine boots them.
  */
 import type { QuorumRecord } from "./quorum-record.ts";
-import type { Side } from "./side-state.ts";
+import type { Declaration } from "./replica-record.ts";
+import type { Side, StandbyState } from "./side-state.ts";
 import type { Draft } from "./step.ts";
 
+type Waiting = Extract<StandbyState, { readonly tag: "waiting" }>;
+
+/** Volumes that were rolled back to an earlier session of the same term have missed the latest declaration. */
+function isStillDeclared(
+  { node, record }: Pick<Side, "node" | "record">,
+  { term, version }: { readonly term: number; readonly version: number | undefined },
+): boolean {
+  const isLaterSync = record?.lastRequestId.endsWith(":declareInSync") === true && record.version !== version;
+  return record?.peer === node && record.peerState === "InSync" && record.term === term && !isLaterSync;
+}
+
+/** False once the record shows that the VM has run without these volumes. A standby in a session has read none since. */
+export const hasAllCommits = (side: Pick<Side, "node" | "record">, durableSince: Declaration | undefined): boolean =>
+  durableSince !== undefined &&
+  ((side.record?.version ?? 0) < durableSince.version || isStillDeclared(side, durableSince));
+
 /** Explains why a standby must not start the VM. `stoppedTerm`: its volumes hold the end of a clean stop in that term. */
-function findColdStartRefusal(
-  { node, generation }: Side,
-  record: QuorumRecord,
-  stoppedTerm: number | undefined,
-): string | undefined {
+function findColdStartRefusal(side: Side, record: QuorumRecord, stoppedTerm: number | undefined): string | undefined {
   if (stoppedTerm === undefined) {
     return "its volumes do not hold the end of a clean stop";
   }
-  // Volumes that were rolled back to an earlier stop of the same term have missed the latest declaration.
-  const isLaterSync = record.lastRequestId.endsWith(":declareInSync") && record.version !== generation?.syncedVersion;
-  return record.peer === node && record.peerState === "InSync" && record.term === stoppedTerm && !isLaterSync
+  return isStillDeclared(side, { term: stoppedTerm, version: side.generation?.syncedVersion })
     ? undefined
     : `${record.owner} may have run the VM since it stopped`;
 }
 
-/** To be called whenever a waiting standby has read the record. A primary on a link is running the VM. */
-export function claimColdStart(draft: Draft, stoppedTerm: number | undefined): Draft {
-  const { side } = draft;
-  const { ask, record, coldStart, links } = side;
-  if (ask !== null && ask.request.expectedVersion === record?.version) {
+/** A primary on a link is running the VM. While a stopped VM is being started, its owner's volumes may have been changed. */
+const mayBootAfterBlackout = (side: Side, { durableSince }: Waiting): boolean =>
+  durableSince !== undefined &&
+  side.links.length === 0 &&
+  (side.coldStart ?? "Claim") === "Claim" &&
+  isStillDeclared(side, durableSince);
+
+/** To be called whenever a waiting standby has read the record. */
+export function claimColdStart(draft: Draft, state: Waiting): Draft {
+  const { ask, record, coldStart, links, timers } = draft.side;
+  if (ask !== null && ask.request.expectedVersion === record?.version && (ask.inFlight || ask.mayBeDelivered)) {
     return ask.inFlight
       ? draft
       : draft.set({ ask: { ...ask, inFlight: true } }).add({ tag: "askQuorum", request: ask.request });
   }
-  draft.set({ ask: null }); // A request on an older version can only be refused.
+  draft.set({ ask: null }); // It has not arrived, or is on an older version and can only be refused.
+  if (mayBootAfterBlackout(draft.side, state)) {
+    return timers.includes("bootGrace") ? draft : draft.arm("bootGrace");
+  }
+  draft.disarm("bootGrace");
   if (coldStart !== "Claim" || links.length > 0 || record === null) {
     return draft;
   }
-  const refusal = findColdStartRefusal(side, record, stoppedTerm);
+  const refusal = findColdStartRefusal(draft.side, record, state.stoppedTerm);
   if (refusal === undefined) {
     return draft.requestChange({ tag: "takeOver" });
   }
-  const message = `${side.node} cannot start the VM, because ${refusal}: start it on ${record.owner}`;
+  const message = `${draft.side.node} cannot start the VM, because ${refusal}: start it on ${record.owner}`;
   return draft.add({ tag: "reportRefusal", code: "NotStandby", message });
 }
+
+/** To be called when a waiting standby's `bootGrace` has passed, without a link and with a quorum that responds. */
+export const claimAfterBlackout = (draft: Draft, state: Waiting): Draft =>
+  mayBootAfterBlackout(draft.side, state) ? draft.requestChange({ tag: "takeOver" }) : draft;
 
 /** An owner that waits leaves the choice open. Once the record is Stale there is none. */
 export const defersColdStart = ({ coldStart, record }: Side): boolean =>

@@ -9,6 +9,7 @@ export type EngineContent = {
   readonly time?: string | undefined;
   readonly message?: string | undefined;
   readonly isCleanStop?: boolean | undefined;
+  readonly hasAllCommits?: boolean | undefined;
   readonly isChecked?: boolean | undefined;
   readonly generation?: Generation | undefined;
   readonly serial?: PrimarySerial | undefined;

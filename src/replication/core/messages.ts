@@ -188,7 +188,7 @@ export const aMessage = aVariant({
   changesEnd: { session: aName, knownDisks: aList(aNumber), doubts: optional(aList(orNull(aComparisonReason))) },
   /** All disks were compared, and every difference is on its way. */
   disksCompared: { session: aName },
-  /** The primary has durably stored a replica record with this serial. */
+  /** The sender has durably stored a replica record with this serial; see provenance.ts. */
   recordStored: { session: aName, serial: aPrimarySerial },
   /** The standby has synced its disks up to the end of `epoch`, and has stored that position. */
   durable: { session: aName, epoch: aNumber },

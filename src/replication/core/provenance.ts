@@ -15,7 +15,10 @@ const PROOFS = ["Disputed", "LegacyStandby", "LegacyPrimary", "Recorded", "Compa
 export type ContentProof = ParsedBy<typeof aContentProof>;
 export const aContentProof = anEnum(...PROOFS);
 
-/** A primary's `sharedSerial`. Only serials of the same lineage can be compared: the same volumes, term and override. */
+/**
+ * A primary's `sharedSerial`. Only serials of the same lineage can be compared: the same volumes, term and override. A standby
+ * with durable commits reports the one that it would have as the primary of the next term.
+ */
 export type PrimarySerial = ParsedBy<typeof aPrimarySerial>;
 export const aPrimarySerial = aLenientObject({ lineage: aName, serial: aNumber });
 
@@ -24,9 +27,9 @@ export const aProvenance = aLenientObject({
   proof: aContentProof,
   /** The boot of the node in which the record was stored. */
   boot: aName,
-  /** The serial of the last record that followed writes which the standby has too. Running alone does not raise it. */
+  /** The serial of the last record that followed writes which the peer has too. Running alone does not raise it. */
   sharedSerial: aNumber,
-  /** On a standby: the latest serial that its primary has reported as durable. */
+  /** The latest serial that the peer has reported as durable. It is checked when the peer connects as the primary. */
   primary: optional(aPrimarySerial),
 });
 

@@ -45,6 +45,10 @@ const aVolume = aLenientObject({
   template: optional(aName),
 });
 
+/** The version of the quorum record that declared a standby in sync. */
+export type Declaration = ParsedBy<typeof aDeclaration>;
+const aDeclaration = aLenientObject({ term: aNumber, version: aNumber });
+
 export type ReplicaRecord = ParsedBy<typeof aReplicaRecord>;
 export const aReplicaRecord = aLenientObject({
   version: refined(aNumber, (version) => version === 1, "is not 1"),
@@ -56,6 +60,8 @@ export const aReplicaRecord = aLenientObject({
   time: optional(aName),
   generation: optional(aGeneration),
   provenance: optional(aProvenance),
+  /** Set on a standby in a session with durable commits (cold-start.ts). Removed by a resync, and when the VM is stopped. */
+  durableSince: optional(aDeclaration),
   /** Absent in a record that was derived from the generation of an earlier release, until the volumes are seen. */
   volumes: optional(aList(aVolume, 66)),
   /** Only beside an image: its name among `volumes`. */

@@ -15,6 +15,7 @@ import type {
   SyncBasis,
 } from "./messages.ts";
 import type { QuorumOutcome, QuorumRecord, QuorumRequest } from "./quorum-record.ts";
+import type { Declaration } from "./replica-record.ts";
 
 /** The timers a side may have armed; each at most once. Durations are in timing.ts. */
 export type TimerName =
@@ -37,7 +38,9 @@ export type TimerName =
   /** Primary: output has been buffered too long without a response from the quorum. */
   | "heldTooLong"
   /** Owner without a guest: time for a standby that holds its memory to take over. */
-  | "coldGrace";
+  | "coldGrace"
+  /** Standby with only its disks: time for the owner to continue or boot the VM; see cold-start.ts. */
+  | "bootGrace";
 
 /** The cause of the last link's loss, which determines a standby's grace period. */
 export type LinkLossCause = "closed" | "silent";
@@ -119,6 +122,7 @@ export type StandbyState =
       readonly holds: StandbyPosition | null;
       /** Its volumes hold the end of a clean stop in this term. */
       readonly stoppedTerm?: number;
+      readonly durableSince?: Declaration;
       /** The copy that was interrupted last. */
       readonly interrupted?: { readonly session: SessionId };
     }
@@ -211,6 +215,8 @@ export type SideEvent =
       readonly holds: StandbyPosition | null;
       /** The volumes hold the end of a clean stop in this term. */
       readonly stoppedTerm?: number | undefined;
+      /** The volumes have every commit that clients have seen under this declaration. */
+      readonly durableSince?: Declaration | undefined;
     }
   /** Precedes `guestReady`. `isLost`: no disk has any of the VM's data. */
   /** Instead of a QEMU: a restore or a failback is about to write to the volumes, which needs the permission to boot. */

@@ -14,7 +14,7 @@
  *   may take over, and only we can change that.
  * - Otherwise output leaves only up to an epoch that the standby acknowledged in this session.
  * - A standby requests a takeover only with a complete state, and drops that claim before its first byte is overwritten.
- *   After a clean stop its disks are that state (cold-start.ts).
+ *   After a clean stop, and after a blackout with durable commits, its disks are that state (cold-start.ts).
  * - A FaultTolerant standby is declared in sync only after its load check, and gets a hand-over only after it has loaded the state.
  * - Volumes that are Empty or Inconsistent (replica-record.ts) are never booted, and so never copied to the peer.
  * - Terms and epochs never decrease.

@@ -20,13 +20,13 @@
  * loaded the final state of a switchover still takes over like any other. If the guest stays on the primary instead, it needs a new
  * QEMU, which it gets only when the next session begins: until then a hand-over may have been granted.
  *
- * Except after a clean stop (cold-start.ts), only `holding` allows a takeover. The first frame of a new session ends it, before
+ * Except in a cold start (cold-start.ts), only `holding` allows a takeover. The first frame of a new session ends it, before
  * a byte of the state is overwritten. While a quorum request may be in flight, no session is accepted: a late grant would make us
  * owner of a partial copy.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
-import { claimColdStart } from "./cold-start.ts";
+import { claimAfterBlackout, claimColdStart } from "./cold-start.ts";
 import { missesOverride, releaseVolumes } from "./generation-conflict.ts";
 import { advanceAsOwner, advanceAsStandby } from "./generation.ts";
 import { type StandbyPosition, type Message, PROTOCOL_VERSION } from "./messages.ts";
@@ -199,7 +199,7 @@ function whileWaiting(draft: Draft, event: SideEvent, state: StateOf<"waiting">)
           ...state,
           ready: true,
           holds: event.holds,
-          ...omitUndefined({ stoppedTerm: event.stoppedTerm }),
+          ...omitUndefined({ stoppedTerm: event.stoppedTerm, durableSince: event.durableSince }),
         })
         .add({ tag: "openLinks", as: "listen" })
         .arm("look");
@@ -210,21 +210,26 @@ function whileWaiting(draft: Draft, event: SideEvent, state: StateOf<"waiting">)
       return draft.end("failed", "the standby's QEMU could not be started");
     case "received":
       return onSyncBegin(draft, event.link, event.message);
+    case "linkUp":
+      return draft.disarm("bootGrace");
     case "timerFired":
-      return draft.side.links.length === 0 ? draft.add({ tag: "readRecord" }) : draft;
+      return event.timer === "bootGrace" ? claimAfterBlackout(draft, state) : poll(draft);
     case "recordRead":
     case "quorumAnswered":
       if (draft.side.record?.owner === draft.side.node) {
         return draft.end("restart", "this replica owns the VM but has only its disks");
       }
-      return schedulePoll(event.tag === "recordRead" ? claimColdStart(draft, state.stoppedTerm) : draft);
+      return schedulePoll(event.tag === "recordRead" ? claimColdStart(draft, state) : draft);
     case "recordUnread":
     case "linkDown":
-      return schedulePoll(draft);
+      // A live owner cannot ask first while the quorum is down.
+      return schedulePoll(draft.disarm("bootGrace"));
     default:
       return draft;
   }
 }
+
+const poll = (draft: Draft): Draft => (draft.side.links.length === 0 ? draft.add({ tag: "readRecord" }) : draft);
 
 function schedulePoll(draft: Draft): Draft {
   return draft.side.links.length === 0 ? draft.arm("look") : draft;

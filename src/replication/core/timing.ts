@@ -44,6 +44,8 @@ export type Timing = {
   readonly recheckMs: number;
   readonly heldTooLongMs: number;
   readonly coldGraceMs: number;
+  /** Longer than the lease, and than an owner needs for `coldGraceMs` and the start of its QEMU. */
+  readonly bootGraceMs: number;
   readonly retryFirstMs: number;
   readonly retryMaxMs: number;
   readonly pollMs: number;
@@ -71,6 +73,7 @@ export function planTiming(detectionTimeoutMs: number = DETECTION_TIMEOUT_MS): T
     recheckMs: 30_000,
     heldTooLongMs: 2_000,
     coldGraceMs: 5_000,
+    bootGraceMs: Math.max(15_000, detectionTimeoutMs * 2),
     retryFirstMs: 20,
     retryMaxMs: 1_000,
     pollMs: 1_000,
@@ -110,6 +113,8 @@ export function timerMs(
       return timing.heldTooLongMs;
     case "coldGrace":
       return timing.coldGraceMs;
+    case "bootGrace":
+      return timing.bootGraceMs;
   }
 }
 

@@ -147,6 +147,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
     shape: aLayout,
     holds: orNull(anObject({ session: aLongText, epoch: aNumber })),
     stoppedTerm: optional(aNumber),
+    durableSince: optional(anObject({ term: aNumber, version: aNumber })),
   },
   restorePending: {},
   volumesChecked: { isUnbootable: aBoolean, isLost: aBoolean },
@@ -187,6 +188,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
       "recheck",
       "heldTooLong",
       "coldGrace",
+      "bootGrace",
     ),
   },
 };

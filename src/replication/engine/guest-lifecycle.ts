@@ -109,9 +109,12 @@ export class GuestLifecycle {
     this.#parts.guest?.gate?.setMode("held");
     const layout = this.#parts.attached.layout();
     if (layout !== null) {
-      const { volumes, changes } = this.#parts;
+      const { volumes, changes, disks } = this.#parts;
       const stoppedTerm = volumes.content?.state === "Consistent" ? changes.cleanStop?.term : undefined;
-      this.#parts.post({ tag: "guestReady", shape: layout, holds, stoppedTerm });
+      // A clean stop has rules of its own, also if the record of the volumes could not be updated then.
+      const mayBoot = stoppedTerm === undefined && disks.listFailed().length === 0;
+      const durableSince = mayBoot ? volumes.durableSince : undefined;
+      this.#parts.post({ tag: "guestReady", shape: layout, holds, stoppedTerm, durableSince });
     }
   }
 

@@ -39,7 +39,7 @@ async function startEngine(role: keyof typeof STATES) {
   const events: SideEvent[] = [];
   const problems = new Problems(silentLog);
   const parts = {
-    config,
+    config: { ...config, checkpoint: {} },
     side,
     volumes,
     problems,

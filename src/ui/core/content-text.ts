@@ -5,7 +5,7 @@ import { listNodes, type ProtectedVmView } from "../../cluster/core/objects/vm-v
 import type { Column } from "../../lib/table.ts";
 import type { DescribedField } from "./described-fields.ts";
 
-export type ContentView = Pick<ReplicaContent, "state" | "time" | "message">;
+export type ContentView = Pick<ReplicaContent, "state" | "time" | "message" | "hasAllCommits">;
 
 /** `content` is undefined while it is unknown. */
 export type ReplicaView = { readonly node: string; readonly content?: ContentView | undefined };
@@ -23,7 +23,7 @@ export function formatContent(content: ContentView | undefined): string {
   if (content === undefined) {
     return "Unknown";
   }
-  const { state, time, message } = content;
+  const { state, time, message = content.hasAllCommits === true ? "has all commits" : undefined } = content;
   const when =
     time === undefined ? "" : ` ${state === "Consistent" ? "as of" : "since"} ${time.replace(/[.]\d+Z$/, "Z")}`;
   return `${state}${when}${message === undefined ? "" : ` (${message})`}`;

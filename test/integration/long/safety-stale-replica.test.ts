@@ -34,7 +34,7 @@ function createHaltingImage(directory: string) {
   return { kernel, initrd: kernel };
 }
 
-function withHosts({ isBlock = false, release = "" }, body: (hosts: Scenario) => Promise<void>): Promise<void> {
+function withHosts({ isBlock = false, release = "", checkpoint = {} }, body: (hosts: Scenario) => Promise<void>): Promise<void> {
   return withLab({ volatileCaches: true }, async (lab) => {
     if (release !== "") {
       buildEarlierRelease(lab, release);
@@ -49,7 +49,7 @@ function withHosts({ isBlock = false, release = "" }, body: (hosts: Scenario) =>
         lab.storageOf(host).addDevice(diskOf({ guest }, host));
       }
     }
-    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });
+    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree, checkpoint });
     cluster.start();
     await cluster.waitUntilProtected(waitTimeoutMs);
     await body({ lab, cluster, guest });
@@ -165,6 +165,35 @@ test(
       await forceOwnerOnHost(cluster, "b", guest.name, waitTimeoutMs);
       await cluster.waitFor("B runs the VM", ([view]) => view?.sides.b?.report?.state === "alone", waitTimeoutMs);
       expect(hasWrites(hosts, "b")).toBe(true);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "a standby whose server is reverted to a snapshot boots after a blackout, but does not overwrite the former owner",
+  () =>
+    withHosts({ checkpoint: { durableCommits: true } }, async (hosts) => {
+      const { lab, cluster } = hosts;
+      const readNumber = (host: PairHost, pattern: RegExp): number =>
+        Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);
+      await cluster.waitFor(
+        "the standby has all commits",
+        ([view]) => view?.sides.b?.report?.content?.hasAllCommits === true,
+        waitTimeoutMs,
+      );
+      const snapshot = await lab.storageOf("b").snapshot();
+      const serial = readNumber("b", /"serial":(\d+)/);
+      await write(hosts);
+      const isReported = (): boolean => readNumber("a", /"primary":{[^}]*"serial":(\d+)/) > serial;
+      await cluster.waitFor("the primary has stored the standby's serial", isReported, waitTimeoutMs);
+      lab.storageOf("a").sync();
+      await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+      await lab.storageOf("b").revert(snapshot);
+      cluster.powerOn("b");
+      await cluster.waitFor("B runs the VM", ([view]) => view?.sides.b?.report?.state === "alone", waitTimeoutMs);
+      cluster.powerOn("a");
+      await waitForProblem(hosts, "b", "reverted", "force-owner", "host-a");
+      expect([hasWrites(hosts, "a"), hasWrites(hosts, "b")]).toEqual([true, false]);
     }),
   TIMEOUT_MS,
 );

@@ -3,8 +3,8 @@
  * earlier time, also on a standby that is still receiving the VM's memory.
  */
 import type { PairReport } from "../objects/cluster-objects.ts";
-import type { PairSide, PairView } from "./pair-view.ts";
-import { findOwnerSide, findRunningSide } from "./power-view.ts";
+import { type PairSide, type PairView, peerOf } from "./pair-view.ts";
+import { findOwnerSide, findRunningSide, isStopRequested } from "./power-view.ts";
 
 /**
  * - `current`: proven to have them.
@@ -66,4 +66,11 @@ export function evaluateSideCopy(view: PairView, side: PairSide): CopyState {
     owner: (running ?? findOwnerSide(view)).node,
     run: running === undefined ? "off" : whileRunning,
   });
+}
+
+/** Finds the standby that boots the VM without a request, if the owner does not. A requested start has its own rules. */
+export function findBootingStandby(view: PairView): PairSide | undefined {
+  const peer = peerOf(view, findOwnerSide(view));
+  const isDown = findRunningSide(view) === undefined && !isStopRequested(view) && view.notes.coldStart === undefined;
+  return isDown && peer.report?.content?.hasAllCommits === true ? peer : undefined;
 }

@@ -16,7 +16,7 @@ import { isNodeReady, LOSS_GRACE_MS } from "../objects/node-eligibility.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findStartProblem } from "./start-check.ts";
 import { findSchedulerRefusal } from "../pair/unschedulable.ts";
-import { evaluateSideCopy } from "../guest/copy-state.ts";
+import { evaluateSideCopy, findBootingStandby } from "../guest/copy-state.ts";
 import { adviseOverride } from "./replica-choice.ts";
 import { findStartFailure } from "./start-failure.ts";
 import { isCheckingVolumes } from "./volume-check.ts";
@@ -58,11 +58,19 @@ function failsOnlyOn({ observed: { launchers, nowMs } }: GuestContext, view: Pai
   return isPeersTurn && fails(owner) && !fails(peerOf(view, owner));
 }
 
+/** True if a standby boots the VM by itself, and needs nothing but time for that. */
+const isBootingOnStandby = (context: GuestContext, view: PairView): boolean => {
+  const standby = findBootingStandby(view);
+  return standby !== undefined && findProblem(context, view, standby) === undefined;
+};
+
 /** True while the other replica is expected to start the VM in the owner's place. */
 export function isStartingOnPeer(context: GuestContext, view: PairView): boolean {
   const next = planColdStart(context, view, view.pair.spec.power);
+  if (next === undefined) {
+    return isBootingOnStandby(context, view);
+  }
   return (
-    next !== undefined &&
     !isCheckingVolumes(view) &&
     next.node !== findOwnerSide(view).node &&
     elapsedSince(Date.parse(next.since), context.observed.nowMs) < CLAIM_TIMEOUT_MS
@@ -108,7 +116,7 @@ export function findBlockedStart(
 ): { readonly reason: StalledReason; readonly message: string } | undefined {
   const owner = findOwnerSide(view);
   const problem = isOverdue(context, view, owner) ? findProblem(context, view, owner) : undefined;
-  if (problem === undefined) {
+  if (problem === undefined || isBootingOnStandby(context, view)) {
     return undefined;
   }
   const peer = peerOf(view, owner);
@@ -123,9 +131,16 @@ export function findBlockedStart(
 /** Names the remedies for a VM that waits for its owner's node. Undefined if that is Ready, because the VM may then run there. */
 export function adviseOnLostOwner(context: GuestContext, view: PairView): string | undefined {
   const owner = findOwnerSide(view);
-  return findRunningSide(view) === undefined && isLost(owner, context.observed.nowMs) && !isNodeReady(owner.state.node)
-    ? `bring ${owner.node} back, which may have newer data; otherwise, once it is certain to be off, ${adviseOverride(context, view, owner, { mayPeerBeUp: false })}`
-    : undefined;
+  if (findRunningSide(view) !== undefined || !isLost(owner, context.observed.nowMs) || isNodeReady(owner.state.node)) {
+    return undefined;
+  }
+  const standby = findBootingStandby(view);
+  if (standby === undefined) {
+    return `bring ${owner.node} back, which may have newer data; otherwise, once it is certain to be off, ${adviseOverride(context, view, owner, { mayPeerBeUp: false })}`;
+  }
+  return isSideDown(standby)
+    ? `bring ${owner.node} or ${standby.node} back; either boots the VM if the replicas were in sync`
+    : `${standby.node} boots the VM once the quorum confirms that its replica was in sync`;
 }
 
 /** Most causes are brief, especially after a node has booted. A VM that is not being started may still fail over. */

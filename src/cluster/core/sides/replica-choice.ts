@@ -5,6 +5,7 @@ import { isSameJson } from "../../../lib/json-merge.ts";
 import { findPeerConflict } from "../../../replication/core/generation.ts";
 import { describeUnbootable } from "../../../replication/core/override-refusal.ts";
 import { hasGoneBack } from "../../../replication/core/provenance.ts";
+import { findBootingStandby } from "../guest/copy-state.ts";
 import { type PairSide, type PairView, peerOf, viewFutureSide } from "../guest/pair-view.ts";
 import { isSideDown } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
@@ -110,13 +111,17 @@ function formatChoice(
 
 const CHOICES_SHOWN_MAX = 2;
 
-/** Advises the overrides that would work, except one for `rejected`. */
+/** Advises the overrides that would work, except one for `rejected`, unless the other replica needs none. */
 export function adviseOverride(
   context: GuestContext,
   view: PairView,
   rejected?: Pick<PairSide, "vmiName">,
   { mayPeerBeUp = true }: { readonly mayPeerBeUp?: boolean } = {},
 ): string {
+  const standby = rejected && findBootingStandby(view);
+  if (standby !== undefined && !isSameJson(standby.vmiName, rejected?.vmiName)) {
+    return `wait for ${standby.node}, which boots the VM by itself if its replica was in sync`;
+  }
   const choices = listReplicaChoices(context, view).filter(
     ({ side, blocker }) => blocker === undefined && !isSameJson(side.vmiName, rejected?.vmiName),
   );

@@ -52,3 +52,37 @@ test.each([
   expect(greet(granted, 7)).toEqual([]);
   expect(greet(granted, 6)).toMatchObject([{ tag: "refuse", code: "PrimaryOutdated" }]);
 });
+
+test.each([
+  { serial: 7, responses: [] },
+  { serial: 6, responses: [{ tag: "refuse", code: "PrimaryOutdated" }] },
+])("a standby that has reported the serial 7 and boots with $serial gets $responses", ({ serial, responses }) => {
+  const owner = advanceAsOwner(undefined, inSync);
+  const session = { session: `${inSync.term}.old.1`, link: "link" };
+  const sent: Message[] = [];
+  const links = { connection: () => ({ revision: 9 }), closeLink: () => undefined };
+  const provenance = {};
+  const formerOwner = create({
+    side: { state: { role: "primary", tag: "protected", ...session } },
+    volumes: {
+      content: { state: "Consistent" },
+      provenance,
+      updateProvenance: (change: object) => Object.assign(provenance, change),
+    },
+    links: { ...links, send: (_link: string, message: Message) => sent.push(message) },
+    problems: { recordSent: () => undefined },
+  });
+  const standby = create({
+    side: { state: { role: "standby", tag: "holding", ...session }, generation: { ...owner, isOwner: false } },
+    volumes: { durableSince: { term: inSync.term, version: inSync.version }, readSerial: serialOf(7) },
+    links: { ...links, send: (link: string, message: Message) => formerOwner.receive(link, message) },
+  });
+  for (let seconds = 0; seconds < 10; seconds += 1) {
+    standby.tick();
+  }
+  const takenOver = { ...alone, term: alone.term + 1 };
+  const booted = create({ side: { record: takenOver }, volumes: { readSerial: serialOf(serial) } });
+  const hello = { tag: "hello", engine: "new", generation: advanceAsOwner(undefined, takenOver) } as Message;
+  formerOwner.receive("link", booted.complete(hello));
+  expect(sent).toMatchObject(responses);
+});

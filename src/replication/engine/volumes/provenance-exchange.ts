@@ -6,6 +6,7 @@ import {
   type ContentProof,
   decideVerificationPolicy,
   hasGoneBack,
+  type PrimarySerial,
   type VerificationPolicy,
 } from "../../core/provenance.ts";
 import { PROVENANCE_REVISION } from "../../core/revision.ts";
@@ -17,7 +18,7 @@ import type { ReplicaVolumes } from "./replica-volumes.ts";
 
 type ExchangeParts = {
   readonly side: Side;
-  readonly volumes: Pick<ReplicaVolumes, "content" | "provenance" | "updateProvenance" | "readSerial">;
+  readonly volumes: Pick<ReplicaVolumes, "content" | "durableSince" | "provenance" | "updateProvenance" | "readSerial">;
   readonly links: {
     connection(link: string): { readonly revision: number } | undefined;
     send(link: string, message: Message): void;
@@ -34,12 +35,16 @@ function findSharedGeneration({ record }: Side, generation: Generation | undefin
   return isForced ? override.basis : generation;
 }
 
+/** A report makes the peer store its record, and so report too. Without a limit the two would do that every second. */
+const STANDBY_REPORT_TICKS = 10;
+
 export class ProvenanceExchange {
   readonly #parts: ExchangeParts;
   #standbyProof: ContentProof | undefined;
-  /** The session and the serial of the last report to the standby. */
+  /** The session and the serial of the last report to the peer. */
   #reported: string | undefined;
-  /** The primary's engine from which the last report came. */
+  #ticks = 0;
+  /** The primary's engine in the session of the last report. */
   #reporter: string | undefined;
 
   constructor(parts: ExchangeParts) {
@@ -102,12 +107,21 @@ export class ProvenanceExchange {
   /** Call this once a second. */
   tick(): void {
     const { volumes, side } = this.#parts;
-    const serial = side.state.tag === "protected" ? volumes.readSerial(side.generation) : undefined;
+    this.#ticks += 1;
+    const serial = side.state.tag === "protected" ? volumes.readSerial(side.generation) : this.#readStandbySerial();
     const key = [sessionOf(side), serial?.serial].join();
     if (serial !== undefined && key !== this.#reported) {
       this.#reported = key;
       this.#send((session) => ({ tag: "recordStored", session, serial }));
     }
+  }
+
+  /** A standby that may boot by itself must not overwrite the former primary if its server was reverted to a snapshot before. */
+  #readStandbySerial(): PrimarySerial | undefined {
+    const { volumes, side } = this.#parts;
+    const { generation } = side;
+    const isDue = this.#ticks % STANDBY_REPORT_TICKS === 0 && volumes.durableSince !== undefined;
+    return isDue ? volumes.readSerial(generation && { ...generation, term: generation.term + 1 }) : undefined;
   }
 
   /** A hello of the engine that has made the report may simply be older than that. */
@@ -125,7 +139,7 @@ export class ProvenanceExchange {
     return true;
   }
 
-  /** Returns false without a session whose standby knows the message. */
+  /** Returns false without a session whose peer knows the message. */
   #send(create: (session: string) => Message): boolean {
     const { side, links } = this.#parts;
     const [session, link] = [sessionOf(side), linkOf(side) ?? ""];

@@ -274,6 +274,51 @@ test.each(["system and data", "system", "data"])(
   },
 );
 
+describe("a standby that was declared in sync with durable commits", () => {
+  const declaration = { term: standby.term, version: standby.syncedVersion };
+  const startStandby = async () => (await startEngine({ state: waiting, generation: standby })).volumes;
+
+  /** In HighAvailability the declaration may arrive before the end of the resync is recorded. */
+  async function declare(): Promise<ReplicaVolumes> {
+    const volumes = await startStandby();
+    await volumes.beginOverwrite();
+    volumes.setDurableSince(declaration);
+    expect(volumes.durableSince).toBeUndefined();
+    await volumes.markConsistent(Promise.resolve());
+    return volumes;
+  }
+
+  test("knows that after a power loss, and after its next engine has accepted the volumes", async () => {
+    await declare();
+    const volumes = await startStandby();
+    expect(volumes.durableSince).toEqual(declaration);
+    await volumes.markConsistent();
+    expect((await startStandby()).durableSince).toEqual(declaration);
+  });
+
+  test.each<[string, (volumes: ReplicaVolumes) => unknown]>([
+    ["a resync", (volumes) => volumes.beginOverwrite().then(() => volumes.markConsistent())],
+    ["a stop", (volumes) => (volumes.setDurableSince(undefined), volumes.close("unknown"))],
+    ["the loss of a volume", () => createImage("data")],
+    ["a restore on another node", () => fs.rmSync(at("state"), { recursive: true })],
+    ["the acceptance of other content", () => fs.writeFileSync(at("state/generations/web@a.restored"), "")],
+    [
+      "the rollback of a volume within the session",
+      async (volumes) => {
+        const restore = backUp("data");
+        await volumes.markConsistent();
+        restore();
+      },
+    ],
+  ])("does not after %s", async (_, change) => {
+    await change(await declare());
+    const volumes = await startStandby();
+    expect(volumes.durableSince).toBeUndefined();
+    await volumes.markConsistent();
+    expect((await startStandby()).durableSince).toBeUndefined();
+  });
+});
+
 test("a power loss between the records of two images is no rollback", async () => {
   await boot();
   const restores = ["data", "state/generations"].map(backUp);

@@ -12,7 +12,7 @@ import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { FORCE_SOLE_USER } from "../../core/forced-store.ts";
 import type { Generation } from "../../core/generation.ts";
 import { deriveProvenance, type PrimarySerial, type Provenance } from "../../core/provenance.ts";
-import { deriveRecord, findEntry, hasOtherHistory, type ReplicaRecord } from "../../core/replica-record.ts";
+import { type Declaration, deriveRecord, findEntry, hasOtherHistory, type ReplicaRecord } from "../../core/replica-record.ts";
 import type { Side } from "../../core/side-state.ts";
 import { describeContent, type VolumeLoss } from "../../core/volume-loss.ts";
 import type { GenerationStore } from "../disks/generation-store.ts";
@@ -95,6 +95,27 @@ export class ReplicaVolumes {
     const provenance = { ...this.provenance, ...change };
     if (this.#record !== undefined && this.#trackers !== undefined && !isSameJson(provenance, this.provenance)) {
       this.#record = { ...this.#record, provenance };
+      this.#store().catch(() => undefined); // `problem` reports it, and a later tick repeats it.
+    }
+  }
+
+  /**
+   * The declaration under which this standby has every commit. The node's record must have it too, because volumes from a backup
+   * bring along that of the session in which it was taken.
+   */
+  get durableSince(): Declaration | undefined {
+    const { generation } = this.#options.side();
+    const stored = this.#stored ?? (this.#inspection === undefined ? this.#record : this.#inspection.onNode);
+    const { state, durableSince } = this.#record ?? {};
+    const isOfStandby = generation?.isOwner === false && generation.term === durableSince?.term;
+    const isIntact = state === "Consistent" && stored?.state === state && this.#losses.size === 0;
+    return isOfStandby && isIntact && isSameJson(durableSince, stored.durableSince) ? durableSince : undefined;
+  }
+
+  setDurableSince(durableSince: Declaration | undefined): void {
+    const isChanged = !isSameJson(durableSince, this.#record?.durableSince);
+    if (this.#record !== undefined && this.#trackers !== undefined && isChanged) {
+      this.#record = { ...this.#record, durableSince };
       this.#store().catch(() => undefined); // `problem` reports it, and a later tick repeats it.
     }
   }
@@ -364,6 +385,7 @@ export class ReplicaVolumes {
       (isRefreshed && !isSameJson(now.volumes, stored.volumes)) ||
       (now.time !== stored.time && (!isCurrent || this.#ticks % TIME_TICKS === 0)) ||
       now.generation !== stored.generation ||
+      now.durableSince !== stored.durableSince ||
       !isSameJson(now.provenance, stored.provenance)
     );
   }
@@ -377,6 +399,8 @@ export class ReplicaVolumes {
   /** Begins to track the volumes, if necessary. Those that are new or were lost get a new identity. */
   #track(state: ReplicaRecord["state"]): void {
     const isNewVm = !this.#hasHistory;
+    const trusted = this.#trackers === undefined ? this.durableSince : this.#record?.durableSince;
+    const durableSince = state === "Consistent" ? trusted : undefined;
     const isUnused = (isNewVm && this.#options.side().state.tag === "booting") || this.isLost;
     const createTracker = (volume: ReplicaVolume): VolumeTracker => {
       const known = isNewVm || this.#losses.has(volume.name) ? undefined : findEntry(this.#record, volume.name);
@@ -392,7 +416,7 @@ export class ReplicaVolumes {
     };
     this.#trackers ??= new Map(this.#inspection?.volumes.map((volume) => [volume.name, createTracker(volume)]));
     const time = state === "Inconsistent" && this.#record?.state === state ? this.#record.time : encodeTime(Date.now());
-    this.#record = { ...this.#createRecord(state), time };
+    this.#record = { ...this.#createRecord(state), time, durableSince };
     this.#record = this.#encode();
   }
 
@@ -422,8 +446,8 @@ export class ReplicaVolumes {
   #encodeNext(): ReplicaRecord {
     const encoded = this.#encode();
     const serial = encoded.serial + 1;
-    const isShared =
-      this.#hasUnstoredWrites && this.#stored !== undefined && this.#options.side().state.tag === "protected";
+    const isInSync = ["protected", "holding"].includes(this.#options.side().state.tag);
+    const isShared = this.#hasUnstoredWrites && this.#stored !== undefined && isInSync;
     return { ...encoded, serial, ...(isShared ? { provenance: { ...this.provenance, sharedSerial: serial } } : {}) };
   }
 
