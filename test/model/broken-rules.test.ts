@@ -4,6 +4,7 @@ import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts
 import { assumeResponse } from "../../src/replication/core/revision.ts";
 import { step } from "../../src/replication/core/side.ts";
 import type { Effect, Side, SideEvent, Step } from "../../src/replication/core/side-state.ts";
+import { bootWithoutProof, leaseAtDeclaration, releaseBeforeAck } from "../fixtures/replication/durable-mutants.ts";
 import { type Configuration, runConfiguration } from "./configurations.ts";
 import { productionRules, type Rules } from "./shell.ts";
 
@@ -56,7 +57,46 @@ const withoutWaitingFor =
     return { side: next.side, effects: [...done.effects.filter((effect) => effect !== sent), ...next.effects] };
   };
 
+const blackout = { durableCommits: true, mode: "HighAvailability", mayBootCold: true, faults: ["blackout"] } as const;
+
 const brokenRules: readonly Broken[] = [
+  ...(["FaultTolerant", "HighAvailability"] as const).map((mode): Broken => ({
+    ...blackout,
+    rule: `an epoch is acknowledged before its sync in ${mode}`,
+    mode,
+    budget: { ...small.budget, epochs: 1 },
+    rules: { afterSync: ["resumed"] },
+    finds: /may lack the commits/,
+  })),
+  {
+    ...blackout,
+    rule: "resumed acknowledges epochs that are not synced",
+    links: 2,
+    budget: { ...small.budget, faults: 2 },
+    faults: ["blackout", "linkPreferred"],
+    rules: { afterSync: ["ack"] },
+    finds: /may lack the commits/,
+  },
+  {
+    ...blackout,
+    rule: "a packet passes the leased gate before the acknowledgement",
+    rules: { step: releaseBeforeAck },
+    finds: /which the standby never held/,
+  },
+  {
+    ...blackout,
+    rule: "the lease begins only at the declaration",
+    from: "nothing",
+    rules: { step: leaseAtDeclaration },
+    finds: /may lack the commits/,
+  },
+  {
+    ...blackout,
+    rule: "a standby boots after a blackout without durable commits",
+    durableCommits: false,
+    rules: { step: bootWithoutProof },
+    finds: /may lack the commits/,
+  },
   {
     rule: "a standby is declared in sync without a load check",
     from: "nothing",

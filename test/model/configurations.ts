@@ -13,6 +13,8 @@ export type Configuration = {
   /** The owner is told to leave that start to the standby. Otherwise they race. */
   readonly ownerWaits?: boolean;
   readonly mode?: AvailabilityMode;
+  /** Set, even to false, where it matters what a standby has synced. */
+  readonly durableCommits?: boolean;
   readonly links: number;
   readonly budget: Budget;
   /** Set if the faults may legitimately cost the guest its memory. */
@@ -222,6 +224,36 @@ export const configurations: readonly Configuration[] = [
     budget: { faults: 0, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 1 },
     faults: [],
   },
+  ...(["FaultTolerant", "HighAvailability"] as const).flatMap((mode): Configuration[] => {
+    const durable = { mode, durableCommits: true, from: "protected", links: 1 } as const;
+    const epochs = mode === "FaultTolerant" ? 1 : 0;
+    const budget = { faults: 1, outputs: 1, epochs, switchovers: 0, releases: 0, modes: 0 };
+    return [
+      { ...durable, name: `${mode}, durable commits`, budget, faults: crashes },
+      {
+        ...durable,
+        name: `${mode}, durable commits from the start to a blackout`,
+        from: "nothing",
+        mayBootCold: true,
+        budget,
+        faults: ["blackout"],
+      },
+      {
+        ...durable,
+        name: `${mode}, durable commits, a lost link and a blackout`,
+        mayBootCold: true,
+        budget: { ...budget, faults: 2 },
+        faults: ["blackout", "linkLost"],
+      },
+      {
+        ...durable,
+        name: `${mode}, durable commits, a preferred link`,
+        links: 2,
+        budget,
+        faults: ["linkPreferred"],
+      },
+    ];
+  }),
   {
     name: "volumes that are empty or half copied",
     from: "nothing",
@@ -245,10 +277,10 @@ export const configurations: readonly Configuration[] = [
 ];
 
 export function runConfiguration(configuration: Configuration, rules: Rules = productionRules): ExplorationResult {
-  const { from, links, budget, faults, mode, store, mayBootCold = false } = configuration;
+  const { from, links, budget, faults, mode, durableCommits, store, mayBootCold = false } = configuration;
   const none = { faults: 0, outputs: 0, epochs: 0, switchovers: 0, releases: 0, modes: 0 };
-  const start: World =
-    from === "nothing" ? createWorld(links, budget, mode) : { ...startProtected(links, none, mode), budget };
+  const initial = { ...createWorld(links, none, mode), durableCommits };
+  const start: World = { ...(from === "nothing" ? initial : startProtected(initial)), budget };
   if (from === "stopped") {
     stopCleanly(start, configuration.ownerWaits === true);
   }
@@ -272,11 +304,13 @@ function stopCleanly(world: World, ownerWaits: boolean): void {
 }
 
 /** The nearest protected world with production's rules. */
-function startProtected(links: number, budget: Budget, mode?: AvailabilityMode): World {
+function startProtected(initial: World): World {
   const seen = new Set<string>();
-  let level: World[] = [createWorld(links, budget, mode)];
+  let level: World[] = [initial];
   while (level.length > 0) {
-    const found = level.find(isProtected);
+    const found = level.find(
+      (world) => isProtected(world) && (world.durableCommits !== true || world.hosts[1].durableSince !== undefined),
+    );
     if (found !== undefined) {
       return found;
     }

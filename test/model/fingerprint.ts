@@ -75,7 +75,8 @@ function encodeValue(value: unknown): string {
   }
   let text = "{";
   for (const name of Object.keys(value).sort()) {
-    text += `${encodeField(name, (value as Record<string, unknown>)[name])},`;
+    const field = (value as Record<string, unknown>)[name];
+    text += field === undefined ? "" : `${encodeField(name, field)},`;
   }
   return `${text}}`;
 }
@@ -93,6 +94,8 @@ function encodeField(name: string, value: unknown): string {
     case "term":
     case "stoppedTerm":
       return mark(TERM, value as number);
+    case "version":
+      return mark(VERSION, value as number);
     case "session":
       return sessionMarks(value as string);
     case "past":
@@ -121,14 +124,15 @@ function encodeSide(side: Side): string {
 
 function encodeEngine(engine: Engine): string {
   const { side, opens, replication, base, reception, starting, activating, loading, isDeathUndetected } = engine;
-  const flags = `${opens ?? "-"}${starting ?? "-"}${activating ? "!" : ""}${isDeathUndetected ? "?" : ""}${encodeValue(loading)}`;
+  const flags = `${opens ?? "-"}${starting ?? "-"}${activating ? "!" : ""}${isDeathUndetected ? "?" : ""}${encodeValue(loading)}${encodeValue(engine.delayed ?? "")}`;
   return `${encodeSide(side)}|${flags}|${encodeValue(replication)}|${encodeValue(base)}|${encodeValue(reception)}`;
 }
 
 function encodeHost(host: Host): string {
   if (host.text === "") {
-    const { engine, guest, isShutDown, isCleanStop, content = "" } = host;
-    host.text = `${engine === null ? "-" : encodeEngine(engine)}/${encodeValue(guest)}${isShutDown ? "r" : ""}${isCleanStop === true ? "c" : ""}${content}`;
+    const { engine, guest, isShutDown, isCleanStop, content = "", synced, durableSince } = host;
+    const storage = synced === undefined ? "" : `~${encodeField("past", synced)}${encodeValue(durableSince)}`;
+    host.text = `${engine === null ? "-" : encodeEngine(engine)}/${encodeValue(guest)}${isShutDown ? "r" : ""}${isCleanStop === true ? "c" : ""}${content}${storage}`;
   }
   return host.text;
 }

@@ -37,6 +37,8 @@ export type Fault =
   | "engineReplaced"
   | "guestCrash"
   | "hostCrash"
+  /** Both hosts lose power, and with it what they have not synced. */
+  | "blackout"
   /** Both hosts die, and one comes back with empty volumes. */
   | "volumesLost"
   /** Both hosts die during a resync, and an override selects the standby. */
@@ -193,6 +195,9 @@ function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFault
       shell.exitWithPosition(host);
     });
   }
+  if (engine.delayed !== undefined && world.hosts[host].guest?.mode === "incoming") {
+    fair(moves, `${node}: syncs`, (shell) => shell.sync(host));
+  }
   addLoadMoves(moves, world.hosts[host], host);
   if (engine.side.mode !== world.mode) {
     fair(moves, `${node}: learns that the mode is ${world.mode}`, (shell) => {
@@ -314,20 +319,20 @@ function lastSession(engine: Engine | null): string {
 
 function provideGuest(shell: Shell, host: HostIndex, as: Engine["starting"]): void {
   const { world } = shell;
-  const { guest: waiting, isCleanStop, content } = world.hosts[host];
+  const { guest: waiting, isCleanStop, content, durableSince } = world.hosts[host];
   if (content !== undefined) {
     shell.post(host, { tag: "volumesChecked", isUnbootable: as === "primary", isLost: content === "Empty" });
   }
   const stoppedTerm = isCleanStop === true ? 1 : undefined;
   if (waiting !== null) {
     shell.setEngine(host, { starting: null });
-    shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: toPosition(waiting.holds), stoppedTerm });
+    shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: toPosition(waiting.holds), stoppedTerm, durableSince });
     return;
   }
   shell.setEngine(host, { starting: null });
   const mode = as === "primary" ? "prelaunch" : "incoming";
   shell.setGuest(host, { mode, life: "", past: "", gate: "held", consumed: 0, holds: null });
-  shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: null, stoppedTerm });
+  shell.post(host, { tag: "guestReady", shape: LAYOUT, holds: null, stoppedTerm, durableSince });
 }
 
 const toPosition = (holds: Content): StandbyPosition | null => holds && { session: holds.session, epoch: holds.epoch };
@@ -465,6 +470,9 @@ function isTooEarly(world: World, host: HostIndex, timer: TimerName): boolean {
   if (timer === "ackOverdue" || timer === "loadOverdue" || world.hosts[other(host)].guest?.gate === "leased") {
     return true;
   }
+  if (timer === "bootGrace") {
+    return world.hosts[other(host)].guest?.mode === "running" || world.hosts[other(host)].guest?.mode === "paused";
+  }
   // An owner without its guest waits as long as the standby can still be granted a takeover.
   const state = world.hosts[other(host)].engine?.side.state.tag;
   const mayTakeOver = world.record?.peerState === "InSync" || state === "activating";
@@ -477,7 +485,9 @@ function addGuestMoves(moves: Move[], world: World, host: HostIndex): void {
   const { guest } = world.hosts[host];
   const replication = world.hosts[host].engine?.replication ?? null;
   // In HighAvailability, output reports a write, which completes with its acknowledgement, and never without an engine.
-  const isAwaited = replication?.mode === "HighAvailability" && replication.phase === "epochs";
+  // With durable commits it completes at once, and only the gate holds the output.
+  const isAwaited =
+    replication?.mode === "HighAvailability" && replication.phase === "epochs" && world.durableCommits !== true;
   if (guest?.mode === "running" && world.budget.outputs > 0) {
     budgeted(moves, "outputs", `${NODES[host]}: the guest sends (${guest.gate})`, (shell) => {
       const past = guest.past + guest.life;
@@ -507,7 +517,8 @@ function addLeaseMoves(moves: Move[], world: World, host: HostIndex): void {
   }
   if (guest?.gate === "lapsed" && hasContact) {
     fair(moves, `${NODES[host]}: the lease is renewed`, (shell) => {
-      shell.changeGuest(host, { gate: "leased" });
+      shell.changeGuest(host, { gate: "leased", acknowledged: undefined });
+      shell.release(host, guest.acknowledged ?? 0, "acknowledged");
     });
   }
 }
@@ -558,6 +569,9 @@ function addVolumeFaults(moves: Move[], { hosts, record, budget }: World, faults
       shell.setGuest(host, null);
     }
   };
+  if (budget.faults > 0 && faults.has("blackout")) {
+    fault(moves, "both hosts lose power", losePower);
+  }
   for (const host of budget.faults > 0 ? HOSTS : []) {
     const node = NODES[host];
     if (faults.has("volumesLost") && hosts[host].generation !== undefined) {

@@ -3,6 +3,7 @@
  * every step. Slow operations (a copy, a start, a response) complete in separate moves (moves.ts).
  */
 import { step } from "../../src/replication/core/side.ts";
+import type { Message } from "../../src/replication/core/messages.ts";
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import {
   type EffectOf,
@@ -32,9 +33,11 @@ import {
 export type Rules = {
   readonly step: (side: Side, event: SideEvent) => Step;
   readonly decide: typeof decideQuorumRequest;
+  /** The messages that a standby with durable commits sends only once their epoch is synced. */
+  readonly afterSync: readonly Message["tag"][];
 };
 
-export const productionRules: Rules = { step, decide: decideQuorumRequest };
+export const productionRules: Rules = { step, decide: decideQuorumRequest, afterSync: ["ack", "resumed"] };
 
 export const hasConflict = ({ recordConflict, state }: Side): boolean =>
   recordConflict !== undefined || state.tag === "diverged";
@@ -72,6 +75,10 @@ export class Shell {
       throw new Violation(`${NODES[host]} finds a conflict of generations, although the quorum has lost nothing`);
     }
     this.#setHost(host, { engine: { ...engine, side }, generation: side.generation });
+    const message = this.world.durableCommits === true && event.tag === "received" ? event.message : undefined;
+    if (message?.tag === "inSync" && side.state.tag === "holding" && side.state.session === message.session) {
+      this.#setHost(host, { durableSince: { term: side.state.term, version: message.version } });
+    }
     for (const effect of effects) {
       runEffect(Shell.#handlers, effect, this, host);
     }
@@ -97,8 +104,12 @@ export class Shell {
     if (this.world.hosts[host].isCleanStop === true && this.world.released.startsWith("!")) {
       throw new Violation(`${NODES[host]} boots from the clean stop, although the VM has run since`);
     }
-    this.#setHost(host, { isCleanStop: false });
     const { world } = this;
+    const { synced } = world.hosts[host];
+    if (synced !== undefined && synced?.startsWith(world.released) !== true) {
+      throw new Violation(`${NODES[host]} boots from disks that may lack the commits "${world.released}"`);
+    }
+    this.#setHost(host, { isCleanStop: false, synced: undefined, durableSince: undefined });
     const isFirst = world.incarnationsCount === 0;
     const life = newIncarnation(world);
     const past = isFirst ? "" : `!${life}`;
@@ -142,6 +153,7 @@ export class Shell {
       throw new Violation(`${NODES[host]} resumes at "${past}" after "${this.world.released}" was seen`);
     }
     const life = newIncarnation(this.world);
+    this.#setHost(host, { synced: undefined, durableSince: undefined });
     this.setGuest(host, { mode: "running", life, past, gate: "held", consumed: past.length, holds: null });
   }
 
@@ -160,7 +172,30 @@ export class Shell {
     return engine;
   }
 
+  /** Makes what the standby has committed durable, and sends the acknowledgements that have waited for that. */
+  sync(host: HostIndex): void {
+    const { delayed = [] } = this.#engine(host);
+    const holds = this.#content(host);
+    if (this.world.durableCommits !== undefined && holds !== null) {
+      this.#setHost(host, { synced: holds.past });
+      this.setEngine(host, { delayed: undefined });
+      delayed.forEach(({ link, message }) => this.push(host, link, message));
+    }
+  }
+
   // Links.
+
+  /** An epoch is acknowledged before the effect that commits it. */
+  #send(host: HostIndex, { link, message }: EffectOf<"send">): void {
+    const { reception, delayed = [] } = this.#engine(host);
+    const { past } = reception?.staged ?? this.#content(host) ?? {};
+    const isUnsynced = this.world.durableCommits === true && past !== this.world.hosts[host].synced;
+    if (isUnsynced && this.#rules.afterSync.includes(message.tag)) {
+      this.setEngine(host, { delayed: [...delayed, { link, message }] });
+    } else {
+      this.push(host, link, message);
+    }
+  }
 
   setLink(name: string, change: Partial<World["links"][number]>): void {
     this.world.links = this.world.links.map((link) => (link.name === name ? { ...link, ...change, text: "" } : link));
@@ -264,8 +299,8 @@ export class Shell {
     closeLink: ({ link }, shell, host) => {
       shell.#closeLink(host, link);
     },
-    send: ({ link, message }, shell, host) => {
-      shell.push(host, link, message);
+    send: (effect, shell, host) => {
+      shell.#send(host, effect);
     },
     reportRefusal: () => undefined,
     exit: (effect, shell, host) => {
@@ -298,7 +333,7 @@ export class Shell {
     // Switch forwarding is not modelled.
     announceGuest: () => undefined,
     openOutput: (_, shell, host) => {
-      shell.changeGuest(host, { gate: "open" });
+      shell.changeGuest(host, { gate: "open", acknowledged: undefined });
       shell.release(host, shell.world.hosts[host].guest?.past.length ?? 0, "gate");
     },
     holdOutput: (_, shell, host) => {
@@ -359,6 +394,7 @@ export class Shell {
       shell.setEngine(host, { loading: { kind: "check", session } });
     },
     loadState: ({ session }, shell, host) => {
+      shell.sync(host);
       shell.setEngine(host, { loading: { kind: "load", session } });
     },
     activate: (effect, shell, host) => {
@@ -398,8 +434,12 @@ export class Shell {
 
   #request(host: HostIndex, { request }: EffectOf<"askQuorum">): void {
     const { guest, isCleanStop } = this.world.hosts[host];
-    if (request.change.tag === "takeOver" && guest !== null && guest.holds === null && isCleanStop !== true) {
-      throw new Violation(`${NODES[host]} asks for the guest without a complete state`);
+    if (request.change.tag === "takeOver") {
+      // Where syncs are tracked, the boot shows whether the disks are enough.
+      if (guest?.holds === null && isCleanStop !== true && this.world.durableCommits === undefined) {
+        throw new Violation(`${NODES[host]} asks for the guest without a complete state`);
+      }
+      this.sync(host);
     }
     const standby = this.world.hosts[other(host)].guest;
     const isUnloadable = standby?.unloadable === "detected" && this.#engine(host).replication?.mode === "FaultTolerant";
@@ -442,7 +482,11 @@ export class Shell {
     if (replication === null || covered === undefined) {
       return;
     }
-    this.release(host, covered.length, "acknowledged");
+    if (this.world.durableCommits === true && this.world.hosts[host].guest?.gate === "lapsed") {
+      this.changeGuest(host, { acknowledged: covered.length });
+    } else {
+      this.release(host, covered.length, "acknowledged");
+    }
     this.setReplication(host, { marks: replication.marks.filter(({ epoch }) => epoch > throughEpoch) });
   }
 
@@ -494,8 +538,9 @@ export class Shell {
       throw new Violation(`${NODES[host]} is sent the difference to an epoch that it does not hold`);
     }
     this.changeGuest(host, { holds: null });
-    this.#setHost(host, { isCleanStop: false });
-    this.setEngine(host, { reception: { session, staged: null } });
+    const synced = this.world.durableCommits === undefined ? undefined : null;
+    this.#setHost(host, { isCleanStop: false, synced, durableSince: undefined });
+    this.setEngine(host, { reception: { session, staged: null }, delayed: undefined });
     this.setContent(host, "Inconsistent");
   }
 

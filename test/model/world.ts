@@ -5,10 +5,13 @@
  * A guest is its output history (`past`): one letter per output, with a different letter for each incarnation (boot or
  * takeover). The externally visible history is such a string too. The output commit rule then reads: the visible
  * history is a prefix of the history of any guest that runs later.
+ *
+ * Each output confirms a write that the guest has flushed. A power loss leaves a standby only the history that it has synced.
  */
 import type { Generation } from "../../src/replication/core/generation.ts";
 import type { AvailabilityMode, Message } from "../../src/replication/core/messages.ts";
 import type { QuorumDecision, QuorumRecord, QuorumRequest } from "../../src/replication/core/quorum-record.ts";
+import type { Declaration } from "../../src/replication/core/replica-record.ts";
 import type { ColdStartRequest, Side } from "../../src/replication/core/side-state.ts";
 
 export type HostIndex = 0 | 1;
@@ -33,6 +36,8 @@ export type Guest = {
   readonly gate: "open" | "held" | "closed" | "leased" | "lapsed";
   /** Length of the prefix of `past` that was released or discarded. */
   readonly consumed: number;
+  /** HighAvailability with durable commits: length of the acknowledged prefix, while it waits for the lease. */
+  readonly acknowledged?: number | undefined;
   readonly holds: Content;
   /** This QEMU cannot load the primary's state. A load check shows that, unless it is `undetected`. */
   readonly unloadable?: "detected" | "undetected";
@@ -65,6 +70,8 @@ export type Engine = {
   /** The acknowledged epoch since which this engine has tracked all writes. */
   readonly base: { readonly session: string; readonly epoch: number; readonly mode: AvailabilityMode } | null;
   readonly reception: { readonly session: string; readonly staged: Content } | null;
+  /** Acknowledgements that wait for a sync. */
+  readonly delayed?: readonly { readonly link: string; readonly message: Message }[] | undefined;
   readonly starting: "primary" | "standby" | null;
   readonly activating: boolean;
   /** A load into a scratch QEMU (`check`) or into the standby's own (`load`) is under way in this session. */
@@ -81,6 +88,9 @@ export type Host = {
   readonly generation?: Generation | undefined;
   /** The disks hold the end of the clean stop from which the exploration starts. */
   readonly isCleanStop?: boolean;
+  /** The history on a standby's storage, in a world that tracks it; null until a copy is synced. */
+  readonly synced?: string | null | undefined;
+  readonly durableSince?: Declaration | undefined;
   /** Given to each of its engines. */
   readonly coldStart?: ColdStartRequest | undefined;
   /** An externally visible history that exists only on these disks. */
@@ -147,6 +157,8 @@ export type World = {
   storeLoss?: { readonly replacement: QuorumRecord | null; readonly hasHappened: boolean };
   /** Set where a fault depends on the state of the volumes. Elsewhere it would only multiply the worlds. */
   tracksContent?: boolean;
+  /** The setting, in a world that tracks what is synced. */
+  durableCommits?: boolean | undefined;
   hosts: [Host, Host];
   links: readonly Link[];
   calls: readonly Call[];

@@ -5,6 +5,7 @@
  * - Released output is in the history of all later output and of every guest that starts later. After the loss of both
  *   memories this still holds for completed requests. A single fault never costs a protected guest its memory.
  * - Ownership moves only to a replica whose disk is synced, unless by an override.
+ * - With durable commits, a standby that may boot by itself has synced every request that precedes any released output.
  * - The standby equals the primary at every committed epoch, and at the takeover.
  * - Terms and epochs never decrease; no term is activated twice; each term has one owner.
  * - A generation conflict is reported only after the quorum's store was lost, and then the newer replica is not overwritten.
@@ -206,7 +207,15 @@ export class Checks {
         `${host.node} exposes output that is not in the history of the newer term's guest`,
       );
     }
+    this.#checkDurable(this.#world.hosts[peerOf(host.node)], entry.lastRequest);
     this.counts.releases += 1;
+  }
+
+  #checkDurable({ node, durableSince, disk }: SimHost, request: History | undefined): void {
+    const mayBoot = durableSince !== undefined && this.#record?.peer === node && this.#record.peerState === "InSync";
+    if (mayBoot && request !== undefined) {
+      this.expect(hasInHistory(disk.durable[0], request), `output follows a commit that ${node} has not synced`);
+    }
   }
 
   /** Checks a guest that starts running. */

@@ -12,7 +12,7 @@ import { ResyncWatch } from "../../src/replication/engine/session/resync-progres
 import { Sessions } from "../../src/replication/engine/session/sessions.ts";
 import { SideMachine, type AppliedStep } from "../../src/replication/engine/side-machine.ts";
 import { GuestTakeover } from "../../src/replication/engine/takeover.ts";
-import type { StandbyPosition, MachineLayout } from "../../src/replication/core/messages.ts";
+import type { StandbyPosition, MachineLayout, Message } from "../../src/replication/core/messages.ts";
 import {
   type Effect,
   type ExitReason,
@@ -233,6 +233,7 @@ export class SimEngine {
     if (side.state.tag === "receiving" || isBoot) {
       this.#host.stoppedTerm = undefined;
     }
+    this.#recordDeclaration(side, event);
     if (side.state.tag === "receiving" || side.state.tag === "holding") {
       this.#host.content = side.state.tag === "holding" ? "Consistent" : "Inconsistent";
     }
@@ -240,6 +241,27 @@ export class SimEngine {
       this.#world.log(() => `${node}: ${before.state.tag} -> ${side.state.tag} (${formatEvent(event)})`);
     }
     this.#world.checks.checkStep(node, before, side, event);
+  }
+
+  /** See replication/engine/volume-guard.ts. */
+  #recordDeclaration({ state }: Side, event: SideEvent): void {
+    const message = this.#world.hasDurableCommits && event.tag === "received" ? event.message : undefined;
+    if (message?.tag === "inSync" && state.tag === "holding" && message.session === state.session) {
+      this.#host.durableSince = { term: state.term, version: message.version };
+    } else if (state.tag === "receiving" || (state.tag === "ended" && state.reason === "ended")) {
+      this.#host.durableSince = undefined;
+    }
+  }
+
+  #send(link: string, message: Message): void {
+    const { hasDurableCommits, rules } = this.#world;
+    const send = (): void => this.#process.enter(() => this.#links.send(link, message));
+    if (hasDurableCommits && rules.afterSync.includes(message.tag)) {
+      // An epoch is acknowledged before the effect that commits it.
+      queueMicrotask(() => this.#host.afterFlushes(send));
+    } else {
+      this.#links.send(link, message);
+    }
   }
 
   /** Before or after any effect the process may die. */
@@ -274,9 +296,7 @@ export class SimEngine {
       closeLink: ({ link }) => {
         this.#links.closeLink(link);
       },
-      send: ({ link, message }) => {
-        this.#links.send(link, message);
-      },
+      send: ({ link, message }) => this.#send(link, message),
       reportRefusal: ({ code }) => {
         this.#world.log(() => `${this.#host.node}: refused ${code}`);
       },
@@ -420,11 +440,11 @@ export class SimEngine {
   }
 
   #notifyGuestReady(guest: SimGuest, holds: StandbyPosition | null): void {
-    const { content } = this.#host;
+    const { content, stoppedTerm, durableSince } = this.#host;
     guest.setMode("held");
     const isUnbootable = !guest.isIncoming && content !== "Consistent";
     this.post({ tag: "volumesChecked", isUnbootable, isLost: content === "Empty" });
-    this.post({ tag: "guestReady", shape: LAYOUT, holds, stoppedTerm: this.#host.stoppedTerm });
+    this.post({ tag: "guestReady", shape: LAYOUT, holds, stoppedTerm, durableSince });
   }
 
   /** Attaches the requested QEMU. */

@@ -3,6 +3,8 @@
  *
  * The guest replies to numbered requests, each after a synced disk write, and has background activity (ticks). Like
  * TCP, it accepts requests only in order and repeats the reply to a duplicate.
+ *
+ * With durable commits it is a database: it flushes only its log in block 0, and replays that when it boots.
  */
 import type { Gate } from "../../src/replication/engine/guest/guest-output.ts";
 import type { OutputMode } from "../../src/replication/core/assignment.ts";
@@ -26,6 +28,7 @@ export type Packet = { readonly entry: History; readonly reply: boolean };
 /** The mirror of the guest's writes; it disappears with its engine. */
 export type GuestWatcher = {
   readonly onWrite: (block: number) => void;
+  readonly onFlush?: () => void;
   readonly onOutput: () => void;
   /** HighAvailability: calls back when the standby has what was written so far. */
   readonly onAcknowledged?: (callback: () => void) => void;
@@ -81,7 +84,11 @@ export class SimGuest implements Gate {
   /** The term in which it booted or took over. */
   term = 0;
   watcher: GuestWatcher | undefined;
-  readonly held: Packet[] = [];
+  /** Each with the number of writes that had completed before it. */
+  readonly held: (Packet & { readonly writesCount: number })[] = [];
+  writesCount = 0;
+  /** The number of writes that leased output may follow; unlimited where the writes themselves wait for the standby. */
+  #acknowledgedCount = Infinity;
   /** Packets ever put into the ring, and ever taken from it. */
   ringHead = 0;
   ringTail = 0;
@@ -118,6 +125,14 @@ export class SimGuest implements Gate {
   /** Boots from the disk alone. */
   #boot(): void {
     const { disk } = this.#host;
+    if (this.#world.hasDurableCommits) {
+      // Since the last flush, the block of one request and the log entry of the next were written.
+      for (const entry of [disk.cells[0]?.before?.lastRequest, disk.cells[0]]) {
+        if (entry !== undefined) {
+          disk.write(blockOf(entry), entry, true);
+        }
+      }
+    }
     this.ram.fill(undefined);
     this.ram[0] = addHistory(disk.cells[0], "boot");
     this.ram.forEach((_, page) => this.dirty.add(page));
@@ -143,7 +158,7 @@ export class SimGuest implements Gate {
   /** Detaches from a dead engine; `completions` belong to the writes that were in flight. */
   loseWatcher(completions: readonly (() => void)[], waitMs: number): void {
     this.watcher = undefined;
-    if (this.#mode === "leased") {
+    if (this.#mode === "leased" && this.#acknowledgedCount === Infinity) {
       this.#writesWaitUntilMs = this.#world.clock.nowMs + waitMs;
     }
     completions.forEach((serve) => {
@@ -240,6 +255,10 @@ export class SimGuest implements Gate {
     if (request === known + 1) {
       const entry = this.#appendHistory("request");
       this.#write(0, entry);
+      if (this.#world.hasDurableCommits) {
+        this.#host.disk.sync();
+        this.watcher?.onFlush?.();
+      }
       this.#write(blockOf(entry), entry);
       this.#afterWrite(() => {
         this.#emit({ entry, reply: true });
@@ -267,12 +286,14 @@ export class SimGuest implements Gate {
   }
 
   #write(block: number, entry: History): void {
-    this.#host.disk.write(block, entry, true);
+    this.#host.disk.write(block, entry, !this.#world.hasDurableCommits);
+    this.writesCount += 1;
     this.watcher?.onWrite(block);
   }
 
   #emit(packet: Packet): void {
-    if (this.#isLeased && this.ringHead === this.ringTail) {
+    const { writesCount } = this;
+    if (this.#isLeased && this.ringHead === this.ringTail && writesCount <= this.#acknowledgedCount) {
       this.#world.expose(this.#host, packet);
       return;
     }
@@ -282,7 +303,7 @@ export class SimGuest implements Gate {
         return;
       case "leased":
       case "held":
-        this.held.push(packet);
+        this.held.push({ ...packet, writesCount });
         this.ringHead += 1;
         this.watcher?.onOutput();
         return;
@@ -298,6 +319,19 @@ export class SimGuest implements Gate {
       if (packet !== undefined) {
         this.#world.expose(this.#host, packet);
       }
+    }
+  }
+
+  /** From now on leased output also waits until the writes before it are acknowledged. */
+  acknowledgeWrites(count: number): void {
+    this.#acknowledgedCount = count;
+    this.#releaseLeased();
+  }
+
+  #releaseLeased(): void {
+    if (this.#isLeased) {
+      const count = this.held.filter(({ writesCount }) => writesCount <= this.#acknowledgedCount).length;
+      this.releaseThrough(this.ringTail + count);
     }
   }
 
@@ -320,9 +354,7 @@ export class SimGuest implements Gate {
   permitUntil(untilMs: number): void {
     this.#mode = "leased";
     this.#leasedUntilMs = untilMs * this.#host.clockRate;
-    if (this.#isLeased) {
-      this.releaseThrough(this.ringHead);
-    }
+    this.#releaseLeased();
   }
 
   discard(): void {

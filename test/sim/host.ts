@@ -5,12 +5,15 @@ import type { ReplicaContent } from "../../src/api/replica-content.ts";
 import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
 import type { Generation } from "../../src/replication/core/generation.ts";
 import type { StandbyPosition } from "../../src/replication/core/messages.ts";
+import type { Declaration } from "../../src/replication/core/replica-record.ts";
 import type { ColdStartRequest, ExitReason } from "../../src/replication/core/side-state.ts";
 import type { Cell } from "./history.ts";
 import { SimEngine } from "./engine.ts";
 import { SimDisk, SimGuest } from "./guest.ts";
 import type { NodeName } from "./network.ts";
 import type { World } from "./world.ts";
+
+export type DiskRequest = readonly [block: number, cell: Cell] | "flush";
 
 export class SimHost {
   readonly node: NodeName;
@@ -26,6 +29,8 @@ export class SimHost {
   content: ReplicaContent["state"] = "Consistent";
   /** The disk holds the end of a clean stop in this term. */
   stoppedTerm: number | undefined;
+  /** Stored with the disk. */
+  durableSince: Declaration | undefined;
   /** Given to each engine. */
   coldStart: ColdStartRequest | undefined;
   isOn = true;
@@ -43,7 +48,9 @@ export class SimHost {
   #history: RestartHistory = freshHistory;
   /** Incremented when the agent starts or stops, which invalidates its scheduled work. */
   #agentIncarnation = 0;
-  #writes: (readonly [number, Cell])[] = [];
+  #writes: DiskRequest[] = [];
+  /** For each queued flush, what waits for it. */
+  #flushCallbacks: (() => void)[][] = [];
   #isWriting = false;
   readonly #drainCallbacks: (() => void)[] = [];
   #writeRound = 0;
@@ -210,16 +217,43 @@ export class SimHost {
     this.disk.cells.fill(undefined);
     this.disk.sync();
     this.content = "Empty";
+    this.durableSince = undefined;
   }
 
   diskDelayMs(): number {
     return this.slowDiskMs > 0 ? this.#world.random.below(this.slowDiskMs) : 0;
   }
 
-  /** Queues a standby write. Writes are ordered, and durable only after a sync. */
-  writeLater(block: number, cell: Cell): void {
-    this.#writes.push([block, cell]);
+  /** Queues a standby's write or flush. They are ordered, and writes are durable only after a sync. */
+  writeLater(request: DiskRequest): void {
+    this.#writes.push(request);
+    if (request === "flush") {
+      this.#flushCallbacks.push([]);
+    }
     this.#writeNext();
+  }
+
+  /** Runs once the flushes that are queued by now have completed, and never if the engine dies first. */
+  afterFlushes(run: () => void): void {
+    const callbacks = this.#flushCallbacks.at(-1);
+    if (callbacks === undefined) {
+      run();
+    } else {
+      callbacks.push(run);
+    }
+  }
+
+  /** Completes one flush, or the writes before the next. */
+  #completeRequests(): void {
+    const flushIndex = this.#writes.indexOf("flush");
+    for (const request of this.#writes.splice(0, flushIndex < 0 ? 64 : Math.max(1, flushIndex))) {
+      if (request === "flush") {
+        this.disk.sync();
+        this.#flushCallbacks.shift()?.forEach((run) => run());
+      } else {
+        this.disk.write(...request, false);
+      }
+    }
   }
 
   #writeNext(): void {
@@ -233,9 +267,7 @@ export class SimHost {
         return;
       }
       this.#isWriting = false;
-      for (const [block, cell] of this.#writes.splice(0, 64)) {
-        this.disk.write(block, cell, false);
-      }
+      this.#completeRequests();
       if (this.#writes.length > 0) {
         this.#writeNext();
       } else {
@@ -249,9 +281,9 @@ export class SimHost {
   /** Returns the disk's content after all queued writes. */
   diskAfterWrites(): readonly Cell[] {
     const cells = [...this.disk.cells];
-    this.#writes.forEach(([block, cell]) => {
+    for (const [block, cell] of this.#writes.filter((request) => request !== "flush")) {
       cells[block] = cell;
-    });
+    }
     return cells;
   }
 
@@ -266,6 +298,7 @@ export class SimHost {
   /** Drops the queued writes of a dead engine. */
   dropWrites(): void {
     this.#writes = [];
+    this.#flushCallbacks = [];
     this.#isWriting = false;
     this.#writeRound += 1;
     this.#drainCallbacks.splice(0).forEach((run) => {

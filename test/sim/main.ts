@@ -9,6 +9,7 @@
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
 import { parseArgs } from "node:util";
+import { blackoutCases, planBlackout } from "./blackout.ts";
 import { type Counts, zeroCounts } from "./checks.ts";
 import { PointWorld } from "./point-world.ts";
 import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
@@ -29,11 +30,16 @@ type Range = { readonly from: number; readonly count: number };
 
 /** Each kind of loss of the quorum's store comes once in this many seeds. */
 const QUORUM_LOSS_PERIOD = 200;
+/** The same for each case of a blackout. */
+const BLACKOUT_PERIOD = 101;
 /** One seed in this many uses a pair store, with each kind of witness in turn. */
 const PAIR_STORE_PERIOD = 7;
 const WITNESS_KINDS = ["quorum", "s3", "quorum", "s3", "none"] as const;
 
-/** Two thirds of the seeds use FaultTolerant, one sixth HighAvailability, and one sixth alternate between both. */
+/**
+ * Two thirds of the seeds use FaultTolerant, one sixth HighAvailability, and one sixth alternate between both. About half of each
+ * have durable commits.
+ */
 function worldOf(seed: number, options: WorldOptions = {}): World {
   const isHighlyAvailable = seed % 3 === 0;
   const mode = isHighlyAvailable ? "HighAvailability" : "FaultTolerant";
@@ -41,8 +47,13 @@ function worldOf(seed: number, options: WorldOptions = {}): World {
   if (loss !== undefined) {
     return new World(seed, { ...options, mode, ...planQuorumLoss(loss) });
   }
+  const blackout = blackoutCases[seed % BLACKOUT_PERIOD];
+  if (blackout !== undefined) {
+    return new World(seed, { ...options, mode, ...planBlackout(blackout) });
+  }
+  const durableCommits = seed % 11 < 6;
   const witness = seed % PAIR_STORE_PERIOD === 0 ? WITNESS_KINDS[seed % WITNESS_KINDS.length] : undefined;
-  return new World(seed, { ...options, mode, witness, changesMode: isHighlyAvailable && seed % 2 === 0 });
+  return new World(seed, { ...options, mode, durableCommits, witness, changesMode: isHighlyAvailable && seed % 2 === 0 });
 }
 
 const PRINTED_FAILURES_MAX = 10;

@@ -14,6 +14,7 @@ import type { World } from "./world.ts";
 export type Data =
   | { readonly tag: "pages"; readonly epoch: number; readonly cells: readonly (readonly [number, Cell])[] }
   | { readonly tag: "diskWrite"; readonly epoch: number; readonly block: number; readonly cell: Cell }
+  | { readonly tag: "diskFlush"; readonly epoch: number }
   | {
       readonly tag: "epochEnd";
       readonly epoch: number;

@@ -11,7 +11,7 @@ import type {
 import type { SyncBasis } from "../../src/replication/core/messages.ts";
 import type { SimGuest } from "./guest.ts";
 import { type Cell, DISK_BLOCKS, type History, RAM_PAGES } from "./history.ts";
-import type { SimHost } from "./host.ts";
+import type { DiskRequest, SimHost } from "./host.ts";
 import type { Data, Endpoint } from "./network.ts";
 import type { SimProcess } from "./process.ts";
 import type { World } from "./world.ts";
@@ -63,6 +63,8 @@ export class SimReplication implements PrimaryEndpoint {
   #stopTimer = (): void => undefined;
   /** HighAvailability: the guest's writes wait for the standby. */
   #isSynchronous = false;
+  /** HighAvailability with durable commits: the guest's count of writes at the end of each unacknowledged epoch. */
+  readonly #writesCounts = new Map<number, number>();
   readonly #pendingWrites: { readonly epoch: number; readonly complete: () => void }[] = [];
 
   constructor(options: ReplicationOptions) {
@@ -95,6 +97,7 @@ export class SimReplication implements PrimaryEndpoint {
       onWrite: (block) => {
         this.#onWrite(block);
       },
+      onFlush: () => this.#onFlush(),
       onOutput: () => {
         this.#hasOutput = true;
         this.#schedule();
@@ -144,25 +147,33 @@ export class SimReplication implements PrimaryEndpoint {
     });
   }
 
-  /** From now on the guest's writes wait for the standby. */
+  /** From now on the guest's writes wait for the standby, or with durable commits its output does. */
   startWrites(first: number): void {
-    const { guest } = this.#options;
+    const { guest, world } = this.#options;
+    if (world.hasDurableCommits) {
+      guest.acknowledgeWrites(guest.writesCount);
+    }
     this.#epoch = first;
     this.#isSynchronous = true;
     guest.watcher = {
       onWrite: (block) => {
         this.#onWrite(block);
       },
+      onFlush: () => this.#onFlush(),
       onOutput: () => {
         this.#hasOutput = true;
         this.#schedule();
       },
       onAcknowledged: (then) => {
-        if (this.#isSynchronous && !this.#isEnded) {
+        if (!this.#isSynchronous || this.#isEnded) {
+          then();
+        } else if (world.hasDurableCommits) {
+          this.#writesCounts.set(this.#epoch, guest.writesCount);
+          this.#endBatch();
+          then();
+        } else {
           this.#pendingWrites.push({ epoch: this.#epoch, complete: then });
           this.#endBatch();
-        } else {
-          then();
         }
       },
     };
@@ -218,6 +229,14 @@ export class SimReplication implements PrimaryEndpoint {
       this.#writes += this.#epoch > 0 ? 1 : 0;
       const cell = this.#options.host.disk.cells[block];
       this.#send({ tag: "diskWrite", epoch: this.#epoch, block, cell });
+    }
+  }
+
+  /** Earlier flushes need not be sent, because the first epoch flushes the disk. */
+  #onFlush(): void {
+    if (this.#epoch > 0) {
+      this.#writes += 1;
+      this.#send({ tag: "diskFlush", epoch: this.#epoch });
     }
   }
 
@@ -312,6 +331,12 @@ export class SimReplication implements PrimaryEndpoint {
     this.#unacknowledged = this.#unacknowledged.filter(({ data }) => data.epoch > throughEpoch);
     this.#acknowledge(throughEpoch);
     this.#completeWrites(throughEpoch);
+    for (const [epoch, count] of this.#writesCounts) {
+      if (epoch <= throughEpoch) {
+        this.#writesCounts.delete(epoch);
+        guest.acknowledgeWrites(count);
+      }
+    }
     this.#schedule();
   }
 
@@ -381,7 +406,7 @@ export class SimReplication implements PrimaryEndpoint {
   }
 }
 
-type Staged = { pages: (readonly [number, Cell])[]; writes: (readonly [number, Cell])[]; device: History | undefined };
+type Staged = { pages: (readonly [number, Cell])[]; writes: DiskRequest[]; device: History | undefined };
 
 export type ReceptionOptions = {
   readonly world: World;
@@ -426,10 +451,13 @@ export class SimReception implements StandbyEndpoint {
         return;
       case "diskWrite":
         if (data.epoch === 0) {
-          this.#options.host.writeLater(data.block, data.cell);
+          this.#options.host.writeLater([data.block, data.cell]);
         } else {
           this.#stageOf(data.epoch).writes.push([data.block, data.cell]);
         }
+        return;
+      case "diskFlush":
+        this.#stageOf(data.epoch).writes.push("flush");
         return;
       case "epochEnd": {
         const staged = this.#stageOf(data.epoch);
@@ -458,9 +486,10 @@ export class SimReception implements StandbyEndpoint {
     const { host, guest, world } = this.#options;
     this.#staged.delete(epoch);
     this.#applyPages(staged.pages);
-    staged.writes.forEach(([block, cell]) => {
-      host.writeLater(block, cell);
-    });
+    staged.writes.forEach((request) => host.writeLater(request));
+    if (world.hasDurableCommits && this.#committed === 0) {
+      host.writeLater("flush");
+    }
     this.device = staged.device ?? this.device;
     this.#committed = epoch;
     const ram = this.isBootOnly ? [] : guest.ram;

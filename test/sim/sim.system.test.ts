@@ -1,10 +1,12 @@
 /** Simulator tests: the protocol passes a few seeds (main.ts runs thousands), and the mutants fail. */
 import { describe, expect, test } from "@jest/globals";
+import { bootWithoutProof, leaseAtDeclaration, releaseBeforeAck } from "../fixtures/replication/durable-mutants.ts";
+import { blackoutCases, planBlackout } from "./blackout.ts";
 import { cleanStopCases, planCleanStop } from "./clean-stop.ts";
 import { lostContents, planLostContent } from "./lost-content.ts";
-import { highAvailabilityMutants, highAvailabilityPlans, mutants, plans } from "./mutants.ts";
+import { highAvailabilityMutants, highAvailabilityPlans, mutants, planLossAtDeclaration, plans } from "./mutants.ts";
 import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
-import { type Outcome, PRODUCTION, World, type WorldOptions } from "./world.ts";
+import { type Outcome, PRODUCTION, type Rules, World, type WorldOptions } from "./world.ts";
 
 const SMOKE_SEEDS = 100;
 const MUTANT_SEEDS_MAX = 300;
@@ -105,6 +107,46 @@ test.each(cleanStopCases)("after a clean stop the standby is told to start the V
     expect(await findViolation({ mode, ...planCleanStop(owner) }, owner === "races" ? 6 : 2)).toBeUndefined();
   }
 });
+
+describe.each(["FaultTolerant", "HighAvailability"] as const)("%s with durable commits", (mode) => {
+  test(
+    "all invariants hold",
+    async () => {
+      expect(await findViolation({ mode, durableCommits: true }, SMOKE_SEEDS / 4)).toBeUndefined();
+    },
+    TIMEOUT_MS,
+  );
+
+  test.each(blackoutCases)("no confirmed commit is lost in a blackout: %s", async (blackoutCase) => {
+    expect(await findViolation({ mode, ...planBlackout(blackoutCase) }, 4)).toBeUndefined();
+  });
+
+  test("turned off, the standby waits for the owner after a blackout", async () => {
+    expect(await findViolation({ mode, ...planBlackout("isLost", false) }, 2)).toBeUndefined();
+  });
+});
+
+test.each<[string, Partial<Rules>, WorldOptions, RegExp]>([
+  ["an epoch is acknowledged before its sync", { afterSync: ["resumed"] }, {}, /has not synced/],
+  ["resumed acknowledges epochs that are not synced", { afterSync: ["ack"] }, planBlackout("afterFault"), /has not synced/],
+  ["a packet passes before the acknowledgement", { step: releaseBeforeAck }, { mode: "HighAvailability" }, /has not synced/],
+  [
+    "the lease begins only at the declaration",
+    { step: leaseAtDeclaration },
+    { mode: "HighAvailability", plan: planLossAtDeclaration },
+    /lacks answered requests/,
+  ],
+  ["a standby boots without durable commits", { step: bootWithoutProof }, planBlackout("isLost", false), /boots from a disk that/],
+])(
+  "with durable commits a broken rule is found: %s",
+  async (_, broken, options, expected) => {
+    const rules = { ...PRODUCTION, ...broken };
+    const outcome = await findViolation({ durableCommits: true, ...options, rules }, MUTANT_SEEDS_MAX);
+    expect(outcome?.violation).toMatch(expected);
+    expect((await new World(outcome?.seed ?? 0, { durableCommits: true, ...options }).run()).violation).toBeUndefined();
+  },
+  TIMEOUT_MS,
+);
 
 describe.each(lostContents)("an owner whose volumes are %s", (content) => {
   test("does not boot, and the VM continues from the other replica", async () => {

@@ -24,8 +24,11 @@ export const GUEST = "web";
 export const LIVENESS_MS = 60_000;
 const SETTLED_MS = 200;
 
-/** The code under test; a test may put a broken one in its place. */
-export const PRODUCTION = { ...productionRules, step };
+/**
+ * The code under test; a test may put a broken one in its place. A standby with durable commits sends the messages of `afterSync`
+ * only once its flushes have completed.
+ */
+export const PRODUCTION = { ...productionRules, step, afterSync: ["ack", "resumed"] };
 export type Rules = typeof PRODUCTION;
 
 export type WorldOptions = {
@@ -34,6 +37,7 @@ export type WorldOptions = {
   readonly log?: (line: string) => void;
   readonly recordsTraces?: boolean;
   readonly mode?: AvailabilityMode;
+  readonly durableCommits?: boolean;
   /** The records are in a pair store with this kind of witness. */
   readonly witness?: WitnessKind | undefined;
   /** Changes the mode at random intervals. */
@@ -75,6 +79,7 @@ export class World {
   readonly faults: Faults;
   /** The mode in the current assignments. */
   mode: AvailabilityMode;
+  readonly hasDurableCommits: boolean;
   /** True if one fault may cost the guest its memory. */
   readonly mayLoseMemory: boolean;
   readonly #changesMode: boolean;
@@ -96,6 +101,7 @@ export class World {
       changesMode = false,
     } = options;
     this.mode = mode;
+    this.hasDurableCommits = options.durableCommits === true;
     this.#changesMode = changesMode;
     this.mayLoseMemory = changesMode || mode === "HighAvailability";
     this.seed = seed;
