@@ -272,6 +272,10 @@ export class Shell {
         return; // A late packet from a previous incarnation.
       }
     }
+    const { synced, durableSince } = this.world.hosts[other(host)];
+    if (isOwner && !isAlone && durableSince !== undefined && synced?.startsWith(past) !== true) {
+      throw new Violation(`${NODES[host]} releases ${past}, which the standby has not synced`);
+    }
     if (!past.startsWith(released) && !released.startsWith(past)) {
       throw new Violation(`${NODES[host]} shows ${past} after ${released} was seen: two guests`);
     }

@@ -4,7 +4,7 @@
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import { step } from "../../src/replication/core/side.ts";
 import type { Effect, Side, SideEvent, Step } from "../../src/replication/core/side-state.ts";
-import { type LinkName, LINKS, type NodeName } from "./network.ts";
+import type { LinkName, NodeName } from "./network.ts";
 import { PRODUCTION, type Rules, type World } from "./world.ts";
 
 function withStep(broken: (side: Side, event: SideEvent) => Step): Rules {
@@ -184,10 +184,11 @@ export const highAvailabilityPlans: typeof plans = {
   },
 };
 
-/** The primary loses power as soon as the standby may be declared in sync, while later epochs are stuck on a slow link. */
-export function planLossAtDeclaration(world: World): void {
-  LINKS.forEach((link) => (world.path(link, "a").slowMs = 150));
-  world.faults.arm({ step: "declareInSync", when: "after", fault: "powerLost", at: "here", delayMs: 5, skips: 0 });
+/** No epoch arrives after the first, whose sync is slow, and the primary loses power once it has requested the declaration. */
+export function planLossAtDeclaration({ hosts, faults }: World): void {
+  hosts.b.slowDiskMs = 150;
+  faults.arm({ step: "commitEpoch", when: "after", fault: "allLinksCutOneWay", at: "there", delayMs: 0, skips: 0 });
+  faults.arm({ step: "declareInSync", when: "after", fault: "powerLost", at: "here", delayMs: 5, skips: 0 });
 }
 
 /**

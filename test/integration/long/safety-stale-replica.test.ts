@@ -34,7 +34,7 @@ function createHaltingImage(directory: string) {
   return { kernel, initrd: kernel };
 }
 
-function withHosts({ isBlock = false, release = "", checkpoint = {} }, body: (hosts: Scenario) => Promise<void>): Promise<void> {
+function withHosts({ isBlock = false, release = "" }, body: (hosts: Scenario) => Promise<void>): Promise<void> {
   return withLab({ volatileCaches: true }, async (lab) => {
     if (release !== "") {
       buildEarlierRelease(lab, release);
@@ -49,7 +49,7 @@ function withHosts({ isBlock = false, release = "", checkpoint = {} }, body: (ho
         lab.storageOf(host).addDevice(diskOf({ guest }, host));
       }
     }
-    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree, checkpoint });
+    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });
     cluster.start();
     await cluster.waitUntilProtected(waitTimeoutMs);
     await body({ lab, cluster, guest });
@@ -172,7 +172,7 @@ test(
 test(
   "a standby whose server is reverted to a snapshot boots after a blackout, but does not overwrite the former owner",
   () =>
-    withHosts({ checkpoint: { durableCommits: true } }, async (hosts) => {
+    withHosts({}, async (hosts) => {
       const { lab, cluster } = hosts;
       const readNumber = (host: PairHost, pattern: RegExp): number =>
         Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);
