@@ -24,6 +24,9 @@ const LONG_NAMES = [
   "two links that both fail",
   "HighAvailability, crashes",
   "HighAvailability, switchover",
+  "FaultTolerant, durable commits",
+  "FaultTolerant, durable commits, a lost link and a blackout",
+  "HighAvailability, durable commits, a lost link and a blackout",
 ];
 
 const runs: readonly Run[] = [

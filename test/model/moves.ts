@@ -570,7 +570,11 @@ function addVolumeFaults(moves: Move[], { hosts, record, budget }: World, faults
     }
   };
   if (budget.faults > 0 && faults.has("blackout")) {
-    fault(moves, "both hosts lose power", losePower);
+    // No fault follows, because the starts after a clean stop cover those.
+    fault(moves, "both hosts lose power", (shell) => {
+      losePower(shell);
+      shell.world.budget = { ...shell.world.budget, faults: 0 };
+    });
   }
   for (const host of budget.faults > 0 ? HOSTS : []) {
     const node = NODES[host];

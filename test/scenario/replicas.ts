@@ -213,7 +213,10 @@ export class SimulatedReplica {
   }
 
   /** The fields of the side's report. */
-  report({ isCleanStop = false, isChecked = false }: { isCleanStop?: boolean; isChecked?: boolean }, hasAllCommits = false): Json {
+  report(
+    { isCleanStop = false, isChecked = false }: { isCleanStop?: boolean; isChecked?: boolean },
+    hasAllCommits = false,
+  ): Json {
     const isKnown = this.#isChecked && !this.#environment.isEarlier();
     const proof = isCleanStop ? { isCleanStop } : hasAllCommits ? { hasAllCommits } : {};
     const mark = isChecked ? { isChecked } : this.#state === "Consistent" ? proof : {};

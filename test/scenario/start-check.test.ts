@@ -222,7 +222,10 @@ describe("after a blackout with durable commits", () => {
     { source: "adopted", reprotect: "Automatic" },
     { source: "template", reprotect: "Manual" },
   ] as const)("the standby's node alone boots the VM: $source, $reprotect", async ({ source, reprotect }) => {
-    const scenario = await StartScenario.start(source, `${DURABLE}; spec web {"failover":{"reprotect":"${reprotect}"}}`);
+    const scenario = await StartScenario.start(
+      source,
+      `${DURABLE}; spec web {"failover":{"reprotect":"${reprotect}"}}`,
+    );
     await scenario.play(`${BLACKOUT}; power node-b on; wait 45`);
     expect(scenario.read().node).toBe("node-b");
     expect(scenario.lines.join("\n")).toContain("node-b boots the VM once the quorum confirms");

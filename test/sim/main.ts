@@ -53,7 +53,13 @@ function worldOf(seed: number, options: WorldOptions = {}): World {
   }
   const durableCommits = seed % 11 < 6;
   const witness = seed % PAIR_STORE_PERIOD === 0 ? WITNESS_KINDS[seed % WITNESS_KINDS.length] : undefined;
-  return new World(seed, { ...options, mode, durableCommits, witness, changesMode: isHighlyAvailable && seed % 2 === 0 });
+  return new World(seed, {
+    ...options,
+    mode,
+    durableCommits,
+    witness,
+    changesMode: isHighlyAvailable && seed % 2 === 0,
+  });
 }
 
 const PRINTED_FAILURES_MAX = 10;

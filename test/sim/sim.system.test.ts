@@ -128,15 +128,30 @@ describe.each(["FaultTolerant", "HighAvailability"] as const)("%s with durable c
 
 test.each<[string, Partial<Rules>, WorldOptions, RegExp]>([
   ["an epoch is acknowledged before its sync", { afterSync: ["resumed"] }, {}, /has not synced/],
-  ["resumed acknowledges epochs that are not synced", { afterSync: ["ack"] }, planBlackout("afterFault"), /has not synced/],
-  ["a packet passes before the acknowledgement", { step: releaseBeforeAck }, { mode: "HighAvailability" }, /has not synced/],
+  [
+    "resumed acknowledges epochs that are not synced",
+    { afterSync: ["ack"] },
+    planBlackout("afterFault"),
+    /has not synced/,
+  ],
+  [
+    "a packet passes before the acknowledgement",
+    { step: releaseBeforeAck },
+    { mode: "HighAvailability" },
+    /has not synced/,
+  ],
   [
     "the lease begins only at the declaration",
     { step: leaseAtDeclaration },
     { mode: "HighAvailability", plan: planLossAtDeclaration },
     /lacks answered requests/,
   ],
-  ["a standby boots without durable commits", { step: bootWithoutProof }, planBlackout("isLost", false), /boots from a disk that/],
+  [
+    "a standby boots without durable commits",
+    { step: bootWithoutProof },
+    planBlackout("isLost", false),
+    /boots from a disk that/,
+  ],
 ])(
   "with durable commits a broken rule is found: %s",
   async (_, broken, options, expected) => {

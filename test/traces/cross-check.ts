@@ -5,7 +5,7 @@
  * - no term is activated twice;
  * - output passes freely only under a record that names the node and says Stale;
  * - what was released had been acknowledged to the primary, and the standby had sent that acknowledgement;
- * - output passes under a lease only in a HighAvailability session whose standby has acknowledged something; when such a session
+ * - output passes under a lease only in a HighAvailability session, from the end of its resync; when such a session
  *   that may be in sync is lost, output is buffered and the guest paused before the quorum request;
  * - epochs of a process and of a session only grow;
  * - a takeover at an epoch lies at or after every release of that session, and no later session of the same engine released
@@ -158,11 +158,8 @@ export class CrossCheck {
 
   #checkLease({ before: { state } }: TraceStep): void {
     this.leases += 1;
-    const isAllowed = "mode" in state && state.mode === "HighAvailability" && this.#ackReceived.has(state.session);
-    if (!isAllowed) {
-      this.#report(
-        `output passes by a lease in ${state.tag}, where nothing was acknowledged at the level HighAvailability`,
-      );
+    if (state.tag !== "syncing" || state.mode !== "HighAvailability" || state.held) {
+      this.#report(`output passes by a lease in ${state.tag}, which is not the end of a resync in HighAvailability`);
     }
   }
 

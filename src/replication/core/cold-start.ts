@@ -53,7 +53,7 @@ const mayBootAfterBlackout = (side: Side, { durableSince }: Waiting): boolean =>
 
 /** To be called whenever a waiting standby has read the record. */
 export function claimColdStart(draft: Draft, state: Waiting): Draft {
-  const { ask, record, coldStart, links, timers } = draft.side;
+  const { ask, record, timers } = draft.side;
   if (ask !== null && ask.request.expectedVersion === record?.version && (ask.inFlight || ask.mayBeDelivered)) {
     return ask.inFlight
       ? draft
@@ -63,7 +63,11 @@ export function claimColdStart(draft: Draft, state: Waiting): Draft {
   if (mayBootAfterBlackout(draft.side, state)) {
     return timers.includes("bootGrace") ? draft : draft.arm("bootGrace");
   }
-  draft.disarm("bootGrace");
+  return claimAfterStop(draft.disarm("bootGrace"), state);
+}
+
+function claimAfterStop(draft: Draft, state: Waiting): Draft {
+  const { record, coldStart, links } = draft.side;
   if (coldStart !== "Claim" || links.length > 0 || record === null) {
     return draft;
   }

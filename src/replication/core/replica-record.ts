@@ -129,3 +129,14 @@ export function hasOtherHistory(record: ReplicaRecord, onNode: ReplicaRecord | u
     onNode !== undefined && record.serial >= onNode.serial && record.volumes?.[0]?.id === onNode.volumes?.[0]?.id;
   return !isContinued && describe(record.generation) !== describe(onNode?.generation);
 }
+
+/** The node's record must have it too, because volumes from a backup bring along that of the session in which it was taken. */
+export function findDurableSince(
+  record: ReplicaRecord | undefined,
+  onNode: ReplicaRecord | undefined,
+  generation: Generation | undefined,
+): Declaration | undefined {
+  const [own, other] = [record, onNode].map((each) => (each?.state === "Consistent" ? each.durableSince : undefined));
+  const isOfStandby = generation?.isOwner === false && generation.term === own?.term;
+  return isOfStandby && own.version === other?.version ? own : undefined;
+}

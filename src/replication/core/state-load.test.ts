@@ -29,7 +29,7 @@ describe("a primary", () => {
 
   test("requests no check in HighAvailability, but with the first checkpoint after a change of mode", () => {
     const side = buildSide("a", { ...declaring, mode: "HighAvailability" }, ["one"], 7);
-    expect(tags(run(side, ack(7)))).toEqual(["releaseOutput", "leaseOutput", "askQuorum"]);
+    expect(tags(run(side, ack(7)))).toEqual(["releaseOutput", "askQuorum"]);
     expect(tags(run(isProtected, ack(7)))).toContain("checkLoad");
   });
 

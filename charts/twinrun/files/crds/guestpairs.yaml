@@ -408,8 +408,8 @@ spec:
                       description: "If true, clients see nothing until the standby has received all earlier disk writes
                         and has made the flushed ones durable. Writes then do not wait for the
                         standby, and after a blackout either host boots the VM. A change briefly
-                        interrupts the protection. Default: the chart's guests.durableCommits; false
-                        on standalone hosts."
+                        interrupts the protection. Default: the chart's `guests.durableCommits`;
+                        false on standalone hosts."
                       type: boolean
                   x-kubernetes-validations:
                     - rule: "(has(self.minIntervalMs) ? self.minIntervalMs : 5) <= self.maxIntervalMs"

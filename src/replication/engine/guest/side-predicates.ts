@@ -51,3 +51,14 @@ export function isAwaitingStandby({ state }: Side): boolean {
 export function mayRunAlone(side: Side): boolean {
   return ["alone", "syncing", "declaring"].includes(stateName(side));
 }
+
+/** True while the VM's writes reach this side's volumes. */
+export function hasCurrentData({ state }: Pick<Side, "state">): boolean {
+  if (state.tag === "holding") {
+    return state.link !== null;
+  }
+  if (state.tag === "receiving") {
+    return true;
+  }
+  return "role" in state && state.role === "primary" && !["coldWaiting", "booting", "diverged"].includes(state.tag);
+}

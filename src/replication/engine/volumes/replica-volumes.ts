@@ -12,10 +12,17 @@ import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { FORCE_SOLE_USER } from "../../core/forced-store.ts";
 import type { Generation } from "../../core/generation.ts";
 import { deriveProvenance, type PrimarySerial, type Provenance } from "../../core/provenance.ts";
-import { type Declaration, deriveRecord, findEntry, hasOtherHistory, type ReplicaRecord } from "../../core/replica-record.ts";
+import {
+  type Declaration,
+  deriveRecord, findDurableSince,
+  findEntry,
+  hasOtherHistory,
+  type ReplicaRecord,
+} from "../../core/replica-record.ts";
 import type { Side } from "../../core/side-state.ts";
 import { describeContent, type VolumeLoss } from "../../core/volume-loss.ts";
 import type { GenerationStore } from "../disks/generation-store.ts";
+import { hasCurrentData } from "../guest/side-predicates.ts";
 import { RecordFiles, type Replica } from "./record-files.ts";
 import { volumeSetOf } from "./record-reader.ts";
 import { inspectMarkedVolumes } from "./restored-volumes.ts";
@@ -99,17 +106,10 @@ export class ReplicaVolumes {
     }
   }
 
-  /**
-   * The declaration under which this standby has every commit. The node's record must have it too, because volumes from a backup
-   * bring along that of the session in which it was taken.
-   */
+  /** The declaration under which this standby has every commit. */
   get durableSince(): Declaration | undefined {
-    const { generation } = this.#options.side();
-    const stored = this.#stored ?? (this.#inspection === undefined ? this.#record : this.#inspection.onNode);
-    const { state, durableSince } = this.#record ?? {};
-    const isOfStandby = generation?.isOwner === false && generation.term === durableSince?.term;
-    const isIntact = state === "Consistent" && stored?.state === state && this.#losses.size === 0;
-    return isOfStandby && isIntact && isSameJson(durableSince, stored.durableSince) ? durableSince : undefined;
+    const onNode = this.#stored ?? (this.#inspection === undefined ? this.#record : this.#inspection.onNode);
+    return this.#losses.size > 0 ? undefined : findDurableSince(this.#record, onNode, this.#options.side().generation);
   }
 
   setDurableSince(durableSince: Declaration | undefined): void {
@@ -399,8 +399,7 @@ export class ReplicaVolumes {
   /** Begins to track the volumes, if necessary. Those that are new or were lost get a new identity. */
   #track(state: ReplicaRecord["state"]): void {
     const isNewVm = !this.#hasHistory;
-    const trusted = this.#trackers === undefined ? this.durableSince : this.#record?.durableSince;
-    const durableSince = state === "Consistent" ? trusted : undefined;
+    const durableSince = state === "Consistent" ? this.#retainDurableSince() : undefined;
     const isUnused = (isNewVm && this.#options.side().state.tag === "booting") || this.isLost;
     const createTracker = (volume: ReplicaVolume): VolumeTracker => {
       const known = isNewVm || this.#losses.has(volume.name) ? undefined : findEntry(this.#record, volume.name);
@@ -418,6 +417,11 @@ export class ReplicaVolumes {
     const time = state === "Inconsistent" && this.#record?.state === state ? this.#record.time : encodeTime(Date.now());
     this.#record = { ...this.#createRecord(state), time, durableSince };
     this.#record = this.#encode();
+  }
+
+  /** What an earlier engine has stored counts only if the inspection has confirmed it. */
+  #retainDurableSince(): Declaration | undefined {
+    return this.#trackers === undefined ? this.durableSince : this.#record?.durableSince;
   }
 
   async #tagVolumes(): Promise<void> {
@@ -487,14 +491,4 @@ export class ReplicaVolumes {
     this.#derived = undefined;
     this.#problem = undefined;
   }
-}
-
-function hasCurrentData({ state }: Pick<Side, "state">): boolean {
-  if (state.tag === "holding") {
-    return state.link !== null;
-  }
-  if (state.tag === "receiving") {
-    return true;
-  }
-  return "role" in state && state.role === "primary" && !["coldWaiting", "booting", "diverged"].includes(state.tag);
 }
