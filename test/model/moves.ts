@@ -76,10 +76,14 @@ export type Move = {
 /** In other states a release has no effect. The budget's last release is reserved for the exit from `alone`. */
 const RELEASED_FROM: ReadonlySet<string> = new Set(["alone", "syncing", "declaring", "protected"]);
 
+/** The budget's last fault is reserved for a blackout, where there is one. */
+const BLACKOUT: ReadonlySet<Fault> = new Set(["blackout"]);
+
 const LAYOUT = { qemuVersion: "", machine: "", ramBlocks: [], disks: [], devices: [] };
 
 /** Lists the moves that are enabled in `world`. */
-export function listMoves(world: World, faults: ReadonlySet<Fault>): Move[] {
+export function listMoves(world: World, allFaults: ReadonlySet<Fault>): Move[] {
+  const faults = world.budget.faults === 1 && allFaults.has("blackout") ? BLACKOUT : allFaults;
   const moves: Move[] = [];
   if (world.budget.modes > 0) {
     budgeted(moves, "modes", "somebody changes the mode", (shell) => {
