@@ -138,7 +138,7 @@ export class PodCluster {
       disks: this.guest.specs.a.disks.map(({ id }) => id),
       podDisks: Object.keys(this.#podDisks).filter((id) => this.#podDisks[id]?.tag !== "device"),
       port: 7500,
-      checkpoint: {},
+      checkpoint: { durableCommits: true },
       failover: { detectionTimeoutMs: 2_000 },
       ...overrides,
     };

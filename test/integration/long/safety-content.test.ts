@@ -28,6 +28,9 @@ async function waitForContent({ cluster }: Scenario, host: PairHost, state: Repl
   );
 }
 
+/** With durable commits, B would boot the VM by itself while A refuses. */
+const checkpoint = { durableCommits: false };
+
 /** Both hosts lose power, and `damage` happens to A. Resolves when A has refused to boot. */
 async function expectRefusal(scenario: Scenario, damage: () => void, names: readonly string[]): Promise<void> {
   const { cluster, guest } = scenario;
@@ -53,7 +56,7 @@ async function expectRecoveryFromB(scenario: Scenario): Promise<void> {
 test(
   "an owner whose image was recreated does not boot, and is refilled from the selected replica",
   () =>
-    runGuestScenario({}, async (scenario) => {
+    runGuestScenario({ checkpoint }, async (scenario) => {
       const disk = diskOf(scenario, "a");
       const { size } = statSync(disk);
       await writeNumber(scenario, NUMBER);
@@ -84,7 +87,7 @@ function useBlockDevice(scenario: Scenario): void {
 test(
   "a block device boots after a power loss, but not after it was wiped",
   () =>
-    runGuestScenario({ prepare: useBlockDevice }, async (scenario) => {
+    runGuestScenario({ checkpoint, prepare: useBlockDevice }, async (scenario) => {
       const { cluster } = scenario;
       await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
       pairHosts.forEach((host) => cluster.powerOn(host));
@@ -102,7 +105,7 @@ test(
 test(
   "an owner without its TPM's state does not boot until the state is back",
   () =>
-    runGuestScenario({ options: { tpm: "crb" } }, async (scenario) => {
+    runGuestScenario({ checkpoint, options: { tpm: "crb" } }, async (scenario) => {
       const tpmOf = (host: PairHost): string => join(dirname(diskOf(scenario, host)), "tpm/tpm2-00.permall");
       const saved: Buffer[] = [];
       const remove = (): void => {

@@ -6,6 +6,7 @@ import { expect, test } from "@jest/globals";
 import { listEarlierReleases } from "../../../config/release/tags.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { readProcText } from "../../../src/platform/linux/linux-process.ts";
+import type { AvailabilityMode } from "../../../src/replication/core/messages.ts";
 import { findCheckpointFallback, waitForShimCheckpoints } from "../../lab/checkpoint-path.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { compareDisks } from "../../lab/disk-comparison.ts";
@@ -15,10 +16,11 @@ import { withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { nodeName } from "../../lab/lab-certificates.ts";
 import { compareMemory } from "../../lab/memory-comparison.ts";
-import { type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
+import { otherHost, type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
 import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
 import { expectUnnoticed, runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
 import { buildEarlierRelease, type InstalledRelease, installOnHosts, sourceTreeOf } from "../installed-release.ts";
+import { writeNumber } from "../numbered-writes.ts";
 
 const MIB = 2 ** 20;
 const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").ref;
@@ -31,14 +33,19 @@ type Hosts = Scenario & { readonly install: (release: InstalledRelease) => void 
 const pathOf = ({ guest }: Scenario, host: PairHost, disk: number): string =>
   present(guest.specs[host].disks[disk], "a disk").path;
 
-function withHosts(commit: string, first: InstalledRelease, body: (hosts: Hosts) => Promise<void>): Promise<void> {
+function withHosts(
+  commit: string,
+  first: InstalledRelease,
+  body: (hosts: Hosts) => Promise<void>,
+  mode: AvailabilityMode = "FaultTolerant",
+): Promise<void> {
   return withLab({}, async (lab) => {
     buildEarlierRelease(lab, commit);
     const sourceTree = installOnHosts(lab, first);
     const image = await provideImage("busybox", () => undefined);
     const request = { name: "guest", kind: "busybox", image, index: 0, disksCount: 2 } as const;
     const guest = placeGuest(lab, { ...request, options: { secondMonitor: true } }, "a");
-    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });
+    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", mode, sourceTree });
     cluster.start();
     await cluster.waitUntilProtected(waitTimeoutMs);
     await waitForGuest(guest, waitTimeoutMs);
@@ -67,7 +74,17 @@ const CURRENT: Programs = { engine: "current", shim: "current" };
 const UPGRADED: Programs = { engine: "current", shim: "earlier" };
 const ROLLED_BACK: Programs = { engine: "earlier", shim: "current" };
 
-/** Expects that these programs protect the VM on `primary`, with equal memory. */
+let lastNumber = 1000;
+
+/** Expects that a client's write is confirmed, and reaches the standby. */
+async function expectReplicatedWrite(hosts: Hosts, standby: PairHost): Promise<void> {
+  const number = (lastNumber += 1);
+  await writeNumber(hosts, number);
+  const hasWrite = (): boolean => readFileSync(pathOf(hosts, standby, 0)).includes(`0 ${number}\n`);
+  await hosts.cluster.waitFor(`the write is on ${standby}`, hasWrite, waitTimeoutMs);
+}
+
+/** Expects that these programs protect the VM on `primary`: with equal memory, or in HighAvailability with its writes. */
 async function expectProtectedBy(
   hosts: Hosts,
   primary: PairHost,
@@ -82,6 +99,9 @@ async function expectProtectedBy(
     expect(/\S+twinrun-shim\.so/.exec(maps)?.[0]).toBe(
       realpathSync(join(sourceTreeOf(lab, programs[host].shim), "build/twinrun-shim.so")),
     );
+  }
+  if (cluster.modeOf(guest.name) === "HighAvailability") {
+    return expectReplicatedWrite(hosts, otherHost(primary));
   }
   if (programs[primary] === UPGRADED && PREVIOUS_RELEASE === LAST_WITHOUT_SHIM_CHECKPOINTS) {
     expect(findCheckpointFallback(report)).toContain("shim of another release");
@@ -206,6 +226,12 @@ test(
         await expectEqualDisks(hosts, [1, 2, 4, 5]);
       }),
     ),
+  6 * waitTimeoutMs,
+);
+
+test(
+  "in HighAvailability the engines and shims of both releases replicate in both roles, with durable commits on in this one",
+  () => withHosts(PREVIOUS_RELEASE, "earlier", upgradeRunningVm, "HighAvailability"),
   6 * waitTimeoutMs,
 );
 

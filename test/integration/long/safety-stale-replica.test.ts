@@ -34,7 +34,10 @@ function createHaltingImage(directory: string) {
   return { kernel, initrd: kernel };
 }
 
-function withHosts({ isBlock = false, release = "" }, body: (hosts: Scenario) => Promise<void>): Promise<void> {
+function withHosts(
+  { isBlock = false, release = "", durableCommits = true },
+  body: (hosts: Scenario) => Promise<void>,
+): Promise<void> {
   return withLab({ volatileCaches: true }, async (lab) => {
     if (release !== "") {
       buildEarlierRelease(lab, release);
@@ -49,7 +52,12 @@ function withHosts({ isBlock = false, release = "" }, body: (hosts: Scenario) =>
         lab.storageOf(host).addDevice(diskOf({ guest }, host));
       }
     }
-    const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a", sourceTree });
+    const cluster = await createCluster(lab, {
+      guests: [guest],
+      firstPrimary: "a",
+      sourceTree,
+      checkpoint: { durableCommits },
+    });
     cluster.start();
     await cluster.waitUntilProtected(waitTimeoutMs);
     await body({ lab, cluster, guest });
@@ -147,7 +155,8 @@ test.each(["a switchover", "a power loss"])(
 test(
   "an owner whose server is reverted to a snapshot does not overwrite its standby",
   () =>
-    withHosts({}, async (hosts) => {
+    // With durable commits, the standby would need no override.
+    withHosts({ durableCommits: false }, async (hosts) => {
       const { lab, cluster, guest } = hosts;
       const readSerial = (host: PairHost, pattern: RegExp): number =>
         Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);

@@ -14,7 +14,8 @@ import { expectSecret, storeSecret } from "../windows-scenario.ts";
 
 jest.setTimeout(3 * waitTimeoutMs);
 const request = await requestWindowsGuest();
-const usePair = sharePair({ ...request, mode: "HighAvailability" });
+// With durable commits, a standby would boot before the override.
+const usePair = sharePair({ ...request, mode: "HighAvailability", checkpoint: { durableCommits: false } });
 
 const tpmPathOf = ({ guest }: Pair, host: PairHost, file = ""): string =>
   join(present(tpmDirectoryOf(guest.specs[host]), "a TPM"), file);
