@@ -1,0 +1,63 @@
+/** Both hosts lose power with their caches, while a client has the VM write and flush numbers on two disks by turns. */
+import { expect, test } from "@jest/globals";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { present } from "../../../src/lib/assert.ts";
+import { guestPorts, syncedLayout } from "../../lab/guests.ts";
+import { cutPowerOfBoth } from "../blackout.ts";
+import { runGuestScenario, type Scenario, waitTimeoutMs } from "../guest-scenario.ts";
+
+const WRITES_COUNT = 40;
+const MIB = 2 ** 20;
+/** The second disk is a Block volume, so that a sync of one disk does not write the other back. */
+const hardware = { disksCount: 2, diskBytes: [16 * MIB, 16 * MIB], blockDisks: [1], options: { directDisk: true } };
+
+/** Even numbers go to the first disk. Each is sent when the one before it is confirmed. Returns the last confirmed one. */
+async function writeUntilBlackout(scenario: Scenario): Promise<number> {
+  const { lab, cluster, guest } = scenario;
+  const script = `
+    exec 3<>/dev/tcp/${guest.address}/${guestPorts.synced} 4<>/dev/tcp/${guest.address}/${guestPorts.synced + 1} || exit
+    for ((number = 1; ; number++)); do
+      echo $number >&$((3 + number % 2)) && read -r -u $((3 + number % 2)) reply _ && [ "$reply" = $number ] || exit
+      echo $number
+    done`;
+  const client = lab.spawn("c", ["bash", "-c", script], { stdio: ["ignore", "pipe", "inherit"] });
+  const closed = once(client, "close");
+  let confirmed = 0;
+  createInterface(present(client.stdout ?? undefined, "its output")).on("line", (line) => (confirmed = Number(line)));
+  await cluster.waitFor(`${WRITES_COUNT} confirmed writes`, () => confirmed >= WRITES_COUNT, waitTimeoutMs);
+  expect(await cluster.readGuest(guest.name)).toMatchObject({ primary: "a", isProtected: true });
+  await cutPowerOfBoth(scenario, "b", 1);
+  client.kill("SIGKILL");
+  await closed;
+  return confirmed;
+}
+
+function listNumbersOnStandby({ guest }: Scenario): number[] {
+  const { sectorsEach, sectorBytes } = syncedLayout;
+  const images = guest.specs.b.disks.map(({ path }) => readFileSync(path));
+  return Array.from({ length: sectorsEach }, (_, number) => number).filter((number) => {
+    const [disk, text] = [number % 2, `${number % 2} ${number}\n`];
+    const offset = (disk * sectorsEach + number) * sectorBytes;
+    return images[disk]?.toString("latin1", offset, offset + text.length) === text;
+  });
+}
+
+test.each([
+  ["FaultTolerant", "every confirmed write", true],
+  ["HighAvailability", "every confirmed write", true],
+  ["FaultTolerant", "no write without the earlier flushed ones", false],
+  ["HighAvailability", "no write without the earlier flushed ones", false],
+] as const)(
+  "after a blackout a standby in %s has %s",
+  (mode, _, durableCommits) =>
+    runGuestScenario({ ...hardware, mode, checkpoint: { durableCommits }, volatileCaches: true }, async (scenario) => {
+      const confirmed = await writeUntilBlackout(scenario);
+      const numbers = listNumbersOnStandby(scenario);
+      // Even without durable commits, the disk that was written back has some.
+      expect(numbers.length).toBeGreaterThanOrEqual(durableCommits ? confirmed : 1);
+      expect(numbers).toEqual(numbers.map((_number, index) => index + 1));
+    }),
+  3 * waitTimeoutMs,
+);
