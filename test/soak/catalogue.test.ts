@@ -2,6 +2,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { Random } from "../../src/lib/random.ts";
 import { Deck, findRound, listRoundNames, roundNames, RoundPicker } from "./catalogue.ts";
+import { blackoutRestarts } from "./restarts.ts";
 import { resyncFaults, resyncRestarts } from "./resyncs.ts";
 import { secondPowerLosses } from "./second-power-loss.ts";
 import { ownerVolumeRestarts, volumeFaults } from "./volume-faults.ts";
@@ -42,8 +43,8 @@ describe("rounds", () => {
     expect(drawMany(1, 75)).toEqual(expect.arrayContaining(Object.keys({ ...resyncFaults, ...resyncRestarts })));
   });
 
-  test("include every second power loss and every changed volume in a soak of a hundred faults", () => {
-    const names = Object.keys({ ...secondPowerLosses, ...volumeFaults, ...ownerVolumeRestarts });
+  test("include every second power loss, the blackout and every changed volume in a soak of a hundred faults", () => {
+    const names = Object.keys({ ...secondPowerLosses, ...volumeFaults, ...ownerVolumeRestarts, ...blackoutRestarts });
     expect(drawMany(1, 75)).toEqual(expect.arrayContaining(names));
   });
 

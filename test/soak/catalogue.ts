@@ -8,7 +8,7 @@ import { pausingStorePairs, singleStoreFaults, storeRestarts, survivedStorePairs
 import { type FaultPair, pausingPairs, type PausingPair, nameOfPair, survivedPairs } from "./pairs.ts";
 import { quorumLossFaults, quorumLossRestarts } from "./quorum-loss.ts";
 import { resyncFaults, resyncRestarts } from "./resyncs.ts";
-import { restarts, type Restart } from "./restarts.ts";
+import { blackoutRestarts, restarts, type Restart } from "./restarts.ts";
 import { secondPowerLosses } from "./second-power-loss.ts";
 import { ownerVolumeRestarts, volumeFaults } from "./volume-faults.ts";
 
@@ -51,7 +51,7 @@ const RESYNC_ROUNDS: readonly number[] = [23, 26, 34, 42, 44, 48, 50];
 /** The rounds that put confirmed writes at risk on a disk. */
 const dataRounds = [
   ...Object.entries(volumeFaults).map(single),
-  ...Object.entries({ ...secondPowerLosses, ...ownerVolumeRestarts }).map(restarting),
+  ...Object.entries({ ...secondPowerLosses, ...ownerVolumeRestarts, ...blackoutRestarts }).map(restarting),
 ];
 const DATA_ROUND_EVERY = 3;
 
@@ -110,8 +110,8 @@ const deckOf = (random: Random, entries: readonly Entry[]): Deck<Round> =>
   );
 
 /**
- * Every third round changes a volume or has a second power loss. Of the rest, every other one kills at a named step of the protocol,
- * and a third of the others have two faults at once. With a pair store, one of its own rounds comes before each of them.
+ * Every third round changes a volume or cuts the power of both hosts. Of the rest, every other one kills at a named step of the
+ * protocol, and a third of the others have two faults at once. With a pair store, one of its own rounds comes before each of them.
  */
 export class RoundPicker {
   readonly #tables: Deck<Deck<Round>>;

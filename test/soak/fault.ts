@@ -29,7 +29,11 @@ export type InjectedFault = {
 };
 
 /** What a fault requires of its VM. */
-export type Requirements = { readonly mode?: AvailabilityMode | undefined; readonly disk?: DiskKind | undefined };
+export type Requirements = {
+  readonly mode?: AvailabilityMode | undefined;
+  readonly disk?: DiskKind | undefined;
+  readonly durableCommits?: boolean;
+};
 
 export type SoakFault = Requirements & {
   /** Relative frequency within its table. */

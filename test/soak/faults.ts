@@ -263,6 +263,22 @@ export async function changeMode(cluster: Cluster, guest: string, mode: Availabi
   );
 }
 
+/** The setting is fixed for a session, so the change is complete when a later one protects the VM. */
+export async function changeDurableCommits(cluster: Cluster, guest: string, isOn: boolean): Promise<void> {
+  if (cluster.hasDurableCommits(guest) === isOn) {
+    return;
+  }
+  const sinceMs = Date.now();
+  cluster.setDurableCommits(isOn, guest);
+  await cluster.waitFor(
+    `every VM is protected, ${guest} ${isOn ? "with" : "without"} durable commits`,
+    (views) =>
+      views.every(({ isProtected }) => isProtected) &&
+      cluster.listTransitions(guest, sinceMs).some(({ to }) => to === "protected"),
+    MODE_MS,
+  );
+}
+
 /** Switches to HighAvailability mode until healed. */
 async function lowerLevel({ cluster, guest }: FaultContext): Promise<InjectedFault> {
   const atMs = Date.now();

@@ -11,6 +11,7 @@
  * --store pair puts the records on both hosts and the witness on Q, and adds their faults; see pair-store.ts.
  * --source-tree DIRECTORY runs the agents, engines and quorum of another checkout, in which `make build` has run.
  * Without it, the shim must take the checkpoints.
+ * --without-durable-commits turns that setting off for both VMs and all rounds, as after an upgrade.
  * --newest-qemu runs the VMs with QEMU 10, if the host's is older.
  * With --vault the guests also send recovery points, see points/soak-vault.ts.
  * DIRECTORY (build/soak) gets the traces of the engines, and the logs of everything. Exit status 1 after a violation.
@@ -48,6 +49,7 @@ const { values: flags } = parseArgs({
     modes: { type: "string" },
     "source-tree": { type: "string" },
     "newest-qemu": { type: "boolean", default: false },
+    "without-durable-commits": { type: "boolean", default: false },
     vault: { type: "boolean", default: false },
     json: { type: "string" },
     directory: { type: "string", default: "build/soak" },
@@ -117,6 +119,7 @@ async function runSoak(lab: Lab, signal: AbortSignal): Promise<boolean> {
   const options = { guests, qemu, firstPrimary: "a", store, traceDirectory, environment } as const;
   const cluster = await createCluster(lab, {
     ...options,
+    checkpoint: { durableCommits: !flags["without-durable-commits"] },
     failover: { detectionTimeoutMs: undefined },
     ...(sourceTree === undefined ? {} : { sourceTree }),
   });

@@ -95,6 +95,18 @@ function leased(fault: PlainFaultName, bootsOn?: (primary: PairHost) => PairHost
   };
 }
 
+/** The primary's host stays off until the standby has the VM. Its disks then overwrite the primary's. */
+export const blackoutRestarts: Readonly<Record<string, Restart>> = {
+  powerOffBothOnlyStandbyReturns: {
+    weight: 2,
+    durableCommits: true,
+    faults: ["powerOffPrimary", "powerOffStandby"],
+    describe: (primary) => `power off of both hosts, only ${label(otherHost(primary))}, the standby, comes back`,
+    inject: (context) => powerOffBoth(context, true, context.primary),
+    bootsOn: otherHost,
+  },
+};
+
 export const restarts: Readonly<Record<RestartName, Restart>> = {
   powerOffBoth: {
     weight: 2,
@@ -105,6 +117,7 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
   },
   powerOffBothPeerFirst: {
     weight: 1,
+    durableCommits: false,
     faults: ["powerOffPrimary", "powerOffStandby"],
     describe: (primary) => `power off of both hosts, ${label(otherHost(primary))} comes back first`,
     inject: (context) => powerOffBoth(context, true, context.primary),

@@ -24,10 +24,10 @@ import { duringCopy, findRound, type Round, RoundPicker } from "./catalogue.ts";
 import { countBootsOn, type SoakClients } from "./clients.ts";
 import { type FaultName, sleepRandom, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
 import type { FaultyDisks } from "./faulty-disks.ts";
-import { changeMode } from "./faults.ts";
+import { changeDurableCommits, changeMode } from "./faults.ts";
 import type { FaultPair } from "./pairs.ts";
 import { findSurvival, type Survival } from "./survival.ts";
-import { chooseTarget, listMayReboot, pairedFaults } from "./targets.ts";
+import { chooseTarget, findRequiredDurability, listMayReboot, pairedFaults } from "./targets.ts";
 
 export type RoundResult = {
   /** Sequence number of the round's last fault. */
@@ -92,6 +92,8 @@ const progressTimeoutMs = 30_000;
 const COMPARE_MEMORY_EVERY = 4;
 /** Rounds after which the VMs exchange their modes, so that each kind of disk is used in both. */
 const EXCHANGE_MODES_EVERY = 10;
+/** In these of every twenty rounds, which span an exchange of modes, the last VM has no durable commits. */
+const WITHOUT_DURABLE_COMMITS = { from: 5, to: 15, every: 2 * EXCHANGE_MODES_EVERY };
 
 export class Soak {
   readonly #options: SoakOptions;
@@ -102,6 +104,8 @@ export class Soak {
   readonly #faultsByMode = { FaultTolerant: 0, HighAvailability: 0 };
   /** The mode of each VM, unless a round requires the other. */
   readonly #modes: AvailabilityMode[];
+  /** False if the run has turned the setting off, or has a release without it. */
+  readonly #usesDurableCommits: boolean;
   #disksComparedCount = 0;
   readonly #memoryComparisonsMs: number[] = [];
   #current = "";
@@ -109,6 +113,7 @@ export class Soak {
   constructor(options: SoakOptions) {
     this.#options = options;
     this.#modes = options.cluster.guests.map(({ name }) => options.cluster.modeOf(name));
+    this.#usesDurableCommits = options.cluster.guests.every(({ name }) => options.cluster.hasDurableCommits(name));
     this.#random = new Random(options.seed);
     this.#picker = new RoundPicker(this.#random, options.faults, options.cluster.pairStore !== undefined);
   }
@@ -161,9 +166,11 @@ export class Soak {
     const { cluster, disks, clients } = this.#options;
     const random = this.#random;
     const named = this.#options.each?.[this.#kills.length];
-    const round = named === undefined ? this.#picker.draw() : findRound(named);
+    const drawn = named === undefined ? this.#picker.draw() : findRound(named);
+    const isPossible = this.#usesDurableCommits || findRequiredDurability(drawn) !== true;
+    const round = isPossible ? drawn : findRound("powerOffBothPeerFirst");
     const guest = await this.#prepareTarget(round);
-    const target = `${guest}, ${cluster.modeOf(guest)}`;
+    const target = `${guest}, ${cluster.modeOf(guest)}${cluster.hasDurableCommits(guest) ? "" : ", no durable commits"}`;
     this.#current = `${round.name} (${target})`;
     // A slow machine may have lost its protection by itself while we slept.
     const views = await cluster.waitUntilRedundant(protectTimeoutMs);
@@ -201,10 +208,10 @@ export class Soak {
     };
   }
 
-  /** Chooses the round's VM, and gives every VM its mode for the round. */
+  /** Chooses the round's VM, and gives every VM its mode and its setting of durable commits for the round. */
   async #prepareTarget(round: Round): Promise<string> {
     const { cluster, disks } = this.#options;
-    this.#current = `a change of mode before ${round.name}`;
+    this.#current = `a change of settings before ${round.name}`;
     if ((this.#kills.length + 1) % EXCHANGE_MODES_EVERY === 0) {
       this.#modes.reverse();
     }
@@ -215,8 +222,17 @@ export class Soak {
     const target = chooseTarget(round, candidates, disks, this.#random);
     for (const { name, mode } of candidates) {
       await changeMode(cluster, name, name === target.name ? target.mode : mode);
+      const required = name === target.name ? findRequiredDurability(round) : undefined;
+      await changeDurableCommits(cluster, name, required ?? this.#plansDurableCommits(name));
     }
     return target.name;
+  }
+
+  #plansDurableCommits(guest: string): boolean {
+    const { from, to, every } = WITHOUT_DURABLE_COMMITS;
+    const place = this.#kills.length % every;
+    const isExempt = guest === this.#options.cluster.guests.at(-1)?.name && place >= from && place < to;
+    return this.#usesDurableCommits && !isExempt;
   }
 
   #inject(round: Round, context: FaultContext): Promise<Injection> {

@@ -24,6 +24,9 @@ function listRequirements(round: Round): readonly [own: Requirements, other: Req
     : [{ mode: first.mode ?? second.mode, disk: first.disk ?? second.disk }, {}];
 }
 
+/** The setting that a round needs for its VM, if any. */
+export const findRequiredDurability = (round: Round): boolean | undefined => listRequirements(round)[0].durableCommits;
+
 /** Returns a VM with the required disk, and its mode for the round. Prefers the required mode, or else the one with fewer faults. */
 export function chooseTarget(
   round: Round,

@@ -168,6 +168,7 @@ function onOwner(name: string, kind: Kind, change: Change): Restart {
   return {
     weight: 1,
     disk: kind,
+    durableCommits: false, // The standby would otherwise boot the VM while the owner refuses.
     faults: ["powerOffPrimary", "powerOffStandby", name],
     describe: (primary) => `power off of both hosts, and ${label(primary)}, the owner, ${describeChange(kind, change)}`,
     inject,
