@@ -191,7 +191,7 @@ export const faultTable: readonly FaultRow[] = [
   {
     fault: "a disk under the standby fails or hangs",
     response: "marked stale and reported, retried with backoff, resynced",
-    tests: ["standby-disk-fails", "standby-disk-hangs"],
+    tests: ["standby-disk-fails", "standby-disk-hangs", "standby-disk-slow"],
   },
   {
     fault: "the disks of both replicas fail",

@@ -5,7 +5,7 @@ import { compareDisks } from "../lab/disk-comparison.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
 import type { Witness } from "../lab/load.ts";
 import type { PairHost } from "../lab/placement.ts";
-import { expectUnnoticed, waitTimeoutMs } from "./guest-scenario.ts";
+import { expectUnnoticed, type ScenarioGuest, waitTimeoutMs } from "./guest-scenario.ts";
 import { type Pair, type PairOptions, sharePair } from "./shared-pair.ts";
 
 export type FaultyPair = Pair & {
@@ -14,9 +14,10 @@ export type FaultyPair = Pair & {
 };
 
 /** Each test runs under synced writes. Afterwards the guest is protected, no client has lost anything, and the disks are equal. */
-export function shareFaultyPair(): (body: (pair: FaultyPair) => Promise<void>, options?: PairOptions) => Promise<void> {
+export function shareFaultyPair(failover: ScenarioGuest["failover"] = {}): (body: (pair: FaultyPair) => Promise<void>, options?: PairOptions) => Promise<void> {
   let disks: FaultyPair["disks"];
   const withPair = sharePair({
+    failover,
     options: { directDisk: true },
     prepare: async ({ lab, guest }) => {
       const insert = (host: PairHost): Promise<FaultyDisk> =>
