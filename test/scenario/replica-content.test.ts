@@ -3,6 +3,7 @@ import { expect, test } from "@jest/globals";
 import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { explainContents } from "../../src/ui/core/content-text.ts";
+import { listPlacementFields } from "../../src/ui/core/described-fields.ts";
 import { PresetScenario } from "./preset-scenario.ts";
 
 test("a replica whose claim was recreated is Unknown, although its agent still reports the former claim", async () => {
@@ -16,5 +17,17 @@ test("a replica whose claim was recreated is Unknown, although its agent still r
   expect(explainContents(vm as ProtectedVmView)).toEqual([
     expect.stringContaining("node-a: Unknown"),
     expect.stringContaining("node-b: Consistent as of"),
+  ]);
+});
+
+test("a VM with durable commits shows the setting, and the standby that has all commits", async () => {
+  const scenario = new PresetScenario(false);
+  await scenario.play("node node-a; node node-b; apply web nodes=node-a,node-b");
+  await scenario.play('spec web {"checkpoint":{"durableCommits":true}}; wait 15');
+  const vm = present(scenario.cluster.get("ProtectedVM", { namespace: "shop", name: "web" }), "the VM");
+  expect(listPlacementFields(vm as ProtectedVmView)).toContainEqual(["Durable commits", "true"]);
+  expect(explainContents(vm as ProtectedVmView)).toEqual([
+    expect.stringContaining("node-a: Consistent."),
+    expect.stringContaining("node-b: Consistent (has all commits)."),
   ]);
 });

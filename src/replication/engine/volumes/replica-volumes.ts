@@ -14,7 +14,8 @@ import type { Generation } from "../../core/generation.ts";
 import { deriveProvenance, type PrimarySerial, type Provenance } from "../../core/provenance.ts";
 import {
   type Declaration,
-  deriveRecord, findDurableSince,
+  deriveRecord,
+  findDurableSince,
   findEntry,
   hasOtherHistory,
   type ReplicaRecord,
