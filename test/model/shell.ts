@@ -45,6 +45,9 @@ export const hasConflict = ({ recordConflict, state }: Side): boolean =>
 /** From then on the record cannot prevent a second history. What remains is that neither history is overwritten. */
 export const isStoreLost = ({ storeLoss }: World): boolean => storeLoss?.hasHappened === true;
 
+const mayBootWithout = ({ synced, durableSince }: Host, past: string): boolean =>
+  durableSince !== undefined && synced?.startsWith(past) !== true;
+
 function newIncarnation(world: World): string {
   world.incarnationsCount += 1;
   return "pqrstuvwxyz".charAt(world.incarnationsCount - 1);
@@ -272,8 +275,7 @@ export class Shell {
         return; // A late packet from a previous incarnation.
       }
     }
-    const { synced, durableSince } = this.world.hosts[other(host)];
-    if (isOwner && !isAlone && durableSince !== undefined && synced?.startsWith(past) !== true) {
+    if (isOwner && !isAlone && mayBootWithout(this.world.hosts[other(host)], past)) {
       throw new Violation(`${NODES[host]} releases ${past}, which the standby has not synced`);
     }
     if (!past.startsWith(released) && !released.startsWith(past)) {

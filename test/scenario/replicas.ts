@@ -213,13 +213,10 @@ export class SimulatedReplica {
   }
 
   /** The fields of the side's report. */
-  report(
-    { isCleanStop = false, isChecked = false }: { isCleanStop?: boolean; isChecked?: boolean },
-    hasAllCommits = false,
-  ): Json {
+  report(side: { isCleanStop?: boolean; isChecked?: boolean }, hasAllCommits: boolean): Json {
     const isKnown = this.#isChecked && !this.#environment.isEarlier();
-    const proof = isCleanStop ? { isCleanStop } : hasAllCommits ? { hasAllCommits } : {};
-    const mark = isChecked ? { isChecked } : this.#state === "Consistent" ? proof : {};
+    const proof = side.isCleanStop === true ? { isCleanStop: true } : hasAllCommits ? { hasAllCommits } : {};
+    const mark = side.isChecked === true ? { isChecked: true } : this.#state === "Consistent" ? proof : {};
     const conflict =
       (this.#peerConflict?.code === "Retired" ? undefined : this.#peerConflict?.message) ?? this.#recordProblem;
     return {
