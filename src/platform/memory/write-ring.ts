@@ -147,8 +147,8 @@ export class WriteRing {
   }
 
   /**
-   * Lets a leased gate pass the packets that follow the records before `position`. Returns true if a flush was waiting for that, whose
-   * record is about to follow.
+   * Lets a leased gate pass the packets that follow the records before `position`. Returns true if a flush was waiting for that,
+   * whose record is about to follow.
    */
   confirm(position: number): boolean {
     Atomics.store(this.#words, WORD.confirmed, position);

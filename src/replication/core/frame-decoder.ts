@@ -13,6 +13,7 @@
  */
 import { present } from "../../lib/assert.ts";
 import { countSetBits } from "../../lib/bits.ts";
+import { Failure } from "../../lib/failure.ts";
 import { parseDiskRecords } from "./disk-records.ts";
 import {
   DEVICE_STATE_BYTES_MAX,
@@ -21,7 +22,6 @@ import {
   FREEZE_TAGS,
   type Frame,
   FRAME_TYPES,
-  FrameFailure,
   type FrameTag,
   HEADER_BYTES,
   isEpochAllowed,
@@ -37,6 +37,17 @@ import {
 } from "./frames.ts";
 import { parseMessageText } from "./message-codec.ts";
 import { PROTOCOL_VERSION } from "./messages.ts";
+
+type FrameFailureDetail =
+  /** A different protocol, or a desynchronized stream. */
+  | { readonly code: "BadMagic"; readonly found: number }
+  | { readonly code: "UnsupportedVersion"; readonly theirs: number; readonly ours: number }
+  | { readonly code: "UnknownFrame"; readonly type: number }
+  | { readonly code: "FrameTooLong"; readonly frame: FrameTag; readonly bytes: number; readonly limitBytes: number }
+  | { readonly code: "BadFrame"; readonly frame: FrameTag; readonly problem: string };
+
+/** An invalid frame. (A message frame with invalid JSON is a MessageFailure.) */
+class FrameFailure extends Failure<FrameFailureDetail> {}
 
 type Header = {
   readonly tag: FrameTag;

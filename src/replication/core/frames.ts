@@ -66,7 +66,6 @@ import { countSetBits } from "../../lib/bits.ts";
 import { DISK_RECORD_BYTES, type DiskRecord } from "./disk-records.ts";
 import { encodeMessageText } from "./message-codec.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
-import { Failure } from "../../lib/failure.ts";
 import { FREEZE_REASON_MAX, type FreezeMessage } from "./journal/freeze.ts";
 
 export const HEADER_BYTES = 16;
@@ -253,17 +252,6 @@ export type Frame =
     }
   | { readonly tag: "recoveryPoint"; readonly epoch: number; readonly id: string }
   | { readonly tag: "guestFreeze"; readonly message: FreezeMessage };
-
-export type FrameFailureDetail =
-  /** A different protocol, or a desynchronized stream. */
-  | { readonly code: "BadMagic"; readonly found: number }
-  | { readonly code: "UnsupportedVersion"; readonly theirs: number; readonly ours: number }
-  | { readonly code: "UnknownFrame"; readonly type: number }
-  | { readonly code: "FrameTooLong"; readonly frame: FrameTag; readonly bytes: number; readonly limitBytes: number }
-  | { readonly code: "BadFrame"; readonly frame: FrameTag; readonly problem: string };
-
-/** An invalid frame. (A message frame with invalid JSON is a MessageFailure.) */
-export class FrameFailure extends Failure<FrameFailureDetail> {}
 
 /** Arrays to be sent in order. They reference the caller's data, which must not change until it is sent. */
 export type FrameParts = readonly Uint8Array[];

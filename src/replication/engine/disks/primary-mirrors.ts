@@ -15,7 +15,7 @@ type MirroredDisk = {
   readonly bytes: number;
 };
 
-export type DiskMirrorsOptions = {
+export type PrimaryMirrorsOptions = {
   readonly disks: readonly MirroredDisk[];
   readonly sink: MirrorSink & RingSink;
   /**
@@ -26,13 +26,13 @@ export type DiskMirrorsOptions = {
   readonly onLost: (disk: string, reason: string) => void;
 };
 
-export class DiskMirrors {
-  readonly #options: DiskMirrorsOptions;
+export class PrimaryMirrors {
+  readonly #options: PrimaryMirrorsOptions;
   #target: MirrorTarget | undefined;
   #mirrors: DiskMirror[] = [];
   #reader: RingReader | undefined;
 
-  constructor(options: DiskMirrorsOptions) {
+  constructor(options: PrimaryMirrorsOptions) {
     this.#options = options;
   }
 
