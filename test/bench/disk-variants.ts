@@ -25,6 +25,9 @@ export type DiskSetup = {
   readonly standbyDirectory: string | undefined;
 };
 
+/** `libraries` has the native guest with the shim of each source tree, so that it is compiled once. */
+type SharedSetup = DiskSetup & { readonly libraries: Map<string, string> };
+
 export type DiskVm = {
   readonly variant: Variant;
   readonly lab: Lab;
@@ -52,8 +55,8 @@ export async function withDiskVms<Result>(
     for (const variant of setup.variants) {
       labs.set(variant, await createLab({ log: bench.log, diskBase: DISK_BASE, idSuffix: `_${labs.size}` }));
     }
-    const libraries = new Map<string, string>();
-    const starts = [...labs].map(([variant, lab]) => startVm(bench, lab, variant, setup, libraries));
+    const shared = { ...setup, libraries: new Map<string, string>() };
+    const starts = [...labs].map(([variant, lab]) => startVm(bench, lab, variant, shared));
     return await measure(await Promise.all(starts));
   } finally {
     await Promise.all([...labs.values()].map((lab) => lab.destroy()));
@@ -70,14 +73,7 @@ export function describeDevices({ standbyDirectory = DISK_BASE }: Pick<DiskSetup
     : `the primary is on ${primary}, and the standby on ${standby}`;
 }
 
-/** `libraries` has the native guest with the shim of each source tree, so that it is compiled once. */
-async function startVm(
-  bench: Bench,
-  lab: Lab,
-  variant: Variant,
-  setup: DiskSetup,
-  libraries: Map<string, string>,
-): Promise<DiskVm> {
+async function startVm(bench: Bench, lab: Lab, variant: Variant, setup: SharedSetup): Promise<DiskVm> {
   if (setup.standbyDirectory !== undefined) {
     mountStandbyVolume(lab, setup.standbyDirectory);
   }
@@ -96,8 +92,8 @@ async function startVm(
     return { variant, lab, guest, qemuPid: present(source.qemu.pid, "QEMU"), enginePids: [] };
   }
   const sourceTree = variant === "baseline" ? provideBaseline() : checkout;
-  const shim = libraries.get(sourceTree) ?? buildNativeGuest(lab, sourceTree);
-  libraries.set(sourceTree, shim);
+  const shim = setup.libraries.get(sourceTree) ?? buildNativeGuest(lab, sourceTree);
+  setup.libraries.set(sourceTree, shim);
   const checkpoint = { durableCommits: variant === "on" };
   const cluster = await bench.protect(lab, [guest], { mode: setup.mode, checkpoint, failover, sourceTree, shim });
   const { sides } = await cluster.readGuest(NATIVE_NAME);
