@@ -6,7 +6,8 @@ import type { Scenario } from "./guest-scenario.ts";
 
 /**
  * The standby fails first, so that a primary that does not wait for it still confirms writes. A kernel may write any cache back at
- * any time: it does so for the standby's disk `writtenBackDisk`, which then is ahead of the others unless the standby has ordered them.
+ * any time. Here it does so for the standby's disk `writtenBackDisk`, which then is ahead of the others unless the standby has
+ * ordered their writes.
  */
 export async function cutPowerOfBoth(
   { cluster, guest }: Scenario,

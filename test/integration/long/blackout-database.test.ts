@@ -40,7 +40,8 @@ const AMCHECK = [
   `select relname, damage.* from pg_class, verify_heapam(oid) damage where relkind in ('r', 't')`,
 ];
 /** Every transaction of pgbench adds the same amount to all four. */
-const DISTINCT_SUMS = `select count(*) from (select sum(abalance) from pgbench_accounts union select sum(tbalance) from pgbench_tellers
+const DISTINCT_SUMS = `select count(*) from (
+  select sum(abalance) from pgbench_accounts union select sum(tbalance) from pgbench_tellers
   union select sum(bbalance) from pgbench_branches union select coalesce(sum(delta), 0) from pgbench_history) sums`;
 
 const urlOf = ({ guest }: Scenario): string => `postgresql://lab@${guest.address}/lab?sslmode=disable`;
