@@ -3,6 +3,7 @@
  * iteration would have to pass through the main thread, and that costs more than the iteration itself. QEMU does not use them.
  */
 #define _GNU_SOURCE
+#include <errno.h>
 #include <linux/futex.h>
 #include <linux/userfaultfd.h>
 #include <stdbool.h>
@@ -32,6 +33,14 @@ uint32_t twinrun_write_list(int fd, const struct write *writes, uint32_t count) 
     done++;
   }
   return done;
+}
+
+/* Writes the list and syncs the file. Returns 0, the errno of the sync, or -1 if a write has failed or was short. */
+int twinrun_write_durably(int fd, const struct write *writes, uint32_t count) {
+  if (twinrun_write_list(fd, writes, count) != count) {
+    return -1;
+  }
+  return syscall(SYS_fdatasync, fd) == 0 ? 0 : errno;
 }
 
 /* Stores half of a SHA-256 for each unit that is not all zeros. The last unit may be short. Returns -1 on failure. */

@@ -6,7 +6,8 @@ import {
   type FirmwareState,
   writeFirmwareState,
 } from "../../../platform/qemu/firmware-files.ts";
-import { type StandbyDisk, StandbyDiskFailure } from "./standby-disk.ts";
+import type { StandbyDisk } from "./standby-disk.ts";
+import { StandbyDiskFailure } from "./standby-disk-failure.ts";
 
 /** As for the sync of a disk. */
 const WRITE_TIMEOUT_MS = 30_000;

@@ -1,6 +1,6 @@
 /** Writes whole buffers, which one system call may not do. */
 import type { FileHandle } from "node:fs/promises";
-import { writeList } from "../../../platform/memory/engine-routines.ts";
+import { tryWriteDurably, writeList } from "../../../platform/memory/engine-routines.ts";
 import { countContiguous, type DataWrite } from "./write-queue.ts";
 
 export async function writeAll(file: FileHandle, data: Buffer, offset: number): Promise<void> {
@@ -27,4 +27,15 @@ export async function writeBatch(file: FileHandle, writes: readonly DataWrite[])
     // A short write of a regular file means that the volume is full; the next write reports the error.
     await writeAll(file, Buffer.concat(parts).subarray(bytesWritten), offset + bytesWritten);
   }
+}
+
+/** Applies the writes, which may be none, and syncs the file. */
+export async function writeDurably(file: FileHandle, writes: readonly DataWrite[]): Promise<void> {
+  if (writes.length > 0 && (await tryWriteDurably(file.fd, writes))) {
+    return;
+  }
+  for (const { data, offset } of writes) {
+    await writeAll(file, data, offset); // This reports the error of the write that has failed.
+  }
+  await file.datasync();
 }

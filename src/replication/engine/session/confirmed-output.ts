@@ -24,7 +24,8 @@ export class ConfirmedOutput {
     this.#reader = reader;
     reader.onConfirmed = this.#update;
     gate.awaitWrites(this.#update);
-    gate.onOutput(() => (process.env["X_LAZY"] && reader.isFlushInFlight ? undefined : this.#update()));
+    // Packets that arrive during a flush are released together with later ones, so their clients' next commits share a flush too.
+    gate.onOutput(() => (reader.isFlushInFlight ? undefined : this.#update()));
     this.#update();
   }
 

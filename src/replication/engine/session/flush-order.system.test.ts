@@ -68,7 +68,11 @@ beforeEach(async () => {
     [0, 1].map(async (index) => {
       writeFileSync(pathOf(index), "...");
       const disk = await StandbyDisk.open({ id: `disk${index}`, path: pathOf(index) });
-      disk.file.datasync = async () => (isHolding ? (syncs[index] = Promise.withResolvers()).promise : undefined);
+      const { writeDurably } = disk;
+      disk.writeDurably = async (writes) => {
+        await writeDurably(writes);
+        await (isHolding ? (syncs[index] = Promise.withResolvers()).promise : undefined);
+      };
       return disk;
     }),
   );
