@@ -24,23 +24,22 @@ struct write {
 /* OpenSSL's, from the Node binary. */
 extern uint8_t *SHA256(const uint8_t *data, size_t bytes, uint8_t *digest) __attribute__((weak));
 
-/* Returns the number of complete writes. It stops at the first that fails or is short. */
-uint32_t twinrun_write_list(int fd, const struct write *writes, uint32_t count) {
-  uint32_t done = 0;
-  /* Not pwrite, which this library replaces. */
-  while (done < count
-         && syscall(SYS_pwrite64, fd, writes[done].data, writes[done].bytes, writes[done].offset) == (long)writes[done].bytes) {
-    done++;
+/* Returns the number of complete writes before the first short one, or a negative errno. NFS reports a lost write only once. */
+int twinrun_write_list(int fd, const struct write *writes, uint32_t count) {
+  for (uint32_t done = 0; done < count; done++) {
+    /* Not pwrite, which this library replaces. */
+    long bytes = syscall(SYS_pwrite64, fd, writes[done].data, writes[done].bytes, writes[done].offset);
+    if (bytes != (long)writes[done].bytes) {
+      return bytes < 0 && errno != EINTR ? -errno : (int)done;
+    }
   }
-  return done;
+  return (int)count;
 }
 
-/* Writes the list and syncs the file. Returns 0, the errno of the sync, or -1 if a write has failed or was short. */
+/* The same, and syncs the file if all writes are complete. */
 int twinrun_write_durably(int fd, const struct write *writes, uint32_t count) {
-  if (twinrun_write_list(fd, writes, count) != count) {
-    return -1;
-  }
-  return syscall(SYS_fdatasync, fd) == 0 ? 0 : errno;
+  int done = twinrun_write_list(fd, writes, count);
+  return done != (int)count || syscall(SYS_fdatasync, fd) == 0 ? done : -errno;
 }
 
 /* Stores half of a SHA-256 for each unit that is not all zeros. The last unit may be short. Returns -1 on failure. */

@@ -28,7 +28,7 @@
 #include "shim.h"
 
 enum { DISKS = 64, DATA_BYTES = 4 << 20, WRITE_BYTES_MAX = 2 << 20, TOKEN_BYTES = 16 };
-enum { PACE_MS_MAX = 1000, PACE_POLL_NS = 20000000 };
+enum { PACE_MS_MAX = 1000, PACE_POLL_NS = 20000000, GATHER_NS = 150000, GATHER_STEPS_MAX = 5 };
 enum { RECORD_WRITE = 1, RECORD_FLUSH = 2 };
 /* QEMU has at most NBD_REQUESTS_MAX in flight on a connection. */
 enum { NBD_REQUEST_MAGIC = 0x25609513, NBD_REPLY_MAGIC = 0x67446698, NBD_WRITE = 1, NBD_REQUESTS_MAX = 16 };
@@ -88,8 +88,9 @@ static struct link {
   struct nbd_reply replies[NBD_REQUESTS_MAX];
   uint32_t reply_bytes_queued, reply_bytes_read;
   uint64_t socket_requests, socket_bytes_unsent, socket_reply_bytes_unread;
-  bool has_used_socket, has_unflushed; /* since the last flush */
-  uint32_t flushed_head;               /* the position after its record */
+  bool has_used_socket, has_unflushed;     /* since the last flush */
+  uint32_t unflushed_count, flushed_count; /* the ring's writes since the last flush record, and before it */
+  uint32_t flushed_head;                   /* the position after its record */
   uint32_t late_writes;
   int image_fd;
   uint64_t marker_from, marker_to; /* the first write to the image since the flush */
@@ -149,6 +150,8 @@ static void append_flush(struct link *link) {
   struct record flush = { .disk = (uint8_t)(link - links), .type = RECORD_FLUSH, .offset = link->socket_requests };
   STORE(ring->head, copy_to_ring(ring->head, &flush, sizeof flush));
   STORE(link->flushed_head, ring->head);
+  link->flushed_count = link->unflushed_count;
+  STORE(link->unflushed_count, 0);
   link->has_unflushed = false;
 }
 
@@ -158,6 +161,7 @@ static void append_write(struct link *link, const struct msghdr *message) {
     head = copy_to_ring(head, message->msg_iov[index].iov_base, message->msg_iov[index].iov_len);
   }
   STORE(ring->head, head);
+  STORE(link->unflushed_count, link->unflushed_count + 1);
   link->has_unflushed = true;
   if (link->is_write_late) {
     append_flush(link);
@@ -194,7 +198,7 @@ static void accept_offer(int fd, const uint8_t *offer) {
   if (fd > 0 && ring->token[0] != 0 && memcmp(offer, ring->token, TOKEN_BYTES) == 0 && disk < DISKS) {
     lock_ring();
     cancel_reservation(&links[disk]);
-    links[disk] = (struct link){ .fd = fd, .has_unflushed = links[disk].has_unflushed };
+    links[disk] = (struct link){ .fd = fd, .has_unflushed = links[disk].has_unflushed, .flushed_head = links[disk].flushed_head };
     STORE(links_count, disk < links_count ? links_count : disk + 1u);
     STORE(ring->is_linked[disk], 1);
     unlock_ring();
@@ -375,6 +379,18 @@ static void await_previous_flush(const struct link *link) {
   __atomic_sub_fetch(&ring->sleepers, 1, __ATOMIC_SEQ_CST);
 }
 
+/* Clients that were answered together commit together, but their writes arrive one by one. Waits until they have stopped. */
+static void gather_writes(const struct link *link, uint32_t seen_count) {
+  for (int step = 0; step < GATHER_STEPS_MAX && is_paced(); step++) {
+    uint32_t count = LOAD(link->unflushed_count);
+    if (count == seen_count || count >= link->flushed_count) {
+      return;
+    }
+    seen_count = count;
+    nanosleep(&(struct timespec){ .tv_nsec = GATHER_NS }, NULL);
+  }
+}
+
 static void publish_flush(struct link *link) {
   lock_ring();
   if (link->has_unflushed) {
@@ -399,8 +415,10 @@ int fdatasync(int fd) {
   link->has_used_socket = false;
   STORE(link->image_fd, fd);
   STORE(link->late_writes, is_congested ? LATE_UNTIL_NEXT_WRITE : LATE_NONE);
+  uint32_t count = link->unflushed_count;
+  /* If the last record covered more writes, some are probably still to come. */
+  bool is_early = needs_record && is_paced() && count >= link->flushed_count && !is_flush_in_flight(link, LOAD(ring->confirmed));
   unlock_ring();
-  bool is_early = needs_record && is_paced() && !is_flush_in_flight(link, LOAD(ring->confirmed));
   if (is_early) {
     publish_flush(link);
   }
@@ -408,6 +426,7 @@ int fdatasync(int fd) {
   int result = (int)syscall(SYS_fdatasync, fd), error = errno;
 
   if (needs_record && !is_early) {
+    gather_writes(link, count);
     await_previous_flush(link);
     publish_flush(link);
   }

@@ -165,8 +165,10 @@ export class RingReader implements RingLink {
     void awaited.then(() => {
       this.#confirming = this.#confirming === awaited ? undefined : this.#confirming;
       this.#confirmed = position;
-      this.#flushedAt =
-        this.#flushedAt !== undefined && this.isConfirmed(this.#flushedAt) ? undefined : this.#flushedAt;
+      if (this.#flushedAt !== undefined && this.isConfirmed(this.#flushedAt)) {
+        this.#flushedAt = undefined;
+        this.#timer.refresh(); // The next commits are about to write, and their flush takes those writes along.
+      }
       this.#isFlushExpected = this.ring.confirm(position);
       this.onConfirmed();
       this.#makeSpace();

@@ -1,6 +1,6 @@
 /** Writes whole buffers, which one system call may not do. */
 import type { FileHandle } from "node:fs/promises";
-import { tryWriteDurably, writeList } from "../../../platform/memory/engine-routines.ts";
+import { writeList } from "../../../platform/memory/engine-routines.ts";
 import { countContiguous, type DataWrite } from "./write-queue.ts";
 
 export async function writeAll(file: FileHandle, data: Buffer, offset: number): Promise<void> {
@@ -31,11 +31,11 @@ export async function writeBatch(file: FileHandle, writes: readonly DataWrite[])
 
 /** Applies the writes, which may be none, and syncs the file. */
 export async function writeDurably(file: FileHandle, writes: readonly DataWrite[]): Promise<void> {
-  if (writes.length > 0 && (await tryWriteDurably(file.fd, writes))) {
-    return;
+  const rest = writes.length === 0 ? [] : await writeList(file.fd, writes, true);
+  for (const { data, offset } of rest) {
+    await writeAll(file, data, offset);
   }
-  for (const { data, offset } of writes) {
-    await writeAll(file, data, offset); // This reports the error of the write that has failed.
+  if (writes.length === 0 || rest.length > 0) {
+    await file.datasync();
   }
-  await file.datasync();
 }

@@ -23,7 +23,7 @@ bool fuzz(void) {
     CHECK(memcmp(hashes + unit * HASH_BYTES, SHA256(writes[unit].data, writes[unit].bytes, digest), HASH_BYTES) == 0);
   }
   int fd = memfd_create("disk", 0);
-  CHECK(twinrun_write_list(fd, writes, count) == count);
+  CHECK(twinrun_write_list(fd, writes, count) == (int)count);
   CHECK(read(fd, written.iov_base, written.iov_len) == (ssize_t)data.iov_len && is_equal(written, data));
   return count > 1;
 }
