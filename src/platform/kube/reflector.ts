@@ -3,8 +3,8 @@
  *
  * Contract: once {@link Reflector.synced} has resolved, the cache is a past state of the server and only moves forward.
  * After an outage it resumes from the last version. If that has expired (410), it relists and reports the differences,
- * including deletions. A listener that throws is logged and stays registered. During an outage the cache is stale; see
- * `silentForMs`.
+ * including deletions. It also relists if etcd was restored from a backup, and only then does the cache move back. A listener
+ * that throws is logged and stays registered. During an outage the cache is stale; see `silentForMs`.
  *
  * The library's informer is unsuitable: it stops at any error but a closed connection, uses no bookmarks and caches
  * full objects.
@@ -228,11 +228,24 @@ export class Reflector<T extends KubeObject, Cached = T> {
         idleTimeoutMs,
         signal: this.#stopping.signal,
       };
+      if (this.#progress.failedCount > 0 && (await this.#isServerBehind(from))) {
+        const error = new Error(`the API server is behind version ${from}, as after a restore of etcd`);
+        return { tag: "watchFailed", ...ended(), error, suspicion: "certainty" };
+      }
       await cluster.watch<T>(kind, options, applyEvent);
       return { tag: "watchEnded", ...ended() };
     } catch (error) {
       return { tag: "watchFailed", ...ended(), error, suspicion: versionSuspicionOf(error) };
     }
+  }
+
+  /** A server accepts a watch from a version that it has not reached, and then sends nothing. An empty list has its version. */
+  async #isServerBehind(version: string): Promise<boolean> {
+    const { cluster, kind, scope } = this.#options;
+    const fieldSelector = [scope?.fieldSelector ?? "", "metadata.name=-"].filter((term) => term !== "").join();
+    const options = { signal: this.#stopping.signal, timeoutMs: this.#timing.responseTimeoutMs };
+    const current = await cluster.listPages({ kind, ...scope, fieldSelector }, () => undefined, options);
+    return Number(current) < Number(version);
   }
 
   #applyEvent({ tag, object }: Exclude<WatchEvent<T>, { tag: "bookmark" }>): string {
