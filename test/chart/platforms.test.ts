@@ -61,6 +61,24 @@ const findObject = (objects: readonly ChartObject[], kind: string, name: string)
     });
   });
 
+  test.each(["etcd", "arbiter"])("puts only the quorum on a witness node with the role %s", (role) => {
+    const key = `node-role.kubernetes.io/${role}`;
+    const specs = listPodSpecs(renderChart());
+    const tolerant = specs.filter(({ spec }) => JSON.stringify(spec["tolerations"] ?? []).includes(key));
+    expect(tolerant.map(({ name }) => name).sort()).toEqual([
+      "Deployment twinrun-quorum",
+      ...[0, 1, 2].map((member) => `StatefulSet twinrun-etcd-${member}`),
+    ]);
+    const nodeSelectorTerms = expect.arrayContaining([
+      { matchExpressions: expect.arrayContaining([{ key, operator: "DoesNotExist" }]) },
+      // An upgrade removes no agent from a node that can run VMs.
+      { matchExpressions: [{ key: "kubevirt.io/schedulable", operator: "Exists" }] },
+    ]);
+    expect(specs.find(({ name }) => name === "DaemonSet twinrun-agent")?.spec["affinity"]).toEqual({
+      nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms } },
+    });
+  });
+
   test("lets editors open a WebSocket to the pod of an import or export, which takes two verbs", () => {
     const rule = { apiGroups: [""], resources: ["pods/exec"], verbs: ["get", "create"] };
     expect(findObject(renderChart(), "ClusterRole", "twinrun-transfer")).toMatchObject({

@@ -131,6 +131,12 @@ quorum:
     - key: node-role.kubernetes.io/control-plane
       operator: Exists
       effect: NoSchedule
+    - key: node-role.kubernetes.io/etcd
+      operator: Exists
+      effect: NoSchedule
+    - key: node-role.kubernetes.io/arbiter
+      operator: Exists
+      effect: NoSchedule
   priorityClassName: system-cluster-critical
   podAnnotations: {}
   podLabels: {}

@@ -1,6 +1,7 @@
 {{/*
 The fields of a pod that choose its node. Takes a list: component, its values, and the names of the chart's affinity rules below.
-The user's affinity never replaces those rules: two replicas of the quorum on one node would fail together.
+The user's affinity never replaces those rules: two replicas of the quorum on one node would fail together. The exception is
+a required node affinity, whose terms are alternatives, so that the chart's would widen the user's.
 */}}
 {{- define "twinrun.scheduling" -}}
 {{- $component := index . 0 -}}
@@ -9,7 +10,11 @@ The user's affinity never replaces those rules: two replicas of the quorum on on
   {{- range $kind, $rules := include (print "twinrun." .) $component | fromYaml -}}
     {{- $merged := get $fields.affinity $kind | default dict -}}
     {{- range $strength, $terms := $rules -}}
-      {{- $_ := set $merged $strength (concat (get $merged $strength | default list) $terms) -}}
+      {{- if kindIs "map" $terms -}}
+        {{- $_ := set $merged $strength (get $merged $strength | default $terms) -}}
+      {{- else -}}
+        {{- $_ := set $merged $strength (concat (get $merged $strength | default list) $terms) -}}
+      {{- end -}}
     {{- end -}}
     {{- $_ := set $fields.affinity $kind $merged -}}
   {{- end -}}
@@ -43,6 +48,20 @@ podAntiAffinity:
         labelSelector:
           matchLabels:
             {{- include "twinrun.selector" . | nindent 12 }}
+{{- end -}}
+
+{{/* A witness node has only a member of the cluster's etcd. One on which KubeVirt runs may have VMs, so it does not count. */}}
+{{- define "twinrun.avoidWitness" -}}
+nodeAffinity:
+  requiredDuringSchedulingIgnoredDuringExecution:
+    nodeSelectorTerms:
+      - matchExpressions:
+          - { key: node-role.kubernetes.io/etcd, operator: DoesNotExist }
+          - { key: node-role.kubernetes.io/arbiter, operator: DoesNotExist }
+      - matchExpressions:
+          - { key: node-role.kubernetes.io/control-plane, operator: Exists }
+      - matchExpressions:
+          - { key: kubevirt.io/schedulable, operator: Exists }
 {{- end -}}
 
 {{- define "twinrun.preferControlPlane" -}}

@@ -8034,6 +8034,21 @@ spec:
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: node-role.kubernetes.io/etcd
+                operator: DoesNotExist
+              - key: node-role.kubernetes.io/arbiter
+                operator: DoesNotExist
+            - matchExpressions:
+              - key: node-role.kubernetes.io/control-plane
+                operator: Exists
+            - matchExpressions:
+              - key: kubevirt.io/schedulable
+                operator: Exists
       nodeSelector:
         kubernetes.io/os: linux
       tolerations:
@@ -8373,6 +8388,12 @@ spec:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
         operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
+        operator: Exists
 ---
 # Source: twinrun/templates/quorum/etcd.yaml
 apiVersion: apps/v1
@@ -8499,6 +8520,12 @@ spec:
       tolerations:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
         operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
@@ -8639,6 +8666,12 @@ spec:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
         operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
+        operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
     - apiVersion: v1
@@ -8777,6 +8810,12 @@ spec:
       tolerations:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/etcd
+        operator: Exists
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/arbiter
         operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
