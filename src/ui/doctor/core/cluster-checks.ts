@@ -3,6 +3,7 @@ import { GROUP } from "../../../api/custom-resource.ts";
 import { customResources } from "../../../api/custom-resources.ts";
 import { formatAge } from "../../../lib/age.ts";
 import { VERSION_LABEL } from "../../../cluster/core/objects/cluster-objects.ts";
+import { checkControlPlane } from "./control-plane-checks.ts";
 import type { CertificateFact, ClusterFacts } from "./facts.ts";
 import { componentOf, listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, type FindingGroup, note, ok, warning } from "./findings.ts";
@@ -20,6 +21,8 @@ export function checkCluster(facts: ClusterFacts): FindingGroup {
   const findings = [
     checkKubernetes(facts),
     checkResources(facts),
+    // FitNodes reports nodes that cannot be read.
+    ...(facts.nodes.tag === "known" ? [checkControlPlane(facts.nodes.value)] : []),
     ...checkKubeVirt(facts),
     ...checkWorkloads(facts),
     ...checkWatchdog(facts),

@@ -3,6 +3,7 @@ import type { KubeVirt, Node } from "../../../cluster/core/objects/object-views.
 import { readPath } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
+import { isControlPlane } from "./control-plane-checks.ts";
 import type { ClusterFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";
@@ -150,9 +151,6 @@ function checkImageVolumes(kubevirt: KubeVirt, kubernetesVersion: string): reado
     ),
   ];
 }
-
-const isControlPlane = ({ metadata: { labels = {} } }: Node): boolean =>
-  ["control-plane", "master"].some((role) => `node-role.kubernetes.io/${role}` in labels);
 
 /** Without a placement, KubeVirt's Deployments require a control plane node, and their disruption budgets retain one pod each. */
 function checkInfraPlacement(kubevirt: KubeVirt, nodes: readonly Node[]): readonly Finding[] {
