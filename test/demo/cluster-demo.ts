@@ -245,6 +245,10 @@ const labStarts: Readonly<Record<LabLayout, { readonly headline: string; readonl
     headline: "Start two servers, of which node-a is the control plane; install the Twinrun chart and join a witness",
     command: "make lab LAYOUT=two-servers",
   },
+  "witness-node": {
+    headline: "Start two servers that each have a control plane, and a witness node; install the Twinrun chart",
+    command: "make lab LAYOUT=witness-node",
+  },
 };
 
 export const deleteGuestCommand = formatProtectedVmDeletion(tenantNamespace, guest);

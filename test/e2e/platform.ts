@@ -37,7 +37,7 @@ import { waitUntil } from "./wait-until.ts";
 export type PlatformOptions = {
   readonly store: "etcd" | "lease" | "pair";
   /** Default: three nodes, and a control plane on a host of its own. */
-  readonly topology?: Pick<KubernetesLabOptions, "nodes" | "controlPlaneNode">;
+  readonly topology?: Pick<KubernetesLabOptions, "nodes" | "controlPlaneNode" | "joinedNodes">;
   /** The kinds of guests whose kernels and disks are provided. */
   readonly kinds: readonly GuestKind[];
   /** Disk images by their names, which volumes can be filled from; see kubevirt/data-volumes.ts. */

@@ -1,4 +1,4 @@
-/** The installation of docs/guides/two-servers.md on the lab. */
+/** The installations of docs/guides/two-servers.md on the lab. */
 import { join } from "node:path";
 import { PAIR_STORE_CONFIG_MAP, type PairStoreData } from "../../src/api/pair-store.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
@@ -10,6 +10,13 @@ import { formatHostPort } from "../../src/lib/host-port.ts";
 
 /** As a k3s server and agent. */
 export const twoServers = { nodes: ["node-a", "node-b"], controlPlaneNode: "node-a" } as const;
+
+/** The recommended layout: two k3s servers, and an etcd-only node. */
+export const withWitnessNode = {
+  nodes: ["node-a", "node-b", "node-w"],
+  controlPlaneNode: "node-a",
+  joinedNodes: { server: "node-b", witness: "node-w" },
+} as const;
 
 const program = join(import.meta.dirname, "../../src/main/twinrun.sh");
 const witnessPort = 7400;

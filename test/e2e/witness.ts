@@ -148,6 +148,11 @@ export class ClusterWitness {
     return result;
   }
 
+  /** For a guest that has lost its connections in a reboot. Returns the number of acknowledged writes on each. */
+  async abandon(): Promise<readonly number[]> {
+    return (await this.#client.stop("abandon")).acknowledged;
+  }
+
   /** Stops the client and checks the entire run. */
   async expectNothingLost(): Promise<void> {
     expect(await this.stop()).toMatchObject({ faults: [], connectionsSurvived: CONNECTIONS });

@@ -154,6 +154,32 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       startMsMax,
     );
 
+    test(
+      "relists when etcd was restored from a backup, whose revision is older than its own",
+      async () => {
+        const [original, backup] = [join(plane.kubeconfigPath, "../original"), join(plane.kubeconfigPath, "../backup")];
+        const bootFrom = (dataDirectory: string): Promise<void> =>
+          plane.replaceHosts([{ name: "lab", address: "127.0.0.1", dataDirectory }]);
+        await bootFrom(original);
+        await direct.create(configMap("kept"));
+        present(plane.findHost("lab"), "the host").backUp(backup);
+        await follow();
+        await direct.remove(refOf("kept"));
+        // More revisions than an API server writes at its start.
+        for (let index = 0; index < 100; index += 1) {
+          await direct.create(configMap("newer"));
+          await direct.remove(refOf("newer"));
+        }
+        await direct.create(configMap("last"));
+        await until(() => changes.includes("last made"));
+        changes.length = 0;
+        await bootFrom(backup);
+        await until(() => changes.length === 2);
+        expect(changes).toEqual(["last gone", "kept made"]);
+      },
+      2 * startMsMax,
+    );
+
     test("waits for a server that is not there yet, and can be stopped while it waits", async () => {
       proxy.dropsResponses = true;
       const waiting = new Reflector<KubeObject>({ cluster, kind: configMaps });

@@ -49,6 +49,14 @@ export class ApiClient {
     });
   }
 
+  /** False also if the server is unreachable. */
+  exists(path: string): Promise<boolean> {
+    return this.send("GET", path).then(
+      ({ status }) => status === 200,
+      () => false,
+    );
+  }
+
   /** Resolves at the list's first change after this resourceVersion, or after a minute. */
   waitForChange(path: string, resourceVersion: string, signal: AbortSignal): Promise<void> {
     const query = `watch=1&timeoutSeconds=60&resourceVersion=${resourceVersion}`;

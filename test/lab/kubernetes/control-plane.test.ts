@@ -23,7 +23,7 @@ function describeWith(names: readonly ProgramName[]): typeof describe | typeof d
 const listProcesses = (directory: string): string[] =>
   readdirSync("/proc").filter((name) => {
     try {
-      return /^[0-9]+$/.test(name) && readlinkSync(`/proc/${name}/cwd`) === directory;
+      return /^[0-9]+$/.test(name) && readlinkSync(`/proc/${name}/cwd`).startsWith(`${directory}/`);
     } catch {
       return false; // The process exited during the scan.
     }

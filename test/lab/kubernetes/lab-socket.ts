@@ -19,8 +19,11 @@ export type LabResponse =
 /** Name of the lab's disk image for new VMs. */
 export const webImageName = "busybox.img";
 
-/** `two-servers`: node-a is also the control plane, and a witness runs outside the cluster. */
-export const labLayouts = ["three-nodes", "two-servers"] as const;
+/**
+ * `two-servers`: node-a is also the control plane, and a witness runs outside the cluster. `witness-node`: both servers have a control
+ * plane, and node-w has etcd's third member.
+ */
+export const labLayouts = ["three-nodes", "two-servers", "witness-node"] as const;
 export type LabLayout = (typeof labLayouts)[number];
 
 /** JSON output of the `facts` command. */

@@ -7,7 +7,7 @@ import { stringify } from "yaml";
 import { installConsole } from "../../e2e/chart-console.ts";
 import { buildProtectedGuest, type ManifestOptions } from "../../e2e/guest-manifests.ts";
 import { type Platform, startPlatform, tenantNamespace } from "../../e2e/platform.ts";
-import { installWithWitness, twoServers } from "../../e2e/two-servers.ts";
+import { installWithWitness, twoServers, withWitnessNode } from "../../e2e/two-servers.ts";
 import { shutDownNode } from "../host-shutdown.ts";
 import { writeBootDisk } from "../boot-disk.ts";
 import { volumeFaults } from "./faulty-volumes.ts";
@@ -312,7 +312,11 @@ async function serve(): Promise<void> {
   const installChart = async (platform: Platform): Promise<void> => {
     witness = await installWithWitness(platform, log);
   };
-  const topology = layout === "two-servers" ? { topology: twoServers, installChart } : {};
+  const topology = {
+    "three-nodes": {},
+    "two-servers": { topology: twoServers, installChart },
+    "witness-node": { topology: withWitnessNode },
+  }[layout];
   const starting = writeBootDisk(inDirectory(webImageName), "10.77.0.67", log)
     .then(() => provideTwinrunImages(log, true)) // With the vault's image, so that snapshots can be enabled.
     .then((images) => startPlatform({ store, kinds: ["busybox", "debian"], images, webImages, log, ...topology }));

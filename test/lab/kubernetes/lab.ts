@@ -6,12 +6,13 @@
  * next lab or by `node test/lab/hosts.ts clean`.
  */
 import type { ChildProcess } from "node:child_process";
-import { mkdirSync } from "node:fs";
+import { cpSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../../../src/lib/assert.ts";
 import { REPLICATION_LINKS_ANNOTATION } from "../../../src/api/requests.ts";
 import { type LabRecord, removeDeadLabs, removeLeftovers, type SpawnOptions, writeLabRecord } from "../hosts.ts";
 import { type ControlPlane, startControlPlane } from "./control-plane.ts";
+import type { ControlPlaneHostOptions } from "./control-plane-host.ts";
 import { FaultyVolumes } from "./faulty-volumes.ts";
 import { provideImageStore } from "./image-store.ts";
 import { LabClient } from "./lab-client.ts";
@@ -27,6 +28,11 @@ export type KubernetesLabOptions = {
    * By default the control plane is a host of its own.
    */
   readonly controlPlaneNode?: string;
+  /**
+   * Nodes that join the control plane of `controlPlaneNode`: a second `server`, and a tainted `witness` that has only etcd's third
+   * member.
+   */
+  readonly joinedNodes?: { readonly server: string; readonly witness: string };
   /** docker-archives that every node gets. */
   readonly images?: readonly string[];
   /** Directory for the nodes' disks (several GiB). */
@@ -57,20 +63,18 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
     nodes.forEach((node) => {
       network.addNode(node);
     });
-    const { controlPlaneNode } = options;
+    const hosts = listPlaneHosts(options, network, directory);
+    const serverAddresses = nodes.map((node) => network.addressingOf(node).address);
     const plane = await startControlPlane({
-      ...(controlPlaneNode === undefined
-        ? { namespace: network.planeNamespace, address: network.planeAddress }
-        : {
-            ...network.addressingOf(controlPlaneNode),
-            dataDirectory: join(directory, controlPlaneNode, "var-lib/etcd"),
-          }),
+      namespace: network.planeNamespace,
+      address: network.planeAddress,
+      ...(hosts.length > 0 && { balanced: { hosts, serverAddresses } }),
       with: ["kube-controller-manager", "kube-scheduler"],
       auditedGroups: options.auditedGroups,
       hasMutatingPolicies: options.hasMutatingPolicies,
     });
     log("the control plane is ready");
-    lab = new KubernetesLab({ record, directory, network, plane, controlPlaneNode, nodes, imageStore });
+    lab = new KubernetesLab({ record, directory, network, plane, nodes, imageStore });
     await lab.boot(log);
     return lab;
   } catch (cause) {
@@ -79,12 +83,29 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
   }
 }
 
+function listPlaneHosts(
+  { controlPlaneNode, joinedNodes }: KubernetesLabOptions,
+  network: LabNetwork,
+  directory: string,
+): readonly Required<ControlPlaneHostOptions>[] {
+  return [controlPlaneNode, joinedNodes?.server, joinedNodes?.witness]
+    .filter((name) => name !== undefined)
+    .map((name) => {
+      const { namespace, address } = network.addressingOf(name);
+      const dataDirectory = join(directory, name, "var-lib/etcd");
+      return { name, namespace, address, dataDirectory, isEtcdOnly: name === joinedNodes?.witness };
+    });
+}
+
+/** The labels of k3s, and the taint of docs/guides/two-servers.md. */
+const [etcdRole, controlPlaneRole] = ["node-role.kubernetes.io/etcd", "node-role.kubernetes.io/control-plane"];
+const witnessTaint = { key: etcdRole, effect: "NoSchedule" };
+
 type Parts = {
   readonly record: LabRecord;
   readonly directory: string;
   readonly network: LabNetwork;
   readonly plane: ControlPlane;
-  readonly controlPlaneNode: string | undefined;
   readonly nodes: readonly string[];
   readonly imageStore: Promise<string>;
 };
@@ -95,16 +116,14 @@ export class KubernetesLab {
   readonly network: LabNetwork;
   /** Holds the disks of the hosts, and is removed with the lab. */
   readonly directory: string;
-  readonly #controlPlaneNode: string | undefined;
   readonly #record: LabRecord;
   readonly #nodes: ReadonlyMap<string, LabNode>;
   readonly #storage: LabStorage;
   readonly #client: LabClient;
   #teardown: Promise<void> | undefined;
 
-  constructor({ record, directory, network, plane, controlPlaneNode, nodes, imageStore }: Parts) {
+  constructor({ record, directory, network, plane, nodes, imageStore }: Parts) {
     this.directory = directory;
-    this.#controlPlaneNode = controlPlaneNode;
     this.#record = record;
     this.network = network;
     this.plane = plane;
@@ -112,7 +131,8 @@ export class KubernetesLab {
       nodes.map((name) => {
         const addressing = network.addressingOf(name);
         const files = { directory: join(directory, name), imageStore };
-        return [name, new LabNode({ plane, name, addressing, ...files, id: addressing.namespace })];
+        const taints = plane.findHost(name)?.hasApiServer === false ? [witnessTaint] : [];
+        return [name, new LabNode({ plane, name, addressing, taints, ...files, id: addressing.namespace })];
       }),
     );
     this.#client = new LabClient(network.clientNamespace);
@@ -154,11 +174,11 @@ export class KubernetesLab {
       return;
     }
     this.network.dropCarrier(name);
-    await Promise.all([this.node(name).kill(), name === this.#controlPlaneNode ? this.plane.killAll() : undefined]);
+    await Promise.all([this.node(name).kill(), this.plane.findHost(name)?.killAll()]);
   }
 
   /**
-   * Resolves when the node is Ready, before its pods have started; or when it has booted, if the control plane's node is off.
+   * Resolves when the node is Ready, before its pods have started; or when it has booted, if the control plane's nodes are off.
    * Restores its links, except for node-to-node cuts.
    */
   async powerOn(name: string): Promise<void> {
@@ -167,11 +187,25 @@ export class KubernetesLab {
     }
     const bootedAt = new Date();
     this.network.addNode(name);
-    await Promise.all([this.node(name).boot(), name === this.#controlPlaneNode ? this.plane.boot() : undefined]);
+    await Promise.all([this.node(name).boot(), this.plane.findHost(name)?.boot()]);
     await this.#storage.faulty?.remount(name);
-    if (this.#controlPlaneNode === undefined || this.isPoweredOn(this.#controlPlaneNode)) {
+    const servers = this.nodeNames.filter((node) => this.plane.findHost(node)?.hasApiServer === true);
+    if (servers.length === 0 || servers.some((node) => this.isPoweredOn(node))) {
       await this.#finish(this.node(name), bootedAt);
     }
+  }
+
+  /**
+   * Makes a running node the only control plane, from the backup of a control plane's host. Like a restore in k3s, this resets etcd's
+   * revision to that of the backup, and restarts the node's kubelet, but none of its containers.
+   */
+  async restoreControlPlane(name: string, backup: string): Promise<void> {
+    const restoredAt = new Date();
+    const hosts = listPlaneHosts({ controlPlaneNode: name }, this.network, this.directory);
+    cpSync(backup, present(hosts[0], "a host").dataDirectory, { recursive: true });
+    await this.plane.replaceHosts(hosts);
+    await this.node(name).reconnect();
+    await this.#finish(this.node(name), restoredAt);
   }
 
   /** Drops traffic between a node and a network, or only `peer`, without carrier loss. */
@@ -268,17 +302,22 @@ export class KubernetesLab {
     await removeLeftovers(this.#record);
   }
 
-  /** Waits until the node is Ready, then sets the links and storage capacity that its kubelet cannot detect. */
+  /** Waits until the node is Ready, then sets the roles, links and storage capacity that its kubelet cannot detect. */
   async #finish(node: LabNode, bootedAt: Date): Promise<void> {
     await node.waitUntilReady(bootedAt);
     const { address, replicationAddress } = node.addressing;
     const annotations = {
       [REPLICATION_LINKS_ANNOTATION]: `replication=${replicationAddress},management=${address}`,
     };
+    const host = this.plane.findHost(node.name);
+    const labels = {
+      ...(host && { [etcdRole]: "true" }),
+      ...(host?.hasApiServer === true && { [controlPlaneRole]: "true" }),
+    };
     const storage = { "ephemeral-storage": "50Gi" };
     const patch = (path: string, body: object) =>
       this.plane.admin.send("PATCH", path, { body, type: "application/merge-patch+json" });
-    await patch(`/api/v1/nodes/${node.name}`, { metadata: { annotations } });
+    await patch(`/api/v1/nodes/${node.name}`, { metadata: { annotations, labels } });
     await patch(`/api/v1/nodes/${node.name}/status`, { status: { capacity: storage, allocatable: storage } });
   }
 }

@@ -19,7 +19,9 @@ import { collectOutput } from "../command-output.ts";
 import { type LabRecord, removeLeftovers, writeLabRecord } from "../hosts.ts";
 import { addressPlans } from "./addresses.ts";
 import { busyboxImage, copyImageStore } from "./image-store.ts";
+import type { Certificate } from "./certificates.ts";
 import type { ControlPlane } from "./control-plane.ts";
+import { writeKubeconfigFile } from "./control-plane-certificates.ts";
 import type { NodeAddressing } from "./network.ts";
 import { requireDebianRoot, requirePrograms } from "./programs.ts";
 
@@ -37,6 +39,8 @@ export type NodeOptions = {
   readonly imageStore: Promise<string>;
   /** Name of the node's cgroups, unique on this host. */
   readonly id: string;
+  /** The taints with which the node registers. */
+  readonly taints?: readonly object[];
 };
 
 export type NodeDaemon = "containerd" | "kube-proxy" | "kubelet";
@@ -50,7 +54,7 @@ export const containerdSocket = "/run/containerd/containerd.sock";
 /** A node is off until {@link boot}. The caller creates its network first, and removes it after {@link kill}. */
 export class LabNode {
   readonly #options: NodeOptions;
-  readonly #files: Promise<void>;
+  readonly #files: Promise<Credentials>;
   #running: Running | undefined;
 
   constructor(options: NodeOptions) {
@@ -84,7 +88,7 @@ export class LabNode {
   async boot(): Promise<void> {
     const { id, name, addressing, directory } = this.#options;
     assert(this.#running === undefined, `node ${name} has no power`);
-    await this.#files;
+    writeClientConfigs(this.#options, await this.#files);
     const kubelet = present(requirePrograms(["kubelet", "kube-proxy"]).get("kubelet"), "kubelet");
     const record = writeLabRecord(id, { namespaces: [addressing.namespace], directories: [], controlGroups: [id] });
     mkdirSync(this.diskPath("/var/log/"), { recursive: true });
@@ -165,6 +169,15 @@ export class LabNode {
 
   async startDaemon(name: NodeDaemon): Promise<void> {
     await this.execute(["rm", "-f", `/run/lab/stopped/${name}`]);
+  }
+
+  /** Restarts the kubelet and kube-proxy with the control plane's present address. Pods keep running. */
+  async reconnect(): Promise<void> {
+    writeClientConfigs(this.#options, await this.#files);
+    for (const name of ["kubelet", "kube-proxy"] as const) {
+      await this.stopDaemon(name);
+      await this.startDaemon(name);
+    }
   }
 
   async #waitForInit(init: ChildProcess): Promise<number> {
@@ -269,7 +282,9 @@ async function killInit({ init, initPid }: Running): Promise<void> {
   await ended;
 }
 
-async function writeFiles({ plane, name, directory, imageStore, id, addressing }: NodeOptions): Promise<void> {
+type Credentials = { readonly kubelet: Certificate; readonly proxy: Certificate };
+
+async function writeFiles({ plane, name, directory, imageStore, id, taints = [] }: NodeOptions): Promise<Credentials> {
   const own = join(directory, "var-lib/lab");
   mkdirSync(join(own, "cni"), { recursive: true, mode: 0o700 });
   const [, kubelet, proxy, multus] = await Promise.all([
@@ -278,8 +293,6 @@ async function writeFiles({ plane, name, directory, imageStore, id, addressing }
     plane.ca.issue({ name: `${name}-proxy`, subject: "/CN=system:kube-proxy" }),
     plane.ca.issue({ name: `${name}-multus`, subject: "/O=system:masters/CN=multus" }),
   ]);
-  copyFileSync(plane.writeKubeconfig(name, kubelet), join(own, "kubeconfig"));
-  copyFileSync(plane.writeKubeconfig(`${name}-proxy`, proxy), join(own, "proxy-kubeconfig"));
   copyFileSync(plane.ca.certPath, join(own, "ca.crt"));
   copyFileSync(multus.certPath, join(own, "multus.crt"));
   copyFileSync(multus.keyPath, join(own, "multus.key"));
@@ -287,9 +300,18 @@ async function writeFiles({ plane, name, directory, imageStore, id, addressing }
   writeFileSync(join(own, "multus"), multusStarter, { mode: 0o755 });
   writeFileSync(join(own, "resolv.conf"), "nameserver 127.0.0.1\n");
   writeFileSync(join(own, "containerd.toml"), containerdConfig);
-  writeFileSync(join(own, "kubelet.yaml"), JSON.stringify(kubeletConfig(id)));
+  writeFileSync(join(own, "kubelet.yaml"), JSON.stringify({ ...kubeletConfig(id), registerWithTaints: taints }));
   writeFileSync(join(own, "kube-proxy.yaml"), JSON.stringify(proxyConfig(name)));
-  writeFileSync(join(own, "cni/10-lab.conflist"), JSON.stringify(networkConfig(addressing, plane.url)));
+  return { kubelet, proxy };
+}
+
+/** Writes the files that name the API server. */
+function writeClientConfigs({ plane, name, directory, addressing }: NodeOptions, credentials: Credentials): void {
+  const own = join(directory, "var-lib/lab");
+  const url = plane.urlFor(name);
+  writeKubeconfigFile(join(own, "kubeconfig"), name, url, credentials.kubelet);
+  writeKubeconfigFile(join(own, "proxy-kubeconfig"), `${name}-proxy`, url, credentials.proxy);
+  writeFileSync(join(own, "cni/10-lab.conflist"), JSON.stringify(networkConfig(addressing, url)));
 }
 
 const multusStarter = `#!/bin/sh

@@ -52,7 +52,8 @@ export class Controller {
   readonly #options: ControllerOptions;
   readonly #stopping = new AbortController();
   #isRequested = false;
-  #lastError = "";
+  /** The errors since the last pass that had none. */
+  readonly #loggedErrors = new Set<string>();
   #wake = (): void => undefined;
   #running: Promise<void> | undefined;
 
@@ -129,10 +130,15 @@ export class Controller {
   async #run(): Promise<void> {
     while (!this.#stopping.signal.aborted) {
       this.#isRequested = false;
+      const errors: unknown[] = [];
       for (const reconciler of this.#reconcilers) {
-        await reconciler.reconcile().catch((cause: unknown) => {
-          this.#onError(cause);
-        });
+        await reconciler.reconcile().catch((cause: unknown) => errors.push(cause));
+      }
+      errors.forEach((cause) => {
+        this.#onError(cause);
+      });
+      if (errors.length === 0) {
+        this.#loggedErrors.clear();
       }
       await this.#waitForRequest();
       await sleep(settleMs);
@@ -155,8 +161,8 @@ export class Controller {
       return;
     }
     const line = `lab KubeVirt: ${cause instanceof Error ? cause.message : String(cause)}`;
-    if (!hasKubeCode(cause, "Conflict", "NotFound", "AlreadyExists") && line !== this.#lastError) {
-      this.#lastError = line;
+    if (!hasKubeCode(cause, "Conflict", "NotFound", "AlreadyExists") && !this.#loggedErrors.has(line)) {
+      this.#loggedErrors.add(line);
       this.#options.log(line);
     }
     setTimeout(() => {

@@ -12,6 +12,7 @@ export type LabNodeObject = {
   readonly apiVersion: string;
   readonly kind: string;
   readonly metadata: ObjectMeta;
+  readonly spec?: { readonly taints?: readonly { readonly key: string; readonly effect: string }[] };
   readonly status?: { readonly conditions?: readonly Condition[] };
 };
 
@@ -22,6 +23,11 @@ const tscFrequency = "2100000000";
 const heartbeatMs = 60_000;
 /** virt-controller's timeout for a virt-handler heartbeat. */
 const heartbeatTimeoutMs = 300_000;
+
+/** virt-handler is not scheduled to a node with a role's taint. */
+const hasHandler = ({ metadata, spec }: LabNodeObject): boolean =>
+  metadata.annotations?.[heartbeatAnnotation] !== undefined ||
+  !(spec?.taints ?? []).some(({ key }) => key.startsWith("node-role.kubernetes.io/"));
 
 export class NodeReconciler {
   readonly #cluster: Cluster;
@@ -35,7 +41,7 @@ export class NodeReconciler {
   }
 
   async reconcile(): Promise<void> {
-    for (const node of this.#caches.nodes.list()) {
+    for (const node of this.#caches.nodes.list().filter(hasHandler)) {
       const metadata = this.#planMetadata(node);
       const labels = planTscLabels({ metadata }, this.#caches.nodes.list(), this.#caches.vmis.list());
       const patch = planMergePatch(node, { ...node, metadata: { ...metadata, labels } });
