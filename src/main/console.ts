@@ -5,7 +5,6 @@
  * Exits cleanly on SIGTERM and SIGINT; browsers reconnect to another replica. Exit status 2: invalid flags or
  * configuration; 1: it cannot serve.
  */
-import { readFileSync } from "node:fs";
 import { InputFailure } from "../api/checked-input.ts";
 import { type ConsoleConfig, parseConsoleConfig } from "../ui/api/console-config.ts";
 import { SIGNED_IN_PATH } from "../ui/api/console-protocol.ts";
@@ -21,6 +20,7 @@ import { formatProgramUsage } from "../lib/usage-text.ts";
 import { formatHostPort } from "../lib/host-port.ts";
 import { parseFlags, parseFlagsOrExit } from "../platform/linux/flag-parser.ts";
 import { CONSOLE_PROGRAM } from "../ui/console/console-flags.ts";
+import { readConfigText, readPemFile } from "../platform/linux/config-text.ts";
 
 const CERTIFICATE_POLL_MS = 60_000;
 
@@ -37,8 +37,8 @@ function readConfig(path = ""): ConsoleConfig {
 }
 
 const readTls = ({ tls }: ConsoleConfig): ConsoleTls => ({
-  cert: readFileSync(tls.certPath),
-  key: readFileSync(tls.keyPath),
+  cert: readPemFile(tls.certPath),
+  key: readPemFile(tls.keyPath),
 });
 
 /** Uses the IP address, because the cluster's DNS may have run on the node that just failed. */
@@ -58,9 +58,9 @@ async function openProvider({ oidc, address }: ConsoleConfig, log: ProcessLog): 
     return undefined;
   }
   const { clientSecretPath: path, caPath, ...client } = oidc;
-  const readSecret = path === undefined ? undefined : (): string => readFileSync(path, "utf8").trim();
+  const readSecret = path === undefined ? undefined : (): string => readConfigText(path).trim();
   readSecret?.(); // Fail now rather than at the first sign-in if the file is missing.
-  const ca = caPath === undefined ? undefined : readFileSync(caPath);
+  const ca = caPath === undefined ? undefined : readPemFile(caPath);
   const redirectUri = address + SIGNED_IN_PATH;
   return new (await import("../ui/console/identity-provider.ts")).IdentityProvider({
     ...client,
@@ -76,7 +76,7 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
   const clusters = config.clusters.map(({ server, caPath, ...cluster }) => ({
     ...cluster,
     server: server === undefined ? findInClusterServer(cluster.name) : new URL(server),
-    ca: readFileSync(caPath),
+    ca: readPemFile(caPath),
   }));
   const { address, systemNamespace } = config;
   const authenticator = new TokenAuthenticator({

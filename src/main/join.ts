@@ -1,10 +1,10 @@
 /** `twinrun join`: accepts invitations; see platform/net/renewal/join.ts. Exits with status 2 for any error. */
-import { readFileSync } from "node:fs";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { parseFlagsOrExit, tokenizeFlags } from "../platform/linux/flag-parser.ts";
-import { parseInvitation } from "../platform/net/renewal/invitation.ts";
+import { parseInvitations } from "../platform/net/renewal/invitation.ts";
 import { JOIN_PROGRAM, joinDirectory } from "../platform/net/renewal/join.ts";
+import { readStandardInput } from "../platform/linux/config-text.ts";
 
 const { directory, texts } = parseFlagsOrExit(JOIN_PROGRAM, (args) => {
   const { values, positionals } = tokenizeFlags(JOIN_PROGRAM.flags, args, { allowPositionals: true });
@@ -15,8 +15,8 @@ const { directory, texts } = parseFlagsOrExit(JOIN_PROGRAM, (args) => {
   return { directory: dir, texts: positionals };
 });
 try {
-  const lines = texts.flatMap((text) => (text === "-" ? readFileSync(0, "utf8") : text).trim().split(/\s+/));
-  for (const { identity, ...files } of await joinDirectory(directory, lines.map(parseInvitation))) {
+  const invitations = parseInvitations(texts.map((text) => (text === "-" ? readStandardInput() : text)).join(" "));
+  for (const { identity, ...files } of await joinDirectory(directory, invitations)) {
     process.stdout.write(`${JSON.stringify({ ...identity, ...files })}\n`);
   }
 } catch (error) {

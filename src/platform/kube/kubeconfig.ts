@@ -2,10 +2,10 @@
  * Kubeconfig loader, compatible with kubectl (client-go, tools/clientcmd). Files are merged, and the first definition
  * wins. Missing files are skipped. A null or empty field is unset.
  */
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import type { KubeConfig } from "@kubernetes/client-node";
-import { readConfigText } from "../linux/config-text.ts";
+import { readConfigText, readPemFile } from "../linux/config-text.ts";
 import { isJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import type { Access, ServerTls } from "./server-access.ts";
 import { accessUnusable } from "./kube-failure.ts";
@@ -245,7 +245,7 @@ function readPem(content: Json, dataField: string, pathField: string): Buffer | 
 
 function readNamedFile(path: string): Buffer {
   try {
-    return readFileSync(path);
+    return readPemFile(path);
   } catch (cause) {
     throw accessUnusable(`${path}, named in the kubeconfig, cannot be read`, "make it readable or correct it", cause);
   }

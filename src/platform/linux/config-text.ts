@@ -9,18 +9,27 @@ const CHUNK_BYTES = 64 * 1024;
 export function readConfigText(path: string): string {
   const descriptor = openSync(path, "r");
   try {
-    const chunks: Buffer[] = [];
-    const buffer = Buffer.allocUnsafe(CHUNK_BYTES);
-    for (let totalBytes = 0; totalBytes <= MIB_MAX * 2 ** 20;) {
-      const bytes = readSync(descriptor, buffer);
-      if (bytes === 0) {
-        return decodeText(Buffer.concat(chunks));
-      }
-      chunks.push(Buffer.from(buffer.subarray(0, bytes)));
-      totalBytes += bytes;
-    }
-    throw new RangeError(`the file is larger than ${MIB_MAX} MiB`);
+    return readToEnd(descriptor);
   } finally {
     closeSync(descriptor);
   }
+}
+
+/** For libraries that take the bytes of a PEM file, and read only UTF-8. */
+export const readPemFile = (path: string): Buffer => Buffer.from(readConfigText(path));
+
+export const readStandardInput = (): string => readToEnd(0);
+
+function readToEnd(descriptor: number): string {
+  const chunks: Buffer[] = [];
+  const buffer = Buffer.allocUnsafe(CHUNK_BYTES);
+  for (let totalBytes = 0; totalBytes <= MIB_MAX * 2 ** 20;) {
+    const bytes = readSync(descriptor, buffer);
+    if (bytes === 0) {
+      return decodeText(Buffer.concat(chunks));
+    }
+    chunks.push(Buffer.from(buffer.subarray(0, bytes)));
+    totalBytes += bytes;
+  }
+  throw new RangeError(`the file is larger than ${MIB_MAX} MiB`);
 }

@@ -1,9 +1,9 @@
 /** S3 client factory. The library is loaded when it is needed: it takes half a second and 30 MB. */
 import type * as Library from "@aws-sdk/client-s3";
-import { readFile } from "node:fs/promises";
 import { Agent } from "node:https";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { createProxyAgent } from "./proxy-agent.ts";
+import { readConfigText } from "../linux/config-text.ts";
 
 export type S3Access = {
   readonly endpoint: string;
@@ -39,7 +39,7 @@ export async function openS3Client(access: S3Access, options: S3ClientOptions): 
     throw options.createFailure(message, error);
   });
   const { caPath, endpoint, region, pathStyle } = access;
-  const ca = caPath === undefined ? undefined : await readLocal(caPath, "caPath", options);
+  const ca = caPath === undefined ? undefined : readLocal(caPath, "caPath", options);
   const agent = { keepAlive: true, ...omitUndefined({ ca }) };
   const proxied = await createProxyAgent(new URL(endpoint), { ...agent, timeout: IDLE_TIMEOUT_MS });
   const client = new library.S3Client({
@@ -47,11 +47,12 @@ export async function openS3Client(access: S3Access, options: S3ClientOptions): 
     region,
     forcePathStyle: pathStyle,
     // Credentials are always given, or the library would look for some elsewhere.
-    credentials: async () => ({
-      accessKeyId: (await readLocal(access.accessKeyIdPath, "accessKeyIdPath", options)).trim(),
-      secretAccessKey: (await readLocal(access.secretAccessKeyPath, "secretAccessKeyPath", options)).trim(),
-      expiration: new Date(Date.now() + CREDENTIALS_TTL_MS),
-    }),
+    credentials: () =>
+      Promise.resolve().then(() => ({
+        accessKeyId: readLocal(access.accessKeyIdPath, "accessKeyIdPath", options).trim(),
+        secretAccessKey: readLocal(access.secretAccessKeyPath, "secretAccessKeyPath", options).trim(),
+        expiration: new Date(Date.now() + CREDENTIALS_TTL_MS),
+      })),
     logger: SILENT, // Failures are reported by the caller.
     requestChecksumCalculation: "WHEN_REQUIRED",
     responseChecksumValidation: "WHEN_REQUIRED",
@@ -65,10 +66,13 @@ export async function openS3Client(access: S3Access, options: S3ClientOptions): 
   return { library, client };
 }
 
-async function readLocal(path: string, field: FileField, { nameOf, createFailure }: S3ClientOptions): Promise<string> {
-  const text = await readFile(path, "utf8").catch((error: unknown) => {
+function readLocal(path: string, field: FileField, { nameOf, createFailure }: S3ClientOptions): string {
+  let text: string;
+  try {
+    text = readConfigText(path);
+  } catch (error) {
     throw createFailure(`the file of ${nameOf(field)} cannot be read: ${String(error)}`, error);
-  });
+  }
   if (text.trim() === "") {
     throw createFailure(`${path} of ${nameOf(field)} is empty`);
   }

@@ -10,7 +10,6 @@
  * with 256 KiB writes between two namespaces of one 2-core machine: AES-128 970–1300 MiB/s, AES-256 1040, ChaCha20 930,
  * plain TCP 1700. The rest of the cost is Node's 16 KiB per read event, not the cipher.
  */
-import { readFileSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
@@ -21,6 +20,7 @@ import type { TlsFiles } from "../../lib/endpoint.ts";
 import type { CertificateExpiry } from "../../lib/certificate-expiry.ts";
 import { readExpiries } from "./certificate.ts";
 import { isRevoked, readRevocations, type RevocableCertificate, type Revocation } from "./revocation.ts";
+import { readPemFile } from "../linux/config-text.ts";
 
 const CIPHERS = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
 const RELOAD_CHECK_MS = 5_000;
@@ -225,7 +225,7 @@ const hasIssuer = (certificate: X509Certificate, candidates: readonly X509Certif
 function readMaterial(files: TlsFiles): Material {
   const read = (path: string): Buffer => {
     try {
-      return readFileSync(path);
+      return readPemFile(path);
     } catch (error) {
       throw unusable(path, "cannot be read", error);
     }

@@ -1,10 +1,11 @@
 /** HTTP client for user-configured endpoints: Alertmanagers, webhooks, heartbeat services and OTLP receivers. */
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { type Agent, type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders, request } from "node:http";
 import { request as requestSecurely } from "node:https";
 import { join } from "node:path";
 import { Failure, messageOf } from "../../lib/failure.ts";
 import { createProxyAgent } from "./proxy-agent.ts";
+import { readConfigText } from "../linux/config-text.ts";
 
 /** Either `url`, or `urlPath`, a file with the URL. */
 export type WebTarget = {
@@ -37,7 +38,7 @@ export function readTargetUrl({ url, urlPath = "" }: WebTarget): URL {
 /** Read on each use, so that a Secret can be rotated. */
 function readSecret(path: string): string {
   try {
-    return readFileSync(path, "utf8").trim();
+    return readConfigText(path).trim();
   } catch (cause) {
     throw new WebFailure({ code: "NotTaken" }, `${path} cannot be read: it must be a file that this process may read`, {
       cause,

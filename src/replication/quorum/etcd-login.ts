@@ -3,8 +3,8 @@
  * not by certificate. The token is dropped when etcd rejects it: after some idle minutes, after the restart of a member
  * with simple tokens, or after a change of users or roles.
  */
-import { readFileSync } from "node:fs";
 import { StoreFailure } from "./record-store.ts";
+import { readConfigText } from "../../platform/linux/config-text.ts";
 
 /** Files that contain only the name and the password; a trailing newline is ignored. They are read at each login. */
 export type EtcdUserFiles = { readonly namePath: string; readonly passwordPath: string };
@@ -48,7 +48,7 @@ export class EtcdLogin {
 
 function readLine(path: string): string {
   try {
-    return readFileSync(path, "utf8").replace(/\r?\n$/, "");
+    return readConfigText(path).replace(/\r?\n$/, "");
   } catch (error) {
     throw new StoreFailure(
       { code: "StoreUnavailable", why: String(error) },

@@ -16,7 +16,6 @@
  * Protect etcd with client certificates from its own CA. If it is shared, reserve the prefix for a user with a
  * dedicated role (etcd-login.ts), because the gateway does not map a certificate's common name to a user.
  */
-import { readFileSync } from "node:fs";
 import { Agent as HttpAgent, request as requestHttp } from "node:http";
 import { Agent as HttpsAgent, request as requestHttps } from "node:https";
 import { createSecureContext } from "node:tls";
@@ -28,6 +27,7 @@ import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 import { findEtcdRemedy } from "./etcd-remedies.ts";
 import { EtcdLogin, type EtcdUserFiles, LOGIN_PATH } from "./etcd-login.ts";
 import { StoreFailure, type RecordStore, type SetOutcome, type StoredRecord } from "./record-store.ts";
+import { readPemFile } from "../../platform/linux/config-text.ts";
 
 export type EtcdTls = {
   readonly caPath?: string | undefined;
@@ -418,7 +418,7 @@ function createHttpsAgent(material: TlsMaterial): HttpsAgent {
 
 function readPem(path: string | undefined): Buffer | undefined {
   try {
-    return path === undefined ? undefined : readFileSync(path);
+    return path === undefined ? undefined : readPemFile(path);
   } catch (error) {
     throw new StoreFailure(
       { code: "StoreUnavailable", why: String(error) },

@@ -16,7 +16,11 @@ export type Invitation = InvitationSecret & { readonly identity: PeerIdentity; r
 
 export class JoinFailure extends Failure<{ readonly code: "BadInvitation" | "DirectoryInUse" }> {}
 
-const FORMAT = /^twinrun-invitation:([a-z]+):([^:]+):(\d{1,15}):([\w-]{43}):([\w-]{1,4096})$/;
+/** Text that follows an invitation does no harm, because the certificate states its own length. */
+const FORMAT = /^([a-z]+):([^:]+):(\d{1,15}):([\w-]{43}):([\w-]{1,4096})/;
+const PREFIX = "twinrun-invitation:";
+/** What terminals and mail programs insert into a long line: white space, invisible breaks and quote markers. */
+const WRAPPING = /[\s\p{Cf}>]/gu;
 
 /** Names the first CA of `caPem`, which is the one that signs. */
 export const createInvitation = (identity: PeerIdentity, caPem: string): Invitation => ({
@@ -28,12 +32,26 @@ export const createInvitation = (identity: PeerIdentity, caPem: string): Invitat
 
 export function encodeInvitation({ identity, createdAtMs, secret, caPem }: Invitation): string {
   const ca = new X509Certificate(caPem).raw.toString("base64url");
-  return ["twinrun-invitation", identity.service, identity.name, createdAtMs, secret, ca].join(":");
+  return PREFIX + [identity.service, identity.name, createdAtMs, secret, ca].join(":");
 }
 
-/** Throws a {@link JoinFailure}, whose message never quotes the text. */
+/** Finds all invitations in pasted text. Throws a {@link JoinFailure}, whose message never quotes the text. */
+export function parseInvitations(text: string): readonly [Invitation, ...Invitation[]] {
+  const [, first = "", ...others] = text.replaceAll(WRAPPING, "").split(PREFIX);
+  return [parseFields(first), ...others.map(parseFields)];
+}
+
+/** The same for text that must have exactly one invitation. */
 export function parseInvitation(text: string): Invitation {
-  const [, role, name = "", created, secret = "", ca = ""] = FORMAT.exec(text.trim()) ?? [];
+  const [invitation, ...others] = parseInvitations(text);
+  if (others.length > 0) {
+    throw new JoinFailure({ code: "BadInvitation" }, `these are ${others.length + 1} invitations: paste only one`);
+  }
+  return invitation;
+}
+
+function parseFields(text: string): Invitation {
+  const [, role, name = "", created, secret = "", ca = ""] = FORMAT.exec(text) ?? [];
   const service = findRenewedService(role);
   const caPem = decodeCa(ca);
   if (service === undefined || !isPeerName(name) || caPem === undefined) {

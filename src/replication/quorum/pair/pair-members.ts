@@ -1,5 +1,4 @@
 /** Member file of a pair store: `{"NODE": ["HOST", "HOST:PORT", ...], ...}`, with each server's address on every link. */
-import { readFile } from "node:fs/promises";
 import { BlockList, isIPv6, SocketAddress } from "node:net";
 import { networkInterfaces } from "node:os";
 import type { Endpoint } from "../../../lib/endpoint.ts";
@@ -8,6 +7,7 @@ import { FlagFailure } from "../../../lib/flag-failure.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
 import { findIpFamily } from "../../../lib/ip-address.ts";
 import { isPeerName } from "../../../platform/net/peer-identity.ts";
+import { readConfigText } from "../../../platform/linux/config-text.ts";
 
 export type PairPeer = { readonly node: string; readonly endpoints: readonly Endpoint[] };
 
@@ -22,11 +22,11 @@ export type MemberOptions = {
 export const PAIR_LINKS_MAX = 8;
 
 /** Undefined if the file lists only this node, as it may while the other is replaced. Throws a {@link FlagFailure}. */
-export async function readPairPeer(options: MemberOptions): Promise<PairPeer | undefined> {
+export function readPairPeer(options: MemberOptions): Promise<PairPeer | undefined> {
   try {
-    return parseMembers(JSON.parse(await readFile(options.membersPath, "utf8")), options);
+    return Promise.resolve(parseMembers(JSON.parse(readConfigText(options.membersPath)), options));
   } catch (error) {
-    throw new FlagFailure(`--pair-file ${options.membersPath}: ${messageOf(error)}`);
+    return Promise.reject(new FlagFailure(`--pair-file ${options.membersPath}: ${messageOf(error)}`));
   }
 }
 

@@ -1,5 +1,4 @@
 /** `invite` and `join`: the two ends of giving a host or another cluster its first certificate. */
-import { readFileSync } from "node:fs";
 import { encodeData, type SecretObject } from "../../../cluster/certificates/ca-secret.ts";
 import { encodeInvitationSecret } from "../../../cluster/certificates/invitation-secret.ts";
 import { INVITATION_ENTRY } from "../../../cluster/certificates/secret-holder.ts";
@@ -16,6 +15,7 @@ import {
 } from "../../../platform/net/renewal/invitation.ts";
 import { findObject, type Session } from "../shell/session.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+import { readStandardInput } from "../../../platform/linux/config-text.ts";
 
 type BundleMap = KubeObject & { readonly data?: Readonly<Record<string, string>> };
 
@@ -52,8 +52,8 @@ async function readCaBundle(session: Session): Promise<{ readonly map: BundleMap
 
 export async function runJoin(session: Session): Promise<number> {
   const { cluster, terminal, call, invocation, systemNamespace: namespace } = session;
-  const [name = "", given = ""] = invocation.names;
-  const invitation = readInvitation(given);
+  const [name = "", ...parts] = invocation.names;
+  const invitation = readInvitation(parts.join(" "));
   const { service } = invitation.identity;
   if (!isPeerName(name) || (service !== "site" && service !== "operator")) {
     throw usageError("join needs the name of a Secret, and the invitation of a site or an operator");
@@ -69,7 +69,7 @@ export async function runJoin(session: Session): Promise<number> {
 
 function readInvitation(given: string): Invitation {
   try {
-    return parseInvitation(given === "-" ? readFileSync(0, "utf8") : given);
+    return parseInvitation(given === "-" ? readStandardInput() : given);
   } catch (error) {
     throw usageError(messageOf(error));
   }

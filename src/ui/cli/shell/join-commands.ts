@@ -20,7 +20,8 @@ export const JOIN_COMMANDS = {
   join: {
     summary: "accept the invitation of a vault",
     usage: "SECRET INVITATION",
-    arguments: { min: 2, max: 2 },
+    // A shell splits a wrapped invitation into its lines.
+    arguments: { min: 2, max: 64 },
     flags: [],
     details: [
       "Once a DRPolicy or the chart's vault settings name the Secret, the operator creates a key in it, obtains the " +
