@@ -382,7 +382,18 @@ spec:
                             minLength: 1
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                            description: The name of the disk in the VM's spec. A new name adds an empty disk.
+                            description: The name of the disk in the VM's spec. A new name adds a disk, which is empty without
+                              claimName.
+                          claimName:
+                            description: An existing PersistentVolumeClaim in the VM's namespace with the new disk's data, of
+                              which the other replica gets a copy.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          cdrom:
+                            description: "Attaches claimName as a CD, which the VM cannot write to. Default: false."
+                            type: boolean
                           size:
                             description: The minimum size, as the guest OS sees it. A smaller disk grows without a restart.
                             type: string
@@ -2782,12 +2793,25 @@ spec:
                             - Take
                             - Delete
                             - Restore
-                          description: The requested action.
+                            - Copy
+                          description: The requested action. Copy restores one disk into a new claim.
                         target:
                           type: string
                           minLength: 1
                           maxLength: 63
-                          description: The name of a snapshot. For Restore it can also be the number of a recovery point.
+                          description: The name of a snapshot. For Restore and Copy it can also be the number of a recovery
+                            point.
+                        claim:
+                          description: "For Copy: the name of the new PersistentVolumeClaim."
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        disk:
+                          description: "For Copy: the name of the disk."
+                          type: string
+                          minLength: 1
+                          maxLength: 253
                         requestedBy:
                           description: The user who made the request. Absent if the request named nobody.
                           type: string
@@ -2803,8 +2827,8 @@ spec:
                             - Starting
                             - Succeeded
                             - Failed
-                          description: "Pending: the vault is being asked. From Stopping to Starting: the VM is not
-                            available."
+                          description: "Pending: the vault is being asked, or a claim is filled. From Stopping to Starting:
+                            the VM is not available."
                         since:
                           type: string
                           format: date-time

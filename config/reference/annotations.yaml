@@ -233,6 +233,9 @@ Managed annotations:
     added-for:
       - TEXT
       - On a claim. The GuestPair of the VM to which a resize added this disk.
+    copy-of:
+      - TEXT
+      - On a claim. The UID of the attached claim whose copy it receives.
     requested-storage:
       - TEXT
       - On a claim. The request that the operator has set to grow a disk, and may lower again.

@@ -7,3 +7,6 @@ export const POD_NETWORK = "pod";
 
 export const DEVICE_NAME_PATTERN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?$/;
 export const NETWORK_PATTERN = /^([a-z0-9][-a-z0-9]*[/])?[a-z0-9][-a-z0-9.]*$/;
+
+export const isClaimName = (name: string): boolean =>
+  name.length <= 253 && name.split(".").every((label) => /^[a-z0-9]([-a-z0-9]*[a-z0-9])?$/.test(label));

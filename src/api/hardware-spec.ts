@@ -1,5 +1,5 @@
 /** Schemas for resizing a protected VM: `spec.hardware` and `status.hardware` of a ProtectedVM, and the disk sizes for agents. */
-import type { z } from "zod";
+import { z } from "zod";
 import { encodeSize, parseSize, SIZE_HINT } from "../lib/size.ts";
 import { atomicList, counter, integerInRange, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
 import { DEVICE_NAME_PATTERN, DISK_BYTES_MAX, NETWORK_PATTERN, VM_CPUS_MAX } from "./hardware-limits.ts";
@@ -25,7 +25,18 @@ const RFC_3339_TIME = /^[-0-9]{10}[Tt][:0-9]{8}([.,][0-9]+)?([Zz]|[-+]([01][0-9]
 const state = oneOf(["Present", "Absent"]).optional();
 
 const disk = struct({
-  name: deviceName.describe("The name of the disk in the VM's spec. A new name adds an empty disk."),
+  name: deviceName.describe(
+    "The name of the disk in the VM's spec. A new name adds a disk, which is empty without claimName.",
+  ),
+  claimName: objectName()
+    .optional()
+    .describe(
+      "An existing PersistentVolumeClaim in the VM's namespace with the new disk's data, of which the other replica gets a copy.",
+    ),
+  cdrom: z
+    .boolean("true or false")
+    .optional()
+    .describe("Attaches claimName as a CD, which the VM cannot write to. Default: false."),
   size: size.optional().describe("The minimum size, as the guest OS sees it. A smaller disk grows without a restart."),
   state: state.describe("Absent detaches the disk, and leaves its volumes. Default: Present."),
 });

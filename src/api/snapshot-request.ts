@@ -4,7 +4,7 @@ import type { SnapshotOperation, SnapshotsStatus } from "./snapshot-schemas.ts";
 /** ProtectedVM annotation: a {@link SnapshotRequest} as JSON. The operator moves it to `status.snapshots.request`. */
 export const SNAPSHOT_REQUEST_ANNOTATION = "twinrun.dev/snapshot-request";
 
-export type SnapshotRequest = Pick<SnapshotOperation, "id" | "action" | "target"> & {
+export type SnapshotRequest = Pick<SnapshotOperation, "id" | "action" | "target" | "claim" | "disk"> & {
   /** See {@link encodeRequestBasis}. */
   readonly basis: string;
   /** The user name as the API server knows it. Plugins before 0.3.0 leave it out. */
@@ -12,8 +12,8 @@ export type SnapshotRequest = Pick<SnapshotOperation, "id" | "action" | "target"
 };
 
 /** Begins with `who`, which is what the API server compares: it cannot read JSON (the chart's policies/snapshot-requests.yaml). */
-export const encodeSnapshotRequest = ({ who, id, action, target, basis }: SnapshotRequest): string =>
-  JSON.stringify({ who, id, action, target, basis });
+export const encodeSnapshotRequest = ({ who, id, action, target, basis, claim, disk }: SnapshotRequest): string =>
+  JSON.stringify({ who, id, action, target, basis, claim, disk });
 
 /** False if the name is not the one that the API server has checked: JSON could have it in another place, or twice. */
 export const isRequesterChecked = (text: string, { who }: SnapshotRequest): boolean =>
@@ -34,13 +34,16 @@ export function isRestoring(status: Status): boolean {
   return isOperationActive(operation) && (operation?.action === "Restore" || operation?.phase !== "Pending");
 }
 
-/** Only a restore may interrupt another request. That is the way out of a restore whose point turns out to be damaged. */
+/**
+ * Only a restore may interrupt another request. That is the way out of a restore whose point turns out to be damaged. A
+ * copy into a claim may take hours, and must not delay a rollback.
+ */
 export function findRequestConflict(status: Status, action: SnapshotRequest["action"]): string | undefined {
   const active = status?.snapshots?.request;
   if (active === undefined || !isOperationActive(active)) {
     return undefined;
   }
-  return action === "Restore" && active.action === "Restore"
+  return action === "Restore" && (active.action === "Restore" || active.action === "Copy")
     ? undefined
     : `the request to ${active.action.toLowerCase()} ${active.target} is still in progress: wait until it ends`;
 }

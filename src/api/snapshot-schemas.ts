@@ -1,7 +1,7 @@
 /** Snapshot schemas: the status of a ProtectedVM, and the task and the reports in its GuestPair. */
 import { z } from "zod";
 import { SNAPSHOTS_MAX } from "../lib/snapshot-names.ts";
-import { atomicList, counter, oneOf, struct, text, time } from "./fields.ts";
+import { atomicList, counter, objectName, oneOf, struct, text, time } from "./fields.ts";
 import { GRANT_LENGTH_MAX } from "./restore-grant.ts";
 
 export const SNAPSHOT_MESSAGE_LENGTH_MAX = 1_024;
@@ -21,6 +21,18 @@ const requestFields = {
   id: text(64).describe("The ID that the requester chose."),
   action: oneOf(["Take", "Delete", "Restore"]).describe("The requested action."),
   target: text(63).describe("The name of a snapshot. For Restore it can also be the number of a recovery point."),
+};
+/** Copy is the operator's alone, and is never a task of the agents. Earlier operators reject it, and so restore nothing in place. */
+const operationFields = {
+  ...requestFields,
+  action: oneOf(["Take", "Delete", "Restore", "Copy"]).describe(
+    "The requested action. Copy restores one disk into a new claim.",
+  ),
+  target: text(63).describe(
+    "The name of a snapshot. For Restore and Copy it can also be the number of a recovery point.",
+  ),
+  claim: objectName().optional().describe("For Copy: the name of the new PersistentVolumeClaim."),
+  disk: text(253).optional().describe("For Copy: the name of the disk."),
 };
 const point = counter().optional().describe("The number of the target's recovery point, once it is known.");
 const savedAs = text(63).optional().describe("The snapshot that stores the disks as they were before the restore.");
@@ -43,10 +55,10 @@ export const restoredTask = text(128)
 const requester = text(1_024).optional();
 
 const operation = struct({
-  ...requestFields,
+  ...operationFields,
   requestedBy: requester.describe("The user who made the request. Absent if the request named nobody."),
   phase: oneOf(["Pending", "Stopping", "Copying", "Finishing", "Starting", "Succeeded", "Failed"]).describe(
-    "Pending: the vault is being asked. From Stopping to Starting: the VM is not available.",
+    "Pending: the vault is being asked, or a claim is filled. From Stopping to Starting: the VM is not available.",
   ),
   since: time().describe("When the phase began."),
   task: taskId,
@@ -93,7 +105,7 @@ export const sideSnapshots = struct({
   isIncomplete: z.boolean("true or false").optional().describe("Whether a restore has left these disks unusable."),
 }).describe("The VM's snapshots as seen from this node.");
 
-export const snapshotRequestSchema = struct({ ...requestFields, basis: text(256), who: requester });
+export const snapshotRequestSchema = struct({ ...operationFields, basis: text(256), who: requester });
 
 export type SnapshotsStatus = z.output<typeof snapshotsStatus>;
 export type SnapshotOperation = z.output<typeof operation>;

@@ -15,6 +15,7 @@ import { keyOf, kindOf, type KubeObject } from "../platform/kube/kube-object.ts"
 import type { Log } from "../platform/telemetry/log.ts";
 import { sleep } from "../platform/telemetry/sleep.ts";
 import { planPlaceholders, type ReservationPlan } from "./core/engine-reservation.ts";
+import { encodeNodeAffinity } from "../cluster/core/objects/node-affinity.ts";
 
 type ReservationOptions = {
   readonly cluster: Pick<Cluster, "read" | "list" | "create" | "remove">;
@@ -91,7 +92,6 @@ function planPods(
 /** The scheduler places the pod, so that on a full node it stays Pending. `kubectl drain` needs an owner that is a controller. */
 function encodePlaceholder(owner: PodTemplate, { name, node }: ReservationPlan["create"][number]): KubeObject {
   const { namespace, uid = "" } = owner.metadata;
-  const nodeSelectorTerms = [{ matchFields: [{ key: "metadata.name", operator: "In", values: [node] }] }];
   return {
     apiVersion: "v1",
     kind: "Pod",
@@ -104,7 +104,7 @@ function encodePlaceholder(owner: PodTemplate, { name, node }: ReservationPlan["
     },
     spec: {
       ...readObject(owner.template, "spec"),
-      affinity: { nodeAffinity: { requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms } } },
+      affinity: encodeNodeAffinity([node]),
     },
   } as KubeObject;
 }

@@ -442,6 +442,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       linkUsage: listLinkUsage(pairs.filter(({ metadata }) => metadata.name !== guest)),
       neighbours: this.#listNeighbours(protectedVm),
       recovery: this.recoverySite.observe(given),
+      copy: this.recoverySite.observeCopy(given),
       storeRedundancy: this.storeRedundancy,
       refusal: remembered.refusal,
       nowMs,

@@ -1,7 +1,9 @@
 /** The local vault of a simulated cluster, from which guests are recovered, and the pods that fill volumes from it. */
 import type { ProtectedVm } from "../../src/api/protected-vm.ts";
 import type {
+  ObservedCopy,
   ObservedRecovery,
+  PointListing,
   RecoveryStep,
   FailbackStepResult,
   FailbackStep,
@@ -20,9 +22,11 @@ const BOOT_SECONDS = 4;
 const FAILBACK_PHASES = ["Sending", "Copying", "Stopping", "Finishing", "Returned"] as const;
 const PHASE_SECONDS = 4;
 const GIB = 2 ** 30;
+const SITE = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
 
 type RecoveryState = {
   respond?: VaultQueryResult;
+  listing?: PointListing;
   returnAnswer?: FailbackStepResult;
   started?: { uid: string; generation: number };
   pinned?: ObservedRecovery["pinned"];
@@ -41,6 +45,8 @@ export class SimulatedRecoverySite {
   readonly #overtaken = new Set<string>();
   /** The uids of the VMs that were stopped at their sites. */
   readonly superseded: string[] = [];
+  /** The volumes that were given to another claim. */
+  readonly movedVolumes = new Set<string>();
   /** The entries of the Namespace's annotation twinrun.dev/may-recover. */
   sources: readonly string[] = ["*:shop"];
   /** The entries of its annotation twinrun.dev/recovery-secrets. */
@@ -124,10 +130,9 @@ export class SimulatedRecoverySite {
       isolation,
       settings,
     } = this.#getState(metadata.uid);
-    const site = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
     const facts: ObservedRecovery = {
       template: isJson(template) ? template : undefined,
-      site,
+      site: SITE,
       response: respond,
       failbackResult,
       pinned,
@@ -137,6 +142,16 @@ export class SimulatedRecoverySite {
       restoredBytes: new Map(),
     };
     return spec.recoverFrom === undefined ? undefined : facts;
+  }
+
+  observeCopy({ metadata }: ProtectedVm): ObservedCopy {
+    const { listing, pinned } = this.#getState(metadata.uid);
+    return { site: SITE, listing, pinned, restoredBytes: new Map() };
+  }
+
+  /** Stores a guest of this site. */
+  putGuest(stored: StoredGuest): void {
+    this.#guests.push(stored);
   }
 
   #getState(uid = ""): RecoveryState {
@@ -201,6 +216,16 @@ export class SimulatedRecoverySite {
           ? this.#respond(step, known)
           : { tag: "failed", atMs: nowMs, message: "the vault does not answer" };
         return;
+      case "listOwnPoints":
+        known.listing = this.isOn
+          ? {
+              tag: "listed",
+              task: step.task,
+              atMs: nowMs,
+              guests: this.#guests.filter(({ guest }) => guest.name === step.guest),
+            }
+          : { tag: "failed", task: step.task, atMs: nowMs, message: "the vault does not answer" };
+        return;
       case "pinPoint":
         known.pinned = { point: step.point, atMs: nowMs };
         this.#cluster.log("vault", `pins point ${step.point}`);
@@ -220,6 +245,8 @@ export class SimulatedRecoverySite {
         this.#cluster.remove("NetworkPolicy", step.name);
         return;
       case "moveVolume":
+        this.movedVolumes.add(step.volume);
+        return;
       case "readFilledBytes":
         return;
     }

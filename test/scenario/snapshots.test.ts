@@ -1,5 +1,5 @@
 /** Snapshots and restores in place, with a fault at each step. */
-import { expect, test } from "@jest/globals";
+import { describe, expect, test } from "@jest/globals";
 import { isTrue } from "../../src/api/conditions.ts";
 import { chooseGrantExpiry } from "../../src/api/restore-grant.ts";
 import { encodeRequestBasis, SNAPSHOT_REQUEST_ANNOTATION } from "../../src/api/snapshot-request.ts";
@@ -8,6 +8,7 @@ import { present } from "../../src/lib/assert.ts";
 import type { GuestChange } from "../../src/ui/core/guest-changes.ts";
 import {
   listSnapshots,
+  offerClaimCopy,
   offerRestore,
   offerSnapshot,
   offerSnapshotDeletion,
@@ -434,4 +435,93 @@ test.each(["before", "after"])("a restore does not stop the VM if the quorum fai
     "could not start again: node-a: it cannot use the quorum",
   );
   expect([site.cluster.listPairs()[0]?.spec.power, site.contents]).toEqual([undefined, ["bad", "bad"]]);
+});
+
+describe("a restore into a new claim", () => {
+  const DISKS = [
+    { id: "logs", bytes: 2 ** 30 },
+    { id: "system", bytes: 2 ** 33 },
+  ];
+
+  /** The cluster's own vault has the snapshot, or with `at` another point of the same number. */
+  async function start(commands = TEMPLATE, crashesAlways = false, at?: string): Promise<Site> {
+    const site = await Site.start(commands, crashesAlways);
+    const { guest } = present(site.cluster.listPairs()[0]?.spec.recovery, "a DRPolicy");
+    const points = listSnapshots(site.vm).map((each) => ({
+      number: each.point,
+      at: at ?? each.at,
+      kind: each.kind,
+      bytes: 1,
+    }));
+    site.cluster.recoverySite.putGuest({ guest, site: "here", disks: DISKS, generation: 0, points });
+    return site;
+  }
+
+  const copy = (site: Site, claim: string, disk?: string): GuestChange =>
+    site.request((vm, target, id) => offerClaimCopy(vm, { target, claim, disk }, id), "good");
+  const listObjects = ({ cluster }: Site): readonly string[] =>
+    [
+      ...cluster.listKind("PersistentVolumeClaim"),
+      ...cluster.listKind("Pod"),
+      ...cluster.listKind("VirtualMachineInstance"),
+    ].map(({ kind, metadata }) => `${kind} ${metadata.name} ${metadata.name === "old" ? "" : (metadata.uid ?? "")}`);
+  const readFillCommand = ({ cluster }: Site): string =>
+    JSON.stringify(cluster.listKind("Pod").find(({ metadata }) => metadata.name.startsWith("copy-"))?.spec ?? "");
+
+  test.each([
+    [TEMPLATE, false, undefined, '"--point","1","--disk","1","--bytes","8589934592"'],
+    [ADOPTED, true, "logs", '"--point","1","--disk","0","--bytes","1073741824"'],
+  ])("leaves the VM as it is, and only the claim behind: %s", async (commands, crashesAlways, disk, flags) => {
+    const site = await start(commands, crashesAlways);
+    const before = listObjects(site);
+    const change = copy(site, "old", disk);
+    await site.until(() => readFillCommand(site).includes(flags));
+    expect(readFillCommand(site)).toContain('"key":"metadata.name","operator":"In","values":["node-a"]');
+    expect([site.vm.status?.retiredVolumes, site.cluster.listPairs()[0]?.spec.recovery?.snapshotTask]).toEqual([
+      undefined,
+      undefined,
+    ]);
+    expect(await site.finish(change)).toBe("done");
+    await site.run("wait 3");
+    expect(listObjects(site).toSorted()).toEqual([...before, "PersistentVolumeClaim old "].toSorted());
+    expect([site.isReady, ...site.contents]).toEqual([true, "bad", "bad"]);
+    const claim = site.cluster.get("PersistentVolumeClaim", { namespace: "shop", name: "old" });
+    expect([...site.cluster.recoverySite.movedVolumes]).toEqual([claim?.spec?.["volumeName"]]);
+    await site.run("delete db; wait 40");
+    expect(listObjects(site)).toContain("PersistentVolumeClaim old ");
+  });
+
+  test.each([
+    ["claim other", "other-disk", undefined, "exists already"],
+    ["wait 0", "old", "typo", "good has no disk typo; it has: logs, system"],
+    ["fail-fills the point is damaged", "old", undefined, "the point is damaged"],
+    ["own-vault off", "old", undefined, "the vault does not answer"],
+  ])("fails after %s (%s, %s), and leaves nothing behind", async (commands, claim, disk, message) => {
+    const site = await start();
+    await site.run(commands);
+    const before = listObjects(site);
+    expect(await site.finish(copy(site, claim, disk))).toBe("refused");
+    await site.run("wait 3");
+    expect([site.vm.status?.snapshots?.request?.message, listObjects(site)]).toEqual([
+      expect.stringContaining(message),
+      before,
+    ]);
+  });
+
+  test("takes no other point of the same number", async () => {
+    const site = await start(TEMPLATE, false, "2020-01-01T00:00:00.000Z");
+    expect(await site.finish(copy(site, "old"))).toBe("refused");
+    expect(site.vm.status?.snapshots?.request?.message).toContain("does not have point 1 of the VM");
+  });
+
+  test("gives way to a restore in place, and to the deletion of the VM", async () => {
+    const [restored, deleted] = [await start(), await start()];
+    for (const site of [restored, deleted]) {
+      copy(site, "old");
+      await site.until(() => readFillCommand(site).includes("fill"));
+    }
+    await restored.expectRestored(restored.request(offerRestore, "good"));
+    await deleted.run("delete db; wait 40");
+    expect([restored, deleted].flatMap(listObjects).filter((each) => / (copy-|old )/.test(each))).toEqual([]);
+  });
 });

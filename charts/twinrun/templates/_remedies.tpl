@@ -1,7 +1,7 @@
 {{/* The remedies that several policies name. Those of the programs are in src/api/remedies.ts. They must not contain quotes. */}}
 
 {{- define "twinrun.remedy.resize" -}}
-for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM
+for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM
 {{- end }}
 
 {{- define "twinrun.remedy.stoppedChange" -}}

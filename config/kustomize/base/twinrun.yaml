@@ -3921,7 +3921,18 @@ spec:
                             minLength: 1
                             maxLength: 63
                             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
-                            description: The name of the disk in the VM's spec. A new name adds an empty disk.
+                            description: The name of the disk in the VM's spec. A new name adds a disk, which is empty without
+                              claimName.
+                          claimName:
+                            description: An existing PersistentVolumeClaim in the VM's namespace with the new disk's data, of
+                              which the other replica gets a copy.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          cdrom:
+                            description: "Attaches claimName as a CD, which the VM cannot write to. Default: false."
+                            type: boolean
                           size:
                             description: The minimum size, as the guest OS sees it. A smaller disk grows without a restart.
                             type: string
@@ -6321,12 +6332,25 @@ spec:
                             - Take
                             - Delete
                             - Restore
-                          description: The requested action.
+                            - Copy
+                          description: The requested action. Copy restores one disk into a new claim.
                         target:
                           type: string
                           minLength: 1
                           maxLength: 63
-                          description: The name of a snapshot. For Restore it can also be the number of a recovery point.
+                          description: The name of a snapshot. For Restore and Copy it can also be the number of a recovery
+                            point.
+                        claim:
+                          description: "For Copy: the name of the new PersistentVolumeClaim."
+                          type: string
+                          minLength: 1
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        disk:
+                          description: "For Copy: the name of the disk."
+                          type: string
+                          minLength: 1
+                          maxLength: 253
                         requestedBy:
                           description: The user who made the request. Absent if the request named nobody.
                           type: string
@@ -6342,8 +6366,8 @@ spec:
                             - Starting
                             - Succeeded
                             - Failed
-                          description: "Pending: the vault is being asked. From Stopping to Starting: the VM is not
-                            available."
+                          description: "Pending: the vault is being asked, or a claim is filled. From Stopping to Starting:
+                            the VM is not available."
                         since:
                           type: string
                           format: date-time
@@ -9267,32 +9291,32 @@ spec:
         && variables.after.?domain.?firmware.?bootloader == variables.before.?domain.?firmware.?bootloader
       message: >-
         the instance type, preference, TPM and bootloader cannot be changed while Twinrun protects the VM, because both replicas must
-        match: for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
-        ProtectedVM; other changes need kubectl twinrun unprotect
+        match: for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of
+        the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
         volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
-        ProtectedVM; other changes need kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of
+        the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.cardsAfter == variables.cardsBefore
       message: >-
         network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
-        ProtectedVM; other changes need kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of
+        the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.sizeAfter == variables.sizeBefore
       message: >-
         CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
-        ProtectedVM; other changes need kubectl twinrun unprotect
+        for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of
+        the ProtectedVM; other changes need kubectl twinrun unprotect
       reason: Forbidden
     - expression: variables.isStopped || variables.changed == []
       messageExpression: >-
         variables.changed.join(', ') + ' cannot be changed while the protected VM runs, because both replicas must match:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
-        ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
+        for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of
+        the ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-marks.yaml
@@ -9634,13 +9658,13 @@ spec:
         && variables.after.?dataVolumeTemplates.orValue([]) == variables.before.?dataVolumeTemplates.orValue([])
       message: >-
         spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM
+        for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of the ProtectedVM
       reason: Forbidden
     - expression: variables.isDown || variables.changed == []
       messageExpression: >-
         'spec.virtualMachineTemplate: ' + variables.changed.join(', ') + ' cannot change while the VM is running:
-        for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware of the
-        ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
+        for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or spec.hardware of
+        the ProtectedVM; for other changes, stop the VM (kubectl twinrun stop), change it, and start it again'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/machine-deletion.yaml

@@ -550,24 +550,24 @@ patches:
               variables.after.?domain.?devices.?tpm == variables.before.?domain.?devices.?tpm &&
               variables.after.?domain.?firmware.?bootloader == variables.before.?domain.?firmware.?bootloader
             message: "the instance type, preference, TPM and bootloader cannot be changed while Twinrun protects the VM,
-              because both replicas must match: for CPUs, memory, the instance type, disks and interfaces, use
+              because both replicas must match: for CPUs, memory, the instance type, disks, CDs and interfaces, use
               kubectl twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun
               unprotect"
             reason: Forbidden
           - expression: variables.volumesAfter == variables.volumesBefore
             message: "volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because
-              both replicas must match: for CPUs, memory, the instance type, disks and interfaces, use kubectl
+              both replicas must match: for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl
               twinrun resize or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect"
             reason: Forbidden
           - expression: variables.cardsAfter == variables.cardsBefore
             message: "network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas
-              must match: for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or
-              spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect"
+              must match: for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize
+              or spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect"
             reason: Forbidden
           - expression: variables.sizeAfter == variables.sizeBefore
             message: "CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
-              for CPUs, memory, the instance type, disks and interfaces, use kubectl twinrun resize or spec.hardware
-              of the ProtectedVM; other changes need kubectl twinrun unprotect"
+              for CPUs, memory, the instance type, disks, CDs and interfaces, use kubectl twinrun resize or
+              spec.hardware of the ProtectedVM; other changes need kubectl twinrun unprotect"
             reason: Forbidden
   - target:
       kind: ValidatingAdmissionPolicy

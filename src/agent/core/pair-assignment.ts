@@ -21,6 +21,7 @@ import {
   isPairPending,
   parseNotes,
   readRecordedTerm,
+  readHeldClaims,
 } from "../../cluster/core/objects/guest-notes.ts";
 import { parseMacAddresses } from "../../api/mac-addresses.ts";
 import type { TrialAssignment } from "./trial-pods.ts";
@@ -90,6 +91,8 @@ export function planPair(
   // A pair that was restored from a backup has no status, but its annotations show that the guest has run.
   const recordedTerm = readRecordedTerm(notes);
   const reports = status?.sides ?? [];
+  const isUserClaim = (disk: string): boolean =>
+    notes?.origin === node || readHeldClaims(notes, own.vmi.name)?.has(disk) === true;
   const hadRecord = recordedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
   return {
     assignment: {
@@ -103,7 +106,7 @@ export function planPair(
         id,
         device: qemuDeviceOf(id),
         ...(spec.podDisks?.includes(id) === true ? { isOfPod: true } : {}),
-        ...(notes?.origin === node && notes.copied?.includes(id) === true ? { isOriginal: true } : {}),
+        ...(isUserClaim(id) && notes?.copied?.includes(id) === true ? { isOriginal: true } : {}),
       })),
       diskSizes: spec.diskSizes,
       ...encodeClaims(notes, own.vmi.name),

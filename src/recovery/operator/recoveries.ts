@@ -12,6 +12,7 @@ import type { ClusterObject, ObjectName } from "../../cluster/core/objects/clust
 import { guestNameOf } from "../../api/guest-names.ts";
 import type {
   ObservedRecovery,
+  PointListing,
   RecoveryStep,
   FailbackStepResult,
   FailbackStep,
@@ -29,16 +30,18 @@ import { isJson, type Json, readText } from "../../lib/json-merge.ts";
 import { readCertificate } from "../../platform/net/certificate.ts";
 import type { Target } from "../../platform/net/net-failure.ts";
 import type { TlsCredentials } from "../../platform/net/tls.ts";
-import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
+import { VaultReader } from "../client/vault-reader.ts";
 import { readSecretText, type SecretObject } from "../../cluster/certificates/ca-secret.ts";
 import { validateSiteCredentials } from "./site-secret.ts";
-import type { VaultFlags } from "./vault-flags.ts";
+import { describeVaultSite, type VaultFlags } from "./vault-flags.ts";
 import type { StoredGuest } from "../../replication/core/journal/recovery-spec.ts";
 import { CONSENT_ANNOTATION, hasConsent, mayQueryVault } from "../core/plan/recovery-consent.ts";
 import { PROBE_SECRETS_ANNOTATION } from "../core/plan/source-protection.ts";
 import { API_VERSION } from "../../api/custom-resource.ts";
 import type { VaultVm } from "../../api/vault-vms.ts";
 import { buildVaultInventory, type InventoryEntry } from "../core/plan/vault-inventory.ts";
+import { formatFailbackFailure, formatQueryFailure } from "./vault-failures.ts";
+import type { Observed } from "../../cluster/core/guest/plan-types.ts";
 
 export type RecoveriesOptions = {
   readonly cluster: Cluster;
@@ -71,6 +74,7 @@ type ReportTestStep = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
 
 type RecoveryState = {
   response?: VaultQueryResult;
+  listing?: PointListing;
   failbackResponse?: FailbackStepResult;
   started?: { readonly uid: string; readonly generation: number };
   pinned?: ObservedRecovery["pinned"];
@@ -121,14 +125,7 @@ export class Recoveries {
     const template: unknown = spec.virtualMachineTemplate;
     return {
       template: isJson(template) ? template : undefined,
-      site: vault && {
-        // The pod has the Service's address in a variable, whereas its name would need DNS.
-        host: vault.endpoint?.host ?? `$(${vault.service.toUpperCase().replaceAll("-", "_")}_SERVICE_HOST)`,
-        port: vault.endpoint?.port ?? vault.port,
-        tlsSecret: vault.tlsSecret,
-        image: vault.image,
-        pullSecrets: vault.pullSecrets,
-      },
+      site: vault && describeVaultSite(vault),
       response: state.response,
       failbackResult: state.failbackResponse,
       pinned: state.pinned,
@@ -137,6 +134,14 @@ export class Recoveries {
       isolation: state.isolation,
       settings: state.settings,
     };
+  }
+
+  observeVault(protectedVm: ProtectedVm): Pick<Observed, "recovery" | "copy"> {
+    const { vault } = this.#options;
+    const state = this.#states.get(protectedVm.metadata.uid ?? "") ?? { filledBytes: new Map<string, number>() };
+    const { listing, pinned, filledBytes: restoredBytes }: RecoveryState = state;
+    const copy = vault && { site: describeVaultSite(vault), listing, pinned, restoredBytes };
+    return { recovery: this.observe(protectedVm), copy };
   }
 
   /** Lists the VMs that a namespace may recover; without one all VMs, each for the namespace of the same name. */
@@ -192,6 +197,9 @@ export class Recoveries {
       case "supersedeSource":
         state.response = await this.#query(step, protectedVm, state);
         return;
+      case "listOwnPoints":
+        state.listing = await this.#listOwnPoints(step, protectedVm, state);
+        return;
       case "pinPoint":
         state.pinned = await this.#pin(step.uid, step.point);
         return;
@@ -238,7 +246,22 @@ export class Recoveries {
         started: state.started,
       };
     } catch (error) {
-      return { tag: "failed", atMs: nowMs(), message: formatFailure(step, error) };
+      return { tag: "failed", atMs: nowMs(), message: formatQueryFailure(step, error) };
+    }
+  }
+
+  /** Errors are returned, for the status. */
+  async #listOwnPoints(
+    { task, guest, point }: Extract<RecoveryStep, { readonly tag: "listOwnPoints" }>,
+    protectedVm: ProtectedVm,
+    state: RecoveryState,
+  ): Promise<PointListing> {
+    const { nowMs = Date.now } = this.#options;
+    try {
+      const guests = await this.#callVault({ tag: "askVault", guest, point }, protectedVm, state);
+      return { tag: "listed", task, atMs: nowMs(), guests };
+    } catch (error) {
+      return { tag: "failed", task, atMs: nowMs(), message: messageOf(error) };
     }
   }
 
@@ -464,18 +487,4 @@ const parseSourceNamespace = (guest: string): string | undefined => /^([-a-z0-9]
 function formatRequester({ metadata: { name, namespace = "", annotations } }: ProtectedVm): string {
   const by = annotations?.[RECOVERY_REQUESTER_ANNOTATION] ?? `ProtectedVM ${namespace}/${name}`;
   return by.slice(0, NAME_LENGTH_MAX);
-}
-
-/** A vault that does not support failback from a cluster closes the connection without an error. */
-function formatFailbackFailure(error: unknown, wasConnected: boolean): string {
-  const wasDisconnected = wasConnected && !(error instanceof VaultReadFailure);
-  return `${messageOf(error)}${wasDisconnected ? " (if the vault is of an earlier release, upgrade it)" : ""}`;
-}
-
-function formatFailure({ tag, guest }: VaultQueryStep, error: unknown): string {
-  const detail = messageOf(error);
-  return tag === "askVault"
-    ? `cannot list the recovery points at this site's vault: ${detail}`
-    : `cannot notify the vault that ${guest} runs here from now on. The VM is not started until then, because its source site could ` +
-        `run it, too: ${detail}`;
 }

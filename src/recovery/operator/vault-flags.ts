@@ -2,6 +2,7 @@
 import { FlagFailure } from "../../lib/flag-failure.ts";
 import { VAULT_PORT } from "../core/wire/vault-wire.ts";
 import { enumValue, type FlagValues, HOST_PORT_VALUE } from "../../lib/flag-table.ts";
+import type { VaultSite } from "../../cluster/core/guest/recovery-types.ts";
 
 export type VaultFlags = {
   /** The Service of the installation's own vault. */
@@ -52,3 +53,12 @@ export function parseVaultFlags(values: FlagValues<typeof OPERATOR_VAULT_FLAGS>)
 }
 
 const parseNames = (text = ""): readonly string[] => text.split(",").filter((name) => name !== "");
+
+export const describeVaultSite = (vault: VaultFlags): VaultSite => ({
+  // The pod has the Service's address in a variable, whereas its name would need DNS.
+  host: vault.endpoint?.host ?? `$(${vault.service.toUpperCase().replaceAll("-", "_")}_SERVICE_HOST)`,
+  port: vault.endpoint?.port ?? vault.port,
+  tlsSecret: vault.tlsSecret,
+  image: vault.image,
+  pullSecrets: vault.pullSecrets,
+});

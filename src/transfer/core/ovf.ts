@@ -24,6 +24,8 @@ export type OvfMachine = {
   readonly cores: number | undefined;
   readonly memoryBytes: number | undefined;
   readonly isEfi: boolean;
+  /** Set if the OVF names BIOS. Many name no firmware. */
+  readonly isBios?: boolean | undefined;
   readonly isWindows: boolean;
   /** The controller of the first disk; undefined where the OVF does not say. */
   readonly diskController: DiskController | undefined;
@@ -52,11 +54,13 @@ export function parseOvf(text: string, configuration?: string): OvfMachine {
     items.filter((item) => item.readText("ResourceType") === type);
   const [cpu, memory, disks] = [ofType(RESOURCE.cpu)[0], ofType(RESOURCE.memory)[0], ofType(RESOURCE.disk)];
   const extras = listExtras(envelope, machine, items);
+  const firmware = [...hardware.flatMap(listVmwareFirmware), ...listVirtualBoxFirmware(machine)];
   return {
     name: machine.readText("Name") ?? machine.attribute("id"),
     cores: cpu === undefined ? undefined : readCount(cpu.readText("VirtualQuantity")),
     memoryBytes: memory === undefined ? undefined : readMemory(memory),
-    isEfi: hardware.some((section) => section.children.some(enablesEfi)) || hasVirtualBoxEfi(machine),
+    isEfi: firmware.some((name) => /^efi/i.test(name)),
+    ...(firmware.some((name) => /^bios$/i.test(name)) ? { isBios: true } : {}),
     isWindows: isWindows(machine),
     diskController: findController(items, disks[0]),
     networks: ofType(RESOURCE.ethernet).map((nic) => nic.readText("Connection") ?? ""),
@@ -281,17 +285,17 @@ function parseUnit(unit: string): number | undefined {
 }
 
 /** VMware's `<vmw:Config vmw:key="firmware" vmw:value="efi"/>`. */
-const enablesEfi = (element: OvfElement): boolean =>
-  /Config$/.test(element.name) &&
-  element.attribute("key") === "firmware" &&
-  element.attribute("value")?.toLowerCase() === "efi";
+const listVmwareFirmware = (section: OvfElement): readonly string[] =>
+  section.children
+    .filter((element) => /Config$/.test(element.name) && element.attribute("key") === "firmware")
+    .flatMap((element) => element.attribute("value") ?? []);
 
 /** VirtualBox's own description of the machine: `<Firmware type="EFI"/>`, also EFI32, EFI64 and EFIDUAL. */
-const hasVirtualBoxEfi = (machine: OvfElement): boolean =>
+const listVirtualBoxFirmware = (machine: OvfElement): readonly string[] =>
   machine
     .list("Machine")
     .flatMap((own) => own.listAll("Firmware"))
-    .some((firmware) => /^efi/i.test(firmware.attribute("type") ?? ""));
+    .flatMap((firmware) => firmware.attribute("type") ?? []);
 
 /** VMware names the OS in an attribute, VirtualBox in an element, and both in a description. */
 const isWindows = (machine: OvfElement): boolean =>

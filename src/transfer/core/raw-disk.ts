@@ -3,8 +3,8 @@
  */
 import { ImageFailure } from "./image-failure.ts";
 import { formatImageBytes } from "./image-limits.ts";
+import { findPartitionsEnd, parsePartitionTable } from "./partition-table.ts";
 
-const SECTOR_BYTES = 512;
 /** Where the first volume descriptor of a CD or DVD begins. */
 const DESCRIPTOR_AT = 32_768;
 const CD_SECTOR_BYTES = 2_048;
@@ -49,16 +49,20 @@ export function isCdImage(head: Uint8Array, fileBytes: number): boolean {
   return !hasBytes(head, 510, "\x55\xaa") || fileBytes <= 2 * volumeBytes + 16 * 2 ** 20;
 }
 
+/** Whether a disk or a partition begins with a known partition table or file system. */
+export const hasDiskSignature = (head: Uint8Array): boolean =>
+  SIGNATURES.some(({ at, magic }) => hasBytes(head, at, magic));
+
 /** Throws an {@link ImageFailure} unless the file begins like a disk and is as long as its partitions. */
 export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string): void {
   const isEmpty = head.every((byte) => byte === 0) && !NON_RAW_EXTENSION.test(name);
-  if (!isEmpty && !SIGNATURES.some(({ at, magic }) => hasBytes(head, at, magic))) {
+  if (!isEmpty && !hasDiskSignature(head)) {
     throw new ImageFailure(
       "FormatRefused",
       "its format is not recognized, and it does not begin like a disk; if it is a raw disk, add --format raw",
     ).withSubcode("NoSignature");
   }
-  const end = Math.max(0, ...listPartitionEnds(head)) * SECTOR_BYTES;
+  const end = findPartitionsEnd(parsePartitionTable(head));
   if (end > fileBytes) {
     throw new ImageFailure(
       "Damaged",
@@ -92,37 +96,11 @@ export function readVolumeBytes(head: Uint8Array): number {
   }
   // A partitioned disk may still have the superblock of an earlier use.
   if (hasBytes(head, 510, "\x55\xaa")) {
-    const isNtfs = hasBytes(head, 3, "NTFS    ") && listPartitionEnds(head).length === 0;
+    const isNtfs = hasBytes(head, 3, "NTFS    ") && parsePartitionTable(head).partitions.length === 0;
     return isNtfs ? Number(view.getBigUint64(40, true)) * view.getUint16(11, true) : 0;
   }
   if (hasBytes(head, 0, "XFSB")) {
     return Number(view.getBigUint64(8)) * view.getUint32(4);
   }
   return hasBytes(head, 1080, "\x53\xef") ? view.getUint32(1028, true) * 2 ** (10 + view.getUint32(1048, true)) : 0;
-}
-
-const GPT_ENTRY_BYTES_MIN = 128;
-const PROTECTIVE_MBR_TYPE = 0xee;
-
-/** Lists where the partitions end, in sectors. The list is empty if the table is missing, unknown or invalid. */
-function listPartitionEnds(head: Uint8Array): readonly number[] {
-  const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
-  if (head.length >= 2 * SECTOR_BYTES && hasBytes(head, SECTOR_BYTES, "EFI PART")) {
-    const [at, count, bytes] = [
-      Number(view.getBigUint64(584, true)) * SECTOR_BYTES,
-      view.getUint32(592, true),
-      view.getUint32(596, true),
-    ];
-    const entries = bytes < GPT_ENTRY_BYTES_MIN ? 0 : Math.min(count, Math.floor((head.length - at) / bytes));
-    const isUsed = (entry: number): boolean => head.subarray(entry, entry + 16).some((byte) => byte !== 0);
-    return Array.from({ length: Math.max(0, entries) }, (_, index) => at + index * bytes)
-      .filter(isUsed)
-      .map((entry) => Number(view.getBigUint64(entry + 40, true)) + 1);
-  }
-  const entries = hasBytes(head, 510, "\x55\xaa") ? [446, 462, 478, 494] : [];
-  // A file system without partitions has boot code where the table would be.
-  const isTable = entries.every((entry) => [0, 0x80].includes(head[entry] ?? 0));
-  return (isTable ? entries : [])
-    .filter((entry) => ![0, PROTECTIVE_MBR_TYPE].includes(head[entry + 4] ?? 0))
-    .map((entry) => view.getUint32(entry + 8, true) + view.getUint32(entry + 12, true));
 }

@@ -1,9 +1,10 @@
 /**
  * Local import files. After the checks of image-search.ts, qemu-img inspects them again under resource limits. Nothing
- * is written or sent.
+ * is retained or sent.
  */
 import { createHash } from "node:crypto";
-import { open, readdir, stat } from "node:fs/promises";
+import { mkdtemp, open, readdir, readFile, rm, stat } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import type { FileSource, FoundFile } from "../files/file-source.ts";
 import {
@@ -23,8 +24,12 @@ import {
   encodeNode,
   INSPECT_LIMITS,
   readSecondsMax,
+  runQemuImg,
   READ_MEMORY_BYTES,
 } from "./qemu-img.ts";
+import { readDiskTraits } from "../files/traits-reader.ts";
+import type { DiskTraits } from "../core/disk-traits.ts";
+import type { FileRange } from "../core/image-layout.ts";
 
 const IS_DIRECTORY = "it is a directory: name the OVF or the disks in it";
 
@@ -60,6 +65,32 @@ export const localFiles: FileSource = {
 /** Reads headers and descriptors. Throws a CliFailure that names the file. */
 export const findImages = (paths: readonly string[], options: InspectOptions): Promise<ImageSource> =>
   searchImages(localFiles, paths, options);
+
+/** Returns the traits of each disk. Throws a CliFailure if qemu-img is missing. */
+export const readLocalTraits = (
+  { disks }: ImageSource,
+  signal: AbortSignal,
+): Promise<readonly (DiskTraits | undefined)[]> =>
+  Promise.all(disks.map((disk) => readDiskTraits(disk, (at, bytes) => readRange(disk, { at, bytes }, signal))));
+
+async function readRange(
+  { location, header }: FoundDisk,
+  { at, bytes }: FileRange,
+  signal: AbortSignal,
+): Promise<Uint8Array | undefined> {
+  if (location === undefined || header.format === "raw") {
+    return location && localFiles.read(location.path, (location.part?.offset ?? 0) + at, bytes);
+  }
+  // qemu-img cannot write to a pipe.
+  const directory = await mkdtemp(join(tmpdir(), "twinrun-range-"));
+  try {
+    const [node, path] = [encodeNode(location, header.format, { at, bytes }), join(directory, "range")];
+    await runQemuImg({ ...INSPECT_LIMITS, signal, args: ["convert", "-O", "raw", node, path] });
+    return await readFile(path);
+  } finally {
+    await rm(directory, { recursive: true });
+  }
+}
 
 /** Verifies the content. Throws a CliFailure that names the file. */
 export async function inspectImages(source: ImageSource, options: VerifyOptions): Promise<readonly SourceDisk[]> {

@@ -4,6 +4,7 @@ import type { ImageLocation } from "../files/file-source.ts";
 import { ImageFailure } from "../core/image-failure.ts";
 import { driverOf, type ImportFormat } from "../core/image-header.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
+import type { FileRange } from "../core/image-layout.ts";
 
 export type QemuImgRun = {
   readonly args: readonly string[];
@@ -26,14 +27,15 @@ const ONLY_LEAKS = 3;
 
 /**
  * Encodes an image as a block node, for any argument that takes a file name. QEMU then does not guess the format, and opens no
- * backing file.
+ * backing file. `range` limits the node to a part of the virtual disk.
  */
-export function encodeNode({ path, part }: ImageLocation, format: ImportFormat): string {
+export function encodeNode({ path, part }: ImageLocation, format: ImportFormat, range?: FileRange): string {
   const file = { driver: "file", filename: path };
   const node = part === undefined ? file : { driver: "raw", offset: part.offset, size: part.bytes, file };
   // By default QEMU takes the size of some VHDs from their geometry, and cuts off the end of the disk.
   const options = format === "vhd" ? { force_size_calc: "current_size" } : {};
-  return `json:${JSON.stringify({ driver: driverOf(format), ...options, file: node, ...(format === "raw" ? {} : { backing: null }) })}`;
+  const disk = { driver: driverOf(format), ...options, file: node, ...(format === "raw" ? {} : { backing: null }) };
+  return `json:${JSON.stringify(range === undefined ? disk : { driver: "raw", offset: range.at, size: range.bytes, file: disk })}`;
 }
 
 /**

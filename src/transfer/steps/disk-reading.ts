@@ -35,6 +35,7 @@ import { STATE_CLAIM_LABEL, hasPersistentState } from "../../cluster/core/object
 import { expandSpec, hasPresets } from "../../cluster/core/objects/spec-expansion.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
 import { STATE_VOLUME } from "../../cluster/core/sides/state-claims.ts";
+import { overrideHardware } from "../../cluster/core/objects/hardware-overrides.ts";
 
 export type FoundExport = {
   readonly vm: ProtectedVmView;
@@ -61,7 +62,12 @@ export async function findExport(
     return findRetiredExport(session, { vm, pair: valueOr(pair, undefined), claim, isOva });
   }
   const side = decideCurrentSide(vm, pair, switches.has("live"));
-  const machine = await applyPresets(session, await readMachine(session, vm), side, valueOr(pair, undefined));
+  const machine = await applyPresets(
+    session,
+    applyDiskOverrides(await readMachine(session, vm), vm),
+    side,
+    valueOr(pair, undefined),
+  );
   const all = listGuestDisks({ vm, pair: valueOr(pair, undefined), side, machine });
   const disks = chooseDisks(all, texts.get("disk"), isOva);
   const isPersistent = hasPersistentState(readObject(machine, "template", "spec"));
@@ -134,6 +140,15 @@ async function applyPresets(
   }
   const instance = await findObject(session, { kind: kinds.vmi, ...side.vmi });
   return mergeJson(machine, { template: { spec: { domain: readObject(instance, "spec", "domain") } } });
+}
+
+/** A template lacks the disks that a resize has added. Only the status shows which overrides have taken effect. */
+function applyDiskOverrides(machine: Json, { metadata, spec, status }: ProtectedVmView): Json {
+  const present = status?.hardware?.disks?.map(({ name }) => name);
+  const disks = spec?.hardware?.disks?.filter(({ name, state }) => present?.includes(name) === (state !== "Absent"));
+  return disks === undefined || spec?.virtualMachineTemplate === undefined
+    ? machine
+    : overrideHardware(machine, { disks }, { name: metadata.name, isTemplate: true });
 }
 
 async function readMachine(session: TransferSession, { metadata, spec }: ProtectedVmView): Promise<Json> {

@@ -2,7 +2,7 @@
 import { applyKubevirtDefaults } from "../../api/kubevirt-defaults.ts";
 import { isWritableDisk } from "../../api/writable-disk.ts";
 import { parseSideSuffix, sideSuffix, sideName } from "../../api/guest-names.ts";
-import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
+import { parseNotes, readHeldClaims } from "../../cluster/core/objects/guest-notes.ts";
 import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 import type { OvaMachine } from "../core/ova-writer.ts";
@@ -124,8 +124,10 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly
   const templates = readObjects(machine, "dataVolumeTemplates").map((each) => readText(each, "metadata", "name"));
   const isOrigin = isOriginSide(side, pair, vm);
   const copied = (pair && parseNotes(pair)?.copied) ?? [];
+  const held = readHeldClaims(pair && parseNotes(pair), side.vmi.name);
   /** Whether the operator made the volume, under a name of its own. */
-  const isOperatorCreated = (given: string): boolean => !isOrigin || (templates.includes(given) && !isAdopted(vm));
+  const isOperatorCreated = (disk: string, given: string): boolean =>
+    isOrigin ? templates.includes(given) && !isAdopted(vm) : held?.has(disk) !== true;
   const volumes = new Map(readObjects(instance, "volumes").map((volume) => [readText(volume, "name"), volume]));
   return disks.toSorted(byBootOrder).flatMap((attached) => {
     const disk = readText(attached, "name") ?? "";
@@ -134,7 +136,7 @@ export function listGuestDisks({ vm, pair, side, machine }: DiskQuery): readonly
       return [];
     }
     const warning = isOrigin || isWritableDisk(attached) || copied.includes(disk) ? {} : { mayBeEmptyOn: side.node };
-    return isOperatorCreated(given)
+    return isOperatorCreated(disk, given)
       ? [
           {
             disk,

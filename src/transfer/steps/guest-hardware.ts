@@ -1,10 +1,11 @@
 /**
  * Selects the disk bus and NIC model of an imported VM. The guest OS depends on its existing drivers and device names,
- * so the OVF's bus is kept if KubeVirt supports it.
+ * so the OVF's bus is kept if KubeVirt supports it, and Windows gets devices for which it has drivers.
  */
 import type { OvfExtra } from "../core/ovf-extras.ts";
-import type { OvfMachine } from "../core/ovf.ts";
+import type { DiskController, OvfMachine } from "../core/ovf.ts";
 import { usageError } from "../../lib/cli-failure.ts";
+import type { DiskTraits } from "../core/disk-traits.ts";
 
 const BUSES = ["virtio", "sata", "scsi"] as const;
 const MODELS = ["virtio", "e1000e"] as const;
@@ -37,10 +38,15 @@ const EXTRA_NOTES: Readonly<Record<OvfExtra, string>> = {
 };
 
 /** Throws UsageWrong for unsupported values in `given`. */
-export function chooseHardware(given: HardwareFlags, machine: OvfMachine | undefined): Hardware {
-  const ovfBus = chooseDiskBus(machine);
-  const isWindows = machine?.isWindows === true;
-  const hasNics = isWindows && machine.networks.length > 0;
+export function chooseHardware(
+  given: HardwareFlags,
+  machine: OvfMachine | undefined,
+  bootDisk: DiskTraits | undefined,
+): Hardware {
+  const isWindows = [machine, bootDisk].some((each) => each?.isWindows === true);
+  const { diskController, networks, extras }: Partial<OvfMachine> = machine ?? {};
+  const ovfBus = chooseDiskBus(diskController, isWindows);
+  const hasNics = isWindows && networks?.length !== 0;
   return {
     diskBus: parseChoice("disk-bus", given.diskBus, BUSES, ovfBus.bus),
     nicModel: parseChoice("nic-model", given.nicModel, MODELS, isWindows ? "e1000e" : "virtio"),
@@ -49,7 +55,7 @@ export function chooseHardware(given: HardwareFlags, machine: OvfMachine | undef
       ...(given.nicModel === undefined && hasNics
         ? ["the NICs are e1000e, for which Windows has a driver (--nic-model virtio is faster, with virtio drivers)"]
         : []),
-      ...describeExtras(machine?.extras ?? [], given),
+      ...describeExtras(extras ?? [], given),
     ],
   };
 }
@@ -62,20 +68,20 @@ const describeExtras = (extras: readonly OvfExtra[], { keepsIdentity = false }: 
 
 type ChosenBus = { readonly bus: DiskBus; readonly note?: string };
 
-function chooseDiskBus(machine: OvfMachine | undefined): ChosenBus {
+function chooseDiskBus(controller: DiskController | undefined, isWindows: boolean): ChosenBus {
   const faster = "--disk-bus virtio is faster, for a guest with virtio drivers";
   const unsupportedAdapter = "the OVF has its disks on an adapter that KubeVirt does not have";
-  switch (machine?.diskController) {
+  switch (controller) {
     case "sata":
       return { bus: "sata", note: `the disks are on SATA, as in the OVF (${faster})` };
     case "virtio-scsi":
       return { bus: "scsi" };
     case "another":
     case undefined:
-      if (machine?.isWindows === true) {
+      if (isWindows) {
         return { bus: "sata", note: `the disks are on SATA, for which Windows has a driver (${faster})` };
       }
-      return machine?.diskController === undefined
+      return controller === undefined
         ? { bus: "virtio" }
         : {
             bus: "virtio",

@@ -1,15 +1,44 @@
-/** Carries an OVF's Secure Boot, TPM and firmware state over to the imported VM. */
+/** Selects the firmware of an import, and carries an OVF's Secure Boot, TPM and firmware state over to the imported VM. */
 import { encodePersistentFirmware, readFirmwareSettings, FIRMWARE_CLAIM_BYTES } from "../../api/firmware-settings.ts";
 import { type Json, mergeJson, readObject, readPath } from "../../lib/json-merge.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import type { OvfExtra } from "../core/ovf-extras.ts";
 import { STATE_CLAIM_LABEL } from "../../cluster/core/objects/persistent-state.ts";
+import type { OvfMachine } from "../core/ovf.ts";
+import type { DiskTraits } from "../core/disk-traits.ts";
+import { parseChoice } from "./guest-hardware.ts";
 
 export type ImportedFirmware = {
   /** Undefined if the template sets it. */
   readonly firmware: "bios" | "efi" | undefined;
   readonly extras: readonly OvfExtra[];
 };
+
+type FirmwareChoice = Pick<ImportedFirmware, "firmware"> & { readonly notes: readonly string[] };
+
+const EFI_NOTE =
+  "the firmware is UEFI, because the first disk has an EFI system partition and no boot loader for a BIOS";
+
+/** `given` is the flag, and `domain` that of the template. Throws UsageWrong. */
+export function chooseFirmware(
+  given: string | undefined,
+  domain: Json,
+  machine: OvfMachine | undefined,
+  bootDisk: DiskTraits | undefined,
+): FirmwareChoice {
+  if (given !== undefined) {
+    return { firmware: parseChoice("firmware", given, ["bios", "efi"] as const, "bios"), notes: [] };
+  }
+  if (Object.keys(readObject(domain, "firmware", "bootloader")).length > 0) {
+    return { firmware: undefined, notes: [] };
+  }
+  if (machine?.isEfi === true) {
+    return { firmware: "efi", notes: [] };
+  }
+  return bootDisk?.needsEfi === true && machine?.isBios !== true
+    ? { firmware: "efi", notes: [EFI_NOTE] }
+    : { firmware: "bios", notes: [] };
+}
 
 /** Returns a merge patch for the template's `domain`, whose own settings override the OVF's. */
 export function buildImportedFirmware({ firmware, extras }: ImportedFirmware, domain: Json): Json {

@@ -15,10 +15,11 @@ import { CliFailure, usageError } from "../../lib/cli-failure.ts";
 import type { TransferFlags } from "./transfer-session.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
-import { chooseHardware, type DiskBus, type NicModel, parseChoice } from "./guest-hardware.ts";
+import { chooseHardware, type DiskBus, type NicModel } from "./guest-hardware.ts";
 import {
   asFirmwareClaim,
   buildImportedFirmware,
+  chooseFirmware,
   type ImportedFirmware,
   splitOffVirtualMachine,
 } from "./import-firmware.ts";
@@ -27,11 +28,9 @@ import type { OvfIdentity } from "../core/ovf-identity.ts";
 import type { FirmwareOwner } from "../../platform/linux/firmware-volume.ts";
 import { FIRMWARE_IMAGE_BYTES_MAX } from "../../lib/firmware-image.ts";
 import { uuidOf } from "../../api/guest-names.ts";
-
-/** Names the image for which a volume was made, so that no import writes over the volume of another one. */
-export const IMPORT_ANNOTATION = "twinrun.dev/import-of";
-/** Set to the same value on the claim once the import is complete. From then on a guest may write to the volume. */
-export const IMPORTED_ANNOTATION = "twinrun.dev/imported";
+import type { DiskTraits } from "../core/disk-traits.ts";
+import { describeLargeSectors, LARGE_SECTOR_BYTES, withLargeSectors } from "./large-sectors.ts";
+import { IMPORT_ANNOTATION, IMPORTED_ANNOTATION } from "../../api/import-annotations.ts";
 
 const INSTANCE_PATH = ["spec", "virtualMachineTemplate", "spec", "template", "spec"];
 const MIB = 2 ** 20;
@@ -54,6 +53,8 @@ export type ImportSpec = ImportedFirmware & {
   readonly isModelGiven: boolean;
   readonly storageClass: string | undefined;
   readonly sizeBytes: number | undefined;
+  /** The logical sector size for which each disk is partitioned. */
+  readonly sectorSizes: readonly (number | undefined)[];
   /** Undefined unless the VM keeps the identity of its OVF. */
   readonly keptIdentity?: OvfIdentity | undefined;
   /** Warnings about differences from the OVF. */
@@ -80,11 +81,12 @@ export type ImportPlan = {
   readonly notes: readonly string[];
 };
 
-/** Inputs besides the command line: the OVF and the template. */
+/** Inputs besides the command line: the OVF, the template, and what the content of each disk needs. */
 export type ImportInputs = {
   readonly namespace: string;
   readonly machine: OvfMachine | undefined;
   readonly template: Json;
+  readonly traits?: readonly (DiskTraits | undefined)[];
 };
 
 /** `object` is the content of the file `path`. Throws UsageWrong. */
@@ -99,14 +101,19 @@ export function parseTemplate(object: unknown, path: string): Json {
   return object;
 }
 
-/** Throws UsageWrong with what is missing. The command line wins over the template, the template over the OVF. */
+/** Throws UsageWrong with what is missing. The command line wins, then the template, the OVF and the disks. */
 export function parseImportSpec({ texts, numbers, switches }: TransferFlags, inputs: ImportInputs): ImportSpec {
-  const { namespace, machine, template } = inputs;
+  const { namespace, machine, template, traits = [] } = inputs;
   const [diskBus, nicModel] = [texts.get("disk-bus"), texts.get("nic-model")];
   const templateBus = readText(findTemplateDisk(template, "disk"), "disk", "bus");
   const keepsIdentity = switches.has("keep-identity");
-  const hardware = chooseHardware({ diskBus: diskBus ?? templateBus, nicModel, keepsIdentity }, machine);
-  const firmware = parseFirmware(texts.get("firmware"), inputs);
+  const hardware = chooseHardware({ diskBus: diskBus ?? templateBus, nicModel, keepsIdentity }, machine, traits[0]);
+  const { firmware, notes } = chooseFirmware(
+    texts.get("firmware"),
+    readObject(template, ...INSTANCE_PATH, "domain"),
+    machine,
+    traits[0],
+  );
   return {
     name: requireName(texts.get("name"), inputs),
     namespace,
@@ -122,20 +129,15 @@ export function parseImportSpec({ texts, numbers, switches }: TransferFlags, inp
     isModelGiven: nicModel !== undefined,
     storageClass: texts.get("storage-class"),
     sizeBytes: parseSizeFlag("size", texts.get("size")),
+    sectorSizes: traits.map((disk) => disk?.sectorBytes),
     keptIdentity: keepsIdentity ? requireIdentity(machine) : undefined,
     notes: [
       ...describeConfiguration(machine),
       ...describeDroppedNics(texts.get("network"), machine),
+      ...notes,
       ...hardware.notes,
     ],
   };
-}
-
-function parseFirmware(given: string | undefined, { machine, template }: ImportInputs): ImportSpec["firmware"] {
-  const fromTemplate = readObject(template, ...INSTANCE_PATH, "domain", "firmware", "bootloader");
-  return given === undefined && Object.keys(fromTemplate).length > 0
-    ? undefined
-    : parseChoice("firmware", given, ["bios", "efi"] as const, machine?.isEfi === true ? "efi" : "bios");
 }
 
 /** Finds the template's hard disk of this name. */
@@ -270,7 +272,12 @@ export function planImport(options: ImportSpec, disks: readonly PlannedDisk[]): 
   const instance = readObject(vm["spec"], "virtualMachineTemplate", "spec", "template", "spec");
   assertMemory(instance);
   const kept = options.keptIdentity && describeIdentity(readObject(instance, "domain"), options.keptIdentity);
-  const notes = [...options.notes, ...(kept ?? []), ...validateImportedVm(vm, undefined)];
+  const notes = [
+    ...options.notes,
+    ...(kept ?? []),
+    ...describeLargeSectors(instance),
+    ...validateImportedVm(vm, undefined),
+  ];
   return stateVolume === undefined
     ? { volumes, vm, objects: [vm], notes }
     : { volumes: [...volumes, stateVolume], vm, objects: splitOffVirtualMachine(vm), notes };
@@ -326,7 +333,7 @@ export type FoundVolume = {
 
 /** Returns true if the image must be copied into the volume. Throws Refused if a pod uses the volume. */
 export function decideCopy({ volume, claim, pods, isOverwriting }: FoundVolume): boolean {
-  const user = pods.find((pod) => isUsing(pod, volume.claim));
+  const user = pods.find((pod) => isUsingClaim(pod, volume.claim));
   if (user !== undefined) {
     throw new CliFailure(
       "Refused",
@@ -340,7 +347,7 @@ export function decideCopy({ volume, claim, pods, isOverwriting }: FoundVolume):
 }
 
 /** Ignores CDI's pods, which provision the volume and then exit. */
-const isUsing = ({ metadata, spec, status }: PodView, claim: string): boolean =>
+export const isUsingClaim = ({ metadata, spec, status }: PodView, claim: string): boolean =>
   !["Succeeded", "Failed"].includes(status?.phase ?? "") &&
   metadata.labels?.["app"] !== "containerized-data-importer" &&
   (spec?.volumes ?? []).some((volume) => readPath(volume, "persistentVolumeClaim", "claimName") === claim);
@@ -401,7 +408,7 @@ function buildProtectedVm(
   const devices = {
     ...readObject(firmware, "devices"),
     disks: [
-      ...volumes.map(({ disk }, index) => buildDisk(options, disk, index === 0)),
+      ...volumes.map(({ disk }, index) => buildDisk(options, disk, index)),
       ...readObjects(fromTemplate, "domain", "devices", "disks").filter(isNew),
     ],
     ...buildInterfaces(options, readObjects(fromTemplate, "domain", "devices", "interfaces")),
@@ -438,13 +445,17 @@ function keepIdentity(vm: Json, identity: OvfIdentity | undefined): Json {
   return mergeJson(vm, { spec: { virtualMachineTemplate: { spec: { template: { spec: { domain } } } } } });
 }
 
-function buildDisk({ template, diskBus, isBusGiven }: ImportSpec, name: string, isFirst: boolean): Json {
+function buildDisk(options: ImportSpec, name: string, index: number): Json {
+  const { template, diskBus, isBusGiven, sectorSizes } = options;
   const bus = { disk: { bus: diskBus } };
   const disk = mergeJson(
-    { name, ...bus, ...(isFirst ? { bootOrder: 1 } : {}) },
+    { name, ...bus, ...(index === 0 ? { bootOrder: 1 } : {}) },
     findTemplateDisk(template, name) ?? {},
   );
-  return isBusGiven ? mergeJson(disk, bus) : disk;
+  const connected = isBusGiven ? mergeJson(disk, bus) : disk;
+  return sectorSizes[index] === LARGE_SECTOR_BYTES && disk["blockSize"] === undefined
+    ? withLargeSectors(connected, index === 0 && options.firmware === "bios")
+    : connected;
 }
 
 /** A merge patch for the template's domain. Null removes sockets and threads, which would multiply the cores. */

@@ -11,3 +11,12 @@ test("[transfer-pull-secret] the pod of a transfer pulls its image with the Secr
   expect(buildTransferPod(pod, "registry")).toMatchObject({ spec: { imagePullSecrets: [{ name: "registry" }] } });
   expect(buildTransferPod(pod)).not.toHaveProperty("spec.imagePullSecrets");
 });
+
+test("the pod selects its node by name, which may differ from the node's hostname label", () => {
+  const term = { matchFields: [{ key: "metadata.name", operator: "In", values: ["node-a"] }] };
+  const built = buildTransferPod({ ...pod, node: "node-a" });
+  expect(built).toHaveProperty("spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution", {
+    nodeSelectorTerms: [term],
+  });
+  expect(built).not.toHaveProperty("spec.nodeSelector");
+});

@@ -16,6 +16,7 @@ import { valueOr } from "../../lib/known.ts";
 import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import type { FirmwareOwner } from "../../platform/linux/firmware-volume.ts";
+import { encodeNodeAffinity } from "../../cluster/core/objects/node-affinity.ts";
 
 export type VolumeRef = {
   readonly namespace: string;
@@ -61,7 +62,7 @@ export function buildTransferPod({ volume, access, image, node }: TransferPod, p
       enableServiceLinks: false,
       ...(pullSecret === undefined ? {} : { imagePullSecrets: [{ name: pullSecret }] }),
       terminationGracePeriodSeconds: 1,
-      ...(node === undefined ? {} : { nodeSelector: { "kubernetes.io/hostname": node } }),
+      ...(node === undefined ? {} : { affinity: encodeNodeAffinity([node]) }),
       securityContext: VOLUME_POD_SECURITY,
       containers: [
         {

@@ -3,9 +3,10 @@ import { expect, test } from "@jest/globals";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import type { ObjectRef } from "../../platform/kube/kube-object.ts";
 import { parseCommandLine } from "../../ui/cli/shell/command-line.ts";
-import { IMPORT_ANNOTATION, planStandaloneVolume } from "./import-plan.ts";
+import { planStandaloneVolume } from "./import-plan.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { assertFillable } from "./volume-filling.ts";
+import { IMPORT_ANNOTATION } from "../../api/import-annotations.ts";
 
 function check(phase: string, identity: string): Promise<void> {
   const invocation = parseCommandLine(["import", "a.qcow2", "--name", "web"]);

@@ -16,10 +16,11 @@ import type { KubeObject, ObjectRef } from "../../platform/kube/kube-object.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { readPath } from "../../lib/json-merge.ts";
 import { type BlockSource, copyBlocks, type CopyProgress } from "./block-copy.ts";
-import { decideCopy, IMPORT_ANNOTATION, IMPORTED_ANNOTATION, type PlannedVolume } from "./import-plan.ts";
+import { decideCopy, type PlannedVolume } from "./import-plan.ts";
 import { podNameOf, removeTransferPod, type TransferPod } from "./transfer-pod.ts";
 import type { TransferSession } from "./transfer-session.ts";
 import { transfer } from "./volume-transfer.ts";
+import { IMPORT_ANNOTATION, IMPORTED_ANNOTATION } from "../../api/import-annotations.ts";
 
 /** A disk of the import while it is sent. */
 export type SentDisk = {

@@ -50,6 +50,7 @@ const machine = z.strictObject({
   cores: count.optional(),
   memoryBytes: z.number("a number").positive("a number above 0").optional(),
   isEfi: booleanField,
+  isBios: booleanField.optional(),
   isWindows: booleanField,
   diskController: z.enum(["sata", "virtio-scsi", "another"], "sata, virtio-scsi or another").optional(),
   networks: z.array(text, "a list").max(64, "at most 64 networks"),
@@ -72,6 +73,13 @@ const disk = z.strictObject({
   virtualBytes: count,
   identity: z.string("16 hexadecimal digits").regex(/^[0-9a-f]{16}$/, "16 hexadecimal digits"),
   isBlank: booleanField,
+  traits: z
+    .strictObject({
+      needsEfi: booleanField,
+      isWindows: booleanField,
+      sectorBytes: z.literal([512, 4096], "512 or 4096"),
+    })
+    .optional(),
 });
 
 const importRequest = z.strictObject({

@@ -1,5 +1,11 @@
 /** Resize of a protected VM: validates a request, merges it into `spec.hardware`, and follows its progress. */
-import { DEVICE_NAME_PATTERN, DISK_BYTES_MAX, NETWORK_PATTERN, VM_CPUS_MAX } from "../../api/hardware-limits.ts";
+import {
+  DEVICE_NAME_PATTERN,
+  DISK_BYTES_MAX,
+  NETWORK_PATTERN,
+  VM_CPUS_MAX,
+  isClaimName,
+} from "../../api/hardware-limits.ts";
 import type { HardwareSpec, HardwareStatus } from "../../api/hardware-spec.ts";
 import { findVmCondition, isStatusBehind, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { isSameJson, type Json, mergeJson } from "../../lib/json-merge.ts";
@@ -21,6 +27,9 @@ export type ResizeRequest = {
   /** Sizes. Growing and adding are separate, so that a misspelled name adds no disk. */
   readonly growDisks?: ByName | undefined;
   readonly addDisks?: ByName | undefined;
+  /** Existing claims, by the name of the new disk or CD. */
+  readonly attachDisks?: ByName | undefined;
+  readonly cds?: ByName | undefined;
   readonly removeDisks?: readonly string[] | undefined;
   /** The networks of new or existing interfaces. */
   readonly nics?: ByName | undefined;
@@ -110,16 +119,19 @@ function findProblem(vm: ProtectedVmView, typed: ResizeRequest, request: Resolve
   if (now.phase === "Restarting" || now.phase === "RollingBack") {
     return "the VM is restarting for another change: wait until that has ended";
   }
-  const { addDisks, nics = {} } = request;
+  const { addDisks, attachDisks, cds, nics = {} } = request;
   const typedSizes = listSizes(typed);
   return [
     ...listDeviceProblems(request, now),
     ...listSizes(request).flatMap((size, index) =>
       bytesOf(size) < MIB || bytesOf(size) > DISK_BYTES_MAX ? [explainBadSize(typedSizes[index] ?? "")] : [],
     ),
-    ...Object.keys({ ...addDisks, ...nics })
+    ...Object.keys({ ...addDisks, ...attachDisks, ...cds, ...nics })
       .filter((name) => !DEVICE_NAME_PATTERN.test(name))
       .map((name) => `"${name}" is not a name of lower-case letters, digits and "-"`),
+    ...Object.values({ ...attachDisks, ...cds })
+      .filter((claim) => !isClaimName(claim))
+      .map((claim) => `"${claim}" is not the name of a claim in the VM's namespace`),
     ...Object.values(nics)
       .filter((network) => !NETWORK_PATTERN.test(network))
       .map((network) => `"${network}" is not a network: give pod, NAME or NAMESPACE/NAME`),
@@ -140,7 +152,8 @@ function findSizeProblem({ cpus, memory, instancetype }: Resolved, now: Hardware
 }
 
 function listDeviceProblems(request: ResizeRequest, { disks, interfaces }: HardwareStatus): readonly string[] {
-  const { growDisks = {}, addDisks = {}, removeDisks = [], removeNics = [], nics } = request;
+  const { growDisks = {}, addDisks, attachDisks, cds, removeDisks = [], removeNics = [], nics } = request;
+  const added = [addDisks, attachDisks, cds].flatMap((each = {}) => Object.keys(each));
   const listUnknown = (kind: string, names: readonly string[], items: readonly Named[] = []): readonly string[] =>
     names
       .filter((name) => findNamed(items, name) === undefined)
@@ -152,8 +165,8 @@ function listDeviceProblems(request: ResizeRequest, { disks, interfaces }: Hardw
       ...removeDisks.filter((name) => name in growDisks),
       ...removeNics.filter((name) => nics?.[name] !== undefined),
     ].map((name) => `${name} cannot be both changed and removed`),
-    ...Object.keys(addDisks)
-      .filter((name) => findNamed(disks, name) !== undefined)
+    ...added
+      .filter((name, index) => findNamed(disks, name) !== undefined || added.indexOf(name) < index)
       .map((name) => `the VM has a disk ${name} already: choose another name`),
     ...Object.entries(growDisks).flatMap(([name, size]) => {
       const bytes = findNamed(disks, name)?.bytes ?? 0;
@@ -172,21 +185,27 @@ function mergeItems(before: readonly Named[] | undefined, changed: readonly Name
 
 const encodeAbsent = (name: string): Named & Json => ({ name, state: "Absent" });
 
+/** An attached disk retains its claim when it grows, and when a detachment is cancelled. */
+function readClaimFields(before: HardwareSpec, name: string): Json {
+  const { claimName, cdrom } = findNamed(before.disks, name) ?? {};
+  return mergeJson({}, { claimName, cdrom });
+}
+
+function listDiskItems(before: HardwareSpec, request: Resolved): readonly Named[] {
+  const { growDisks = {}, addDisks = {}, attachDisks = {}, cds = {}, removeDisks = [] } = request;
+  return [
+    ...Object.entries(growDisks).map(([name, size]) => ({ name, ...readClaimFields(before, name), size })),
+    ...Object.entries(addDisks).map(([name, size]) => ({ name, size })),
+    ...Object.entries(attachDisks).map(([name, claimName]) => ({ name, claimName })),
+    ...Object.entries(cds).map(([name, claimName]) => ({ name, claimName, cdrom: true })),
+    ...removeDisks.map((name) => ({ ...encodeAbsent(name), ...readClaimFields(before, name) })),
+  ];
+}
+
 function encodeChange(before: HardwareSpec, request: Resolved): Json {
-  const {
-    cpus,
-    memory,
-    instancetype,
-    restartAt,
-    growDisks,
-    addDisks,
-    removeDisks = [],
-    nics = {},
-    removeNics = [],
-  } = request;
-  const sized = Object.entries({ ...growDisks, ...addDisks }).map(([name, size]) => ({ name, size }));
+  const { cpus, memory, instancetype, restartAt, nics = {}, removeNics = [] } = request;
   const connected = Object.entries(nics).map(([name, network]) => ({ name, network }));
-  const disks = mergeItems(before.disks, [...sized, ...removeDisks.map(encodeAbsent)]);
+  const disks = mergeItems(before.disks, listDiskItems(before, request));
   const interfaces = mergeItems(before.interfaces, [...connected, ...removeNics.map(encodeAbsent)]);
   return mergeJson({}, { cpus, memory, instancetype, disks, interfaces, restartAt });
 }
@@ -196,7 +215,7 @@ function encodeCancel(before: HardwareSpec, now: HardwareStatus): Json {
   const disks = before.disks?.map(({ name }) => {
     const disk = findNamed(now.disks, name);
     const size = disk?.bytes === undefined ? undefined : `${Math.floor(disk.bytes / MIB)}Mi`;
-    return disk === undefined ? encodeAbsent(name) : { name, size };
+    return disk === undefined ? encodeAbsent(name) : { name, ...readClaimFields(before, name), size };
   });
   const interfaces = before.interfaces?.map(({ name }) => findNamed(now.interfaces, name) ?? encodeAbsent(name));
   const { cpus, memory = "", instancetype } = now;
@@ -231,7 +250,7 @@ function explainRequest(request: Resolved, now: HardwareStatus): readonly string
 const formatPresentSize = (bytes: number | undefined): string => (bytes === undefined ? "unknown" : encodeSize(bytes));
 
 function explainRestartChanges(request: Resolved, now: HardwareStatus): readonly string[] {
-  const { addDisks = {}, removeDisks = [], nics = {}, removeNics = [] } = request;
+  const { addDisks = {}, attachDisks = {}, cds = {}, removeDisks = [], nics = {}, removeNics = [] } = request;
   const networkOf = (name: string): string => findNamed(now.interfaces, name)?.network ?? "absent";
   return [
     ...Object.entries({ CPUs: "cpus", memory: "memory", "instance type": "instancetype" } as const).flatMap(
@@ -239,6 +258,10 @@ function explainRestartChanges(request: Resolved, now: HardwareStatus): readonly
         request[field] === undefined ? [] : `${part}: ${now[field] ?? "unknown"} -> ${request[field]}`,
     ),
     ...Object.entries(addDisks).map(([name, size]) => `disk ${name}: absent -> ${size}`),
+    ...Object.entries(attachDisks).map(
+      ([name, claim]) => `disk ${name}: absent -> claim ${claim}, to which the VM may write`,
+    ),
+    ...Object.entries(cds).map(([name, claim]) => `CD ${name}: absent -> claim ${claim}`),
     ...removeDisks.map(
       (name) => `disk ${name}: attached -> detached. Its volumes are retired, and stay until you release them.`,
     ),

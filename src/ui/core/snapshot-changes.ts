@@ -12,6 +12,7 @@ import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT }
 import { explainContents } from "./content-text.ts";
 import type { GuestChange } from "./guest-changes.ts";
 import type { WaitStep } from "./requests.ts";
+import { isClaimName } from "../../api/hardware-limits.ts";
 
 /** `patchBy` names the requester, whom a client looks up only when it sends the request. */
 export type SnapshotOffer = Omit<GuestChange, "patch"> & {
@@ -67,6 +68,27 @@ export function offerRestore(vm: ProtectedVmView, target: string, id: string): S
     asks: `Restore ${name} to ${source}?`,
     word: name,
   });
+}
+
+type CopyTarget = Pick<SnapshotRequest, "target" | "disk"> & { readonly claim: string };
+
+/** Restores one disk into a new claim. Without `disk` it is the VM's first. */
+export function offerClaimCopy(vm: ProtectedVmView, { target, claim, disk }: CopyTarget, id: string): SnapshotOffer {
+  const problem = isClaimName(claim)
+    ? undefined
+    : `"${claim}" is not a name for a claim: use lower-case letters, digits and "-"`;
+  return offer(
+    vm,
+    { id, action: "Copy", target, claim, disk },
+    problem ?? (isPointNumber(target) ? undefined : findMissing(vm, target)),
+    {
+      explains: [
+        `${disk === undefined ? "The first disk" : `Disk ${disk}`} of ${target} is copied into the new claim ${claim}.`,
+        "The VM is not changed.",
+      ],
+      asks: `Create claim ${claim}?`,
+    },
+  );
 }
 
 function offer(

@@ -8,7 +8,8 @@
  * The failure is cleared once the empty volume exists, so deleting that volume retries the import.
  *
  * A disk without a source URL is `copied` by the engines, if the guest had it when its pair was created: the origin was the primary
- * then. Any later primary may have an empty volume, so a disk that was added since is `blank`.
+ * then. So is a CD that a resize attaches (claim-holder.ts). Any other disk that was added since is `blank`, because the primary
+ * may have had an empty volume.
  */
 import { readText } from "../../../lib/json-merge.ts";
 import type { DataVolume } from "../objects/cluster-objects.ts";
@@ -18,6 +19,7 @@ import type { GuestNotes } from "../objects/guest-notes.ts";
 import { type GuestSource, listClaimVolumes, listWritableVolumes } from "./guest-source.ts";
 import type { PairView } from "./pair-view.ts";
 import type { Observed } from "./plan-types.ts";
+import { listAddedClaims } from "./claim-overrides.ts";
 
 /** Marks a DataVolume that is imported from a URL rather than created empty. */
 export const FETCHED_ANNOTATION = "twinrun.dev/fetched";
@@ -66,7 +68,8 @@ export function planFetchNotes(
     )
     .map(({ disk }) => disk);
   const unfetchable = planCopiedNote(source) ?? [];
-  const copied = unfetchable.filter((disk) => notes.copied?.includes(disk) === true);
+  const attached = listAddedClaims(observed, undefined, notes.resize?.applied).map(({ disk }) => disk);
+  const copied = unfetchable.filter((disk) => notes.copied?.includes(disk) === true || attached.includes(disk));
   const blank = [...new Set([...createdEmpty, ...unfetchable.filter((disk) => !copied.includes(disk))])];
   return { unfetched: toNote(unfetched), blank: toNote(blank), copied: toNote(copied) };
 }

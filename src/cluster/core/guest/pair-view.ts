@@ -8,7 +8,7 @@ import { OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
 import { isTerminating, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
 import { mergeFaults } from "../faults/component-faults.ts";
-import { type GuestNotes, parseNotes, readRecordedTerm } from "../objects/guest-notes.ts";
+import { type GuestNotes, parseNotes, readRecordedTerm, readHeldClaims } from "../objects/guest-notes.ts";
 import { sideSuffix, parseSideSuffix } from "../../../api/guest-names.ts";
 import { findUnmetSwitchoverCondition } from "../objects/switchover-preconditions.ts";
 import { findMaintenance } from "../objects/maintenance.ts";
@@ -33,6 +33,8 @@ export type PairSide = {
   readonly state: ReplicaNodeState;
   /** The guest was first started from this side's volumes. */
   readonly isOrigin: boolean;
+  /** The user's claims, by disk, that this side uses although it is not the origin; see claim-holder.ts. */
+  readonly heldClaims?: ReadonlyMap<string, string> | undefined;
   /** This side is the adopted VirtualMachine's own instance. */
   readonly isVirtualMachine: boolean;
   /** The agent has stopped reporting, so its last report is stale. */
@@ -218,6 +220,7 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
     report,
     state,
     isOrigin,
+    heldClaims: readHeldClaims(notes, vmiName.name),
     isVirtualMachine: isOrigin && protectedVm.spec.virtualMachineRef !== undefined,
     isUnresponsive: isUnavailableFor(state, nowMs, RECONNECT_GRACE_MS) && reportAgeMs > UNRESPONSIVE_AFTER_MS,
   };

@@ -70,6 +70,18 @@ export type ObservedRecovery = {
   readonly isolation: { readonly tag: "closed" } | { readonly tag: "open"; readonly policy: string } | undefined;
 };
 
+/** The local vault, for restoring a disk of a protected VM into a new claim. */
+export type ObservedCopy = Pick<ObservedRecovery, "pinned" | "restoredBytes"> & {
+  readonly site: VaultSite;
+  /** The last response to `listOwnPoints`. */
+  readonly listing: PointListing | undefined;
+};
+
+export type PointListing = { readonly task: string; readonly atMs: number } & (
+  | { readonly tag: "listed"; readonly guests: readonly StoredGuest[] }
+  | { readonly tag: "failed"; readonly message: string }
+);
+
 /** All steps are idempotent. */
 export type RecoveryStep =
   | FailbackStep
@@ -86,6 +98,8 @@ export type RecoveryStep =
       readonly reason: string;
       readonly isPlanned: boolean;
     }
+  /** Lists a protected VM's points up to this one. It needs no consent, because `guest` is the VM's own name. */
+  | { readonly tag: "listOwnPoints"; readonly task: string; readonly guest: string; readonly point: number }
   /** Keeps the vault from merging the point while volumes are restored from it. */
   | { readonly tag: "pinPoint"; readonly uid: string; readonly point: number }
   /** Stores a test result at the vault, so that it outlives the ProtectedVM. */

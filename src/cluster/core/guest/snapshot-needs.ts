@@ -5,6 +5,7 @@ import type { SnapshotOperation } from "../../../api/snapshot-schemas.ts";
 import { CHARACTERS_MAX } from "../../../lib/message-parsers.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import type { Observed } from "./plan-types.ts";
+import type { ClusterObject } from "../objects/cluster-objects.ts";
 
 type TaskFields = Pick<NonNullable<GuestPairSpec["recovery"]>, "snapshotTask" | "restoredTask">;
 type VaultName = Pick<RestoreTerms, "uid" | "name">;
@@ -57,6 +58,15 @@ function encodeTask(
   { task: id, action, target, phase, point, savedAs, isLastResort }: SnapshotOperation,
   grant: string | undefined,
 ): TaskFields["snapshotTask"] {
+  if (action === "Copy") {
+    return undefined;
+  }
   const step = phase === "Pending" || phase === "Stopping" ? "Vault" : "Disks";
   return { id, action, target, step, ...omitUndefined({ point, savedAs, isLastResort, grant }) };
 }
+
+/** The names of the pod and the claim, in the operator's namespace, with which a disk is restored into a new claim. */
+export const copyFillerPrefixOf = ({ guest }: Pick<Observed, "guest">): string => `copy-${guest}-`;
+
+export const isCopyFiller = (observed: Observed, { namespace, name }: ClusterObject["metadata"]): boolean =>
+  namespace === observed.settings.namespace && name.startsWith(copyFillerPrefixOf(observed));

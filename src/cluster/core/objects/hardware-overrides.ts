@@ -85,12 +85,27 @@ function inheritNic(interfaces: readonly Json[], name: string): Json {
 }
 
 function overrideDisk(vmSpec: Json, override: NonNullable<HardwareSpec["disks"]>[number], owner: DiskNaming): Json {
-  const { name, size, state } = override;
+  const { name, size, state, claimName, cdrom } = override;
   const existing = readHardware(vmSpec).disks.find((disk) => disk.name === name);
   if (state === "Absent") {
     return existing === undefined ? vmSpec : detachDisk(vmSpec, name, existing.claim);
   }
-  return existing !== undefined || size === undefined ? vmSpec : addDisk(vmSpec, { name, size }, owner);
+  if (existing !== undefined) {
+    return vmSpec;
+  }
+  if (claimName !== undefined) {
+    const disk = cdrom === true ? { name, cdrom: { bus: "sata" } } : encodeNewDisk(vmSpec, name);
+    return setDisk(vmSpec, name, { disk, volume: { name, persistentVolumeClaim: { claimName } } });
+  }
+  return size === undefined ? vmSpec : addDisk(vmSpec, { name, size }, owner);
+}
+
+/** The guest has a driver for the bus of its first disk. If that names none, the same default applies. */
+function encodeNewDisk(vmSpec: Json, name: string): Json {
+  const first = readObjects(readInstanceSpec(vmSpec), "domain", "devices", "disks").find(
+    ({ cdrom }) => cdrom === undefined,
+  );
+  return mergeJson({ name }, { disk: { bus: readText(first, "disk", "bus") } });
 }
 
 function setDisk(vmSpec: Json, name: string, items?: { readonly disk: Json; readonly volume: Json }): Json {
@@ -116,11 +131,7 @@ function addDisk(
 ): Json {
   const joined = `${owner.name}-${name}`;
   const claim = owner.takenClaims.includes(joined) ? hashedName(joined) : joined;
-  // The guest has a driver for the bus of its first disk. If that names none, the same default applies.
-  const first = readObjects(readInstanceSpec(vmSpec), "domain", "devices", "disks").find(
-    ({ cdrom }) => cdrom === undefined,
-  );
-  const disk = mergeJson({ name }, { disk: { bus: readText(first, "disk", "bus") } });
+  const disk = encodeNewDisk(vmSpec, name);
   if (!owner.isTemplate) {
     return setDisk(vmSpec, name, { disk, volume: { name, persistentVolumeClaim: { claimName: claim } } });
   }

@@ -13,13 +13,14 @@ import { claimBytesFor, encodeMebibytes } from "../objects/volume-overhead.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import { listSideVolumes, type SideVolume } from "../sides/volumes.ts";
+import { listAttachedClaims } from "../guest/claim-overrides.ts";
 
 /** On the claim of an added disk: the guest for which it was created. */
 const ADDED_ANNOTATION = "twinrun.dev/added-for";
 
 export type DiskClaim = SideVolume & { readonly side: PairSide; readonly object: Claim | undefined };
 
-type ClaimPlan = { readonly actions: readonly Action[]; readonly problem?: string | undefined };
+export type ClaimPlan = { readonly actions: readonly Action[]; readonly problem?: string | undefined };
 
 /** Lists a side's writable volumes. */
 export function listDiskClaims({ observed, source, identity }: GuestContext, side: PairSide): readonly DiskClaim[] {
@@ -32,9 +33,10 @@ export function listDiskClaims({ observed, source, identity }: GuestContext, sid
 export function planAddedClaims(context: GuestContext, view: PairView, next: GuestSource): ClaimPlan {
   const owner = findOwnerSide(view);
   const attached = listWritableVolumes(context.source).map(readItemName);
+  const withData = listAttachedClaims(context.observed.protectedVm.spec.hardware).map(({ disk }) => disk);
   const claims = [owner, peerOf(view, owner)]
     .flatMap((side) => listDiskClaims({ ...context, source: next }, side))
-    .filter(({ volume }) => !attached.includes(volume));
+    .filter(({ volume }) => !attached.includes(volume) && !withData.includes(volume));
   const described = readHardware(buildResizedSpec(context.observed)).disks.map(({ name }) => name);
   const added = claims.filter(({ volume }) => !described.includes(volume));
   const foreign = added.find(({ object }) => object !== undefined && !isOwn(context, object));

@@ -19,13 +19,14 @@ import { findSideMismatch } from "../pair/replica-fit.ts";
 import { findRestartBlocker } from "../sides/start-check.ts";
 import { findAttachProblem } from "../sides/detached-volumes.ts";
 import { planAddedClaims } from "./added-claims.ts";
+import { findChangedClaim, planAttachedClaims } from "./attached-claims.ts";
 
 export type PendingChange = {
   /** Empty if no restart is needed. */
   readonly changes: readonly string[];
   /** What is wrong with the request, and the fix. */
   readonly problem?: string | undefined;
-  /** These create the claims of new disks. */
+  /** These create the claims of new disks, and of the copies of attached ones. */
   readonly actions: readonly Action[];
 };
 
@@ -50,7 +51,7 @@ export function findPendingChange(context: GuestContext, view: PairView): Pendin
     return { changes, actions: [] };
   }
   const spec = buildResizedSpec(observed, hardware);
-  const invalid = findInvalidSize(spec, hardware) ?? findInvalidDevice(spec, hardware);
+  const invalid = findInvalidSize(spec, hardware) ?? findInvalidDevice(spec, hardware) ?? findChangedClaim(observed);
   return invalid !== undefined || changes.length === 0
     ? { changes, problem: invalid, actions: [] }
     : { changes, ...checkChange(context, view, spec) };
@@ -68,7 +69,11 @@ function checkChange(context: GuestContext, view: PairView, spec: Json): Omit<Pe
     findSmallNode(view, next) ??
     findUnfitNode(observed, view, next) ??
     findAttachProblem(context, view, next);
-  return problem === undefined ? planAddedClaims(context, view, next) : { problem, actions: [] };
+  const plans =
+    problem === undefined
+      ? [planAddedClaims, planAttachedClaims].map((plan) => plan(context, view, next))
+      : [{ problem, actions: [] }];
+  return plans.find((plan) => plan.problem !== undefined) ?? { actions: plans.flatMap(({ actions }) => actions) };
 }
 
 function findInvalidSize(spec: Json, { cpus, memory, instancetype }: HardwareSpec = {}): string | undefined {
@@ -91,7 +96,10 @@ function findInvalidDevice(spec: Json, { disks = [], interfaces = [] }: Hardware
   return [
     ...present
       .filter(({ name }) => !isIn(hardware.disks, name))
-      .map(({ name }) => `disks: new disk ${name} needs a size`),
+      .map(({ name }) => `disks: new disk ${name} needs a size or a claimName`),
+    ...present
+      .filter(({ cdrom, claimName }) => cdrom === true && claimName === undefined)
+      .map(({ name }) => `disks: CD ${name} needs a claimName`),
     ...present
       .filter(({ name, size }) => size !== undefined && !growable.includes(name))
       .map(({ name }) => `disks: ${name} cannot grow, because it is not a writable disk on a claim`),

@@ -22,6 +22,7 @@ import { patchAnyVersion } from "./adoption.ts";
 import { encodeConvertedSpec } from "./converted-spec.ts";
 import { planObjectCleanup, type Removal } from "./object-cleanup.ts";
 import { listOwnedVolumes } from "./volumes.ts";
+import { hasUserClaims } from "../pair/claim-holder.ts";
 
 /** Until the conversion is complete. The chart's policy guest-marks denies the start of a VirtualMachine that has it. */
 const RECORD_ANNOTATION = "twinrun.dev/conversion";
@@ -64,7 +65,7 @@ export function findSurvivingSide(observed: Observed, view: PairView): PairSide 
     owner.vmiName.namespace !== namespaceOf(observed);
   return (
     view.sides.find(({ report }) => report?.role === "released") ??
-    view.sides.find(({ isOrigin }) => isOrigin && needsOrigin) ??
+    view.sides.find((side) => hasUserClaims(side) && needsOrigin) ??
     owner
   );
 }

@@ -30,6 +30,9 @@ import {
 } from "./stored-volumes.ts";
 import { isNewerThanRun } from "./volume-disposal.ts";
 import { listSideVolumes } from "./volumes.ts";
+import type { HardwareSpec } from "../../../api/hardware-spec.ts";
+import { listAttachedClaims, listUncopiedClaims } from "../guest/claim-overrides.ts";
+import { findMissingData } from "../pair/claim-holder.ts";
 
 type DetachedVolume = {
   readonly side: PairSide;
@@ -78,7 +81,7 @@ function listKnownDetached(context: GuestContext, view: PairView, side: PairSide
 /** The origin may have the user's own claim, whose name is only in an earlier spec. */
 function listCandidates(
   { observed }: GuestContext,
-  { pair }: PairView,
+  { pair, notes }: PairView,
   side: PairSide,
   disk: string,
 ): readonly StoredVolume[] {
@@ -90,7 +93,8 @@ function listCandidates(
       ({ name }) => name === disk,
     )?.claim,
   ];
-  return [distinctSideName(disk, side), ...(side.isOrigin ? listOwnNames() : [])].flatMap((name) =>
+  const attached = listAttachedClaims(notes.resize?.previous).find((each) => each.disk === disk)?.claim;
+  return [distinctSideName(disk, side), attached, ...(side.isOrigin ? listOwnNames() : [])].flatMap((name) =>
     name === undefined ? [] : (findStoredVolume(observed, { namespace: side.vmiName.namespace, name }) ?? []),
   );
 }
@@ -126,25 +130,32 @@ export function findAttachProblem(context: GuestContext, view: PairView, next: G
     .map(readItemName)
     .find((disk) => !attached.includes(disk) && Object.hasOwn(view.notes.resize?.detached ?? {}, disk));
   return deleted === undefined
-    ? findStaleDisk({ ...context, source: next }, view, findOwnerSide(view))
+    ? findStaleDisk({ ...context, source: next }, view, findOwnerSide(view), context.observed.protectedVm.spec.hardware)
     : `the volumes of detached disk ${deleted} no longer exist; give the new disk another name`;
 }
 
 /** The same check before a boot, because the owner may have changed, and a VirtualMachine can be edited without a resize. */
 export function findStaleCopy(context: GuestContext, view: PairView, side: PairSide): string | undefined {
-  const problem = areDisksAccepted(view, side) ? undefined : findStaleDisk(context, view, side);
+  const { applied } = view.notes.resize ?? {};
+  const problem = areDisksAccepted(view, side)
+    ? undefined
+    : (findMissingData(context.observed, view, side, applied) ?? findStaleDisk(context, view, side, applied));
   return problem === undefined ? undefined : `${problem}. To start the VM now, undo the change of that disk`;
 }
 
+/** Ignores the claims that `overrides` attach, whose data replaces that of all earlier copies. */
 function findStaleDisk(
   { observed, source }: Pick<GuestContext, "observed" | "source">,
   view: PairView,
   side: PairSide,
+  overrides: HardwareSpec | undefined,
 ): string | undefined {
   const exists = (note: RetiredNote): boolean =>
     findNotedVolume(observed, note)?.objects.some((object) => !isTerminating(object)) === true;
   const detached = (view.notes.retired ?? []).filter((note) => note.reason === "Detached" && exists(note));
+  const attached = listUncopiedClaims(observed, view, overrides).map(({ disk }) => disk);
   return listSideVolumes(source, side, observed.protectedVm.metadata.namespace ?? "")
+    .filter(({ volume }) => !attached.includes(volume))
     .map(({ volume: disk, claim }) => {
       const copies = detached.filter((note) => note.disk === disk);
       return copies.length === 0

@@ -59,6 +59,7 @@ import { isUsingDisks } from "../guest/snapshot-needs.ts";
 import { awaitsVolumeCheck, hasUncheckedVolumes } from "./volume-check.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
 import { mayBeJointDeletion, planMoveWithdrawal } from "./joint-deletion.ts";
+import { hasUserClaims } from "../pair/claim-holder.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
 
@@ -281,7 +282,8 @@ function planHandBackToSurvivor(observed: Observed, view: PairView): DeletionSte
 /** Only the owner's release proves that no failover has happened since its last report, and that none will. */
 function planClaimsRelease(observed: Observed, view: PairView): DeletionStep | undefined {
   const running = findRunningSide(view);
-  const isNeeded = running?.isOrigin === true && hasSecondCopy(view) && listRetainedClaims(observed).length > 0;
+  const isNeeded =
+    running !== undefined && hasUserClaims(running) && hasSecondCopy(view) && listRetainedClaims(observed).length > 0;
   return isNeeded && !mayDiscard(observed) ? planRelease(view, running) : undefined;
 }
 

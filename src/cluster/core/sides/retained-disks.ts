@@ -8,6 +8,7 @@ import { isTerminating } from "../objects/cluster-objects.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import { findSurvivingSide, isConverting } from "./converted-vm.ts";
 import { listOwnedVolumes } from "./volumes.ts";
+import { hasUserClaims } from "../pair/claim-holder.ts";
 
 /** Lists the pre-existing writable claims that are not being deleted. */
 export function listRetainedClaims(observed: Observed): readonly string[] {
@@ -20,7 +21,9 @@ export const hasOwnDisks = (observed: Observed): boolean =>
   observed.virtualMachine !== undefined || isConverting(observed) || listRetainedClaims(observed).length > 0;
 
 export const findRetainedSide = (observed: Observed, view: PairView): PairSide | undefined =>
-  isConverting(observed) ? findSurvivingSide(observed, view) : view.sides.find(({ isOrigin }) => isOrigin);
+  isConverting(observed)
+    ? findSurvivingSide(observed, view)
+    : (view.sides.find(({ isOrigin }) => isOrigin) ?? view.sides.find(hasUserClaims));
 
 export const isDiscarded = ({ protectedVm }: Observed): boolean =>
   protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";

@@ -19,6 +19,7 @@ import { findPause } from "../pair/failed-switchovers.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findPodBlocker } from "../pair/replica-fit.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
+import { findMissingData } from "../pair/claim-holder.ts";
 
 export type RestartCheck =
   | { readonly tag: "possible" }
@@ -86,17 +87,30 @@ function checkEditedNetworks({ observed, source }: GuestContext, view: PairView)
 function checkSides(context: GuestContext, view: PairView, next: GuestSource | undefined): RestartCheck {
   const side = findRunningSide(view);
   const problem = side && findStartProblem(context, view, side, { next });
-  if (side === undefined || problem === undefined) {
+  const { observed } = context;
+  const cause =
+    problem === undefined
+      ? side && findMissingData(observed, view, side, observed.protectedVm.spec.hardware)
+      : `the VM could not start again on ${problem}`;
+  if (side === undefined || cause === undefined) {
     return { tag: "possible" };
   }
   const peer = peerOf(view, side);
-  const other = findStartProblem(context, view, peer, { next }) ?? findMoveProblem(context.observed, view, peer);
-  return other === undefined
-    ? { tag: "needsSwitchover", cause: `the VM could not start again on ${problem}` }
+  const other = findStartProblem(context, view, peer, { next }) ?? findMoveProblem(observed, view, peer);
+  if (other === undefined) {
+    return { tag: "needsSwitchover", cause };
+  }
+  // The VM can start without a claim that is only requested.
+  return problem === undefined
+    ? { tag: "possible" }
     : { tag: "blocked", message: `the VM could not start again: ${problem}; ${other}` };
 }
 
-function findMoveProblem(observed: Observed, view: PairView, { node, isEvacuated }: PairSide): string | undefined {
+export function findMoveProblem(
+  observed: Observed,
+  view: PairView,
+  { node, isEvacuated }: PairSide,
+): string | undefined {
   if (!view.isRedundant || isEvacuated) {
     return `${node}: it has no standby in sync`;
   }

@@ -5,6 +5,7 @@ import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import type { Claim, DataVolume, ObjectName } from "../objects/cluster-objects.ts";
 import { listOwnedVolumes } from "./volumes.ts";
+import { isCopyFiller } from "../guest/snapshot-needs.ts";
 
 export type StoredVolume = ObjectName & {
   /** That of the claim, or of a DataVolume that has none yet. */
@@ -28,10 +29,9 @@ export function findStoredVolume(observed: Observed, { namespace, name }: Object
 
 export function listManagedVolumes(observed: Observed): readonly StoredVolume[] {
   const names = new Map(
-    listOwnedVolumes(observed).map(({ metadata: { namespace = "", name } }) => [
-      `${namespace}/${name}`,
-      { namespace, name },
-    ]),
+    listOwnedVolumes(observed)
+      .filter(({ metadata }) => !isCopyFiller(observed, metadata))
+      .map(({ metadata: { namespace = "", name } }) => [`${namespace}/${name}`, { namespace, name }]),
   );
   return [...names.values()].flatMap((name) => findStoredVolume(observed, name) ?? []);
 }

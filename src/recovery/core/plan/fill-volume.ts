@@ -28,6 +28,7 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 import { FIRMWARE_CLAIM_BYTES } from "../../../api/firmware-settings.ts";
 import { STATE_CLAIM_LABEL } from "../../../cluster/core/objects/persistent-state.ts";
+import { encodeNodeAffinity } from "../../../cluster/core/objects/node-affinity.ts";
 
 export type VolumeFillPlan = {
   readonly actions: readonly Action[];
@@ -47,8 +48,8 @@ export type FillSpec = {
   readonly uid: string;
   readonly point: number;
   readonly origin: string;
-  /** Labels kubernetes.io/hostname of nodes that could run the guest; the first is preferred. */
-  readonly hostnames: readonly string[];
+  /** The nodes that could run the guest; the first is preferred. */
+  readonly nodes: readonly string[];
   /** Whether the claim is deleted with the ProtectedVM. */
   readonly isOwned: boolean;
   /** A later point follows, so the volume stays where it is filled. */
@@ -56,10 +57,16 @@ export type FillSpec = {
   /** The point that was pre-copied, if any. */
   readonly copiedPoint: number | undefined;
   readonly firmwareUuid?: string | undefined;
+  /** The name of the pod and of the claim that it fills. Default: that of a recovery. */
+  readonly filler?: ObjectName;
+  /** Applies if `spec.storage` names no class. */
+  readonly fallbackClass?: string | undefined;
 };
 
 /** How long a failed pod stays, so that its log can be read, before the next attempt. */
 const RETRY_MS = 30_000;
+/** How often the point is pinned at the vault while pods read it. */
+export const PIN_RENEWAL_MS = 60_000;
 
 type FillObjects = {
   /** The name of the claim that is filled, and of the pod that fills it. */
@@ -71,7 +78,7 @@ type FillObjects = {
 
 export function planVolumeFill(observed: Observed, options: FillSpec): VolumeFillPlan {
   const { identity, disk } = options;
-  const filler = fillerOf(identity, observed.settings.namespace, disk);
+  const filler = chooseFiller(observed, options);
   const pod = observed.launchers.find(({ metadata }) => isNamed(metadata, filler));
   const target = { namespace: identity.namespace, name: disk.claim };
   const objects = { filler, target, source: observed.findClaim(filler), pod };
@@ -91,6 +98,9 @@ export function planVolumeFill(observed: Observed, options: FillSpec): VolumeFil
   }
   return options.isPrecopy ? { actions: [], filledBytes: disk.bytes } : planMove(observed, options, objects);
 }
+
+const chooseFiller = ({ settings }: Observed, { filler, identity, disk }: FillSpec): ObjectName =>
+  filler ?? fillerOf(identity, settings.namespace, disk);
 
 const readContainer = (pod: LauncherPod | undefined): ContainerStatus | undefined =>
   pod?.status?.containerStatuses?.[0];
@@ -115,7 +125,7 @@ function planReading(observed: Observed, options: FillSpec, { filler, source, po
   const { disk } = options;
   const claims = source === undefined ? [create(encodeSource(observed, filler, options))] : [];
   const poll: Action = { tag: "recover", step: { tag: "readFilledBytes", pod: filler.name } };
-  const filledBytes = observed.recovery?.restoredBytes.get(filler.name) ?? disk.filledBytes;
+  const filledBytes = (observed.recovery ?? observed.copy)?.restoredBytes.get(filler.name) ?? disk.filledBytes;
   return {
     actions: [...claims, pod === undefined ? create(encodeFiller(filler, options)) : poll],
     filledBytes: Math.min(filledBytes, disk.bytes),
@@ -189,8 +199,12 @@ export function planFillerRemoval(filler: ObjectName, hasPod: boolean, source: C
 
 type Storage = ProtectedVmSpec["storage"]["first"];
 
-function encodeSource(observed: Observed, name: ObjectName, { identity, disk, origin }: FillSpec): ClusterObject {
-  const { storageClassName, accessModes }: Storage = observed.protectedVm.spec.storage.first;
+function encodeSource(
+  observed: Observed,
+  name: ObjectName,
+  { identity, disk, origin, fallbackClass }: FillSpec,
+): ClusterObject {
+  const { storageClassName = fallbackClass, accessModes }: Storage = observed.protectedVm.spec.storage.first;
   const { labels, annotations } = encodeGuestMetadata(identity);
   return {
     apiVersion: "v1",
@@ -258,10 +272,7 @@ const listFillCommand = ({
 ];
 
 function encodeFiller(name: ObjectName, options: FillSpec): ClusterObject {
-  const { identity, site, hostnames, origin } = options;
-  const requirement = (values: readonly string[]): object => ({
-    matchExpressions: [{ key: "kubernetes.io/hostname", operator: "In", values }],
-  });
+  const { identity, site, nodes, origin } = options;
   return {
     apiVersion: "v1",
     kind: "Pod",
@@ -283,14 +294,7 @@ function encodeFiller(name: ObjectName, options: FillSpec): ClusterObject {
       terminationGracePeriodSeconds: 1,
       imagePullSecrets: site.pullSecrets.map((secret) => ({ name: secret })),
       securityContext: VOLUME_POD_SECURITY,
-      affinity: {
-        nodeAffinity: {
-          requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [requirement(hostnames)] },
-          preferredDuringSchedulingIgnoredDuringExecution: [
-            { weight: 100, preference: requirement(hostnames.slice(0, 1)) },
-          ],
-        },
-      },
+      affinity: encodeNodeAffinity(nodes),
       containers: [
         {
           name: "volume",

@@ -23,7 +23,7 @@ import type { VaultQueryResult } from "../../../cluster/core/guest/recovery-type
 import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { NO_CONSTRAINTS, prepareEligibility } from "../../../cluster/core/pair/placement.ts";
 import { encodeSchedulingInput, ruleOf } from "../../../cluster/core/pair/placement-input.ts";
-import { type VolumeFillPlan, planVolumeFill } from "./fill-volume.ts";
+import { type VolumeFillPlan, planVolumeFill, PIN_RENEWAL_MS } from "./fill-volume.ts";
 import { chooseGuest, choosePoint, describeNewerDamage } from "./point-choice.ts";
 import { encodeOrigin, isRecoveredFromOther, toClaimNames, RECOVERED_ANNOTATION } from "./recovery-names.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -46,7 +46,6 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 import { chooseFirmwareUuid } from "./recovered-machine.ts";
 
-const PIN_RENEWAL_MS = 60_000;
 const NODES_MAX = 100;
 
 /** Undefined if the guest has no `recoverFrom`, or its recovery is complete. */
@@ -217,7 +216,7 @@ function findLocalBlocker(observed: Observed, name: ObjectName): RecoveryStall |
   if (existing !== undefined) {
     return describeNameConflict(existing);
   }
-  return listHostnames(observed).length === 0 ? { reason: "NodesMissing", message: NO_NODE } : undefined;
+  return listFillNodes(observed).length === 0 ? { reason: "NodesMissing", message: NO_NODE } : undefined;
 }
 
 const NO_NODE =
@@ -260,8 +259,8 @@ function encodeChoice(
 function planVolumes(context: RecoveryContext, current: RecoveryStatus): RecoveryPlan {
   const { observed, identity, observedRecovery, request } = context;
   const { site } = observedRecovery;
-  const hostnames = listHostnames(observed);
-  if (site === undefined || hostnames.length === 0) {
+  const nodes = listFillNodes(observed);
+  if (site === undefined || nodes.length === 0) {
     const [reason, message] =
       site === undefined
         ? (["VaultUnreachable", "this installation has no vault any more: install it with vault.enabled"] as const)
@@ -272,7 +271,7 @@ function planVolumes(context: RecoveryContext, current: RecoveryStatus): Recover
   const { uid, point, copiedPoint, firmwareUuid } = current;
   const isPrecopy = isMove(request) && current.generation === undefined;
   const isOwned = request.use === "Test";
-  const options = { identity, site, uid, point, origin, hostnames, isOwned, isPrecopy, copiedPoint, firmwareUuid };
+  const options = { identity, site, uid, point, origin, nodes, isOwned, isPrecopy, copiedPoint, firmwareUuid };
   const fillPlans = current.disks.map((disk, index) => planVolumeFill(observed, { ...options, disk, index }));
   const disks = current.disks.map((disk, index) => ({ ...disk, filledBytes: fillPlans[index]?.filledBytes ?? 0 }));
   const recovery = { ...current, disks };
@@ -380,7 +379,7 @@ function summarizePending(
 }
 
 /** The nodes that could run a side of the guest. A local volume stays on the node where it is filled. */
-function listHostnames(observed: Observed): readonly string[] {
+function listFillNodes(observed: Observed): readonly string[] {
   const rule = ruleOf(observed);
   const { nodes, agents } = observed;
   const matchesPlacement = (node: Observed["nodes"][number]): boolean => {
@@ -403,5 +402,5 @@ function listHostnames(observed: Observed): readonly string[] {
   return eligible
     .toSorted((a, b) => rank(a) - rank(b))
     .slice(0, NODES_MAX)
-    .map(({ metadata }) => metadata.labels?.["kubernetes.io/hostname"] ?? metadata.name);
+    .map(({ metadata }) => metadata.name);
 }

@@ -7,7 +7,7 @@
  * In Copying the owner gets a pod whose QEMU never runs, saves its disks as a snapshot and, for a restore, overwrites them. It has
  * the quorum's permission to run alone by then, so the other replica cannot take over. Finishing stops that pod, because QEMU reads
  * firmware state only at its start. The GuestPair's task and the power state follow from the stored status alone, so an operator
- * can die at any step.
+ * can die at any step. A restore into a new claim is in plan-claim-copy.ts.
  */
 import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import {
@@ -28,7 +28,7 @@ import {
 import { type Courier, findCourier, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-operation.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
-import type { Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { findRestartBlocker } from "../../../cluster/core/sides/start-check.ts";
 import { hasLasted } from "../../../cluster/core/power/power-state.ts";
 import {
@@ -43,22 +43,32 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { formatSnapshotName, isPointNumber, isSnapshotName, SNAPSHOT_NAME_HINT } from "../../../lib/snapshot-names.ts";
 import { findVaultBlocker, planRequestRemoval } from "./snapshot-policy.ts";
 import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
+import { findCopyBlocker, planCopyCleanup, stepClaimCopy } from "./plan-claim-copy.ts";
 
 type Context = { readonly observed: Observed; readonly view: PairView; readonly operation: SnapshotOperation };
 type Change = Partial<SnapshotOperation>;
 type TaskReport = NonNullable<SideSnapshots["task"]>;
 
 /** A snapshot has to wait for the backlog of the WAN link. */
-const TIMEOUT_SECONDS = { Take: 900, Delete: 120, Restore: 120 } as const;
+const TIMEOUT_SECONDS = { Take: 900, Delete: 120, Restore: 120, Copy: 120 } as const;
 const START_TIMEOUT_SECONDS = 900;
 const RECHECK_MS = 1_000;
-const DONE_REASONS = { Take: "SnapshotTaken", Delete: "SnapshotDeleted", Restore: "Restored" } as const;
+const DONE_REASONS = {
+  Take: "SnapshotTaken",
+  Delete: "SnapshotDeleted",
+  Restore: "Restored",
+  Copy: "Restored",
+} as const;
+
+const isRestoreAction = (action: SnapshotRequest["action"]): boolean => action === "Restore" || action === "Copy";
 
 export function addSnapshotPlan(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
   const before = observed.previous?.snapshots ?? {};
   const text = observed.protectedVm.metadata.annotations?.[SNAPSHOT_REQUEST_ANNOTATION];
   const { accepted, events = [] } = admitRequest(observed, view, text);
-  const request = accepted ?? advance(observed, view, before.request);
+  const { request, actions } =
+    accepted === undefined ? continueRequest(observed, view, before.request) : { request: accepted, actions: [] };
+  const removal = text === undefined ? [] : [planRequestRemoval(observed, request)];
   const snapshots = omitUndefined({
     items: listItems(observed, view),
     request,
@@ -66,12 +76,22 @@ export function addSnapshotPlan(plan: Plan, observed: Observed, view: PairView |
   });
   return {
     // The status is written before any action, so the request is never lost.
-    actions: text === undefined ? plan.actions : [planRequestRemoval(observed, request), ...plan.actions],
+    actions: [...removal, ...planCopyCleanup(observed, request), ...plan.actions, ...actions],
     status: Object.keys(snapshots).length === 0 ? plan.status : { ...plan.status, snapshots },
     events: [...plan.events, ...events],
     changes: [...plan.changes, ...listEvents(before.request, request)],
     recheckAfterMs: [request, before.request].some(isOperationActive) ? RECHECK_MS : plan.recheckAfterMs,
   };
+}
+
+function continueRequest(
+  observed: Observed,
+  view: PairView | undefined,
+  operation: SnapshotOperation | undefined,
+): { readonly request: SnapshotOperation | undefined; readonly actions: readonly Action[] } {
+  const isCopying = view !== undefined && operation?.action === "Copy" && isOperationActive(operation);
+  const copy = isCopying ? stepClaimCopy({ observed, view, operation }) : undefined;
+  return { request: advance(observed, view, operation, copy?.change), actions: copy?.actions ?? [] };
 }
 
 function parseRequest(text: string): SnapshotRequest | undefined {
@@ -111,22 +131,23 @@ function admitRequest(observed: Observed, view: PairView | undefined, text: stri
 }
 
 function begin(observed: Observed, view: PairView | undefined, request: SnapshotRequest): SnapshotOperation {
-  const { id, action, target, who } = request;
+  const { id, action, target, who, claim, disk } = request;
   const point = action === "Take" ? undefined : findTargetPoint(observed, view, target);
   const error =
     findVaultBlocker(observed, view, action) ??
     findTargetError(request, point) ??
-    findOtherOperation(observed, view, request) ??
-    findRestoreBlocker(observed, view, request);
+    (action === "Copy"
+      ? findCopyBlocker(observed, request, point)
+      : (findOtherOperation(observed, view, request) ?? findRestoreBlocker(observed, view, request)));
   return {
     id,
     action,
     target,
     phase: error === undefined ? "Pending" : "Failed",
     since: new Date(observed.nowMs).toISOString(),
-    message: error ?? "waiting for the VM's agents",
+    message: error ?? `waiting for ${action === "Copy" ? "the vault" : "the VM's agents"}`,
     ...createTask(request, observed.nowMs),
-    ...omitUndefined({ point, requestedBy: who }),
+    ...omitUndefined({ point, requestedBy: who, claim, disk }),
     ...markLastResort(request, view),
   };
 }
@@ -169,21 +190,24 @@ function findRestoreBlocker(
 }
 
 function findTargetError({ action, target }: SnapshotRequest, point: number | undefined): string | undefined {
-  if (!isSnapshotName(target) && !(action === "Restore" && isPointNumber(target))) {
+  if (!isSnapshotName(target) && !(isRestoreAction(action) && isPointNumber(target))) {
     return `the name of a snapshot must have ${SNAPSHOT_NAME_HINT}`;
   }
-  return action === "Delete" && point === undefined ? `there is no snapshot ${target}` : undefined;
+  return (action === "Delete" || action === "Copy") && point === undefined
+    ? `there is no snapshot ${target}`
+    : undefined;
 }
 
 function advance(
   observed: Observed,
   view: PairView | undefined,
   operation: SnapshotOperation | undefined,
+  change: Change | undefined,
 ): SnapshotOperation | undefined {
   if (operation === undefined || view === undefined) {
     return operation;
   }
-  const next = { ...operation, ...stepOperation({ observed, view, operation }) };
+  const next = { ...operation, ...(change ?? stepOperation({ observed, view, operation })) };
   const since = next.phase === operation.phase ? operation.since : new Date(observed.nowMs).toISOString();
   return omitUndefined({
     ...next,
@@ -392,5 +416,5 @@ function listEvents(
   const message = requestedBy === undefined ? now.message : `requested by ${requestedBy}: ${now.message}`;
   return phase === "Succeeded"
     ? [{ type: "Normal", reason: DONE_REASONS[action], message }]
-    : [{ type: "Warning", reason: action === "Restore" ? "RestoreFailed" : "SnapshotFailed", message }];
+    : [{ type: "Warning", reason: isRestoreAction(action) ? "RestoreFailed" : "SnapshotFailed", message }];
 }

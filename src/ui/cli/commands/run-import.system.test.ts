@@ -1,6 +1,7 @@
 /** `import` and `export` against a fake API server, up to the start of the transfer. */
 import { afterAll, afterEach, beforeAll, expect, jest, test } from "@jest/globals";
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../../test/fixtures/messages.ts";
@@ -11,6 +12,8 @@ import { listVmdkParts } from "../../../transfer/core/vmdk-writer.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
 import type { Terminal } from "../shell/terminal.ts";
+import { buildPartitionedDisk, type DiskLayout } from "../../../../test/fixtures/partitioned-disk.ts";
+import { encodeOvf } from "../../../transfer/core/ovf-writer.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "twinrun-import-"));
 const write = (name: string, content: string | Uint8Array): string => {
@@ -123,4 +126,52 @@ test.each([
 ])("an export to a file that $what is refused at once", async ({ name, message }) => {
   mkdirSync(join(directory, "exports.ova"), { recursive: true });
   expect((await twinrun("export", "imported", "-f", join(directory, name))).output).toEqual(textWith(message));
+});
+
+const WINDOWS = { gpt: ["efi", "reserved", "ntfs"] };
+const LARGE_SECTORS = { gpt: ["efi", "linux"], sectorBytes: 4096 };
+
+/** `format` is that of qemu-img, with its options. */
+function writeImage(layout: DiskLayout, format = "raw"): string {
+  const [source, path] = [write("source.raw", buildPartitionedDisk(layout)), join(directory, "image")];
+  execFileSync("qemu-img", ["convert", "-f", "raw", "-O", ...format.split(" "), source, path]);
+  return path;
+}
+
+async function previewHardware(...words: readonly string[]): Promise<string> {
+  const { status, output, printed } = await twinrun("import", ...words, ...GUEST, "--dry-run");
+  return status === 0 ? (printed.match(/efi|logical: \d+|(bus|model): \w+/g) ?? []).toSorted().join(", ") : output;
+}
+
+test.each([
+  "raw",
+  "qcow2 -c -o compression_type=zstd",
+  "vmdk -o subformat=streamOptimized",
+  "vpc",
+  "vpc -o subformat=fixed",
+  "vhdx",
+])("a Windows disk gets UEFI and devices for which it has drivers: %s", async (format) => {
+  expect(await previewHardware(writeImage(WINDOWS, format))).toBe("bus: sata, efi, model: e1000e");
+});
+
+test("flags win over the disk, and an OVF only where it names the firmware", async () => {
+  const image = writeImage(WINDOWS, "vmdk");
+  expect(await previewHardware(image, "--firmware", "bios", "--disk-bus", "virtio", "--nic-model", "virtio")).toBe(
+    "bus: virtio",
+  );
+  const disks = [{ file: "image", fileBytes: statSync(image).size, virtualBytes: 6 * 2 ** 20 }];
+  const ovf = encodeOvf({ name: "vm", cores: 1, memoryBytes: 2 ** 30, isEfi: false, networks: [], disks });
+  const preview = (text: string): Promise<string> => previewHardware(write("vm.ovf", text));
+  expect(await preview(ovf)).toBe("bus: sata, efi, model: e1000e");
+  expect(
+    await preview(ovf.replace("</VirtualHardwareSection>", '<vmw:Config vmw:key="firmware" vmw:value="bios"/>$&')),
+  ).toBe("bus: sata, model: e1000e");
+});
+
+test("a disk that is partitioned for 4 KiB sectors gets them, or is refused if it could not be used", async () => {
+  const image = writeImage(LARGE_SECTORS, "qcow2");
+  expect(await previewHardware(image)).toBe("bus: virtio, efi, logical: 4096");
+  expect(await previewHardware(disk, image)).toBe("bus: virtio, bus: virtio, logical: 4096");
+  expect(await previewHardware(image, "--disk-bus", "sata")).toEqual(textWith("4 KiB", "--disk-bus virtio"));
+  expect(await previewHardware(image, "--firmware", "bios")).toEqual(textWith("4 KiB", "--firmware efi"));
 });

@@ -30,7 +30,7 @@ import { assertFillable, assertNew, fillVolumes, type SentDisk } from "../../../
 import { shouldWait } from "../shell/follow.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { readNamespace, type Session } from "../shell/session.ts";
-import { findImages, inspectImages } from "../../../transfer/local/image-source.ts";
+import { findImages, inspectImages, readLocalTraits } from "../../../transfer/local/image-source.ts";
 import { LocalVolume } from "../../../transfer/local/local-volume.ts";
 import { roundPercent } from "../../../transfer/local/qemu-img.ts";
 import {
@@ -42,6 +42,7 @@ import {
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { waitForReady } from "./protection-wait.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
+import { ANY_VM, formatResizeCommand } from "../../../api/remedies.ts";
 
 export async function runImport(session: Session): Promise<number> {
   const { invocation, terminal, cluster, call } = session;
@@ -51,7 +52,8 @@ export async function runImport(session: Session): Promise<number> {
   if (source.disks[0]?.header.isIso === true) {
     return importIso(session, namespace, source);
   }
-  const options = parseImportSpec(invocation, { namespace, machine: source.machine, template });
+  const traits = await readLocalTraits(source, session.signal);
+  const options = parseImportSpec(invocation, { namespace, machine: source.machine, template, traits });
   const plan = planImport(options, listPlannedDisks(source));
   const isDryRun = invocation.switches.has("dry-run");
   // Validate first: reading and copying the disks may take hours.
@@ -122,7 +124,10 @@ async function importIso(session: Session, namespace: string, source: ImageSourc
     openDisk: () => openRawDisk(session, present(disk, "the ISO")),
   });
   terminal.print([`persistentvolumeclaim/${volume.claim} created`]);
-  terminal.log("attach it to a VM as a cdrom, or select it on the console's page Create a VM");
+  terminal.log(
+    `add it to a protected VM with \`${formatResizeCommand(ANY_VM, `--cd cd=${volume.claim}`)}\`, ` +
+      `or select it on the console's page Create a VM`,
+  );
   return 0;
 }
 

@@ -53,6 +53,20 @@ test("flags are merged into the earlier overrides", () => {
   );
 });
 
+test("--attach and --cd name existing claims, which a disk retains when it grows", () => {
+  const before = { disks: [{ name: "root", claimName: "mine" }] };
+  expect(specAfter("--disk root=2Gi --attach data=old --cd tools=tools-iso", before).disks).toEqual([
+    { name: "root", claimName: "mine", size: "2Gi" },
+    { name: "data", claimName: "old" },
+    { name: "tools", claimName: "tools-iso", cdrom: true },
+  ]);
+  expect(["--cd root=iso", "--cd a=x --attach a=y", "--cd a=shop/iso"].map((flags) => offer(flags).refused)).toEqual([
+    "the VM has a disk root already: choose another name",
+    "the VM has a disk a already: choose another name",
+    `"shop/iso" is not the name of a claim in the VM's namespace`,
+  ]);
+});
+
 test("--cancel leaves the VM with what it has, including earlier resizes", () => {
   const disks = [
     { name: "root", size: "9Gi" },

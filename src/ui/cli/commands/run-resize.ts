@@ -11,6 +11,10 @@ import { confirm } from "../shell/confirm.ts";
 import { shouldWait, waitForVm } from "../shell/follow.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
+import { valueOr } from "../../../lib/known.ts";
+import { listObjects, tryLookup } from "../../../platform/kube/cluster-reader.ts";
+import type { PodView } from "../../../cluster/core/objects/pod-views.ts";
+import { isUsingClaim } from "../../../transfer/steps/import-plan.ts";
 
 export async function runResize(session: Session): Promise<number> {
   const { cluster, terminal, call, invocation } = session;
@@ -26,6 +30,7 @@ export async function runResize(session: Session): Promise<number> {
   if (refused !== undefined) {
     throw new CliFailure("Refused", `${name} cannot be resized: ${refused}`);
   }
+  await assertClaimsUnused(session, vm, request);
   if (request.restartAt !== undefined || (isDecrease && (await confirmsDecrease(session, vm)))) {
     await confirm(session, confirmation);
   } else {
@@ -48,6 +53,25 @@ export async function runResize(session: Session): Promise<number> {
       : `a resize of ${name} was requested`,
   ]);
   return 0;
+}
+
+/** The operator does not see other workloads' volumes. Several VMs may read one CD. */
+async function assertClaimsUnused(
+  session: Session,
+  { metadata }: ProtectedVmView,
+  { attachDisks = {} }: ResizeRequest,
+): Promise<void> {
+  for (const claim of Object.values(attachDisks)) {
+    const pods = valueOr(
+      await tryLookup(listObjects<PodView>(session, kinds.pod, { namespace: metadata.namespace })),
+      [],
+    );
+    const user = pods.find((pod) => isUsingClaim(pod, claim));
+    if (user !== undefined) {
+      const message = `pod ${user.metadata.name} uses claim ${claim}: stop its workload first, or attach a copy`;
+      throw new CliFailure("Refused", `${metadata.name} cannot be resized: ${message}`);
+    }
+  }
 }
 
 /** Scripts that were written before a decrease needed `--yes` keep working after an upgrade. */
@@ -76,6 +100,8 @@ export function parseResizeFlags({ texts, switches }: Invocation, nowMs: number)
     instancetype: texts.get("instancetype"),
     growDisks: pairs("disk", "root=20Gi"),
     addDisks: pairs("add-disk", "data=20Gi"),
+    attachDisks: pairs("attach", "data=my-claim"),
+    cds: pairs("cd", "tools=tools-iso"),
     removeDisks: list("remove-disk"),
     nics: pairs("nic", "backup=vlan20"),
     removeNics: list("remove-nic"),

@@ -1,4 +1,4 @@
-/** `snapshot` and `restore`: named recovery points, and rolling a VM back to a point. */
+/** `snapshot` and `restore`: named recovery points, and rolling a VM back to a point or copying a disk from it. */
 import type { ListedSnapshot } from "../../../api/snapshot-schemas.ts";
 import type { ProtectedVmView } from "../../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../../lib/age.ts";
@@ -9,6 +9,7 @@ import { resolveRestoreTarget } from "../../core/restore-target.ts";
 import {
   defaultSnapshotName,
   listSnapshots,
+  offerClaimCopy,
   offerRestore,
   offerSnapshot,
   offerSnapshotDeletion,
@@ -17,6 +18,7 @@ import {
 import { readNamespace, readVm, type Session } from "../shell/session.ts";
 import { readUsername } from "./run-changes.ts";
 import { submitChange } from "./submit-change.ts";
+import { isClaimName } from "../../../api/hardware-limits.ts";
 
 export async function runSnapshot(session: Session): Promise<number> {
   const { names, switches } = session.invocation;
@@ -40,13 +42,20 @@ export async function runSnapshot(session: Session): Promise<number> {
 }
 
 export async function runRestore(session: Session): Promise<number> {
-  const [vmName = "", typed = ""] = session.invocation.names;
+  const { names, texts } = session.invocation;
+  const [[vmName = "", typed = ""], claim, disk] = [names, texts.get("to-claim"), texts.get("disk")];
+  if (disk !== undefined && (claim === undefined || !isClaimName(disk))) {
+    throw usageError("--disk names one disk for --to-claim; without --to-claim, a restore rolls back all disks");
+  }
   const vm = await readVm(session, await readNamespace(session), vmName);
   const { target, notes } = resolveRestoreTarget(vm, typed, Date.now());
   for (const note of notes) {
     session.terminal.log(note);
   }
-  return submit(session, vm, offerRestore(vm, target, new Date().toISOString()), true);
+  const id = new Date().toISOString();
+  return claim === undefined
+    ? submit(session, vm, offerRestore(vm, target, id), true)
+    : submit(session, vm, offerClaimCopy(vm, { target, claim, disk }, id), false);
 }
 
 async function submit(

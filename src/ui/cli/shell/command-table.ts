@@ -100,15 +100,15 @@ const flagTable = {
   memory: { value: "SIZE", help: "the VM's memory, such as 2Gi (default for import: that of the OVA)" },
   cpus: { value: COUNT_VALUE, help: "the number of CPUs (default for import: that of the OVA, else 1)" },
   network: { value: "NAME,...", help: "the network of each NIC: a NetworkAttachmentDefinition, or pod" },
-  firmware: { value: "KIND", help: "bios or efi (default: that of the OVA, else bios)" },
+  firmware: { value: "KIND", help: "bios or efi (default: that of the OVA, else what the first disk needs)" },
   configuration: { value: "NAME", help: "the OVF deployment option to use (default: the OVF's default)" },
   "disk-bus": {
     value: "BUS",
-    help: "virtio, sata or scsi (default: that of the OVA, else virtio); sata needs no virtio drivers",
+    help: "virtio, sata or scsi (default: that of the OVA, else sata for Windows, else virtio); sata needs no virtio drivers",
   },
   "nic-model": {
     value: "MODEL",
-    help: "virtio (default) or e1000e (default for Windows in an OVA), which needs no virtio drivers",
+    help: "virtio (default) or e1000e (default for Windows), which needs no virtio drivers",
   },
   "storage-class": { value: "NAME", help: "the storage class of the volumes (default: the cluster's default)" },
   size: { value: "SIZE", help: "the minimum size of each volume" },
@@ -129,8 +129,9 @@ const flagTable = {
   disk: {
     value: "DISK",
     multiple: true,
-    help: "export: the disk's name, if there are several; resize: NAME=SIZE,... to grow",
+    help: "export, restore: the disk's name, if there are several; resize: NAME=SIZE,... to grow",
   },
+  "to-claim": { value: "CLAIM", help: "restore one disk into this new claim, and leave the VM as it is" },
   ...RESIZE_FLAGS,
   ...UNPROTECT_FLAGS,
   live: { help: "export while the VM runs; it is paused for the last part of the copy" },
@@ -403,14 +404,15 @@ const commandTable = {
     ],
   },
   restore: {
-    summary: "roll a VM's disks back to a snapshot or recovery point",
+    summary: "roll a VM's disks back to a snapshot or recovery point, or copy one into a new claim",
     usage: "NAME SNAPSHOT|POINT|TIME",
     arguments: { min: 2, max: 2, completes: "protectedVm" },
-    flags: ["yes", "wait", "timeout"],
-    waits: { isDefault: true, until: "the VM is restored", timeoutMs: 120 * MINUTE_MS },
+    flags: ["to-claim", "disk", "yes", "wait", "timeout"],
+    waits: { isDefault: true, until: "the VM or the claim is restored", timeoutMs: 120 * MINUTE_MS },
     details: [
       "The VM is shut down, and its present disks are saved as a snapshot. Then the blocks that differ are copied from " +
         "the vault, and the VM boots. A stopped VM stays stopped. A vault at another site must allow restores.",
+      "With --to-claim the VM runs on unchanged, and one disk is copied from this cluster's vault: --disk, or the first.",
     ],
     examples: [
       { line: "restore web before-patch", summary: "asks you to type the VM's name first" },
@@ -418,6 +420,7 @@ const commandTable = {
         line: "restore web 14:05",
         summary: "the last point before this local time; also 2h (ago), or 2027-01-31T08:30Z",
       },
+      { line: "restore web before-patch --to-claim web-old", summary: "to get single files back" },
       { line: "restore web 812", summary: "a point that `recovery points web` lists" },
     ],
   },
@@ -475,7 +478,7 @@ const commandTable = {
     ],
   },
   import: {
-    summary: "create a protected VM from disk images (qcow2, vmdk, raw), an OVA or an OVF",
+    summary: "create a protected VM from disk images (qcow2, VMDK, VHD, VHDX, raw), an OVA or an OVF",
     usage: "FILE...",
     arguments: { min: 1, max: 8, completes: "file" },
     flags: [

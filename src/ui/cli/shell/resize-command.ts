@@ -2,7 +2,9 @@
 export const RESIZE_FLAGS = {
   instancetype: { value: "NAME", help: "the new instance type, for a VM that has one" },
   "add-disk": { value: "NAME=SIZE,...", multiple: true, help: "add empty disks" },
-  "remove-disk": { value: "NAME,...", multiple: true, help: "detach disks; their volumes are retired" },
+  attach: { value: "NAME=CLAIM,...", multiple: true, help: "add existing claims as disks, with their data" },
+  cd: { value: "NAME=CLAIM,...", multiple: true, help: "add existing claims as CDs, such as an imported ISO" },
+  "remove-disk": { value: "NAME,...", multiple: true, help: "detach disks and CDs; their volumes are retired" },
   nic: { value: "NAME=NETWORK,...", multiple: true, help: "add network interfaces, or move them to another network" },
   "remove-nic": { value: "NAME,...", multiple: true, help: "remove network interfaces" },
   restart: { value: "WHEN", help: "now, a delay such as 8h, or a time such as 2027-01-31T02:00:00Z" },
@@ -10,11 +12,22 @@ export const RESIZE_FLAGS = {
 } as const;
 
 export const RESIZE_COMMAND = {
-  summary: "grow a disk online, or change CPUs, memory, disks and network interfaces",
+  summary: "grow a disk online, or change CPUs, memory, disks, CDs and network interfaces",
   usage: "NAME",
   arguments: { min: 1, max: 1, completes: "protectedVm" },
   flags: [
-    ...(["disk", "cpus", "memory", "instancetype", "add-disk", "remove-disk", "nic", "remove-nic"] as const),
+    ...([
+      "disk",
+      "cpus",
+      "memory",
+      "instancetype",
+      "add-disk",
+      "attach",
+      "cd",
+      "remove-disk",
+      "nic",
+      "remove-nic",
+    ] as const),
     ...(["restart", "cancel", "yes", "wait", "timeout"] as const),
   ],
   incrementalFlags: ["cpus"],
@@ -32,5 +45,6 @@ export const RESIZE_COMMAND = {
     { line: "resize db --disk root=+20GiB --cpus +2", summary: "add to what the VM has" },
     { line: "resize db --cpus 4 --memory 16Gi --restart 8h", summary: "restart the VM in eight hours with a new size" },
     { line: "resize db --add-disk logs=50Gi --restart now", summary: "add a disk at once" },
+    { line: "resize db --cd tools=tools-iso --restart now", summary: "add the claim of an imported ISO as a CD" },
   ],
 } as const;

@@ -68,7 +68,8 @@ async function planVm(session: PageSession, request: ImportRequest): Promise<Val
   const { namespace, template: file, mode, disks } = request;
   const given = file === undefined ? {} : parseTemplate(file.content, file.name);
   const template = mode === undefined ? given : mergeJson(given, { spec: { mode } });
-  const options = parseImportSpec(session.invocation, { namespace, template, machine: toOvfMachine(request) });
+  const traits = disks.map((disk) => disk.traits);
+  const options = parseImportSpec(session.invocation, { namespace, template, traits, machine: toOvfMachine(request) });
   const plan = planImport(options, disks);
   await assertAcceptable(session, options, plan);
   await assertNew(session, plan.objects);

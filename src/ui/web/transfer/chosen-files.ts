@@ -10,11 +10,14 @@ import {
 import { ImageFailure } from "../../../transfer/core/image-failure.ts";
 import { present } from "../../../lib/assert.ts";
 import { startHash } from "../../../lib/sha.ts";
+import { readDiskTraits } from "../../../transfer/files/traits-reader.ts";
+import type { DiskTraits } from "../../../transfer/core/disk-traits.ts";
 
 export type ChosenImages = ImageSource & {
   readonly files: FileSource;
   /** True for a single file that is a CD or DVD image. */
   readonly isIso: boolean;
+  readonly traits: readonly (DiskTraits | undefined)[];
 };
 
 /** Inspects the files without reading all of their content. Throws a Failure that names the file. */
@@ -25,10 +28,12 @@ export async function inspectChosenFiles(chosen: readonly File[], options: Inspe
   const descriptors = names.filter((name) => /[.]ovf$/i.test(name));
   const disks = names.toSorted(new Intl.Collator("en", { numeric: true }).compare);
   const source = await searchImages(files, descriptors.length > 0 ? descriptors : disks, options);
+  const traits: (DiskTraits | undefined)[] = [];
   for (const disk of source.disks) {
-    await explainFailure(disk.name, () => ImageDisk.open(files, disk));
+    const opened = await explainFailure(disk.name, () => ImageDisk.open(files, disk));
+    traits.push(await readDiskTraits(disk, (at, bytes) => opened.read(at, bytes)));
   }
-  return { ...source, files, isIso: source.disks[0]?.header.isIso === true };
+  return { ...source, files, traits, isIso: source.disks[0]?.header.isIso === true };
 }
 
 function openChosen(chosen: readonly File[]): FileSource {

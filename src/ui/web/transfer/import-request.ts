@@ -47,10 +47,11 @@ export function buildImportRequest({ cluster, values, images, template }: Import
     cluster,
     namespace,
     isOverwriting: values["overwrite"] === "yes",
-    disks: images.disks.map(({ header, identity, location }) => ({
+    disks: images.disks.map(({ header, identity, location }, index) => ({
       virtualBytes: header.virtualBytes,
       identity,
       isBlank: location === undefined,
+      traits: images.traits[index],
     })),
   } as const;
   if (images.isIso || values["makes"] === "volume") {
@@ -86,6 +87,7 @@ function omitDisks({
   cores,
   memoryBytes,
   isEfi,
+  isBios,
   isWindows,
   diskController,
   networks,
@@ -98,6 +100,7 @@ function omitDisks({
     cores,
     memoryBytes,
     isEfi,
+    isBios,
     isWindows,
     diskController,
     networks: [...networks],
