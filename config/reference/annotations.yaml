@@ -47,6 +47,9 @@ ProtectedVM requests:
     force-stop:
       - "true"
       - Powers off a VM that is being stopped or restarted, without waiting for its guest OS.
+    stop-until-reboot:
+      - JSON
+      - Keeps the VM stopped until its nodes have rebooted, or until a time. Set it with `stop --all`, and remove it to start the VM.
     reset:
       - TEXT
       - Reboots the VM at once, like a reset button. Needs a new value each time.
@@ -302,6 +305,9 @@ Managed annotations:
     source-protection:
       - JSON
       - On a manifest in the vault. The mode, start order, run strategy and monitoring at the source site.
+    removed-with-server:
+      - JSON
+      - On a PersistentVolume. What an interrupted `replace-server` has left to do.
     issued-for:
       - TEXT
       - On a certificate Secret. The identity that the certificate was issued for.

@@ -7,6 +7,7 @@ import { formatFlagHelp, formatSynopsis } from "../../src/lib/usage-text.ts";
 import { PROBER_PROGRAM } from "../../src/monitoring/prober/prober-flags.ts";
 import { WATCHDOG_PROGRAM } from "../../src/monitoring/watchdog/watchdog-command.ts";
 import { OPERATOR_PROGRAM } from "../../src/operator/operator-flags.ts";
+import { ACCEPT_CONTENT_PROGRAM } from "../../src/replication/engine/volumes/restored-marker.ts";
 import { PAIR_PROGRAM } from "../../src/replication/quorum/pair/pair-flags.ts";
 import { JOIN_PROGRAM } from "../../src/platform/net/renewal/join.ts";
 import { PKI_PROGRAM } from "../../src/platform/net/pki-flags.ts";
@@ -44,6 +45,7 @@ const HOST_PROGRAMS = [
   AGENT_PROGRAM,
   QUORUM_PROGRAM,
   PAIR_PROGRAM,
+  ACCEPT_CONTENT_PROGRAM,
   PKI_PROGRAM,
   JOIN_PROGRAM,
   VAULT_PROGRAM,

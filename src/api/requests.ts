@@ -27,6 +27,8 @@ export const powerAnnotations = {
   resume: "twinrun.dev/resume",
   /** Ends the grace period of the current stop or restart. */
   forceStop: "twinrun.dev/force-stop",
+  /** Its value is a ShutdownRequest as JSON; see site-shutdown.ts. */
+  stopUntilReboot: "twinrun.dev/stop-until-reboot",
 } as const;
 
 /** Where the last value of a request is recorded. Otherwise a GitOps tool that reapplies it would reboot the VM forever. */

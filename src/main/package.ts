@@ -13,6 +13,7 @@ import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** The entry points of twinrun.sh and kubectl-twinrun.sh. */
 const PROGRAMS = [
+  "main/accept-content.ts",
   "main/agent.ts",
   "main/join.ts",
   "main/kubectl-twinrun.ts",

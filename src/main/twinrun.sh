@@ -9,6 +9,7 @@ usage: twinrun pki --dir DIRECTORY --node NAME... --quorum NAME...    create cer
        twinrun quorum --listen HOST:PORT --store STORE ...            run a quorum server
        twinrun pair status|force-sole|import --directory DIRECTORY    manage the pair store of two servers
        twinrun agent --config FILE                                    run the agent of a host
+       twinrun accept-content --vm NAME --node NAME                   declare a replica's restored volumes good
        twinrun vault --config FILE                                    store recovery points from other sites
        twinrun vault help                                             test recovery points, start VMs from them, ...
        twinrun watchdog --config FILE                                 monitor from a third host and send notifications
@@ -20,7 +21,9 @@ END
 }
 
 case ${1:-} in
-  agent | join | pair | pki | prober | quorum | vault | watchdog) exec sh "$(dirname "$(readlink -f "$0")")/start.sh" "$@" ;;
+  accept-content | agent | join | pair | pki | prober | quorum | vault | watchdog)
+    exec sh "$(dirname "$(readlink -f "$0")")/start.sh" "$@"
+    ;;
   help | --help | -h) print_usage ;;
   *)
     print_usage >&2

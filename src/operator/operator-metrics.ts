@@ -13,7 +13,7 @@ import { findVmCondition } from "../cluster/core/objects/vm-views.ts";
 import { findReportedMigration } from "../monitoring/watchdog/core/migrating-guests.ts";
 import { type Gauge, MetricsRegistry } from "../platform/telemetry/metrics.ts";
 import { isOffOnPurpose } from "../cluster/core/guest/power-view.ts";
-import { listOnlyCopies } from "./core/only-copies.ts";
+import { listOnlyCopies } from "../cluster/core/guest/only-copies.ts";
 
 type ProtectedVmView = {
   readonly metadata: { readonly namespace?: string | undefined; readonly name: string };

@@ -6,6 +6,7 @@ import type { WebSocket } from "ws";
 import type { CallRequest } from "../../src/ui/api/console-protocol.ts";
 import type { Json } from "../../src/lib/json-merge.ts";
 import { serveFakeVnc, type FakeVncServer } from "../fixtures/ui/fake-vnc.ts";
+import { loseServer } from "../fixtures/ui/lost-server.ts";
 import { awaitNoDialog, waitForCondition, listDefects, waitUntil } from "./console-browser.ts";
 import { openState } from "./page-states.ts";
 import { describePages, see, testStates } from "./page-suite.ts";
@@ -182,6 +183,26 @@ describePages("the console's pages", (browser) => {
     await dialog.getByRole("button", { name: "End maintenance" }).click();
     await awaitNoDialog(page);
     await node.getByRole("button", { name: "Start maintenance" }).waitFor();
+  });
+
+  test("a lost server is replaced, after its plan was shown", async () => {
+    const { api } = browser();
+    loseServer(api);
+    const { page } = await browser().openPage("nodes");
+    const dialog = page.getByRole("dialog");
+    await page.getByRole("button", { name: "Replace a server" }).click();
+    await page.getByLabel("Old server").fill("node-b");
+    await dialog.getByRole("button", { name: "Check" }).click();
+    await see(page, /is not known to have a current copy without node-b/);
+    await page.getByLabel("Old server").fill("node-c");
+    await dialog.getByRole("button", { name: "Check" }).click();
+    await see(page, /shop\/web has a current copy on node-b/);
+    await page.getByLabel("Type node-c to confirm").fill("node-c");
+    await dialog.getByRole("button", { name: "Replace", exact: true }).click();
+    await awaitNoDialog(page);
+    await see(page, /old node-c is removed/);
+    const names = api.objects.map(({ metadata }) => metadata.name);
+    expect(names.filter((name) => ["node-c", "pv-web-disk"].includes(name))).toEqual([]);
   });
 
   test("a dialog does not perform the opposite action after a concurrent change", async () => {

@@ -12,7 +12,7 @@ import { log } from "./witness.ts";
 const root = join(import.meta.dirname, "../..");
 
 /** The plugin's commands that prompt. A test has no terminal. */
-const PROMPTING = /^kubectl twinrun (failover|retired release|maintenance \S+ begin) .*/gm;
+const PROMPTING = /^kubectl twinrun (failover|retired release|replace-server|maintenance \S+ begin) .*/gm;
 
 /** The shell blocks under the heading of a numbered step. On a page with several procedures, `procedure` is the heading of one. */
 export function readStep(page: string, step: number, procedure?: string): readonly string[] {

@@ -193,6 +193,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         conditions: [{ type: "Ready", status: "True", lastTransitionTime: this.iso() }],
         addresses: [{ type: "InternalIP", address: `10.0.0.${this.listKind("Node").length + 1}` }],
         allocatable: { memory: "16Gi" },
+        nodeInfo: { bootID: `boot-${this.seconds}` },
       },
     });
     this.put({
@@ -207,6 +208,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   power(name: string, isOn: boolean): void {
     if (isOn) {
       this.#poweredOff.delete(name);
+      this.setStatus("Node", { name }, { nodeInfo: { bootID: `reboot-${this.seconds}` } });
       this.#setReady("Node", "", name, "True");
       this.#setReady("Pod", SYSTEM, `agent-${name}`, "True");
       for (const vmi of this.listKind("VirtualMachineInstance").filter(

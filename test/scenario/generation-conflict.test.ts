@@ -97,3 +97,23 @@ test("an absent replica that ran alone is not replaced when the stale one boots 
   }
   expect(scenario.lines.join()).not.toContain("Reprotecting");
 });
+
+test.each([
+  ["both", ["node-a", "node-b"], true],
+  ["one", ["node-a"], false],
+])(
+  "an override needs no claim that a node is down only if both agents report a conflict: %s",
+  async (_, nodes, isAccepted) => {
+    const scenario = new OperatorScenario(false);
+    await run(scenario, "node node-a; node node-b; apply web nodes=node-a,node-b; wait 15; mute node-a; mute node-b");
+    const pair = present(scenario.cluster.listKind("GuestPair")[0], "a pair");
+    const sides = readObjects(pair, "status", "sides").map((side) =>
+      nodes.includes(String(side["node"])) ? { ...side, conflict: MESSAGE } : side,
+    );
+    scenario.cluster.setStatus(pair.kind, pair.metadata, { sides });
+    await run(scenario, "wait 2");
+    expect(String(readCondition(scenario, "Stalled")?.["message"]).includes("--i-know")).toBe(!isAccepted);
+    await run(scenario, "force web node-a; wait 2; unmute node-a; unmute node-b; wait 5");
+    expect(scenario.lines.join()).toContain(isAccepted ? "OwnerForced" : "OverrideRefused");
+  },
+);

@@ -249,7 +249,7 @@ export function trimVolume(object: RawObject): Trimmed<Volume> {
 /** Drops heartbeat times, so that they do not count as changes. */
 export function trimNode(object: RawObject): Trimmed<ClusterNode> {
   const { unschedulable, taints } = (object as ClusterNode).spec ?? {};
-  const { conditions, addresses, allocatable } = (object as ClusterNode).status ?? {};
+  const { conditions, addresses, allocatable, nodeInfo } = (object as ClusterNode).status ?? {};
   const metadata = trimMetadata(object);
   return {
     apiVersion: object.apiVersion,
@@ -263,6 +263,7 @@ export function trimNode(object: RawObject): Trimmed<ClusterNode> {
         memory: allocatable?.["memory"] ?? "",
         ...pick(allocatable, (name) => name.startsWith("hugepages-")),
       },
+      nodeInfo: nodeInfo && { bootID: nodeInfo.bootID },
     },
   };
 }

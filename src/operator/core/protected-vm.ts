@@ -12,6 +12,7 @@
  * A failover needs none of this: agents and quorum perform it, and it is only reported here. The operator provides
  * their resources: two nodes, two sets of volumes, two VMIs, and replacements for lost ones.
  */
+import { hasShutdownRequest } from "../../api/site-shutdown.ts";
 import type { ObjectMeta } from "../../api/object-meta.ts";
 import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { isReserved, patchVirtualMachine } from "../../cluster/core/sides/adoption.ts";
@@ -255,6 +256,7 @@ function buildPlan(
     recheckAfterMs: [
       decideRecheck(findings),
       decideResizeRecheck(findings),
+      hasShutdownRequest(observed.protectedVm) ? RECHECK_MS : undefined,
       recovery?.settlesInMs,
       findReportExpiry(findings.view, observed.nowMs),
       findReturnRecheck(observed, findings.view),

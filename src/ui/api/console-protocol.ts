@@ -101,7 +101,28 @@ export type ConsoleError = { readonly code: string; readonly says: string };
 export const BUNDLE_LINES_MAX = 2_000;
 const TAIL_RULE = `a whole number from 1 to ${BUNDLE_LINES_MAX}`;
 
+const NODE_RULE = "the name of a node";
+
 const json = z.record(z.string(), z.unknown(), "an object");
+
+const nodeName = z.string(NODE_RULE).regex(/^[a-z0-9][-a-z0-9.]{0,252}$/, NODE_RULE);
+
+/** What a user has confirmed for the replacement of a server, and when. `nodeUid` is empty if its Node is gone. */
+const replacementBasis = z.strictObject({
+  nodeUid: z.string().max(253),
+  /** The claims of the retired volumes that may be deleted. */
+  retiredUids: z.array(uid).max(10_000),
+  at: z.iso.datetime(),
+});
+export type ReplacementBasis = z.output<typeof replacementBasis>;
+
+/** `done` lists what the step has changed. */
+export type ReplacementProgress = {
+  readonly tag: "waiting" | "done" | "refused";
+  readonly message: string;
+  readonly done: readonly string[];
+};
+
 /** The server accepts only the calls that the frontend needs. `isDry` requests a server-side dry run. */
 const callRequest = z.discriminatedUnion("verb", [
   z.strictObject({
@@ -168,6 +189,17 @@ const callRequest = z.discriminatedUnion("verb", [
     site: z.string(SITE_NAME_RULE).regex(SITE_NAME, SITE_NAME_RULE),
     /** The Secret's name at the other site. */
     secretName: name.optional(),
+  }),
+  /** Returns a ReplacementOffer. With that offer's `basis`, performs the next step and returns a ReplacementProgress. */
+  z.strictObject({
+    verb: z.literal("replace-server"),
+    cluster,
+    systemNamespace: name,
+    name: nodeName,
+    to: nodeName.optional(),
+    basis: replacementBasis.optional(),
+    /** The user to name in the node's maintenance. */
+    by: z.string().max(1_024).optional(),
   }),
   /** Returns a Known IncidentReport. */
   z.strictObject({ verb: z.literal("incidents"), cluster, systemNamespace: name }),

@@ -20,6 +20,8 @@ import { runIncidents, runNotify } from "./commands/run-incidents.ts";
 import { runFaults } from "./commands/run-faults.ts";
 import { runSupportBundle } from "./commands/run-support-bundle.ts";
 import { runMaintenance } from "./commands/run-maintenance.ts";
+import { runAcceptContent, runPair } from "./commands/run-on-node.ts";
+import { runReplaceServer } from "./commands/run-replace-server.ts";
 import { runProtect } from "./commands/run-protect.ts";
 import { runRecovery } from "./commands/run-recovery.ts";
 import { runInvite, runJoin } from "./commands/run-join.ts";
@@ -37,7 +39,7 @@ import type { Session } from "./shell/session.ts";
 import type { Terminal } from "./shell/terminal.ts";
 import { CliFailure, type CliFailureCode, usageError } from "../../lib/cli-failure.ts";
 import { runRestore, runSnapshot } from "./commands/run-snapshot.ts";
-import { runPower } from "./commands/run-power.ts";
+import { runPower, runStartOrStop } from "./commands/run-power.ts";
 
 export type CliContext = {
   readonly terminal: Terminal;
@@ -95,8 +97,8 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   describe: runDescribe,
   protect: runProtect,
   unprotect: runUnprotect,
-  start: (session) => runPower(session, "start"),
-  stop: (session) => runPower(session, "stop"),
+  start: (session) => runStartOrStop(session, "start"),
+  stop: (session) => runStartOrStop(session, "stop"),
   restart: (session) => runPower(session, "restart"),
   reset: (session) => runPower(session, "reset"),
   pause: (session) => runPower(session, "pause"),
@@ -107,6 +109,9 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   verify: runVerify,
   resize: runResize,
   maintenance: runMaintenance,
+  "replace-server": runReplaceServer,
+  pair: runPair,
+  "accept-content": runAcceptContent,
   import: runImport,
   export: runExport,
   snapshot: runSnapshot,

@@ -14,6 +14,7 @@ import { readClusterFacts } from "../doctor/read-facts.ts";
 import { findCredentials, requestSiteCredentials } from "../doctor/site-secret.ts";
 import { collectBundle } from "../doctor/support-bundle.ts";
 import { execWatchdogCommand } from "../doctor/watchdog-pod.ts";
+import { readReplacementOffer, runReplacementStep } from "./replacement-steps.ts";
 import type { CallOptions, Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
 import { tryLookup } from "../../platform/kube/cluster-reader.ts";
@@ -46,6 +47,15 @@ export async function runDiagnostics(
       await requestSiteCredentials(context, request.site, fieldManager);
       const secret = await findCredentials(context, request.site, request.secretName ?? EXPORTED_SECRET_NAME);
       return secret === undefined ? {} : { manifest: `${encodeOutput(secret, "yaml")}\n` };
+    }
+    case "replace-server": {
+      const [replacement, names] = [
+        { ...context, fieldManager },
+        { name: request.name, to: request.to },
+      ];
+      return request.basis === undefined
+        ? readReplacementOffer(replacement, names)
+        : runReplacementStep(replacement, names, request.basis, request.by ?? "");
     }
     case "acknowledge": {
       const args = ["ack", request.incident, `--for=${request.seconds}s`, "--by=twinrun-console"];

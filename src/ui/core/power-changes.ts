@@ -122,6 +122,8 @@ const GRACEFUL =
   "The guest OS is asked to shut down, and is powered off if it has not done so within its grace period.";
 const FORCED = "The VM is powered off at once. Data that the guest OS has not written to disk is lost.";
 
+export const explainStop = (isForced: boolean): string => (isForced ? FORCED : GRACEFUL);
+
 /** `isReached`: the action is refused only because the VM is in that state already. */
 export function offerPower(
   vm: ProtectedVmView,
@@ -136,7 +138,7 @@ export function offerPower(
     refused: refused === undefined ? undefined : `${name} ${refused}`,
     isReached,
     confirmation: {
-      explains: [...(stops ? [isForced ? FORCED : GRACEFUL] : []), rule.explains],
+      explains: [...(stops ? [explainStop(isForced)] : []), rule.explains],
       asks: `${rule.label} ${name}?`,
     },
     patch: encodePatch(vm, rule, stops && isForced),
@@ -150,7 +152,8 @@ function checkPreconditions(vm: ProtectedVmView, rule: PowerRule): { refused: st
   return { refused: reached ?? findUnmanaged(vm) ?? rule.findBlocker?.(vm), isReached: reached !== undefined };
 }
 
-function findUnmanaged(vm: ProtectedVmView): string | undefined {
+/** Why no power action applies to the VM, worded to follow its name. */
+export function findUnmanaged(vm: ProtectedVmView): string | undefined {
   if (vm.spec?.recoverFrom?.use === "Test") {
     return "is a recovery test: delete it to stop it";
   }

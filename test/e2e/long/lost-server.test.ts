@@ -1,12 +1,13 @@
 /**
  * The page "Replace or remove a server", followed command by command. The VM is an adopted
- * VirtualMachine whose own replica is on node-b, because that replica cannot move to another node.
+ * VirtualMachine whose own replica is on node-b, so that KubeVirt has to create its volume again.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { rmSync } from "node:fs";
 import { present } from "../../../src/lib/assert.ts";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
+import { REMOVAL_ANNOTATION } from "../../../src/ui/api/volume-removal.ts";
 import { replaceEtcdMember } from "../etcd-member.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
@@ -17,13 +18,13 @@ import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNot
 
 const guest = { name: "web", kind: "busybox", address: "10.77.0.71" } as const;
 const PAGE = "replace-server.md";
-const removal = (step: number): readonly string[] => readStep(PAGE, step, "Remove a working server");
 const lostNode = (step: number): readonly string[] => readStep(PAGE, step, "Recover from a lost server");
-const replacement = (step: number): readonly string[] => readStep(PAGE, step, "Add a replacement");
+const replacement = (step: number): readonly string[] => readStep(PAGE, step, "Replace a server");
 
 describeOnCluster(import.meta.filename)("following the manual,", () => {
   let platform: Platform;
   let witness: ClusterWitness;
+  let lostMember: number;
 
   // The cluster is not shared, because revocations and deleted nodes cannot be reset.
   beforeAll(async () => {
@@ -44,23 +45,18 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
     }
   }
 
-  /** Steps 1 to 3 of "Add a replacement". */
-  async function addServer(node: string): Promise<void> {
-    const names = { "node-b": node };
-    const [list = "", remove = ""] = replacement(1);
-    const volumes = [...(await runBlocks(platform, [list], names)).matchAll(/^(pvc-\S+) +(\S+) +(\S+)/gm)];
-    for (const [, VOLUME = "", , CLAIM = ""] of volumes.filter(([, , namespace]) => namespace === tenantNamespace)) {
-      await runBlocks(platform, [remove], { CLAIM, VOLUME });
-    }
-    const [allow = "", wait = ""] = replacement(2);
-    await runBlocks(platform, [allow], names);
+  /** Returns the number of the etcd member that the command has left on the node. */
+  async function removeServer(node: string, flags = ""): Promise<number> {
+    const blocks = replacement(1).map((block) => `${block.trimEnd()} ${flags}\n`);
+    const output = await runBlocks(platform, [`exec 2>&1\n`, ...blocks], { "node-b": node });
+    return Number(present(/data-twinrun-etcd-(\d)/.exec(output) ?? undefined, `${node} had an etcd member`)[1]);
+  }
+
+  async function addServer(node: string, member: number): Promise<void> {
     await platform.lab.powerOn(node);
-    await runBlocks(platform, [wait, ...replacement(3)], names);
-    const [, member] = present(
-      /data-twinrun-etcd-(\d)/.exec(volumes.join()) ?? undefined,
-      `${node} had an etcd member`,
-    );
-    await replaceEtcdMember(platform, Number(member));
+    await waitUntil(`${node} has joined`, async () => (await kubectl(platform, "get", "nodes")).includes(node));
+    await runBlocks(platform, [...replacement(2), ...replacement(3)], { "node-b": node });
+    await replaceEtcdMember(platform, member);
   }
 
   test(
@@ -83,14 +79,14 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
 
       expect(await runBlocks(platform, lostNode(2))).toContain("node-b=Consistent");
       expect(await runBlocks(platform, lostNode(3))).toContain("node-b owns the VM now");
-      await runBlocks(platform, [...lostNode(4), ...lostNode(5)]);
+      await waitUntil("the VM runs", async () =>
+        (await twinrun(platform, "status", "--all-namespaces")).includes("Unprotected"),
+      );
+      lostMember = await removeServer("node-a", "--to node-c");
       const { status } = await platform.waitUntilReady(guest.name);
       expect([status?.primary?.node, status?.standby?.node]).toEqual(["node-b", "node-c"]);
-      expect(status?.retiredVolumes).toMatchObject([{ node: "node-a", disk: "disk" }]);
-
-      const CLAIM = present(status?.retiredVolumes?.[0], "a retired volume").claim;
-      await runBlocks(platform, lostNode(6), { CLAIM });
-      await kubectl(platform, "wait", `pvc/${CLAIM}`, "--for=delete", "--namespace", tenantNamespace, "--timeout=2m");
+      expect(await kubectl(platform, "get", "persistentvolumes", "--output=yaml")).not.toContain(REMOVAL_ANNOTATION);
+      expect(status?.retiredVolumes).toBeUndefined();
       await waitUntil("its etcd member is Pending", async () =>
         (await runBlocks(platform, replacement(3))).includes("Pending"),
       );
@@ -102,7 +98,7 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
     "a new server takes the lost node's name and its etcd member",
     async () => {
       witness = await ClusterWitness.watch(platform, guest, { firstConnection: 4 });
-      await addServer("node-a");
+      await addServer("node-a", lostMember);
       await platform.waitForPods(log);
       await witness.waitForReplies();
     },
@@ -112,10 +108,14 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
   test(
     "the server that runs the VM is replaced, and the VM's new volume gets a complete copy",
     async () => {
-      await runBlocks(platform, removal(1));
-      await destroyServer("node-b");
-      await runBlocks(platform, removal(2));
-      await addServer("node-b");
+      const powerOffWhenEvacuated = async (): Promise<void> => {
+        await waitUntil("node-b may be powered off", async () =>
+          (await twinrun(platform, "maintenance", "node-b", "status")).includes("may be switched off now"),
+        );
+        await destroyServer("node-b");
+      };
+      const [member] = await Promise.all([removeServer("node-b"), powerOffWhenEvacuated()]);
+      await addServer("node-b", member);
       await runBlocks(platform, replacement(4));
       await twinrun(platform, "verify", guest.name, "--namespace", tenantNamespace);
       await twinrun(platform, "switchover", guest.name, "--to", "node-b", "--namespace", tenantNamespace);

@@ -6,6 +6,12 @@ import type { PairView } from "./pair-view.ts";
 const readConflict = ({ conflict, conditions }: PairReport): string | undefined =>
   conflict ?? conditions.find(({ reason }) => ["RecordLost", "GenerationConflict"].includes(reason))?.message;
 
+/** True if both agents are up and report a conflict. Only an override ends it, so nobody has to claim that one of them is down. */
+export const isConflictOnBothSides = ({ sides }: PairView): boolean =>
+  sides.every(
+    ({ report, isUnresponsive }) => !isUnresponsive && report !== undefined && readConflict(report) !== undefined,
+  );
+
 /** The last report of a lost node counts until an override begins a later term, because its volumes may be the newer ones. */
 export function findGenerationConflict({
   sides,

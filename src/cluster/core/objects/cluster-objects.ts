@@ -36,6 +36,7 @@ export type ClusterNode = ObjectHead & {
     readonly conditions?: readonly ReadyCondition[] | undefined;
     readonly addresses?: readonly { readonly type: string; readonly address: string }[] | undefined;
     readonly allocatable?: Readonly<Record<string, string>> | undefined;
+    readonly nodeInfo?: { readonly bootID?: string | undefined } | undefined;
   };
 };
 

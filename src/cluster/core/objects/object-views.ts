@@ -26,7 +26,12 @@ export type Node = ObjectHead & {
     readonly conditions?: readonly KubeCondition[];
     readonly capacity?: Readonly<Record<string, string>>;
     readonly allocatable?: Readonly<Record<string, string>>;
-    readonly nodeInfo?: { readonly kernelVersion?: string; readonly architecture?: string; readonly osImage?: string };
+    readonly nodeInfo?: {
+      readonly kernelVersion?: string;
+      readonly architecture?: string;
+      readonly osImage?: string;
+      readonly bootID?: string;
+    };
     readonly addresses?: readonly { readonly type: string; readonly address: string }[];
   };
 };

@@ -26,6 +26,7 @@ import {
   type PairView,
   peerOf,
 } from "../guest/pair-view.ts";
+import { isConflictOnBothSides } from "../guest/replica-conflict.ts";
 import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
 import { hasFailedSince } from "../guest/stale-report.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -234,7 +235,8 @@ export function planForLiveSides(
   override: OverrideRequest,
   others: readonly PairSide[],
 ): RolePlan | undefined {
-  const live = others.filter(({ isUnresponsive }) => !isUnresponsive && !override.isCertain);
+  const isAllowed = override.isCertain || isConflictOnBothSides(view);
+  const live = others.filter(({ isUnresponsive }) => !isUnresponsive && !isAllowed);
   const up = live.find((side) => !isSilentSinceNodeFailure(side));
   if (up !== undefined) {
     const remedy = "power it off first, or confirm that it is down";

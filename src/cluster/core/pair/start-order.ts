@@ -6,6 +6,7 @@
  * probe), or until a timeout. The start of the wait is recorded in its pair's notes (startAt).
  */
 import { isTrue } from "../../../api/conditions.ts";
+import { isStoppedUntilReboot } from "../../../api/site-shutdown.ts";
 import { findCondition, isTerminating, type Pod } from "../objects/cluster-objects.ts";
 import { isWorkingAgent } from "../objects/node-eligibility.ts";
 import { listLatestReports } from "../objects/pair-summary.ts";
@@ -52,7 +53,7 @@ export function findStartBlocker(observed: Observed, view: PairView): string | u
   return awaited && `${awaited.protectedVm.metadata.name}${others} before it (spec.start)`;
 }
 
-/** A guest that is shut down or stalled does not delay others. */
+/** A guest that is shut down or stalled does not delay others, unless a site shutdown has stopped it. */
 function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boolean {
   if (pair === undefined) {
     return isStalled(protectedVm);
@@ -61,7 +62,7 @@ function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boole
     isFromCurrentAgent(observed.agents, node, reportedAt),
   );
   if (staysOff(pair, reports)) {
-    return true;
+    return !isStoppedBySite(protectedVm);
   }
   const primary = reports.find(({ role, state }) => role === "primary" && !isColdState(state));
   const name = pair.spec?.sides?.find(({ node }) => node === primary?.node)?.vmi;
@@ -76,6 +77,8 @@ function staysOff({ spec }: NonNullable<Neighbour["pair"]>, reports: ReturnType<
     state === "Off" || (since === undefined && reports.some(({ role }) => role === "ended" || role === "released"))
   );
 }
+
+const isStoppedBySite = ({ status }: NeighbourVm): boolean => isStoppedUntilReboot(status?.power);
 
 const isStalled = ({ status }: NeighbourVm): boolean => isTrue(status?.conditions, "Stalled");
 

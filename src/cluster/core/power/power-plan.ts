@@ -32,6 +32,7 @@ import {
 } from "../guest/power-view.ts";
 import { type AutoRestart, planAutoRestart } from "./auto-restart.ts";
 import { isResetObsolete, planLivenessReset } from "./liveness-reset.ts";
+import { planShutdownHold } from "./shutdown-hold.ts";
 
 export type PowerPlan = {
   /** The GuestPair's spec.power. */
@@ -89,7 +90,9 @@ function explainRefusedRestart({ startBlocker, check }: CheckedInput): string | 
 
 export function planPower(observed: Observed, view: PairView, limits: PowerLimits): PowerPlan {
   const autoRestart = planAutoRestart(observed, view);
-  const input = { ...readPowerInput(observed, view, limits), autoRestart: autoRestart.pending };
+  const requested = { ...readPowerInput(observed, view, limits), autoRestart: autoRestart.pending };
+  const shutdown = planShutdownHold(requested);
+  const input = { ...requested, hold: shutdown.hold ?? requested.hold };
   const stepped = stepPower(input);
   const isStopping = stepped.state !== "Running";
   const pause = isStopping ? { actions: [] } : planPause(input);
@@ -99,6 +102,7 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
     ...planReset(input, isStopping),
     ...planCompleted(input, power),
     ...planRepeated(observed),
+    ...shutdown.outcomes,
     ...(isStopping ? [] : planLivenessReset(observed, view)),
   ];
   const isUnused = view.pair.spec.power === undefined && !isStopping && pause.paused === undefined;
@@ -109,7 +113,7 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
     switchoverCause: input.check.tag === "needsSwitchover" ? input.check.cause : undefined,
     status: reportPower(input, power),
     autoRestart,
-    waitsFor: pause.waitsFor ?? explainResetWait(observed),
+    waitsFor: shutdown.waitsFor ?? pause.waitsFor ?? explainResetWait(observed),
     actions: [
       ...pause.actions,
       ...planRetainedRestart(input),

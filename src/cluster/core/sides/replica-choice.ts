@@ -8,6 +8,7 @@ import { hasGoneBack } from "../../../replication/core/provenance.ts";
 import { findBootingStandby } from "../guest/copy-state.ts";
 import { type PairSide, type PairView, peerOf, viewFutureSide } from "../guest/pair-view.ts";
 import { isSideDown } from "../guest/power-view.ts";
+import { isConflictOnBothSides } from "../guest/replica-conflict.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findMissingClaim, listWritableClaims } from "./owner-volumes.ts";
 
@@ -145,7 +146,7 @@ export function adviseNewerReplica(context: GuestContext, view: PairView): strin
     return adviseOverride(context, view);
   }
   const formatCommand = (node: string): string =>
-    formatForceOwnerCommand(context.identity, node, { mayPeerBeUp: true });
+    formatForceOwnerCommand(context.identity, node, { mayPeerBeUp: !isConflictOnBothSides(view) });
   if (other === undefined) {
     return `only the replica on ${one.node} can boot, and it may be stale: ${formatCommand(one.node)}`;
   }

@@ -18,6 +18,7 @@ import {
   REPLICA_RECORD_BYTES_MAX,
   REPLICA_SUFFIX,
 } from "./record-reader.ts";
+import { restoredPathOf } from "./restored-marker.ts";
 
 export type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "qemu" | "stateDirectory">;
 type Image = { readonly name: string; readonly path: string };
@@ -30,7 +31,7 @@ export class RecordFiles {
   readonly #restoredPath: string;
 
   constructor(replica: Omit<Replica, "disks" | "qemu">, volumeSet: string) {
-    this.#restoredPath = join(replica.stateDirectory, "generations", `${replica.guest}@${replica.node}.restored`);
+    this.#restoredPath = restoredPathOf(replica);
     this.#nodePath = nodeRecordPathOf(replica, volumeSet);
   }
 

@@ -219,7 +219,7 @@ export class PairServer {
       this.#copy.standing === "Paired"
         ? `the other server is silent, and no witness has let ${node} continue alone: restore either of them`
         : `the other server may have newer records than ${node}: start it, and check the links`;
-    return `${cause}. If it is lost for good, run twinrun pair force-sole on ${node}`;
+    return `${cause}. If it is lost for good, run twinrun pair force-sole on ${node}, or kubectl twinrun pair force-sole ${node}`;
   }
 
   get #connectedPeer(): PairMessage | undefined {

@@ -6,10 +6,11 @@
 import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
 import { RESIZE_COMMAND, RESIZE_FLAGS } from "./resize-command.ts";
 import { UNPROTECT_COMMAND, UNPROTECT_FLAGS } from "./unprotect-command.ts";
-import { parseDuration } from "../../../lib/duration.ts";
+import { DURATION_VALUE } from "./duration-flag.ts";
 import { RETIRED_COMMAND } from "./retired-command.ts";
 import { JOIN_COMMANDS } from "./join-commands.ts";
 import { POWER_COMMANDS } from "./power-commands.ts";
+import { SERVER_COMMANDS } from "./server-commands.ts";
 import { CHART_VAULT_COMMAND, CHART_VAULT_FLAGS } from "./vault-commands.ts";
 
 export type Choice = readonly [string, ...string[]];
@@ -22,11 +23,6 @@ export type Flag = Omit<FlagSpec, "value"> & {
 export type CompletionSource =
   "protectedVm" | "fault" | "retired" | "virtualMachine" | "namespace" | "node" | "context" | "file";
 
-const DURATION_VALUE = {
-  placeholder: "DURATION",
-  expected: "a duration such as 500ms, 30s or 5m",
-  parse: parseDuration,
-};
 const COUNT_VALUE = integerValue(0, 999_999_999);
 
 const flagTable = {
@@ -314,7 +310,8 @@ const commandTable = {
       "Use --force-owner as a last resort, when a site or the quorum is permanently lost and the VM cannot start. " +
         "The node becomes the VM's owner: it resumes from the state that it has, or boots the VM from its " +
         "disks. If the other replica also runs the VM, the result is split brain. The command is therefore refused while " +
-        "the other replica's node or agent is up, unless you add --i-know-the-other-side-is-down. The user, time " +
+        "the other replica's node or agent is up, unless both agents report a conflict, or you add " +
+        "--i-know-the-other-side-is-down. The user, time " +
         "and reason are stored in the quorum's record, in the annotation twinrun.dev/last-override, in an event and in the " +
         "agent's log.",
       "A replica whose content is Empty or Inconsistent is refused. With --retired, the VM boots from the former replica " +
@@ -384,6 +381,7 @@ const commandTable = {
       { line: "maintenance node-a end", summary: "when the node is back" },
     ],
   },
+  ...SERVER_COMMANDS,
   snapshot: {
     summary: "take, list or delete named recovery points of a VM",
     usage: "NAME [SNAPSHOT]",

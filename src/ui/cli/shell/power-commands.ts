@@ -1,5 +1,9 @@
 /** The power commands of the command table. */
+import { DURATION_VALUE } from "./duration-flag.ts";
+
 const common = { usage: "NAME", arguments: { min: 1, max: 1, completes: "protectedVm" } } as const;
+
+const oneOrAll = { usage: "NAME | --all", arguments: { ...common.arguments, min: 0 } } as const;
 
 const waitUntil = (until: string) => ({ isDefault: true, until, timeoutMs: 600_000 });
 
@@ -9,22 +13,36 @@ const SHUTDOWN =
 
 export const POWER_COMMANDS = {
   start: {
-    ...common,
+    ...oneOrAll,
     summary: "boot a stopped VM",
-    flags: ["wait", "timeout"],
+    flags: ["all", "all-namespaces", "wait", "timeout"],
+    redefinedFlags: { all: { help: "start the VMs that `stop --all` has stopped" } },
     waits: waitUntil("the VM runs"),
     details: ["The VM boots on the node that ran it last or, after a clean stop, on the other one if necessary."],
-    examples: [{ line: "start web", summary: "boot the VM, however it was stopped" }],
+    examples: [
+      { line: "start web", summary: "boot the VM, however it was stopped" },
+      { line: "start --all -A", summary: "end a shutdown, because the power is back" },
+    ],
   },
   stop: {
-    ...common,
-    summary: "shut a VM down, and keep it off",
-    flags: ["force", "yes", "wait", "timeout"],
+    ...oneOrAll,
+    summary: "shut a VM down and keep it off, or shut all down before a power loss",
+    flags: ["all", "all-namespaces", "for", "force", "yes", "wait", "timeout"],
+    redefinedFlags: {
+      all: { help: "stop all VMs until their nodes have rebooted" },
+      for: { value: DURATION_VALUE, help: "with --all: when they start without a reboot (default: --timeout plus 5m)" },
+    },
     waits: waitUntil("the VM is stopped"),
-    details: ["Sets spec.runState to Stopped. The VM stays off when its nodes reboot.", SHUTDOWN],
+    details: [
+      "With a name, sets spec.runState to Stopped. The VM stays off when its nodes reboot.",
+      SHUTDOWN,
+      "--all is for a UPS. It stops the VMs in reverse start order, and they start by themselves when their nodes have " +
+        "rebooted, or else after --for. It changes no spec, never extends the timeout, and needs permission to list nodes.",
+    ],
     examples: [
       { line: "stop web", summary: "ask for confirmation, and shut the guest OS down" },
       { line: "stop web --force --yes", summary: "power the VM off" },
+      { line: "stop --all -A --yes --timeout 4m", summary: "in the shutdown script of a UPS" },
     ],
   },
   restart: {

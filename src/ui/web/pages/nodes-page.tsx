@@ -31,6 +31,7 @@ import { DescriptionList } from "../components/description-list.tsx";
 import { FeedAlert } from "../components/feed-alert.tsx";
 import { TextField } from "../components/form-controls.tsx";
 import { classOfFeeds, summaryIfLive } from "../components/page-head.tsx";
+import { ReplaceServerButton } from "../components/replace-server-button.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { VmLinks } from "../components/vm-links.tsx";
 import { useUrlState } from "../use-url-state.ts";
@@ -49,6 +50,9 @@ export function NodesPage(): ReactNode {
         <div>
           <h1>Nodes</h1>
           <p className="tw-head__sentence">{summaryIfLive(nodes, formatSummary(summaries))}</p>
+        </div>
+        <div className="tw-head__actions">
+          <ReplaceServerButton nodes={summaries.map(({ node }) => node.metadata.name)} />
         </div>
       </header>
       <FeedAlert feed={nodes} kind="Node" />

@@ -2,12 +2,13 @@
  * Finds the nodes that hold a VM's only complete copy. The other node's copy counts only if it is proven: it is current, and its
  * agent is up. So when the reports prove nothing, both nodes are listed.
  */
-import { type CopyEvidence, evaluateCopy } from "../../cluster/core/guest/copy-state.ts";
-import type { ClusterNode, PairReport, Pod } from "../../cluster/core/objects/cluster-objects.ts";
-import { isNodeReady, isWorkingAgent } from "../../cluster/core/objects/node-eligibility.ts";
-import { listLatestReports, type PairLike, summarizePair } from "../../cluster/core/objects/pair-summary.ts";
-import { PRIMARY_REPORT_AGE_MAX_MS } from "../../cluster/core/guest/stale-report.ts";
-import { isColdState } from "../../cluster/core/guest/pair-view.ts";
+import { type CopyEvidence, evaluateCopy } from "./copy-state.ts";
+import type { ClusterNode, PairReport, Pod } from "../objects/cluster-objects.ts";
+import { listNodesOf } from "../objects/neighbours.ts";
+import { isNodeReady, isWorkingAgent } from "../objects/node-eligibility.ts";
+import { listLatestReports, type PairLike, summarizePair } from "../objects/pair-summary.ts";
+import { PRIMARY_REPORT_AGE_MAX_MS } from "./stale-report.ts";
+import { isColdState } from "./pair-view.ts";
 
 export type OnlyCopy = { readonly node: string; readonly state: "Running" | "Stopped" };
 
@@ -15,21 +16,31 @@ type NodeFacts = { readonly nodes: readonly ClusterNode[]; readonly agents: read
 
 export function listOnlyCopies(pair: PairLike, facts: NodeFacts, nowMs: number): readonly OnlyCopy[] {
   const { nodes, primary, isRedundant } = summarizePair(pair);
+  const evidence = readEvidence(pair, nowMs);
+  // An unknown copy is no substitute for the other one, but may itself be the only one.
+  const proven = listProvenCopies(pair, facts, nowMs);
+  return nodes
+    .filter((node) => evaluateCopy(node, evidence) !== "unusable")
+    .filter((node) => proven.every((other) => other === node))
+    .map((node) => ({ node, state: primary === undefined && isRedundant ? "Stopped" : "Running" }));
+}
+
+export function listProvenCopies(pair: PairLike, facts: NodeFacts, nowMs: number): readonly string[] {
+  const evidence = readEvidence(pair, nowMs);
+  return listNodesOf(pair).filter((node) => evaluateCopy(node, evidence) === "current" && isUp(node, facts));
+}
+
+function readEvidence(pair: PairLike, nowMs: number): CopyEvidence {
+  const { primary, isRedundant } = summarizePair(pair);
   const latest = listLatestReports(pair);
   const isStopped = primary === undefined && isRedundant;
   const report = latest.find(({ node }) => node === primary);
-  const evidence: CopyEvidence = {
+  return {
     reports: pair.status?.sides ?? [],
     term: latest[0]?.term ?? 0,
     owner: primary ?? latest.find(({ primaryNode }) => primaryNode !== undefined)?.primaryNode,
     run: isStopped ? "off" : readRun(report, isRedundant, nowMs),
   };
-  // An unknown copy is no substitute for the other one, but may itself be the only one.
-  const proven = nodes.filter((node) => evaluateCopy(node, evidence) === "current" && isUp(node, facts));
-  return nodes
-    .filter((node) => evaluateCopy(node, evidence) !== "unusable")
-    .filter((node) => proven.every((other) => other === node))
-    .map((node) => ({ node, state: isStopped ? "Stopped" : "Running" }));
 }
 
 function readRun(primary: PairReport | undefined, isInSync: boolean, nowMs: number): CopyEvidence["run"] {

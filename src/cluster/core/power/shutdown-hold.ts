@@ -1,0 +1,93 @@
+/**
+ * Site shutdown: holds a VM stopped from a UPS's warning until the power is back (api/site-shutdown.ts).
+ *
+ *   requested --VMs of a higher start order are off--> held --its nodes have rebooted, or the time is up--> request removed
+ *
+ * The VM starts only once the request is gone, so a node that turns up late cannot stop it a second time. Unlike other holds, this
+ * one does not check that the VM could start again: the alternative is a power loss.
+ */
+import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../../api/requests.ts";
+import {
+  hasShutdownRequest,
+  readShutdownRequest,
+  SHUTDOWN_CAUSE,
+  type ShutdownRequest,
+} from "../../../api/site-shutdown.ts";
+import { listSideHardware, type PairView } from "../guest/pair-view.ts";
+import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
+import { isSideDown, isStoppedBySpec, isStopRequested, readPower } from "../guest/power-view.ts";
+import { isNodeReady } from "../objects/node-eligibility.ts";
+import { hasLasted, hasPowerRequest, type PowerInput } from "./power-state.ts";
+
+export type ShutdownHold = {
+  /** Completes "the VM is stopped". */
+  readonly hold?: string | undefined;
+  readonly waitsFor?: string;
+  readonly outcomes: readonly { readonly action: Action; readonly event: PlannedEvent }[];
+};
+
+type HoldInput = Pick<PowerInput, "observed" | "view" | "request" | "autoRestart">;
+
+const REMOVAL = { tag: "clearRequest", annotation: powerAnnotations.stopUntilReboot } as const;
+
+export function planShutdownHold(input: HoldInput): ShutdownHold {
+  const { observed, view } = input;
+  const shutdown = readShutdownRequest(observed.protectedVm);
+  if (shutdown === undefined) {
+    return hasShutdownRequest(observed.protectedVm) ? refuseMalformed() : { outcomes: [] };
+  }
+  const hold = staysOff(input) ? undefined : `${SHUTDOWN_CAUSE}, or else until ${shutdown.until}`;
+  const cause = findEnd(input, shutdown);
+  if (cause !== undefined) {
+    const event = { type: "Normal", reason: "ShutdownEnded", message: `the shutdown has ended: ${cause}` } as const;
+    return { hold: isStopRequested(view) ? hold : undefined, outcomes: [{ action: REMOVAL, event }] };
+  }
+  const awaited = isStopRequested(view) ? undefined : findEarlierStop(observed, shutdown);
+  return awaited === undefined
+    ? { hold, outcomes: [] }
+    : { outcomes: [], waitsFor: `${awaited}, which stops before it (spec.start)` };
+}
+
+function refuseMalformed(): ShutdownHold {
+  const message = `${REMOVAL.annotation} must be JSON with at, until and bootIds: use kubectl twinrun stop --all`;
+  const action = { ...REMOVAL, resultAnnotations: { [POWER_ERROR_ANNOTATION]: message } };
+  return { outcomes: [{ action, event: { type: "Warning", reason: "PowerRefused", message } }] };
+}
+
+/** Such a VM needs no hold, and its status must not promise a start. */
+const staysOff = ({ observed, view, autoRestart }: HoldInput): boolean =>
+  isStoppedBySpec(observed) || (readPower(view).stoppedBy !== undefined && autoRestart === undefined);
+
+function findEnd({ observed, view, request }: HoldInput, { until, bootIds }: ShutdownRequest): string | undefined {
+  if (request.action === "start" || hasPowerRequest(observed, requestAnnotations.start)) {
+    return "a start was requested";
+  }
+  const rebooted = listRebooted(observed, bootIds);
+  if (rebooted.length > 0) {
+    return `${rebooted.join(" and ")} rebooted`;
+  }
+  return observed.nowMs < Date.parse(until) || (isStopRequested(view) && isOnBattery(view))
+    ? undefined
+    : `its nodes have not rebooted by ${until}`;
+}
+
+/** Empty while a node is still up in its old boot, because it may be about to lose power. One that is down may never return. */
+function listRebooted({ nodes }: Observed, bootIds: ShutdownRequest["bootIds"]): readonly string[] {
+  const up = nodes.filter((node) => Object.hasOwn(bootIds, node.metadata.name) && isNodeReady(node));
+  const isOld = up.some(({ metadata, status }) => status?.nodeInfo?.bootID === bootIds[metadata.name]);
+  return isOld ? [] : up.map(({ metadata }) => metadata.name);
+}
+
+const isOnBattery = ({ sides }: PairView): boolean =>
+  sides.some((side) => !isSideDown(side) && listSideHardware(side).some(({ code }) => code === "OnBattery"));
+
+/** Names a VM that starts after this one, and so may still need it. */
+function findEarlierStop(observed: Observed, { at }: ShutdownRequest): string | undefined {
+  const { order, waitSeconds } = observed.protectedVm.spec.start;
+  if (hasLasted(at, waitSeconds, observed) || hasPowerRequest(observed, powerAnnotations.forceStop)) {
+    return undefined;
+  }
+  return observed.neighbours
+    .filter(({ protectedVm }) => (protectedVm.spec?.start?.order ?? 0) > order && hasShutdownRequest(protectedVm))
+    .find(({ pair }) => pair !== undefined && pair.spec?.power?.state !== "Off")?.protectedVm.metadata.name;
+}

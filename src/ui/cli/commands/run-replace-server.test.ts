@@ -1,0 +1,239 @@
+/** The plugin's commands for lost servers and power failures, against a fake API server. */
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/globals";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { buildSampleCluster, changeSample, findSample } from "../../../../test/console/sample-clusters.ts";
+import { FakeApiServer, type FakeObject } from "../../../../test/fixtures/cluster/fake-api-server.ts";
+import { buildLocalClaim, loseServer } from "../../../../test/fixtures/ui/lost-server.ts";
+import { buildRetiredVolume } from "../../../../test/fixtures/ui/retired-volumes.ts";
+import { readShutdownRequest } from "../../../api/site-shutdown.ts";
+import { plainPalette } from "../../../lib/colors.ts";
+import { readPath, readText } from "../../../lib/json-merge.ts";
+import { run } from "../run.ts";
+import type { Terminal } from "../shell/terminal.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "twinrun-replace-"));
+const kubeconfig = join(directory, "config");
+let api: FakeApiServer;
+
+beforeAll(async () => {
+  api = await FakeApiServer.open({ "": "alice" });
+  const config = {
+    "current-context": "lab",
+    contexts: [{ name: "lab", context: { cluster: "lab", user: "alice", namespace: "shop" } }],
+    clusters: [{ name: "lab", cluster: { server: api.url.origin } }],
+    users: [{ name: "alice", user: {} }],
+  };
+  writeFileSync(kubeconfig, JSON.stringify(config));
+});
+afterAll(async () => {
+  await api.close();
+  rmSync(directory, { recursive: true });
+});
+function reset(): void {
+  api.clear();
+  api.put(...buildSampleCluster({ nowMs: Date.now() }));
+  loseServer(api);
+}
+beforeEach(reset);
+
+/** `onProgress` is called while the command waits. */
+async function twinrun(line: string, onProgress: () => void = () => undefined) {
+  let text = "";
+  const log = (each: string): void => void (text += `${each}\n`);
+  const print = (lines: readonly string[]): void => lines.forEach(log);
+  const showProgress = onProgress as Terminal["showProgress"];
+  const terminal = { paint: plainPalette, stderrPaint: plainPalette, print, log, showProgress } as Terminal;
+  const context = { terminal, environment: { KUBECONFIG: kubeconfig }, ownVersion: "0.4.0" };
+  const status = await run(line.split(" "), { ...context, signal: new AbortController().signal });
+  return { isOk: status === 0, text };
+}
+
+const failure = (text: string): object => ({ isOk: false, text: expect.stringContaining(text) });
+const isWrite = ({ method, path }: { method: string; path: string }): boolean =>
+  method !== "GET" && !path.includes("selfsubject");
+const listNames = (kind: string): readonly string[] =>
+  api.objects.flatMap((each) => (each.kind === kind ? [each.metadata.name] : []));
+const readRevocation = (): string | undefined =>
+  readText(findSample(api, "ConfigMap", "twinrun-revoked"), "data", "node.node-c");
+
+describe("replace-server", () => {
+  const STEP = "replace-server node-c --yes --no-wait";
+
+  function expectReplaced(): void {
+    expect(listNames("PersistentVolume")).toEqual(expect.arrayContaining(["pv-tools", "pv-wiki", "pv-web-copy"]));
+    expect(listNames("PersistentVolume")).not.toContain("pv-web-disk");
+    expect(findSample(api, "PersistentVolumeClaim", "web-disk")).toEqual(
+      expect.objectContaining({
+        metadata: expect.objectContaining({ annotations: { "meta.helm.sh/release-name": "shop" } }),
+        spec: { storageClassName: "local", resources: { requests: { storage: "10Gi" } } },
+      }),
+    );
+    expect(Date.now() - Date.parse(readRevocation() ?? "")).toBeLessThan(60_000);
+  }
+
+  test("shows its plan, and changes nothing without a confirmation", async () => {
+    const { text } = await twinrun("replace-server node-c --dry-run");
+    expect(text).toContain("shop/web has a current copy on node-b.");
+    expect(text).toContain("Claim shop/web-disk (volume pv-web-disk) is deleted, and created again empty.");
+    expect(text).toMatch(/^Claim shop\/tools .* It is not deleted/m);
+    expect(text).toMatch(/these labels: .*rack=2/);
+    expect(await twinrun("replace-server node-c")).toEqual(failure("pass --yes"));
+    expect(api.requests.filter(isWrite)).toEqual([]);
+  });
+
+  test("removes a lost server, and only its replicas' volumes", async () => {
+    expect(await twinrun("replace-server node-c --yes")).toMatchObject({ isOk: true });
+    expect(listNames("Node")).not.toContain("node-c");
+    expectReplaced();
+  });
+
+  test.each([1, 2, 3, 4, 5, 6, 7])("can be repeated after write %d has failed", async (failing) => {
+    api.admit = (request) =>
+      isWrite(request) && api.requests.filter(isWrite).length === failing ? "interrupted" : undefined;
+    const results = [await twinrun(STEP), await twinrun(STEP), await twinrun(STEP), await twinrun(STEP)];
+    expect(results).toContainEqual(failure("interrupted"));
+    expect(results.at(-1)?.text).toContain("the old node-c is removed");
+    expectReplaced();
+  });
+
+  test("a repetition leaves a new server of the same name alone", async () => {
+    const old = findSample(api, "Node", "node-c");
+    await twinrun(STEP);
+    const revoked = readRevocation();
+    api.put({ ...old, metadata: { ...old.metadata, uid: "new" } });
+    expect((await twinrun("replace-server node-c --yes")).text).toContain("A new node-c has joined");
+    expect(listNames("Node")).toContain("node-c");
+    expect(readRevocation()).toBe(revoked);
+    expectReplaced();
+  });
+
+  test("a volume stays for as long as a pod holds its claim", async () => {
+    const claim = findSample(api, "PersistentVolumeClaim", "web-disk");
+    await twinrun(STEP);
+    api.put(claim);
+    changeSample(api, "PersistentVolumeClaim", "web-disk", {
+      metadata: { deletionTimestamp: new Date().toISOString() },
+    });
+    expect((await twinrun(STEP)).text).toContain("waiting for Kubernetes to remove the pods of node-c");
+    expect(listNames("PersistentVolume")).toContain("pv-web-disk");
+  });
+
+  test("--to changes the placement, and a revocation of all certificates stays", async () => {
+    const metadata = { namespace: "twinrun", name: "twinrun-revoked" };
+    api.put({ apiVersion: "v1", kind: "ConfigMap", metadata, data: { "node.node-c": "all" } } as FakeObject);
+    expect((await twinrun("replace-server node-c --to node-e --yes")).text).toContain("There is no node node-e yet.");
+    expect(readPath(findSample(api, "ProtectedVM", "web"), "spec", "placement")).toMatchObject({
+      nodes: ["node-e", "node-b"],
+      preferredNode: "node-e",
+    });
+    expect(listNames("PersistentVolumeClaim")).not.toContain("web-disk");
+    expect(readRevocation()).toBe("all");
+  });
+
+  test("a retired volume is marked on a lost server, and blocks a working one", async () => {
+    api.put(...buildLocalClaim("old", "node-c"));
+    const retired = { ...buildRetiredVolume("old"), uid: "uid-of-old", node: "node-c", reason: "Diverged" };
+    changeSample(api, "ProtectedVM", "web", { status: { retiredVolumes: [retired] } });
+    expect((await twinrun("replace-server node-c --dry-run")).text).toMatch(/shop\/old .* data that the VM LACKS/);
+    changeSample(api, "Node", "node-c", { status: { conditions: [{ type: "Ready", status: "True" }] } });
+    expect(await twinrun(STEP)).toEqual(failure("kubectl twinrun retired release web -n shop old"));
+  });
+
+  test.each([
+    ["node-x", "there is no node node-x"],
+    ["node-b", "shop/web is not known to have a current copy without node-b"],
+    ["node-c --to node-b", "--to must not be node-b"],
+    ["node-c --to A_B", "--to must be the name of a node"],
+    ["node-c --system-namespace other", "set --system-namespace"],
+  ])("%s is refused", async (args, message) => {
+    expect(await twinrun(`replace-server ${args} --yes`)).toEqual(failure(message));
+    expect(api.requests.filter(isWrite)).toEqual([]);
+  });
+});
+
+describe("stop --all", () => {
+  const listVms = (): readonly FakeObject[] => api.objects.filter(({ kind }) => kind === "ProtectedVM");
+  const reportStopped = (): void =>
+    listVms().forEach(({ metadata }) =>
+      changeSample(api, "ProtectedVM", metadata.name, { status: { power: { phase: "Stopped", message: "" } } }),
+    );
+
+  test("requests the stop in reverse start order, and waits for it", async () => {
+    changeSample(api, "ProtectedVM", "web", { spec: { start: { order: 2 } } });
+    changeSample(api, "Node", "node-b", { status: { nodeInfo: { bootID: "first" } } });
+    expect((await twinrun("stop --all -A --yes --timeout 4m", reportStopped)).text).toMatch(/^\d VMs stopped$/m);
+    expect(api.requests.find(isWrite)?.path).toContain("/protectedvms/web");
+    const { at = "", until = "", bootIds } = readShutdownRequest(findSample(api, "ProtectedVM", "web") as never) ?? {};
+    expect([Date.parse(until) - Date.parse(at), bootIds?.["node-b"]]).toEqual([9 * 60_000, "first"]);
+    expect(JSON.stringify(api.requests.filter(isWrite))).not.toContain("runState");
+    await twinrun("start --all -A --no-wait");
+    expect(JSON.stringify(listVms())).not.toContain("bootIds");
+  });
+
+  test("a request that fails does not keep the other VMs running", async () => {
+    api.admit = (request) => (isWrite(request) && request.path.includes("/ledger") ? "denied" : undefined);
+    expect(await twinrun("stop --all -A --yes", reportStopped)).toEqual(failure("the request for bank/ledger failed"));
+    expect(JSON.stringify(findSample(api, "ProtectedVM", "web"))).toContain("bootIds");
+  });
+
+  test.each([
+    ["stop", "either the name of a VM or --all"],
+    ["stop web --all", "either the name of a VM or --all"],
+    ["stop web --for 5m", "--for needs --all"],
+    ["stop --all --for 1s", "--for must be between"],
+    ["stop --all", "pass --yes"],
+  ])("%s is refused", async (line, message) => {
+    expect(await twinrun(line)).toEqual(failure(message));
+    expect(api.requests.filter(isWrite)).toEqual([]);
+  });
+});
+
+describe("overrides on a node", () => {
+  /** Returns the commands that are run in pods. Each prints `output`. */
+  function serveCommands(output: object): readonly string[] {
+    const commands: string[] = [];
+    api.onStream = (_, query) => (socket) => {
+      commands.push(query.getAll("command").join(" "));
+      socket.send(Buffer.from(`\u0001${JSON.stringify(output)}`));
+      socket.send(Buffer.from('\u0003{"status":"Success"}'));
+      socket.close();
+    };
+    return commands;
+  }
+
+  beforeEach(() => {
+    const labels = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "pair-store" };
+    const metadata = { namespace: "twinrun", name: "twinrun-quorum-x", labels };
+    api.put({
+      apiVersion: "v1",
+      kind: "Pod",
+      metadata,
+      spec: { nodeName: "node-b" },
+      status: { phase: "Running" },
+    } as FakeObject);
+  });
+
+  test("force-sole needs a waiting store and a confirmation", async () => {
+    serveCommands({ standing: "Paired", leader: "node-c" });
+    expect(await twinrun("pair force-sole node-b --yes")).toEqual(failure("needs no override"));
+    expect(await twinrun("pair force-sole node-a --yes")).toEqual(failure("there is one on node-b"));
+    const commands = serveCommands({ standing: "Waiting", peerNode: "node-c" });
+    expect(await twinrun("pair force-sole node-b")).toEqual(failure("If node-c still runs"));
+    expect(commands.join()).not.toContain("force-sole");
+    expect((await twinrun("pair force-sole node-b --yes")).text).toContain("shop/web on node-b: ");
+    expect(commands.at(-1)).toBe("node src/main/pair.ts force-sole --confirm --directory=/var/lib/twinrun-pair");
+  });
+
+  test("accept-content is for a replica of a VM that does not run", async () => {
+    const commands = serveCommands({});
+    changeSample(api, "Pod", "twinrun-agent-node-b", { status: { phase: "Running" } });
+    expect(await twinrun("accept-content web node-a --yes")).toEqual(failure("web has no replica on node-a"));
+    expect(await twinrun("accept-content web node-b --yes")).toEqual(failure("web is running"));
+    changeSample(api, "ProtectedVM", "web", { status: { conditions: [{ type: "Running", status: "False" }] } });
+    expect(await twinrun("accept-content web node-b")).toEqual(failure("OVERWRITE"));
+    expect(await twinrun("accept-content web node-b --yes")).toMatchObject({ isOk: true });
+    expect(commands).toEqual(["node src/main/accept-content.ts --vm=web-0a1b2c3d --node=node-b"]);
+  });
+});

@@ -1,0 +1,157 @@
+/** The state of a server that is to be replaced, and the conditions under which it may go; see server-replacement.ts. */
+import { formatForceOwnerCommand } from "../../api/remedies.ts";
+import { formatReleaseCommand, type RetiredVolume } from "../../api/retired-volumes.ts";
+import { listProvenCopies } from "../../cluster/core/guest/only-copies.ts";
+import type { Pod } from "../../cluster/core/objects/cluster-objects.ts";
+import { listNodesOf } from "../../cluster/core/objects/neighbours.ts";
+import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
+import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
+import { needsDecision } from "../../cluster/core/objects/retired-views.ts";
+import { findMigration, type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import {
+  findPairOf,
+  formatObjectName,
+  listServerVolumes,
+  listPendingRemovals,
+  type ServerVolume,
+  type PendingRemoval,
+  type VolumeFacts,
+} from "./server-volumes.ts";
+import { findVmState } from "./vm-state.ts";
+
+export type ServerFacts = VolumeFacts & {
+  readonly name: string;
+  /** The name of the new server, if it differs. */
+  readonly to: string | undefined;
+  readonly nodes: readonly Node[];
+  readonly agents: readonly Pod[];
+  /** Undefined without the ConfigMap. */
+  readonly revocations: Readonly<Record<string, string>> | undefined;
+  readonly systemNamespace: string;
+  readonly nowMs: number;
+};
+
+export type OldServer = {
+  readonly node: Node | undefined;
+  /** A new server has the name already, so only the rest of an earlier run is left to do. */
+  readonly hasSuccessor: boolean;
+  readonly isUp: boolean;
+  /** The VMs with a replica or a volume there. */
+  readonly vms: readonly ProtectedVmView[];
+  /** The volumes whose removal has yet to begin. */
+  readonly removable: readonly ServerVolume[];
+  readonly foreign: readonly ServerVolume[];
+  readonly pending: readonly PendingRemoval[];
+};
+
+/** `nodeUid` identifies the old server once the user has confirmed. */
+export function viewOldServer(facts: ServerFacts, nodeUid?: string): OldServer {
+  const { name } = facts;
+  const node = facts.nodes.find(({ metadata }) => metadata.name === name);
+  const pending = listPendingRemovals(facts, name);
+  const oldUid = nodeUid ?? pending[0]?.removal.nodeUid ?? node?.metadata.uid;
+  if (node !== undefined && node.metadata.uid !== oldUid) {
+    return { node: undefined, hasSuccessor: true, isUp: false, vms: [], removable: [], foreign: [], pending };
+  }
+  const local = listServerVolumes(facts, name, node).filter(
+    ({ volume }) => !pending.some((each) => each.volume === volume),
+  );
+  const removable = local.filter(({ use }) => use !== "foreign");
+  return {
+    node,
+    hasSuccessor: false,
+    isUp: isNodeReady(node) || facts.pairs.some((pair) => isInSyncOn(facts, pair)),
+    vms: facts.vms.filter((vm) => hasReplicaThere(facts, vm) || removable.some((each) => each.vm === vm)),
+    removable,
+    foreign: local.filter(({ use }) => use === "foreign"),
+    pending,
+  };
+}
+
+const hasReplicaThere = (facts: ServerFacts, vm: ProtectedVmView): boolean =>
+  listNodesOf(findPairOf(facts, vm)).includes(facts.name);
+
+/** A node that is only cut off from the API server is not Ready either, but its peers still replicate to it. */
+function isInSyncOn({ name }: ServerFacts, pair: GuestPairView): boolean {
+  const { nodes, primary = name, isRedundant } = summarizePair(pair);
+  return nodes.includes(name) && primary !== name && isRedundant;
+}
+
+/** Only a replica that stays on the server's name needs the user's claim again. */
+export const needsSuccessor = (facts: ServerFacts, { use, vm }: ServerVolume): boolean =>
+  use === "userClaim" && facts.to === undefined && vm !== undefined && hasReplicaThere(facts, vm);
+
+/** The retired volumes there that may have data which no replica has. */
+export const listUnreleased = ({ removable }: OldServer): readonly RetiredVolume[] =>
+  removable.flatMap(({ retired }) => (retired !== undefined && needsDecision(retired) ? [retired] : []));
+
+/** A patch of `spec.placement` that names the new server instead of the old one; undefined if nothing changes. */
+export function renamePlacement({ name, to }: ServerFacts, { spec }: ProtectedVmView): Json | undefined {
+  const { nodes, preferredNode } = spec?.placement ?? {};
+  const patch = {
+    ...(nodes?.includes(name) === true && { nodes: nodes.map((node) => (node === name ? to : node)) }),
+    ...(preferredNode === name && { preferredNode: to }),
+  };
+  return to === undefined || Object.keys(patch).length === 0 ? undefined : patch;
+}
+
+export function findCurrentCopy(facts: ServerFacts, vm: ProtectedVmView): string | undefined {
+  const pair = findPairOf(facts, vm);
+  return pair && listProvenCopies(pair, facts, facts.nowMs).find((node) => node !== facts.name);
+}
+
+/** Once the Node and the claims are deleted, no VM has anything left to lose there. */
+export function findReplacementBlocker(facts: ServerFacts, server: OldServer): string | undefined {
+  const vms = server.node === undefined && server.removable.length === 0 ? [] : server.vms;
+  return (
+    findNodeBlocker(facts, server) ??
+    vms.map((vm) => findCopyBlocker(facts, server, vm)).find((each) => each !== undefined) ??
+    findRetiredBlocker(facts, server)
+  );
+}
+
+const hasControlPlane = ({ metadata }: Node): boolean =>
+  metadata.labels?.["node-role.kubernetes.io/control-plane"] !== undefined;
+
+function findNodeBlocker({ name, to = "", nodes, vms }: ServerFacts, { node }: OldServer): string | undefined {
+  if (node !== undefined && hasControlPlane(node) && nodes.filter(hasControlPlane).length === 1 && isNodeReady(node)) {
+    return `${name} has the only control plane, so nothing could continue once it is off: add another one first`;
+  }
+  const onBoth = vms.find(({ spec }) => [name, to].every((each) => spec?.placement?.nodes?.includes(each) === true));
+  return onBoth && `--to must not be ${to}, which has the other replica of ${formatObjectName(onBoth)}`;
+}
+
+/** A standby that was in sync when the server fell silent counts only once it has taken over. */
+function findCopyBlocker(facts: ServerFacts, { isUp }: OldServer, vm: ProtectedVmView): string | undefined {
+  const { name } = facts;
+  const pair = findPairOf(facts, vm);
+  const isOwner = pair !== undefined && summarizePair(pair).primary === name;
+  const awaitsFailover = isOwner && !isUp;
+  if (findCurrentCopy(facts, vm) !== undefined && !awaitsFailover && findMigration(vm) === undefined) {
+    return undefined;
+  }
+  const other = listNodesOf(pair).find((node) => node !== name) ?? "NODE";
+  const names = `${vm.metadata.name} -n ${vm.metadata.namespace ?? ""}`;
+  const remedy =
+    findVmState(vm) === "Stopped"
+      ? `start it first (kubectl twinrun start ${names})`
+      : !awaitsFailover
+        ? `wait until its replica on ${other} is current (kubectl twinrun describe ${names})`
+        : `wait for its failover; or, if it stays down and ${name} is off for good, accept the loss of its last writes: ` +
+          formatForceOwnerCommand(vm.metadata, other);
+  return `${formatObjectName(vm)} is not known to have a current copy without ${name}: ${remedy}`;
+}
+
+/** While the server works, its retired volumes can still be exported. */
+function findRetiredBlocker({ name }: ServerFacts, { isUp, removable }: OldServer): string | undefined {
+  const { vm, retired } =
+    removable.find((each) => isUp && each.retired !== undefined && needsDecision(each.retired)) ?? {};
+  return (
+    vm &&
+    retired &&
+    `the retired volume ${retired.claim} on ${name} may have data that ${formatObjectName(vm)} lacks: export it if you need ` +
+      `it, and release it (${formatReleaseCommand(vm.metadata, [retired.claim])})`
+  );
+}

@@ -1,0 +1,132 @@
+/** What the replacement of a server will do, as the user sees and confirms it; see server-replacement.ts. */
+import { MAINTENANCE_ANNOTATION } from "../../api/requests.ts";
+import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
+import { needsDecision } from "../../cluster/core/objects/retired-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { ReplacementBasis } from "../api/console-protocol.ts";
+import { decideMaintenanceStart } from "./node-maintenance.ts";
+import {
+  findCurrentCopy,
+  findReplacementBlocker,
+  listUnreleased,
+  needsSuccessor,
+  type OldServer,
+  renamePlacement,
+  type ServerFacts,
+  viewOldServer,
+} from "./server-checks.ts";
+import { formatObjectName, type ServerVolume } from "./server-volumes.ts";
+
+export type ReplacementOffer =
+  | { readonly tag: "refused"; readonly message: string }
+  | { readonly tag: "possible"; readonly confirmation: ConfirmationPrompt; readonly basis: ReplacementBasis };
+
+export function offerReplacement(facts: ServerFacts): ReplacementOffer {
+  const { name, nowMs } = facts;
+  const server = viewOldServer(facts);
+  const refusal = server.hasSuccessor ? undefined : findRefusal(facts, server);
+  if (refusal !== undefined) {
+    return { tag: "refused", message: refusal };
+  }
+  const explains = server.hasSuccessor
+    ? [
+        `A new ${name} has joined, and stays as it is. Volumes of the old one that are still to be deleted: ${server.pending.length}.`,
+      ]
+    : [...explainServer(facts, server), ...explainVolumes(facts, server), ...explainSuccessor(facts, server)];
+  const retiredUids = listUnreleased(server).map(({ uid }) => uid);
+  return {
+    tag: "possible",
+    confirmation: { explains, asks: `Replace ${name}?`, word: name },
+    basis: { nodeUid: server.node?.metadata.uid ?? "", retiredUids, at: new Date(nowMs).toISOString() },
+  };
+}
+
+function findRefusal(facts: ServerFacts, server: OldServer): string | undefined {
+  const { name, nodes, pairs, revocations } = facts;
+  const { node, vms, removable, pending } = server;
+  if (
+    node === undefined &&
+    [...vms, ...removable, ...pending].length === 0 &&
+    revocations?.[`node.${name}`] === undefined
+  ) {
+    return `there is no node ${name}; there are ${nodes.map(({ metadata }) => metadata.name).join(", ")}`;
+  }
+  const maintenance = node && isNodeReady(node) ? decideMaintenanceStart({ node, nodes, pairs }) : undefined;
+  return findReplacementBlocker(facts, server) ?? (maintenance?.tag === "refused" ? maintenance.message : undefined);
+}
+
+function explainServer(facts: ServerFacts, { node, isUp, vms }: OldServer): readonly string[] {
+  const { name } = facts;
+  const explainVm = (vm: ProtectedVmView): string => {
+    const copy = findCurrentCopy(facts, vm);
+    const manual =
+      vm.spec?.failover?.reprotect === "Manual" ? " Set its failover.reprotect to Automatic afterwards." : "";
+    return `${formatObjectName(vm)} has ${copy === undefined ? "no known current copy" : `a current copy on ${copy}`}.${manual}`;
+  };
+  return [
+    isUp
+      ? `${name} is up. Its VMs switch over, and you are then asked to power it off. Nothing is deleted before that.`
+      : `${name} is down. Make sure that it is off, and never start it again with its disks.`,
+    ...vms.map(explainVm),
+    `Its certificates are revoked${node === undefined ? "" : ", and its Node is deleted"}.`,
+  ];
+}
+
+function explainVolumes(facts: ServerFacts, { removable, foreign }: OldServer): readonly string[] {
+  const nameOf = ({ claim, volume }: ServerVolume): string =>
+    claim === undefined
+      ? `Volume ${volume.metadata.name}`
+      : `Claim ${formatObjectName(claim)} (volume ${volume.metadata.name})`;
+  const explainRemoval = (each: ServerVolume): string =>
+    `${nameOf(each)} is deleted${needsSuccessor(facts, each) ? ", and created again empty" : ""}.` +
+    (each.retired && needsDecision(each.retired)
+      ? ` It is retired (${each.retired.reason}), and may have data that the VM LACKS.`
+      : "");
+  return [
+    ...removable.map(explainRemoval),
+    ...foreign.map(
+      (each) => `${nameOf(each)} is not replicated by Twinrun. It is not deleted, and its data does not move.`,
+    ),
+  ];
+}
+
+function explainSuccessor(facts: ServerFacts, { node }: OldServer): readonly string[] {
+  const { name, to, nodes, vms, revocations } = facts;
+  const renamed = vms.filter((vm) => renamePlacement(facts, vm) !== undefined).map(formatObjectName);
+  const isAbsent = to !== undefined && !nodes.some(({ metadata }) => metadata.name === to);
+  const successor = to ?? name;
+  const isBanned = Number.isNaN(Date.parse(revocations?.[`node.${successor}`] ?? "2000"));
+  return [
+    ...(renamed.length === 0
+      ? []
+      : [
+          `spec.placement gets ${successor} instead of ${name}; with GitOps, also change it in Git: ${renamed.join(", ")}.`,
+        ]),
+    ...(isAbsent ? [`There is no node ${to} yet.`] : []),
+    ...(isBanned
+      ? [
+          `All future certificates of ${successor} are revoked too: set its entry in the ConfigMap twinrun-revoked to a time.`,
+        ]
+      : []),
+    ...(node === undefined ? [] : explainSettings(node)),
+  ];
+}
+
+/** The Node has the only record of these. Kubernetes and KubeVirt set their own again, except for roles. */
+function explainSettings({ metadata: { labels = {}, annotations = {} } }: Node): readonly string[] {
+  const isAutomatic = (key: string): boolean =>
+    /^(?!node-role|topology[.]kub)([^/]*[.])?(kubernetes|kubevirt)[.]io\//.test(key);
+  const settings = {
+    labels: Object.entries(labels).filter(([key]) => !isAutomatic(key)),
+    annotations: Object.entries(annotations).filter(
+      ([key]) => key.startsWith("twinrun.dev/") && key !== MAINTENANCE_ANNOTATION,
+    ),
+  };
+  return Object.entries(settings).flatMap(([kind, entries]) =>
+    entries.length === 0
+      ? []
+      : [`The new server may need these ${kind}: ${entries.map((entry) => entry.join("=")).join(" ")}`],
+  );
+}

@@ -1,0 +1,136 @@
+/**
+ * Replacement of a server, for the CLI and the console. Each step follows from what the cluster shows, so it can be repeated.
+ *
+ *   up --maintenance, power-off--> down --revoke, delete the claims, then the Node--> gone --delete the volumes--> done
+ *
+ * Nothing is deleted while the server is up, or while a VM lacks a current copy on a working node. A server that still ran would
+ * also get a new certificate at once.
+ */
+import { REVOKED_CONFIG_MAP } from "../../api/revoked-config-map.ts";
+import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
+import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { ReplacementBasis } from "../api/console-protocol.ts";
+import { decideMaintenanceStart, encodeMaintenanceStart, evaluatePowerOff } from "./node-maintenance.ts";
+import type { WaitStep } from "./requests.ts";
+import {
+  findReplacementBlocker,
+  listUnreleased,
+  needsSuccessor,
+  type OldServer,
+  renamePlacement,
+  type ServerFacts,
+  viewOldServer,
+} from "./server-checks.ts";
+import { formatObjectName, planClaimRemoval, planVolumeRemoval, type ServerAction } from "./server-volumes.ts";
+
+export type ReplacementStep = WaitStep & { readonly actions: readonly ServerAction[] };
+
+const waiting = (message: string, actions: readonly ServerAction[] = []): ReplacementStep => ({
+  tag: "waiting",
+  message,
+  actions,
+});
+
+export function decideReplacementStep(facts: ServerFacts, basis: ReplacementBasis, by: string): ReplacementStep {
+  const server = viewOldServer(facts, basis.nodeUid);
+  if (server.hasSuccessor) {
+    return decideCleanup(facts, server);
+  }
+  const unconfirmed = listUnreleased(server).find(({ uid }) => !basis.retiredUids.includes(uid));
+  if (unconfirmed !== undefined) {
+    const message = `${unconfirmed.claim} on ${facts.name} was retired meanwhile: start again, to see what would be lost`;
+    return { tag: "refused", message, actions: [] };
+  }
+  const blocker = findReplacementBlocker(facts, server);
+  if (blocker !== undefined) {
+    return waiting(blocker); // It may pass by itself, as during a switchover.
+  }
+  if (server.isUp) {
+    return decideEvacuation(facts, server, by);
+  }
+  const actions = planRemoval(facts, server, basis);
+  if (server.node !== undefined || server.removable.length > 0) {
+    return waiting(`removing ${facts.name}`, actions);
+  }
+  const cleanup = decideCleanup(facts, server);
+  return { ...cleanup, actions: [...actions, ...cleanup.actions] };
+}
+
+function decideEvacuation(facts: ServerFacts, { node }: OldServer, by: string): ReplacementStep {
+  const { name, nodes, pairs, nowMs } = facts;
+  const powerOff = `power ${name} off now; the replacement continues once it is down`;
+  if (node === undefined || !isNodeReady(node)) {
+    return waiting(`${name} is not Ready, but its replicas are in sync: ${powerOff}`);
+  }
+  const snapshot = { node, nodes, pairs };
+  const decision = decideMaintenanceStart(snapshot);
+  if (decision.tag === "refused") {
+    return { ...decision, actions: [] };
+  }
+  if (findMaintenance(node) === undefined) {
+    const patch = encodeMaintenanceStart(node, { by, since: new Date(nowMs).toISOString(), reason: "replacement" });
+    const done = `began the maintenance of ${name}`;
+    return waiting(`evacuating ${name}`, [{ tag: "patch", target: { kind: "node", name }, patch, done }]);
+  }
+  const { mayBeSwitchedOff, message } = evaluatePowerOff(snapshot);
+  return waiting(mayBeSwitchedOff ? powerOff : message);
+}
+
+/** The Node goes last: for as long as it exists, no new server can be mistaken for the old one. */
+function planRemoval(facts: ServerFacts, server: OldServer, basis: ReplacementBasis): readonly ServerAction[] {
+  const { name } = facts;
+  const { node, removable } = server;
+  const removal = { tag: "remove", target: { kind: "node", name }, uid: basis.nodeUid } as const;
+  return [
+    ...planRevocation(facts, node === undefined ? Date.parse(basis.at) : facts.nowMs),
+    ...facts.vms.flatMap((vm) => planPlacement(facts, vm)),
+    ...removable.flatMap((each) =>
+      planClaimRemoval(each, { node: name, nodeUid: basis.nodeUid }, needsSuccessor(facts, each)),
+    ),
+    ...(node === undefined ? [] : [{ ...removal, done: `deleted Node ${name}` }]),
+  ];
+}
+
+/** An entry that is not a time revokes all certificates, and stays. */
+function planRevocation(
+  { name, revocations, systemNamespace, nowMs }: ServerFacts,
+  dueMs: number,
+): readonly ServerAction[] {
+  const before = revocations?.[`node.${name}`];
+  if (before !== undefined && !(Date.parse(before) < dueMs)) {
+    return [];
+  }
+  const metadata = { namespace: systemNamespace, name: REVOKED_CONFIG_MAP };
+  const data = { [`node.${name}`]: new Date(Math.max(nowMs, dueMs)).toISOString() };
+  const done = `revoked the certificates of ${name}`;
+  return [
+    ...(revocations === undefined
+      ? [{ tag: "create", object: { apiVersion: "v1", kind: "ConfigMap", metadata } } as const]
+      : []),
+    { tag: "patch", target: { kind: "configMap", ...metadata }, patch: { data }, done },
+  ];
+}
+
+function planPlacement(facts: ServerFacts, vm: ProtectedVmView): readonly ServerAction[] {
+  const placement = renamePlacement(facts, vm);
+  const { namespace, name, uid } = vm.metadata;
+  const patch = { metadata: { uid }, spec: { placement } };
+  const done = `placed ${formatObjectName(vm)} on ${facts.to ?? ""}`;
+  return placement === undefined
+    ? []
+    : [{ tag: "patch", target: { kind: "protectedVm", namespace, name }, patch, done }];
+}
+
+function decideCleanup({ name, to = name }: ServerFacts, { pending, hasSuccessor }: OldServer): ReplacementStep {
+  const held = pending.find(({ claim }) => claim !== undefined)?.claim;
+  if (pending.length > 0) {
+    const message =
+      held === undefined
+        ? `deleting the volumes of ${name}`
+        : `waiting for Kubernetes to remove the pods of ${name}, and then claim ${formatObjectName(held)}`;
+    return waiting(message, pending.flatMap(planVolumeRemoval));
+  }
+  const next = hasSuccessor ? "" : `; its VMs are protected again once ${to} is in the cluster, or another node fits`;
+  return { tag: "done", message: `the old ${name} is removed${next}`, actions: [] };
+}

@@ -1,0 +1,115 @@
+/** `stop --all` and `start --all`: the requests of a site shutdown, their prompt and their progress. */
+import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../api/requests.ts";
+import { hasShutdownRequest, isStoppedUntilReboot, type ShutdownRequest } from "../../api/site-shutdown.ts";
+import type { Node } from "../../cluster/core/objects/object-views.ts";
+import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { formatAge } from "../../lib/age.ts";
+import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import { listReplicaViews } from "./content-text.ts";
+import { explainStop, findUnmanaged, offerPower } from "./power-changes.ts";
+import type { WaitStep } from "./requests.ts";
+import { findVmState } from "./vm-state.ts";
+
+export type SiteChange = {
+  /** To be sent in this order. */
+  readonly patches: readonly { readonly vm: ProtectedVmView; readonly patch: Json }[];
+  readonly evaluate: (current: readonly ProtectedVmView[]) => WaitStep;
+};
+
+type ShutdownOffer = SiteChange & { readonly warnings: readonly string[]; readonly confirmation: ConfirmationPrompt };
+
+type ShutdownOptions = { readonly nowMs: number; readonly forMs: number; readonly isForced: boolean };
+
+const keyOf = ({ metadata }: ProtectedVmView): string => `${metadata.namespace ?? ""}/${metadata.name}`;
+const orderOf = ({ spec }: ProtectedVmView): number => spec?.start?.order ?? 0;
+const countVms = ({ length }: readonly unknown[]): string => `${length} VM${length === 1 ? "" : "s"}`;
+
+/** A VM waits only for those that have their request already, so the last one to start gets it first. */
+export function offerShutdown(
+  vms: readonly ProtectedVmView[],
+  nodes: readonly Node[],
+  options: ShutdownOptions,
+): ShutdownOffer {
+  const managed = vms.filter((vm) => findUnmanaged(vm) === undefined);
+  // One that is down has nothing to shut down, and its lost node would never confirm the stop.
+  const awaited = managed.filter((vm) => findVmState(vm) !== "Down");
+  return {
+    warnings: vms.flatMap((vm) => {
+      const problem = findUnmanaged(vm);
+      return problem === undefined ? [] : [`${keyOf(vm)} is not stopped, because it ${problem}`];
+    }),
+    confirmation: {
+      explains: [
+        `The VMs stop in reverse start order. ${explainStop(options.isForced)}`,
+        `They start again when their nodes have rebooted, or else after ${formatAge(options.forMs)}. VMs that were off stay off.`,
+      ],
+      asks: `Stop ${countVms(managed)}?`,
+    },
+    patches: managed
+      .toSorted((one, other) => orderOf(other) - orderOf(one))
+      .map((vm) => ({ vm, patch: encodeShutdown(vm, nodes, options) })),
+    evaluate: (current) => evaluateAll(awaited, current, evaluateStop, "stopped"),
+  };
+}
+
+function encodeShutdown(
+  vm: ProtectedVmView,
+  nodes: readonly Node[],
+  { nowMs, forMs, isForced }: ShutdownOptions,
+): Json {
+  const own = nodes.filter(({ metadata }) => listReplicaViews(vm).some(({ node }) => node === metadata.name));
+  const request: ShutdownRequest = {
+    at: new Date(nowMs).toISOString(),
+    until: new Date(nowMs + forMs).toISOString(),
+    bootIds: Object.fromEntries(own.map(({ metadata, status }) => [metadata.name, status?.nodeInfo?.bootID ?? ""])),
+  };
+  const annotations = {
+    [POWER_ERROR_ANNOTATION]: null,
+    [requestAnnotations.start]: null,
+    [powerAnnotations.stopUntilReboot]: JSON.stringify(request),
+    ...(isForced ? { [powerAnnotations.forceStop]: "true" } : {}),
+  };
+  return { metadata: { uid: vm.metadata.uid, annotations } };
+}
+
+function evaluateStop(vm: ProtectedVmView): WaitStep {
+  const { phase, message = "waiting for its turn" } = vm.status?.power ?? {};
+  if (phase === "Stopped") {
+    return { tag: "done", message };
+  }
+  return hasShutdownRequest(vm)
+    ? { tag: "waiting", message }
+    : { tag: "refused", message: "its shutdown was ended or has expired; check its events, and this host's clock" };
+}
+
+/** Starts only the VMs that the shutdown has stopped. */
+export function offerShutdownEnd(vms: readonly ProtectedVmView[]): SiteChange {
+  const requested = vms.filter(hasShutdownRequest);
+  const annotations = { [powerAnnotations.stopUntilReboot]: null };
+  const awaited = requested.filter(({ status }) => isStoppedUntilReboot(status?.power));
+  const evaluateStart = (vm: ProtectedVmView): WaitStep =>
+    isStoppedUntilReboot(vm.status?.power)
+      ? { tag: "waiting", message: "waiting for the operator" }
+      : offerPower(vm, vm.spec?.runState === "Paused" ? "pause" : "start").evaluate(vm);
+  return {
+    patches: requested.map((vm) => ({ vm, patch: { metadata: { uid: vm.metadata.uid, annotations } } })),
+    evaluate: (current) => evaluateAll(awaited, current, evaluateStart, "started"),
+  };
+}
+
+/** A failure is reported last, so that one VM does not end the wait for the others. */
+function evaluateAll(
+  awaited: readonly ProtectedVmView[],
+  current: readonly ProtectedVmView[],
+  evaluate: (vm: ProtectedVmView) => WaitStep,
+  outcome: string,
+): WaitStep {
+  const keys = new Set(awaited.map(keyOf));
+  const steps = current.filter((vm) => keys.has(keyOf(vm))).map((vm) => ({ key: keyOf(vm), ...evaluate(vm) }));
+  const done = steps.filter(({ tag }) => tag === "done");
+  const next = steps.find(({ tag }) => tag === "waiting") ?? steps.find(({ tag }) => tag === "refused");
+  return next === undefined
+    ? { tag: "done", message: `${countVms(done)} ${outcome}` }
+    : { tag: next.tag, message: `${done.length} of ${countVms(steps)} ${outcome}; ${next.key}: ${next.message}` };
+}

@@ -1,0 +1,28 @@
+/** Runs one of Twinrun's programs in a pod of the installation. */
+import type { PodView } from "../../cluster/core/objects/pod-views.ts";
+import { kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
+import type { DoctorContext } from "./doctor-context.ts";
+
+export type PodContext = Pick<DoctorContext, "cluster" | "call" | "systemNamespace">;
+
+export const listComponentPods = (context: PodContext, component: string): Promise<readonly PodView[]> =>
+  listObjects<PodView>(context, kinds.pod, {
+    namespace: context.systemNamespace,
+    labelSelector: `app.kubernetes.io/name=twinrun,app.kubernetes.io/component=${component}`,
+  });
+
+/** Resolves with the command's output. */
+export async function execInPod(
+  { cluster, systemNamespace: namespace, call }: PodContext,
+  { metadata }: PodView,
+  container: string,
+  command: readonly string[],
+): Promise<string> {
+  const stream = await cluster.openPodStream({ namespace, pod: metadata.name, container, command }, call);
+  const parts: Buffer[] = [];
+  stream.onOutput((part) => {
+    parts.push(Buffer.from(part));
+  });
+  await stream.ended;
+  return Buffer.concat(parts).toString("utf8");
+}

@@ -1,0 +1,172 @@
+/** `replace-server` with the operator: what it refuses, and that VMs are protected again on a server of the same name. */
+import { expect, test } from "@jest/globals";
+import type { Node } from "../../src/cluster/core/objects/object-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
+import { present } from "../../src/lib/assert.ts";
+import { readText } from "../../src/lib/json-merge.ts";
+import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
+import { offerReplacement } from "../../src/ui/core/server-plan.ts";
+import { decideReplacementStep } from "../../src/ui/core/server-replacement.ts";
+import type { ServerAction } from "../../src/ui/core/server-volumes.ts";
+import { findVmState } from "../../src/ui/core/vm-state.ts";
+import { SYSTEM } from "./cluster.ts";
+import { OperatorScenario } from "./scenario.ts";
+
+const KINDS = {
+  node: "Node",
+  protectedVm: "ProtectedVM",
+  configMap: "ConfigMap",
+  claim: "PersistentVolumeClaim",
+  dataVolume: "DataVolume",
+  volume: "PersistentVolume",
+};
+
+let scenario: OperatorScenario;
+
+const run = (commands: string): Promise<void> => scenario.run(commands.replaceAll(";", "\n"));
+const list = (kind: string) => scenario.cluster.listKind(kind);
+const listVms = (): readonly ProtectedVmView[] => scenario.listProtectedVms() as readonly ProtectedVmView[];
+const listStates = (): readonly string[] => listVms().map(findVmState);
+const listRunning = (): readonly unknown[] =>
+  scenario.cluster.volumes.listRunning().map(({ metadata }) => metadata.uid);
+
+/** Gives each claim that a VMI uses a volume on that VMI's node. */
+function bindClaims(): void {
+  const { cluster } = scenario;
+  for (const vmi of list("VirtualMachineInstance")) {
+    for (const { uid } of cluster.volumes.listOf(vmi)) {
+      const claim = list("PersistentVolumeClaim").find(({ metadata }) => metadata.uid === uid);
+      cluster.bindTo(present(claim, "its claim"), readText(vmi.status, "nodeName") ?? "");
+    }
+  }
+}
+
+/** The adopted VM db has the user's claim on node-a, and web has a template. Both run on node-a. */
+async function begin(): Promise<void> {
+  scenario = new OperatorScenario();
+  await run(
+    "node node-a; node node-b; vm db stopped lan tpm; apply db ref=db nodes=node-a,node-b; apply web nodes=node-a,node-b; wait 20",
+  );
+  expect(listStates()).toEqual(["Protected", "Protected"]);
+  bindClaims();
+}
+
+function readFacts(name: string): ServerFacts {
+  const revoked = list("ConfigMap").find(({ metadata }) => metadata.name === "twinrun-revoked");
+  return {
+    name,
+    to: undefined,
+    nodes: list("Node") as readonly Node[],
+    vms: listVms(),
+    pairs: list("GuestPair") as readonly GuestPairView[],
+    machines: list("VirtualMachine"),
+    // CDI's owner reference, which the simulation omits.
+    claims: list("PersistentVolumeClaim").map((claim) => {
+      const { name: owner, uid = "" } = scenario.cluster.get("DataVolume", claim.metadata)?.metadata ?? {};
+      const ownerReferences = owner === undefined ? [] : [{ apiVersion: "v1", kind: "DataVolume", name: owner, uid }];
+      return { ...claim, metadata: { ...claim.metadata, ownerReferences } };
+    }),
+    volumes: list("PersistentVolume"),
+    agents: list("Pod").filter(({ metadata }) => metadata.namespace === SYSTEM),
+    revocations: revoked && ((revoked as { data?: ServerFacts["revocations"] }).data ?? {}),
+    systemNamespace: SYSTEM,
+    nowMs: scenario.cluster.nowMs,
+  };
+}
+
+function perform(action: ServerAction): void {
+  const { cluster } = scenario;
+  if (action.tag === "create") {
+    cluster.put(action.object);
+    return;
+  }
+  const { kind, namespace = "", name } = action.target;
+  if (action.tag === "patch") {
+    cluster.patch(KINDS[kind], { namespace, name }, action.patch);
+    return;
+  }
+  cluster.erase(KINDS[kind], { namespace, name });
+  if (kind === "node") {
+    // As the garbage collectors of Kubernetes and KubeVirt do.
+    cluster.erase("Pod", { namespace: SYSTEM, name: `agent-${name}` });
+    list("VirtualMachineInstance")
+      .filter(({ status }) => status?.["nodeName"] === name)
+      .forEach(({ metadata }) => cluster.erase("VirtualMachineInstance", metadata));
+  }
+}
+
+function readRefusal(name: string): string | undefined {
+  const offer = offerReplacement(readFacts(name));
+  return offer.tag === "refused" ? offer.message : undefined;
+}
+
+/** Follows the command's instructions, and adds the new server. Returns the plan that was shown. */
+async function replace(name: string): Promise<string> {
+  const offer = offerReplacement(readFacts(name));
+  if (offer.tag === "refused") {
+    throw new Error(offer.message);
+  }
+  for (let seconds = 0; seconds < 120; seconds += 1) {
+    const { tag, message, actions } = decideReplacementStep(readFacts(name), offer.basis, "admin");
+    if (tag === "done") {
+      await run(`wait 10; power ${name} on; node ${name}; wait 40`);
+      return offer.confirmation.explains.join("\n");
+    }
+    expect(scenario.cluster.isOff(name) || actions.every((action) => action.tag === "patch")).toBe(true);
+    actions.forEach(perform);
+    await run(
+      message.startsWith(`power ${name} off`) && !scenario.cluster.isOff(name) ? `power ${name} off` : "wait 1",
+    );
+  }
+  throw new Error(decideReplacementStep(readFacts(name), offer.basis, "admin").message);
+}
+
+test("both servers are replaced in turn, one after a power loss and one as planned, and no VM reboots", async () => {
+  await begin();
+  const starts: string[] = [];
+  scenario.cluster.volumes.onStart = (_, how) => void starts.push(how);
+  await run("power node-a off; wait 15");
+  const running = listRunning();
+  expect(await replace("node-a")).toMatch(/^Claim shop\/db-disk .* is deleted, and created again empty/m);
+  expect(listStates()).toEqual(["Protected", "Protected"]);
+  expect(listRunning()).toEqual(running);
+  expect(readFacts("node-a").volumes.filter((each) => JSON.stringify(each).includes("node-a"))).toEqual([]);
+  bindClaims();
+  expect(await replace("node-b")).toContain("node-b is up");
+  expect(listStates()).toEqual(["Protected", "Protected"]);
+  expect(listVms().map(({ status }) => status?.primary?.node)).toEqual(["node-a", "node-a"]);
+  expect(starts).toEqual(["resume", "resume", "resume", "resume"]);
+  expect(Object.keys(readFacts("node-a").revocations ?? {})).toEqual(["node.node-a", "node.node-b"]);
+});
+
+test("a server with the only current copy is refused until a user gives up its last writes", async () => {
+  await begin();
+  await run("power node-b off; wait 15");
+  expect(readRefusal("node-a")).toMatch(/shop\/db is not known to have a current copy without node-a: wait until/);
+  await run("power node-a off; power node-b on; wait 100");
+  expect(readRefusal("node-a")).toContain("kubectl twinrun failover db -n shop --force-owner node-b");
+  await run("force db node-b; force web node-b; wait 30");
+  await replace("node-a");
+  expect(listStates()).toEqual(["Protected", "Protected"]);
+});
+
+test("a standby that cannot take over does not count as a current copy", async () => {
+  await begin();
+  await run("quorum off; power node-a off; wait 10");
+  expect(readRefusal("node-a")).toContain("wait for its failover");
+});
+
+test.each(["node-a", "node-b"])("VMs that were stopped in sync start after %s is replaced", async (node) => {
+  await begin();
+  await run("twinrun stop db; twinrun stop web; wait 20");
+  await replace(node);
+  await run("twinrun start db; twinrun start web; wait 100");
+  expect(listStates()).toEqual(["Protected", "Protected"]);
+  expect(listVms().map(({ status }) => status?.primary?.node)).not.toContain(node);
+});
+
+test("a VM that was not stopped in sync has to be started first", async () => {
+  await begin();
+  await run("unclean-stops; twinrun stop web; wait 20");
+  expect(readRefusal("node-a")).toContain("start it first (kubectl twinrun start web -n shop)");
+});
