@@ -286,7 +286,7 @@ export const PROTECTED_VM_REASONS = {
   ],
   /** Affinity and anti-affinity to other guests. */
   PlacementMet: [
-    /** The guest runs with its group, and its anti-affinity rules are met. */
+    /** The replicas match the spec, the guest runs with its group, and its anti-affinity rules are met. */
     "Met",
     /** The guest has no sides yet. */
     "NotPlaced",
@@ -294,6 +294,8 @@ export const PROTECTED_VM_REASONS = {
     "GroupScattered",
     /** The guest shares a node with another one, in violation of an anti-affinity rule. */
     "NotApart",
+    /** A replica is on a node that the placement excludes, or in another storage class than the spec names. */
+    "ReplicaDiffers",
   ],
   /** Age of the vault's latest recovery point against the DRPolicy's RPO. */
   RecoveryPointFresh: [

@@ -138,7 +138,7 @@ const sideStorage = struct({
 const storage = struct({
   first: sideStorage.prefault({}).describe("Volumes of the replica on which the VM is started."),
   second: sideStorage.prefault({}).describe("Volumes of the other replica."),
-}).describe("How volumes of the two replicas are created. Volumes that exist already are not changed.");
+}).describe("How volumes of the two replicas are created. An edit of its storage class moves a replica.");
 
 const failover = struct({
   detectionTimeoutMs: detectionTimeoutMs.optional(),

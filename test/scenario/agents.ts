@@ -16,12 +16,13 @@ import { SimulatedMachines } from "./machines.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
 import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignment.ts";
+import { isRequestOutdated } from "../../src/agent/core/role-request.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isPairPending } from "../../src/cluster/core/objects/guest-notes.ts";
 import type { PowerRequest } from "../../src/replication/core/assignment.ts";
 import { SimulatedSnapshots } from "./snapshots.ts";
 import { SimulatedRenewals } from "./renewals.ts";
-import { SimulatedReplica } from "./replicas.ts";
+import { type EngineEnvironment, SimulatedReplica } from "./replicas.ts";
 import type { Volume } from "./volumes.ts";
 import { listRetiredRequests } from "../../src/agent/core/retired-requests.ts";
 import { isColdState } from "../../src/cluster/core/guest/pair-view.ts";
@@ -50,6 +51,8 @@ type Side = {
   state: string;
   hasGuest: boolean;
   ended: boolean;
+  /** The VMI in which the VM was started last. */
+  startedIn?: Pick<ClusterObject, "metadata"> | undefined;
   /** The uid of the VMI in which a standby has a complete state. */
   holds?: string | undefined;
   /** The volumes hold the end of a clean stop. */
@@ -182,9 +185,16 @@ export class SimulatedAgents {
 
   /** A node stores what it knows of a replica under the name of its VMI. */
   replicaOf(guest: string, node: string): SimulatedReplica {
-    const sides = this.#cluster.listPairs().find(({ spec }) => spec.guest === guest)?.spec.sides;
-    const key = encodeReplicaKey(guest, node, sides?.find((side) => side.node === node)?.vmi);
-    const environment = { iso: () => this.#cluster.iso(), isEarlier: () => this.engines === "earlier" };
+    const pair = this.#cluster.listPairs().find(({ spec }) => spec.guest === guest);
+    const key = encodeReplicaKey(guest, node, pair && this.#nameVmi(pair, node));
+    const environment: EngineEnvironment = {
+      iso: () => this.#cluster.iso(),
+      isEarlier: () => this.engines === "earlier",
+      listGenerations: () =>
+        [...this.#replicas].flatMap(([other, each]) =>
+          other.startsWith(`${guest} ${node} `) ? [each.usedGeneration] : [],
+        ),
+    };
     const replica = this.#replicas.get(key) ?? new SimulatedReplica(guest, node, environment);
     this.#replicas.set(key, replica);
     return replica;
@@ -373,6 +383,7 @@ export class SimulatedAgents {
     return (
       spec.sides.some((side) => side.node === node) &&
       !this.#stopped.has(node) &&
+      !isRequestOutdated(assign(pair, node).request, known?.term ?? 0) &&
       (known === undefined || [known.owner, known.peer].includes(node)) &&
       (assign(pair, node).request.hasOtherVolumes === true || this.replicaOf(spec.guest, node).mayBeForced) &&
       seats.some((seat) => this.#reaches(node, seat))
@@ -593,8 +604,18 @@ export class SimulatedAgents {
     }
   }
 
+  /** An engine retains the QEMU that runs its VM, whichever VMI the pair names; see agent/core/assignment-change.ts. */
+  #nameVmi({ spec }: GuestPair, node: string): ObjectName | undefined {
+    const named = spec.sides.find((each) => each.node === node)?.vmi;
+    const { hasGuest, startedIn } = this.#sides.get(`${spec.guest} ${node}`) ?? {};
+    const vmi =
+      hasGuest === true && startedIn ? this.#cluster.get("VirtualMachineInstance", startedIn.metadata) : undefined;
+    const isRunning = vmi !== undefined && vmi.metadata.uid === startedIn?.metadata.uid && this.#cluster.hasQemu(vmi);
+    return named && isRunning ? nameOf(vmi) : named;
+  }
+
   #findQemu(pair: GuestPair, node: string): { readonly vmi: Vmi; readonly shape: string } | undefined {
-    const name = pair.spec.sides.find((each) => each.node === node)?.vmi;
+    const name = this.#nameVmi(pair, node);
     const vmi = name === undefined ? undefined : (this.#cluster.get("VirtualMachineInstance", name) as Vmi | undefined);
     const shape = vmi?.metadata.annotations?.[vmiAnnotations.startedAs];
     if (vmi === undefined || shape === undefined || this.#cluster.isOff(node)) {
@@ -653,6 +674,7 @@ export class SimulatedAgents {
     replica.markConsistent();
     replica.own(encodeQuorumRecord(guest, record), true);
     const vmi = this.#findVmi(pair, node);
+    this.#sideOf(pair, node).startedIn = vmi;
     if (vmi !== undefined) {
       this.#cluster.volumes.start(vmi, how);
     }
@@ -660,6 +682,9 @@ export class SimulatedAgents {
   }
 
   #runPrimary(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
+    if (side.role === "released" && pair.spec.intent !== "Release") {
+      side.role = "primary"; // See `reconcileRelease` in agent/guest-runner.ts.
+    }
     if (side.ended || side.role === "released") {
       side.role = side.ended ? "ended" : "released";
       return;
@@ -840,7 +865,8 @@ export class SimulatedAgents {
   ): void {
     const { roles } = pair.spec;
     const isRequested = roles.term > record.term && roles.primary === peer && this.#acceptsRequest(pair, node);
-    if (pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node) {
+    const { request } = assign(pair, node);
+    if (request.failoverFrom === node && !isRequestOutdated(request, record.term)) {
       this.#kill(pair, node);
     } else if ((isRequested || side.state === "handingOver") && record.movingSeconds < this.moveSeconds) {
       side.state = "handingOver";
@@ -865,8 +891,8 @@ export class SimulatedAgents {
     }
     const { takeover } = target;
     this.#cluster.log(node, `hands over to ${peer}`);
-    this.#swapRoles(pair, { record, next: peer, cause: undefined });
     this.#kill(pair, node);
+    this.#swapRoles(pair, { record, next: peer, cause: undefined });
     if (this.renewals.switchovers === "reboot") {
       this.#cluster.log(peer, "cannot resume the guest");
       Object.assign(target, { hasGuest: false, state: "booting", takeover });

@@ -85,7 +85,7 @@ const readGuestPair = parseOnce(parseGuestPair);
 const readDrPolicy = parseOnce(parseDrPolicy);
 export const readNotes = parseOnce(parseNotes);
 
-type Stored = { -readonly [Key in keyof ClusterObject]: ClusterObject[Key] } & { status?: Json };
+export type Stored = { -readonly [Key in keyof ClusterObject]: ClusterObject[Key] } & { status?: Json };
 
 export class SimulatedCluster implements ProtectedVmCluster {
   onRecordDeleted: (guest: string) => void = () => {};
@@ -335,6 +335,11 @@ export class SimulatedCluster implements ProtectedVmCluster {
     if (owned !== undefined && !this.doClaimsLinger) {
       this.erase("PersistentVolumeClaim", owned.metadata);
     }
+  }
+
+  replaceAll(objects: readonly Stored[]): void {
+    this.#objects.clear();
+    objects.forEach((object) => this.#objects.set(this.#keyOf(object.kind, object.metadata), object));
   }
 
   isOfSecondReplica({ metadata }: ClusterObject): boolean {

@@ -9,6 +9,7 @@
  *   unclean-stops                      the standby never gets the last writes of a shutdown
  *   quorum off|on                      no node reaches any quorum, or all do again
  *   backup-etcd, restore-etcd          the ProtectedVMs and GuestPairs, with the quorum's records that are stored beside them
+ *   backup-objects, restore-objects    all objects and nothing else, see object-backup.ts; a new operator has to lead afterwards
  *   lag KIND SECONDS                   the operator's cache of this kind is so far behind; 0 ends that
  *   twinrun stop|start|restart|reset|pause|resume NAME [force]
  *   twinrun resize NAME JSON           a ResizeRequest, in which NOW stands for the time and SOON for 30 s later
@@ -24,6 +25,7 @@ import { offerResize, type ResizeRequest } from "../../src/ui/core/resize-reques
 import { offerRestore, offerSnapshot } from "../../src/ui/core/snapshot-changes.ts";
 import type { SimulatedAgents } from "./agents.ts";
 import type { SimulatedCluster } from "./cluster.ts";
+import { ObjectBackup } from "./object-backup.ts";
 import { formatContent, type Volume } from "./volumes.ts";
 
 type Commands = Readonly<Record<string, (args: readonly string[]) => void>>;
@@ -89,6 +91,7 @@ function listVolumeCommands(cluster: SimulatedCluster, agents: SimulatedAgents):
 
 export function listDataCommands(cluster: SimulatedCluster, agents: SimulatedAgents, namespace: string): Commands {
   let restore: (() => void) | undefined;
+  let backup: ObjectBackup | undefined;
   return {
     ...listVolumeCommands(cluster, agents),
     engines: ([release]) => {
@@ -113,6 +116,10 @@ export function listDataCommands(cluster: SimulatedCluster, agents: SimulatedAge
       present(restore, "a backup")();
       cluster.log("person", "restores the cluster's etcd");
     },
+    "backup-objects": () => {
+      backup = new ObjectBackup(cluster);
+    },
+    "restore-objects": () => present(backup, "a backup").restore(),
     lag: ([kind = "", seconds = ""]) => {
       cluster.caches.setLag(kind, Number(seconds));
       cluster.log("cluster", `the operator's cache of ${kind} lags by ${seconds} s`);

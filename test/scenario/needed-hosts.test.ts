@@ -23,15 +23,17 @@ function expectProtectedBy(scenario: OperatorScenario, node: string): void {
 test.each([
   ["there is no third node", TEMPLATE],
   ["the third node is cordoned", `${TEMPLATE}; ${SPARE}; cordon node-c`],
-  ["it has the VirtualMachine's own volumes", `vm web stopped lan; apply web ref=web select=ha=yes; wait 15; ${SPARE}`],
 ])("a host stays in use if %s", async (_, setup) => {
   const scenario = await failThreeTimes(setup);
   expectProtectedBy(scenario, "node-a");
   expect(scenario.lines.join()).not.toContain("Isolated");
 });
 
-test("a host is isolated if another node takes its place", async () => {
-  const scenario = await failThreeTimes(`${TEMPLATE}; ${SPARE}`);
+test.each([
+  ["a template's", TEMPLATE],
+  ["a VirtualMachine's own", "vm web stopped lan; apply web ref=web select=ha=yes; wait 15"],
+])("a host is isolated if another node takes its place, with %s volumes", async (_, setup) => {
+  const scenario = await failThreeTimes(`${setup}; ${SPARE}`);
   expectProtectedBy(scenario, "node-c");
   expect(scenario.lines.join()).toContain("ComponentIsolated");
 });

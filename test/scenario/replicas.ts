@@ -12,6 +12,7 @@ import {
   formatGeneration,
   type Generation,
   isRetiredBy,
+  isSucceededBy,
   type PeerConflict,
 } from "../../src/replication/core/generation.ts";
 import type { PrimarySerial } from "../../src/replication/core/provenance.ts";
@@ -37,6 +38,8 @@ export type EngineEnvironment = {
   readonly iso: () => string;
   /** Engines of release 0.2.0 know nothing of contents, and take an override as consent to overwrite the other replica. */
   readonly isEarlier: () => boolean;
+  /** The generations of all sets of volumes that the VM has had on this node. */
+  readonly listGenerations: () => readonly (Generation | undefined)[];
 };
 
 const createStored = (replica: string): Stored => ({
@@ -64,7 +67,10 @@ export class SimulatedReplica {
   #lost: readonly string[] = [];
   /** Whether one of those belongs to another VM or replica, which protects it from a resync. */
   #hasForeign = false;
+  /** Whether the node had used later volumes for the VM when these were attached. */
+  #isSucceeded = false;
   #isChecked = false;
+  #usedGeneration: Generation | undefined;
   #idsCount = 0;
   #record: QuorumRecord | null = null;
   #recordProblem: string | undefined;
@@ -80,12 +86,22 @@ export class SimulatedReplica {
     return this.#stored.generation;
   }
 
+  /** The generation in the node's record of these volumes, which is written only while they are in use. */
+  get usedGeneration(): Generation | undefined {
+    return this.#usedGeneration;
+  }
+
   get #serial(): PrimarySerial {
     return { lineage: [this.generation?.term, this.generation?.overrideTerm].join("/"), serial: this.sharedSerial };
   }
 
   get #state(): ContentState {
-    return this.#lost.length > 0 ? "Empty" : this.#stored.state;
+    return this.#lost.length > 0 || (this.#isSucceeded && !this.#isSelected) ? "Empty" : this.#stored.state;
+  }
+
+  get #isSelected(): boolean {
+    const { owner, override } = this.#record ?? {};
+    return owner === this.#node && (override?.term ?? 0) > (this.#usedGeneration?.overrideTerm ?? 0);
   }
 
   /** A new VM may boot from blank disks. */
@@ -120,6 +136,7 @@ export class SimulatedReplica {
     this.#stored = carrier?.record?.stored ?? (this.#stored.ids.size > 0 ? emptied : this.#stored);
     const lost = volumes.filter((volume) => this.#stored.ids.has(volume.disk) && !belongsTo(volume, this.#stored));
     this.volumes = volumes;
+    this.#isSucceeded = this.#environment.listGenerations().some((other) => isSucceededBy(this.#usedGeneration, other));
     this.#lost = lost.map(({ disk }) => disk);
     this.#hasForeign = lost.some(({ record }) => (record?.stored.replica ?? replica) !== replica);
     // Data without any record may be the VM's, for example after a restore from a backup.
@@ -156,6 +173,7 @@ export class SimulatedReplica {
   /** Called each second in which the volumes have the VM's current data. */
   markCurrent(): void {
     this.#stored.time = this.#environment.iso();
+    this.#usedGeneration = this.generation;
   }
 
   /** The primary's hello. Returns why this replica refuses to be overwritten, which both then report. */
@@ -199,7 +217,8 @@ export class SimulatedReplica {
     stored.ids = new Map(recorded.map(({ disk, record }) => [disk, record?.id ?? ""]));
     stored.time = state === "Inconsistent" && stored.state === state ? stored.time : this.#environment.iso();
     stored.state = state;
-    [this.#lost, this.#hasForeign, this.#isChecked] = [[], false, true];
+    [this.#lost, this.#hasForeign, this.#isSucceeded, this.#isChecked] = [[], false, false, true];
+    this.#usedGeneration = this.generation;
   }
 
   /** The engine has ended, and with it what it knew only in memory. */

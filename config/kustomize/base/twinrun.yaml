@@ -4160,8 +4160,8 @@ spec:
                           enum:
                             - Capacity
                             - Request
-                  description: How volumes of the two replicas are created. Volumes that exist already are not
-                    changed.
+                  description: How volumes of the two replicas are created. An edit of its storage class moves a
+                    replica.
                 checkpoint:
                   default:
                     maxAddedLatencyMs: 50

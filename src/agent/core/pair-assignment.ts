@@ -49,6 +49,8 @@ export type RoleRequest = {
   readonly isStartRequested: boolean;
   /** An override of the quorum in favour of this node; undefined unless requested. */
   readonly override?: OverrideRequest | undefined;
+  /** The term for which the failover or the override was requested; undefined if that is unknown. */
+  readonly requestTerm?: number | undefined;
   /** The override selects other volumes than this node had last. */
   readonly hasOtherVolumes?: true | undefined;
   /** The term of an override whose retired volumes on this node a user has released. */
@@ -230,9 +232,10 @@ function findFilteredMacs(
 function readOverrideNote(
   notes: GuestNotes | undefined,
   node: string,
-): Pick<RoleRequest, "hasOtherVolumes" | "releasedTerm"> {
+): Pick<RoleRequest, "requestTerm" | "hasOtherVolumes" | "releasedTerm"> {
   const { otherVolumesOn, released } = notes?.override ?? {};
   return omitUndefined({
+    requestTerm: notes?.requestTerm,
     hasOtherVolumes: otherVolumesOn === node || undefined,
     releasedTerm: released?.node === node ? released.term : undefined,
   });

@@ -25,9 +25,17 @@ const baseline: RoleRequestView = {
   sinceOverrideMs: Infinity,
 };
 const failing: RoleRequest = { ...request, failoverFrom: "host-a" };
+const forcing: RoleRequest = {
+  ...request,
+  override: { who: "admin", node: "host-a", why: "fire", at: "2026-11-27T12:00:00Z", isCertain: true },
+};
 
 test.each<{ when: string; view: Partial<RoleRequestView>; tags: string[] }>([
   { when: "nothing is requested", view: {}, tags: [] },
+  { when: "a failover is of this term", view: { request: { ...failing, requestTerm: 3 } }, tags: ["failGuest"] },
+  { when: "a failover is of an earlier term", view: { request: { ...failing, requestTerm: 2 } }, tags: [] },
+  { when: "an override is of this term", view: { request: { ...forcing, requestTerm: 3 } }, tags: ["force"] },
+  { when: "an override is of an earlier term", view: { request: { ...forcing, requestTerm: 2 } }, tags: [] },
   {
     when: "roles of a later term name the peer",
     view: { request: toPeer },

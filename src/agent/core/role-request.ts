@@ -56,15 +56,14 @@ export function planRoleRequest(view: RoleRequestView): readonly RoleRequestActi
   ];
 }
 
+/** A GuestPair from a backup may have a request that was carried out long ago. The operator updates the term of a current one. */
+export const isRequestOutdated = ({ requestTerm = Infinity }: RoleRequest, term: number): boolean => term > requestTerm;
+
 /** Repeats the override until the record has it, because an engine may be down and the quorum's response may be lost. */
-function planOverride({
-  request: { override },
-  report,
-  migration,
-  sinceOverrideMs,
-}: RoleRequestView): readonly RoleRequestAction[] {
-  const current = report ?? migration;
-  const isDue = current !== undefined && sinceOverrideMs >= OVERRIDE_RETRY_MS;
+function planOverride({ request, report, migration, sinceOverrideMs }: RoleRequestView): readonly RoleRequestAction[] {
+  const [{ override }, current] = [request, report ?? migration];
+  const isOutdated = report !== null && isRequestOutdated(request, report.term);
+  const isDue = current !== undefined && !isOutdated && sinceOverrideMs >= OVERRIDE_RETRY_MS;
   return override !== undefined && isDue && current.override?.at !== override.at ? [{ tag: "force", override }] : [];
 }
 
@@ -115,7 +114,8 @@ function planFailover({ request, node, report, hasFailedOver }: RoleRequestView)
   if (request.failoverFrom !== node) {
     return hasFailedOver ? [{ tag: "forgetFailover" }] : [];
   }
-  return !hasFailedOver && report !== null && isProtectedPrimary(report) ? [{ tag: "failGuest" }] : [];
+  const isDue = report !== null && isProtectedPrimary(report) && !isRequestOutdated(request, report.term);
+  return isDue && !hasFailedOver ? [{ tag: "failGuest" }] : [];
 }
 
 const isProtectedPrimary = ({ role, state }: EngineReport): boolean => role === "primary" && state === "protected";

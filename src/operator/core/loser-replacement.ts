@@ -22,7 +22,7 @@ import type { PlannedSwitchover } from "../../cluster/core/pair/pair-roles.ts";
 import type { GuestContext, PairChange } from "../../cluster/core/pair/pair-spec.ts";
 import { findAdoptedVm } from "../../cluster/core/power/kubevirt-requests.ts";
 import { planManualStrategy } from "../../cluster/core/sides/adoption.ts";
-import { findPodNetworkBlocker, type NamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
+import { findPodNetworkBlocker, type VolumeMove } from "../../cluster/core/sides/volume-move.ts";
 import {
   findLastOverride,
   findOverrideLoser,
@@ -38,7 +38,7 @@ import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 /** With `move` or `switchover`, no other move is planned in this pass. */
 export type LoserPlan = {
-  readonly move?: NamespaceMove;
+  readonly move?: VolumeMove;
   readonly switchover?: PlannedSwitchover;
   readonly deferred?: string;
 };
@@ -55,7 +55,8 @@ export function planLoserReplacement(context: GuestContext, view: PairView): Los
   const { observed, identity } = context;
   const { node } = loser;
   const vmi = { namespace: identity.namespace, name: sideName(identity.name, chooseSideSuffix(context, view, node)) };
-  return { move: { retiredNode: node, moved: viewFutureSide(observed, view, { node, vmi, isOrigin: false }) } };
+  const moved = viewFutureSide(observed, view, { node, vmi, isOrigin: false });
+  return { move: { retiredNode: node, moved, isStandIn: true } };
 }
 
 export const planInstanceEnd = ({ vmi }: Pick<PairSide, "vmi">, reason: string): readonly Action[] =>
@@ -105,9 +106,9 @@ function findReturningOrigin(
   return problem !== undefined || (isManual && hasLiveInstance(standIn)) ? undefined : { origin, standIn };
 }
 
-/** A displaced VirtualMachine must not run: its VMI would open the retired volumes. */
-export function planDisplacedVm({ observed }: GuestContext, { notes }: PairView): readonly Action[] {
-  const vm = notes.override?.displacedOrigin && findAdoptedVm(observed);
+/** A VirtualMachine that is no replica must not run: its VMI would open stale volumes. */
+export function planDisplacedVm({ observed }: GuestContext, { sides }: PairView): readonly Action[] {
+  const vm = sides.some(({ isVirtualMachine }) => isVirtualMachine) ? undefined : findAdoptedVm(observed);
   if (vm === undefined) {
     return [];
   }
@@ -119,7 +120,8 @@ export function planDisplacedVm({ observed }: GuestContext, { notes }: PairView)
 }
 
 type OverrideNote = NonNullable<GuestNotes["override"]>;
-type Exchange = Partial<Pick<PairChange, "moved" | "replacement">> & { readonly otherVolumesOn?: string | undefined };
+type Exchange = Partial<Pick<PairChange, "replacement">> &
+  Pick<VolumeMove, "moved" | "isStandIn"> & { readonly otherVolumesOn?: string | undefined };
 
 export function planOverrideNote(context: GuestContext, view: PairView, exchange: Exchange): GuestNotes["override"] {
   const retained = isCurrentStandbyInSync(view)
@@ -168,19 +170,27 @@ const encodeRelease = (view: PairView, { node }: PairSide): OverrideNote["releas
 const listClaimUids = (context: GuestContext, side: PairSide): readonly string[] =>
   listWritableClaims(context, side).flatMap(({ uid }) => uid ?? []);
 
+/** A replica that moves to another node or storage class leaves the original volumes for good. */
 function planDisplacedOrigin(
   context: GuestContext,
   { notes, sides }: PairView,
-  { moved, replacement }: Exchange,
+  { moved, replacement, isStandIn, otherVolumesOn }: Exchange,
 ): OverrideNote["displacedOrigin"] {
-  const { source, identity } = context;
-  const before = notes.override?.displacedOrigin;
-  const leaving = sides.find(({ node, isOrigin }) => isOrigin && node === moved?.node);
-  if (leaving === undefined) {
-    return moved?.isOrigin === true || replacement?.lost.node === before?.node ? undefined : before;
+  const isByOverride = isStandIn === true || otherVolumesOn !== undefined;
+  const leaving = sides.find(({ node, isOrigin }) => isByOverride && isOrigin && node === moved?.node);
+  if (leaving !== undefined) {
+    return encodeDisplacedOrigin(context, leaving);
   }
-  const hasUserVolumes = listSideVolumes(source, leaving, identity.namespace).some(({ isManaged }) => !isManaged);
-  return leaving.isVirtualMachine || hasUserVolumes
-    ? { node: leaving.node, vmi: leaving.vmiName.name, uids: listClaimUids(context, leaving) }
+  const before = notes.override?.displacedOrigin;
+  const isBack = [moved, replacement].some((each) => each?.isOrigin === true);
+  const left = [replacement?.lost, isByOverride ? undefined : moved];
+  return isBack || left.some((side) => side !== undefined && side.node === before?.node) ? undefined : before;
+}
+
+function encodeDisplacedOrigin(context: GuestContext, side: PairSide): OverrideNote["displacedOrigin"] {
+  const { source, identity } = context;
+  const hasUserVolumes = listSideVolumes(source, side, identity.namespace).some(({ isManaged }) => !isManaged);
+  return side.isVirtualMachine || hasUserVolumes
+    ? { node: side.node, vmi: side.vmiName.name, uids: listClaimUids(context, side) }
     : undefined;
 }

@@ -7,7 +7,6 @@ import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
 import { findAnySource } from "../../cluster/core/guest/guest-source.ts";
 import type { PairSide, PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../cluster/core/guest/plan-types.ts";
-import { isBoundToNode } from "../../cluster/core/pair/pair-spec.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import { findPlacementFor } from "./side-replacement.ts";
 
@@ -22,7 +21,7 @@ export function exemptNeededHosts(observed: Observed, view: PairView): PairView 
 
 function hasReplacement(observed: Observed, view: PairView, side: PairSide): boolean {
   const choice = findAnySource(observed);
-  if (choice.tag !== "found" || isBoundToNode(view, side)) {
+  if (choice.tag !== "found") {
     return false;
   }
   const context = pinContext({ observed, source: choice.source, identity: identifyGuest(observed) }, view);

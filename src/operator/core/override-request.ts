@@ -16,8 +16,8 @@ import {
   type RolePlan,
 } from "../../cluster/core/pair/pair-roles.ts";
 import { listQuorumsOf } from "../../cluster/core/pair/pair-quorum.ts";
-import { type GuestContext, isBoundToNode, ownPort, type Replacement } from "../../cluster/core/pair/pair-spec.ts";
-import type { NamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
+import { type GuestContext, ownPort, type Replacement } from "../../cluster/core/pair/pair-spec.ts";
+import type { VolumeMove } from "../../cluster/core/sides/volume-move.ts";
 import {
   adviseOverride,
   hasOtherClaims,
@@ -33,7 +33,7 @@ export type OverridePlan = {
   readonly rolePlan: RolePlan;
   /** The node that will boot the VM from other volumes than it had last. */
   readonly otherVolumesOn?: string | undefined;
-  readonly move?: NamespaceMove;
+  readonly move?: VolumeMove;
   readonly replacement?: Replacement;
 };
 
@@ -127,11 +127,8 @@ function planReinstatement(
 type Exchange = { readonly former: PairSide; readonly displaced: PairSide };
 
 /** The owner stays if it can, so that the VM continues as before if the override is never applied. */
-function chooseDisplacedSide(view: PairView, { node }: PairSide): PairSide {
-  const owner = findOwnerSide(view);
-  const other = peerOf(view, owner);
-  return view.sides.find((side) => side.node === node) ?? (isBoundToNode(view, other) ? owner : other);
-}
+const chooseDisplacedSide = (view: PairView, { node }: PairSide): PairSide =>
+  view.sides.find((side) => side.node === node) ?? peerOf(view, findOwnerSide(view));
 
 function findReinstatementBlocker(view: PairView, former: PairSide): string | undefined {
   if (former.state.blocker !== undefined) {

@@ -35,7 +35,8 @@ import {
 import type { Findings } from "./plan-findings.ts";
 import { planSideInstance } from "../../cluster/core/sides/side-instance.ts";
 import type { SidePlan } from "../../cluster/core/sides/side-template.ts";
-import { type NamespaceMove, planNamespaceMove } from "../../cluster/core/sides/namespace-move.ts";
+import { type VolumeMove, planVolumeMove } from "../../cluster/core/sides/volume-move.ts";
+import { hasLeftOwnVolumes, planClaimHandover } from "../../cluster/core/sides/claim-handover.ts";
 import { planThaw } from "../../cluster/core/sides/thaw.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { pruneDetachedNodes } from "../../cluster/core/sides/detached-volumes.ts";
@@ -47,6 +48,7 @@ import { findGenerationConflict } from "../../cluster/core/guest/replica-conflic
 import { findReleaseCommand } from "../../cluster/core/sides/override-loser.ts";
 import { adviseNewerReplica } from "../../cluster/core/sides/replica-choice.ts";
 import { planDisplacedVm, planLoserReplacement, planOverrideNote } from "./loser-replacement.ts";
+import { findUnlistedOwner, findUnlistedPrimary } from "./outdated-objects.ts";
 import { planOverrideRequest } from "./override-request.ts";
 import { findIdentityConflict } from "./restore.ts";
 import {
@@ -92,6 +94,7 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const conflict = findGenerationConflict(view);
   const stalled =
     findIdentityConflict(context.observed) ??
+    findUnlistedOwner(view) ??
     (conflict && { ...conflict, message: `${conflict.message}; ${adviseNewerReplica(context, view)}` }) ??
     findUnusableOwner(context, view);
   if (stalled === undefined) {
@@ -206,7 +209,8 @@ function planUnforcedChanges(context: GuestContext, view: PairView, goal: Replic
   if (move !== undefined || switchover !== undefined) {
     return { ...noMoves, move: move ?? {}, rolePlan: planRoles(context.observed, view, { switchover }) };
   }
-  const moves = handBackTo === undefined ? planMoves(context, view) : noMoves;
+  const moves =
+    handBackTo === undefined ? planMoves(context, view) : { ...noMoves, move: planClaimHandover(context, view) ?? {} };
   const rolePlan = planRoles(context.observed, view, { handBackTo, switchover: chooseSwitchover(goal, moves) });
   return { ...moves, waiting: { ...moves.waiting, deferred: moves.waiting.deferred ?? deferred }, rolePlan };
 }
@@ -222,9 +226,10 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
   // Reinstated volumes stay different from the recorded ones, so that the VM does not boot from them before the override.
-  const recorded = retained.filter(({ node }) => node !== move.moved?.node || node === otherVolumesOn);
+  const exchanged = move.isHandover === true ? undefined : move.moved?.node;
+  const recorded = retained.filter(({ node }) => node !== exchanged || node === otherVolumesOn);
   const claims = planClaimNotes(context, view, recorded);
-  const leaving = view.sides.filter(({ node }) => node === replacement?.lost.node || node === move.moved?.node);
+  const leaving = view.sides.filter(({ node }) => node === replacement?.lost.node || node === exchanged);
   const retired = planRetiredNote(context, view, leaving);
   const desired = encodePair(context, view, {
     rolePlan,
@@ -234,7 +239,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     power: goal.power,
     resize: { ...goal.resize, note: pruneDetachedNodes(context, goal.resize.note, retired) },
     retired,
-    override: planOverrideNote(context, view, { moved: move.moved, replacement, otherVolumesOn }),
+    override: planOverrideNote(context, view, { ...move, replacement, otherVolumesOn }),
     work,
     claims,
     blockClaims: planBlockClaimsNote(context, view),
@@ -262,7 +267,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       ...planCopyGarbage(context, view, desired),
       ...(isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired } as const]),
       ...sides.flatMap(({ actions }) => actions),
-      ...retained.flatMap((side) => [...planMetadataRepair(context, side), ...planDrainCancelled(side)]),
+      ...retained.flatMap((side) => [...planRepair(context, view, side), ...planDrainCancelled(side)]),
       ...planDisplacedVm(context, view),
       ...renewal.actions,
       ...planGarbageCollection(context, view, desired, { move, trial }),
@@ -285,6 +290,12 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     ],
   };
 }
+
+/** The claims that a VirtualMachine takes over must not get the guest's label again, by which the cleanup would delete them. */
+const planRepair = (context: GuestContext, view: PairView, side: PairSide): readonly Action[] =>
+  isTerminating(context.observed.protectedVm) && hasLeftOwnVolumes(context.observed, view)
+    ? []
+    : planMetadataRepair(context, side);
 
 /** A node may have no space for new volumes beside its retired ones. */
 function addReleaseHint({ observed }: GuestContext, view: PairView, side: PairSide, plan: SidePlan): SidePlan {
@@ -316,7 +327,7 @@ type Moves = {
   readonly work: WorkPlan;
   readonly replacement: Replacement | undefined;
   readonly switchover: PlannedSwitchover | undefined;
-  readonly move: NamespaceMove;
+  readonly move: VolumeMove;
   readonly trial: Omit<TrialPlan, "work">;
   readonly waiting: Pick<Findings, "deferred" | "renewalBlocked">;
 };
@@ -335,8 +346,12 @@ function planMoves(context: GuestContext, view: PairView): Moves {
     return noMoves;
   }
   const { observed } = context;
+  const unlisted = findUnlistedPrimary(observed, view);
+  if (unlisted !== undefined) {
+    return { ...noMoves, waiting: { deferred: unlisted } };
+  }
   const group = viewGroup(observed);
-  const move = planNamespaceMove(context, view);
+  const move = planVolumeMove(context, view);
   const renewal = deferIfUnfit(context, view, planRenewal(observed, view));
   const kept = findRetainedStandby(observed, view);
   const { work, ...trial } = planProvenWork(context, view, { group, move, renewal, kept });
@@ -366,7 +381,7 @@ type RenewalState = { readonly renewal: Renewal; readonly kept: RetainedStandby 
 function planProvenWork(
   context: GuestContext,
   view: PairView,
-  { group, move, renewal, kept }: RenewalState & { readonly group: Group | undefined; readonly move: NamespaceMove },
+  { group, move, renewal, kept }: RenewalState & { readonly group: Group | undefined; readonly move: VolumeMove },
 ): TrialPlan {
   const { observed } = context;
   const misplaced = findMisplacement(observed, view, group);
@@ -390,7 +405,7 @@ const hasOutdatedStandby = ({ isInSync, standby }: PairView): boolean => isInSyn
 const mustKeepStandby = (view: PairView, kept: RetainedStandby | undefined): boolean =>
   kept !== undefined && hasOutdatedStandby(view) && (!kept.isRetryDue || view.sides.some(isSideInMaintenance));
 
-function listMoveActions({ request }: WorkPlan, { actions = [] }: NamespaceMove): readonly Action[] {
+function listMoveActions({ request }: WorkPlan, { actions = [] }: VolumeMove): readonly Action[] {
   if (request === undefined) {
     return actions;
   }
@@ -442,6 +457,9 @@ function planGarbageCollection(
   desired: DesiredPair,
   { move: { successor }, trial }: Pick<Moves, "move" | "trial">,
 ): readonly Action[] {
+  if (findUnlistedPrimary(observed, view) !== undefined) {
+    return [];
+  }
   const successors = successor === undefined ? [] : [successor];
   const nodes = desired.spec.sides.map(({ node }) => node);
   const others = [successor?.vmiName, trial.vmiName].filter((name): name is ObjectName => name !== undefined);

@@ -60,6 +60,7 @@ import { applyReferenceGrace } from "./reference-grace.ts";
 import { planFieldRelease } from "../../cluster/core/guest/overridden-fields.ts";
 import { restoreOverrides } from "../../cluster/core/guest/resized-spec.ts";
 import { diffJson } from "../../lib/json-merge.ts";
+import { planReportWait } from "./outdated-objects.ts";
 import { planRestore } from "./restore.ts";
 import { findNetworkProblem, reportConnections } from "../../cluster/core/guest/guest-networks.ts";
 import { exemptNeededHosts } from "./needed-hosts.ts";
@@ -93,6 +94,12 @@ function planObserved(observed: Observed): Plan {
     // The pair's reports are left out, because they may be those of the backup.
     const findings = { guest: observed.guest, view: undefined, faults: [], ...restore.findings };
     return buildPlan(observed, restore.actions, findings, restore.events);
+  }
+  const wait = view && planReportWait(observed, view);
+  if (view !== undefined && wait !== undefined) {
+    const findings = { guest: observed.guest, view, faults: view.faults, ...wait.findings };
+    // A plan also adds the actions of snapshots and retired volumes.
+    return { ...buildPlan(observed, [], findings, wait.events), actions: wait.actions };
   }
   const migration = view && viewMigration(view);
   return migration === undefined || hasArrived(migration)

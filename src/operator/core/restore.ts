@@ -15,7 +15,7 @@ import {
   type OverrideRequest,
 } from "../../api/requests.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
-import { findAnySource, listReplicatedDisks } from "../../cluster/core/guest/guest-source.ts";
+import { findAnySource, type GuestSource, listReplicatedDisks } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost } from "../../cluster/core/guest/lost-pair.ts";
 import { wasStalled } from "../../cluster/core/guest/recorded-state.ts";
 import { readAdoptingGuest } from "../../cluster/core/guest/replaced-vm.ts";
@@ -154,18 +154,25 @@ function planWithPair(observed: Observed, identity: GuestIdentity, view: PairVie
   return blocker === undefined ? planConfirmation(context, view) : stall(blocker);
 }
 
-function findMismatch({ source }: GuestContext, { pair, notes, sides }: PairView): RestoreStall | undefined {
+/** A VM that has left its VirtualMachine's volumes has no replica of that name. */
+function isSameVm({ virtualMachine }: GuestSource, { pair, notes, sides }: PairView): boolean {
+  if (virtualMachine === undefined) {
+    return notes.virtualMachineUid === undefined;
+  }
+  const own = notes.override?.displacedOrigin?.vmi ?? sides.find(({ isOrigin }) => isOrigin)?.vmiName.name;
+  return own === undefined
+    ? readAdoptingGuest(virtualMachine) === pair.spec.guest
+    : own === virtualMachine.metadata.name;
+}
+
+function findMismatch({ source }: GuestContext, view: PairView): RestoreStall | undefined {
+  const { pair, notes } = view;
   const name = `GuestPair ${listNames([pair])}`;
   if (pair.spec.liveProtection !== undefined) {
     return incomplete(`${name} was backed up while the VM migrated into its protection: restore another backup`);
   }
   const disks = [...listReplicatedDisks(source).map((disk) => disk.name), ...(notes.copied ?? [])];
-  const vmName = source.virtualMachine?.metadata.name;
-  const isSameVm =
-    vmName === undefined
-      ? notes.virtualMachineUid === undefined
-      : (notes.override?.displacedOrigin?.vmi ?? sides[0].vmiName.name) === vmName;
-  return isSameVm && pair.spec.disks.every((disk) => disks.includes(disk))
+  return isSameVm(source, view) && pair.spec.disks.every((disk) => disks.includes(disk))
     ? undefined
     : conflict(
         `${name} names this ProtectedVM, but has another VirtualMachine or other disks (${pair.spec.disks.join(", ")}): ` +

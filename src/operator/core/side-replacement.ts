@@ -27,12 +27,12 @@ import {
 import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
 import { findSchedulerRefusal, listRefusingNodes } from "../../cluster/core/pair/unschedulable.ts";
 import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-input.ts";
-import { satisfiesPlacement } from "../../cluster/core/objects/placement-rule.ts";
+import { followsPlacement, listSpecDifferences } from "../../cluster/core/pair/spec-difference.ts";
 import type { Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import type { Findings } from "./plan-findings.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
 import { chooseSideSuffix } from "../../cluster/core/sides/side-suffix.ts";
-import { chooseReplacementNamespace } from "../../cluster/core/sides/namespace-move.ts";
+import { chooseReplacementNamespace } from "../../cluster/core/sides/volume-move.ts";
 
 /** Finds a node for the side that is on a node in maintenance, or violates its placement. */
 export function findSubstitute(
@@ -41,14 +41,12 @@ export function findSubstitute(
   misplaced: Misplacement | undefined,
 ): ClusterNode | undefined {
   const isMisplaced = misplaced !== undefined && !view.sides.some(isSideInMaintenance);
-  if (isMisplaced && misplaced.side === "primary" && view.primary?.isVirtualMachine === false) {
-    return findPlacementFor(context, view, view.primary)?.node; // The side moves once it has become the standby.
+  const mayMove = (side: PairSide): boolean => followsPlacement(context.observed, view, side);
+  if (isMisplaced && misplaced.side === "primary") {
+    // The side moves once it has become the standby.
+    return view.primary && mayMove(view.primary) ? findPlacementFor(context, view, view.primary)?.node : undefined;
   }
-  return findOtherPlacement(
-    context,
-    view,
-    isMisplaced ? (): boolean => misplaced.side === "standby" : isSideInMaintenance,
-  )?.node;
+  return findOtherPlacement(context, view, isMisplaced ? mayMove : isSideInMaintenance)?.node;
 }
 
 /** If the preferred node has no replica, the standby moves there first. */
@@ -61,7 +59,8 @@ export function findReturnRequest(context: GuestContext, view: PairView): WorkRe
   if (view.sides.some((side) => side.node === node)) {
     return { tag: "switchover", reason };
   }
-  const isEligible = findOtherPlacement(context, view, () => true)?.node.metadata.name === node;
+  const replacement = findOtherPlacement(context, view, (side) => followsPlacement(context.observed, view, side));
+  const isEligible = replacement?.node.metadata.name === node;
   return isEligible ? { tag: "relocateStandby", reason } : undefined;
 }
 
@@ -152,10 +151,11 @@ export function findPort({ settings, usedPorts }: Observed, own: number, nodes: 
 
 /** A side that is in sync is alive, whatever its node's conditions say. */
 function needsReplacement(observed: Observed, view: PairView, side: PairSide): boolean {
-  const find = (name: string): ClusterNode | undefined => observed.nodes.find(({ metadata }) => metadata.name === name);
-  const place = { name: side.node, node: find(side.node) };
   const isElsewhere =
-    !satisfiesPlacement(ruleOf(observed), place, find(peerOf(view, side).node)) && mayLoseStandby(view);
+    mayLoseStandby(view) &&
+    listSpecDifferences(observed, view).some(
+      (each) => each.side === side && each.part === "node" && each.exemptFrom === undefined,
+    );
   const isFaulty = findIsolation(view.faults, side.node) !== undefined;
   const isUnusable = isLost(side, observed.nowMs) || isFaulty || isSideInMaintenance(side);
   const isRefused =

@@ -4,22 +4,32 @@
  */
 import { STALE_CLAIMS_MAX } from "../../api/retired-volumes.ts";
 import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
-import { findAnySource } from "../../cluster/core/guest/guest-source.ts";
+import { findAnySource, listWritableVolumes } from "../../cluster/core/guest/guest-source.ts";
 import type { PairSide, PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan } from "../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide } from "../../cluster/core/guest/power-view.ts";
+import { findSourceInUse } from "../../cluster/core/guest/pinned-template.ts";
+import { listOriginalClaims } from "../../cluster/core/pair/volume-affinity.ts";
+import { hasLeftOwnVolumes } from "../../cluster/core/sides/claim-handover.ts";
 import { listWritableClaims } from "../../cluster/core/sides/owner-volumes.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import { evaluateSideCopy } from "../../cluster/core/guest/copy-state.ts";
 
 export function addStaleClaims(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
-  // A VirtualMachine still names its own claims after their replica was replaced.
   const abandoned = (plan.status.retiredVolumes ?? [])
     .filter(({ isUserOwned, reason }) => isUserOwned === true && reason !== "Detached")
     .map(({ claim }) => claim);
-  const names = [...(view === undefined ? [] : listReplicaClaims(observed, view)), ...abandoned];
+  const current = view === undefined ? [] : [...listReplicaClaims(observed, view), ...listFormerClaims(observed, view)];
+  const names = [...current, ...abandoned];
   const staleClaims = [...new Set(names)].slice(0, STALE_CLAIMS_MAX);
   return staleClaims.length === 0 ? plan : { ...plan, status: { ...plan.status, staleClaims } };
+}
+
+/** A VirtualMachine still names its own claims after their replica has moved, so a backup of it would take them. */
+function listFormerClaims(observed: Observed, view: PairView): readonly string[] {
+  const source = hasLeftOwnVolumes(observed, view) ? findSourceInUse(observed) : undefined;
+  const claims = source === undefined ? [] : listOriginalClaims(observed, source, listWritableVolumes(source));
+  return claims.map(({ metadata }) => metadata.name);
 }
 
 function listReplicaClaims(observed: Observed, view: PairView): readonly string[] {

@@ -92,6 +92,16 @@ export function isRetiredBy(own: Generation | undefined, override: OverrideBasis
   return override.basis === undefined || findPeerConflict(own, override.basis) !== undefined;
 }
 
+/**
+ * True if the node has used other volumes for the VM since. The quorum's record names only a node, so nothing else shows that
+ * objects from a backup have brought back the volumes from before a move.
+ */
+export const isSucceededBy = (own: Generation | undefined, other: Generation | undefined): boolean =>
+  own !== undefined &&
+  other !== undefined &&
+  other.overrideTerm >= own.overrideTerm &&
+  other.recordVersion > own.recordVersion;
+
 /** The generation of the record's owner. Returns `own` itself if nothing changes. */
 export function advanceAsOwner(own: Generation | undefined, record: QuorumRecord): Generation {
   const { term, version } = record;

@@ -118,7 +118,7 @@ export class KubernetesLab {
   readonly directory: string;
   readonly #record: LabRecord;
   readonly #nodes: ReadonlyMap<string, LabNode>;
-  readonly #storage: LabStorage;
+  readonly storage: LabStorage;
   readonly #client: LabClient;
   #teardown: Promise<void> | undefined;
 
@@ -136,7 +136,7 @@ export class KubernetesLab {
       }),
     );
     this.#client = new LabClient(network.clientNamespace);
-    this.#storage = new LabStorage(plane.admin, (node, path) => this.#nodes.get(node)?.diskPath(path));
+    this.storage = new LabStorage(plane.admin, (node, path) => this.#nodes.get(node)?.diskPath(path));
   }
 
   get kubeconfigPath(): string {
@@ -153,7 +153,7 @@ export class KubernetesLab {
 
   /** Boots all nodes in parallel during startup. */
   async boot(log: (line: string) => void): Promise<void> {
-    await this.#storage.start();
+    await this.storage.start();
     await Promise.all(
       [...this.#nodes.values()].map(async (node) => {
         const bootedAt = new Date();
@@ -188,7 +188,7 @@ export class KubernetesLab {
     const bootedAt = new Date();
     this.network.addNode(name);
     await Promise.all([this.node(name).boot(), this.plane.findHost(name)?.boot()]);
-    await this.#storage.faulty?.remount(name);
+    await this.storage.faulty?.remount(name);
     const servers = this.nodeNames.filter((node) => this.plane.findHost(node)?.hasApiServer === true);
     if (servers.length === 0 || servers.some((node) => this.isPoweredOn(node))) {
       await this.#finish(this.node(name), bootedAt);
@@ -228,20 +228,20 @@ export class KubernetesLab {
 
   /** Enables fault injection for new volumes. */
   provideFaultyVolumes(): FaultyVolumes {
-    this.#storage.faulty ??= new FaultyVolumes((name) => this.node(name));
-    return this.#storage.faulty;
+    this.storage.faulty ??= new FaultyVolumes((name) => this.node(name));
+    return this.storage.faulty;
   }
 
   /** New volumes are directories again. The claims of all faulty volumes must have been deleted. */
   async removeFaultyVolumes(): Promise<void> {
-    await this.#storage.faulty?.close();
-    this.#storage.faulty = undefined;
+    await this.storage.faulty?.close();
+    this.storage.faulty = undefined;
   }
 
   /** Resets the client, repairs all disks, and powers all nodes on. */
   async heal(): Promise<void> {
     await this.#client.reset();
-    await this.#storage.faulty?.repairDisks();
+    await this.storage.faulty?.repairDisks();
     await Promise.all(this.nodeNames.map((name) => this.powerOn(name)));
   }
 
@@ -293,10 +293,10 @@ export class KubernetesLab {
   }
 
   async #destroy(): Promise<void> {
-    this.#storage.stop();
-    await this.#storage.faulty?.repairDisks();
+    this.storage.stop();
+    await this.storage.faulty?.repairDisks();
     await Promise.all([...this.#nodes.values()].map((node) => node.kill()));
-    await this.#storage.faulty?.close();
+    await this.storage.faulty?.close();
     await this.plane.stop();
     this.network.close();
     await removeLeftovers(this.#record);

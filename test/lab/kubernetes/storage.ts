@@ -1,5 +1,5 @@
 /**
- * The storage class `lab-local` of a lab: a claim becomes a directory on the disk of the node that the scheduler chose for the
+ * The storage classes of a lab, which are alike: a claim becomes a directory on the disk of the node that the scheduler chose for the
  * first pod that uses it, bound to that node. Deleting the claim deletes the directory.
  *
  * A Block volume is a loop device on a file there, as large as it was claimed. It stays when the node loses power, as a disk
@@ -14,6 +14,8 @@ import { parseQuantity } from "./kubevirt/vmi.ts";
 import { detachLoops, runCommand } from "../hosts.ts";
 
 export const storageClass = "lab-local";
+export const otherStorageClass = "lab-other";
+const classes = [storageClass, otherStorageClass];
 
 const provisioner = "twinrun.dev/lab";
 /** Path of a claim's volume on its node. */
@@ -58,15 +60,22 @@ export class LabStorage {
   }
 
   async start(): Promise<void> {
+    await this.addClass(storageClass);
+    void this.#serve();
+  }
+
+  async addClass(name: (typeof classes)[number]): Promise<void> {
     await this.#admin.send("POST", "/apis/storage.k8s.io/v1/storageclasses", {
       body: {
-        metadata: { name: storageClass, annotations: { "storageclass.kubernetes.io/is-default-class": "true" } },
+        metadata: {
+          name,
+          annotations: { "storageclass.kubernetes.io/is-default-class": String(name === storageClass) },
+        },
         provisioner,
         allowVolumeExpansion: true,
         volumeBindingMode: "WaitForFirstConsumer",
       },
     });
-    void this.#serve();
   }
 
   stop(): void {
@@ -135,7 +144,7 @@ export class LabStorage {
           annotations: { "pv.kubernetes.io/provisioned-by": provisioner, [nodeAnnotation]: node },
         },
         spec: {
-          storageClassName: storageClass,
+          storageClassName: claim.spec.storageClassName,
           volumeMode: claim.spec.volumeMode,
           capacity: { storage: claim.spec.resources.requests.storage },
           accessModes: claim.spec.accessModes,
@@ -203,12 +212,12 @@ export const selectedNode = "volume.kubernetes.io/selected-node";
 const nodeAnnotation = `${provisioner}-node`;
 
 const isWaiting = ({ metadata, spec }: Claim): boolean =>
-  spec.storageClassName === storageClass &&
+  classes.includes(spec.storageClassName ?? "") &&
   (spec.volumeName ?? "") === "" &&
   metadata.annotations?.[selectedNode] !== undefined;
 
 const needsExpansion = ({ spec, status }: Claim): boolean =>
-  spec.storageClassName === storageClass &&
+  classes.includes(spec.storageClassName ?? "") &&
   status?.capacity !== undefined &&
   parseQuantity(spec.resources.requests.storage) > parseQuantity(status.capacity.storage);
 

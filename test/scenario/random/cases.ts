@@ -46,6 +46,7 @@ function listSteps(
   const obstacle = (): string => pick(`cordon ${node()}`, "cordon P; cordon S", "quorum off");
   const lose = (): string => pick("empty-volume", "empty-volume", "foreign-volume");
   const disk = (): string => pick("system", hasTpm === true ? FIRMWARE_DISK : "logs");
+  const storage = (slot: string): string => `"${slot}":{"storageClassName":"${pick("nvme", "nvme", "sata")}"}`;
   return {
     online: [
       () => "annotate db twinrun.dev/switchover-to S",
@@ -56,6 +57,9 @@ function listSteps(
       () => `spec db {"mode":"${pick(...MODES)}"}`,
       () => `twinrun ${pick("pause db", "resume db", "start db", "snapshot db one")}`,
       () => pick("release", "upgrade", hasMachine ? "delete db" : "heal"),
+      () => `move ${node()}`,
+      () =>
+        `spec db {"storage":{${pick(storage("first"), storage("second"), `${storage("first")},${storage("second")}`)}}}`,
     ],
     offline: [
       () => `twinrun ${pick("stop db", "stop db force", "start db", "start db", "restart db force", "reset db")}`,
@@ -92,14 +96,14 @@ function listSteps(
   };
 }
 
-/** Every fifth seed is online, and every third has a TPM. */
+/** Every fifth seed is online, and every third has a TPM. Every fourth that is not online restores a backup of its objects. */
 export function generateCase(seed: number): TestCase {
   const random = new Random(seed);
   const pick: Pick = (...items) => items[random.below(items.length)] ?? items[0];
   const setup: Setup = {
     source: pick("template", "template", "claim", "adopted", "adopted", "live"),
     mode: pick(...MODES),
-    nodesCount: pick(2, 3),
+    nodesCount: pick(2, 3, 3),
     hasVault: random.chance(0.4),
     hasAddedDisk: random.chance(0.4),
     operatorDies: random.chance(0.15),
@@ -116,5 +120,10 @@ export function generateCase(seed: number): TestCase {
         : pick(online, online, offline, offline, obstacles, faults, faults);
     return `${pick(...choices)()}; wait ${pick(0, 1, 1, 2, 3, 4, 6, 9, 14, 25, 25, 80)}`;
   });
-  return { setup, steps };
+  if (seed % 4 !== 0 || setup.isOnline === true) {
+    return { setup, steps };
+  }
+  const backupAt = random.below(steps.length);
+  const restoreAt = backupAt + 1 + random.below(steps.length - backupAt);
+  return { setup, steps: steps.toSpliced(restoreAt, 0, "restore").toSpliced(backupAt, 0, "backup") };
 }

@@ -89,6 +89,38 @@ export const KNOWN_CASES = {
     setup: { source: "template", nodesCount: 3, graceSeconds: 6, isOnline: true },
     steps: ["mute P; annotate db twinrun.dev/switchover-to S; wait 1; drain S; wait 20"],
   },
+  "restored objects show the VMI that runs the VM as a standby that is being drained": {
+    setup: { source: "template", nodesCount: 3 },
+    steps: ["operator off; drain S; backup; uncordon S; kill P; wait 3", "restore"],
+  },
+  "restored objects have a restart that was refused": {
+    setup: { source: "template" },
+    steps: ["twinrun restart db; backup; cordon P; cordon S; wait 5", "restore"],
+  },
+  "restored objects have an override that a later one has undone": {
+    setup: { source: "template" },
+    steps: [
+      "power P off; power S off; wait 8; agent S off; override S; wait 2; backup; power S on; wait 30",
+      "power node-a on; wait 30; power node-b off; wait 20; override node-a; wait 10; power node-b on; wait 20",
+      "restore",
+    ],
+  },
+  "restored objects name the claims that the owner has left for another class": {
+    setup: { source: "adopted" },
+    steps: [
+      'backup; spec db {"storage":{"first":{"storageClassName":"nvme"}}}; wait 40',
+      "annotate db twinrun.dev/switchover-to node-a; wait 3",
+      "restore",
+    ],
+  },
+  "restored objects have only prepared the VMI that runs the VM": {
+    setup: { source: "template" },
+    steps: [
+      'spec db {"storage":{"first":{"storageClassName":"nvme"},"second":{"storageClassName":"nvme"}}}; wait 5',
+      "backup; wait 40",
+      "restore",
+    ],
+  },
   "a restart is requested while the quorum is down": {
     setup: { source: "template" },
     steps: ["quorum off; wait 20; twinrun restart db; wait 10"],

@@ -3,12 +3,13 @@
  *
  * - the VM starts only from its last write, or after an override from an earlier one;
  * - content disappears only if the running primary continues it, or a person has released it;
+ * - a released VirtualMachine has the last writes;
  * - at most one VM runs;
  * - Ready is True only while the standby could take over.
  */
 import type { ProtectedVmStatus } from "../../../src/api/protected-vm.ts";
 import type { ClusterObject } from "../../../src/cluster/core/objects/cluster-objects.ts";
-import { readText } from "../../../src/lib/json-merge.ts";
+import { readObject, readText } from "../../../src/lib/json-merge.ts";
 import type { OperatorScenario } from "../scenario.ts";
 import { continues, formatContent, type Volume, type Write } from "../volumes.ts";
 
@@ -84,6 +85,14 @@ export class Oracle {
     this.running = running[0];
     this.#checkDestruction();
     this.#checkReady(mayReport);
+  }
+
+  /** Checks the volumes from which a VirtualMachine would boot after its protection. */
+  checkReleased(machine: ClusterObject): void {
+    const next = { ...machine, spec: readObject(machine.spec, "template", "spec") };
+    for (const volume of this.#scenario.cluster.volumes.listOf(next)) {
+      this.#checkBootVolume(volume, { mayBeOutdated: false, isOlderThanDisk: false });
+    }
   }
 
   #checkStart(vmi: ClusterObject, how: "boot" | "resume"): void {

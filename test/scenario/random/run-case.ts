@@ -37,6 +37,10 @@ async function settle(world: World): Promise<void> {
     calmRounds = findUnsettled(world) === undefined ? calmRounds + 1 : 0;
   }
   const violation = findUnsettled(world) ?? findWrongPower(world);
+  const [machine] = world.scenario.cluster.listKind("VirtualMachine");
+  if (machine !== undefined && world.vm === undefined) {
+    world.oracle.checkReleased(machine);
+  }
   if (violation !== undefined && world.oracle.violations.length === 0) {
     world.oracle.report(violation.kind, violation.message);
   }
@@ -45,7 +49,10 @@ async function settle(world: World): Promise<void> {
 function listRemedies(world: World, round: number): readonly string[] {
   const stalled = world.findCondition("Stalled");
   const [best] = listCopies(world);
+  const progress = world.findCondition("Reconciling")?.message ?? "";
   const remedies = [
+    [progress.includes("twinrun faults clear"), "annotate db twinrun.dev/clear-faults all"],
+    [progress.includes("twinrun switchover"), "annotate db twinrun.dev/switchover-to S"],
     [world.vm?.spec.failover.reprotect === "Manual", 'spec db {"failover":{"reprotect":"Automatic"}}'],
     [
       stalled?.status === "True" && NEEDS_OVERRIDE.includes(stalled.reason) && best !== undefined,
@@ -90,7 +97,9 @@ function listCopies({ scenario: { agents, cluster }, pair, vm }: World): readonl
 
 function describeStatus(world: World): string {
   const [ready, stalled] = [world.findCondition("Ready"), world.findCondition("Stalled")];
-  return [ready?.status === "True" ? undefined : ready, stalled?.status === "True" ? stalled : undefined]
+  const placement = world.findCondition("PlacementMet");
+  const misplaced = placement?.status === "False" ? placement : undefined;
+  return [ready?.status === "True" ? undefined : ready, stalled?.status === "True" ? stalled : undefined, misplaced]
     .flatMap((condition) => (condition === undefined ? [] : [`${condition.reason}: ${condition.message}`]))
     .join(" | ");
 }
@@ -99,7 +108,7 @@ function describeStatus(world: World): string {
 const isLostForGood = (world: World): boolean =>
   world.oracle.running === undefined &&
   world.findCondition("Stalled")?.status === "True" &&
-  listCopies(world).length === 0;
+  (world.hasLostObjects || listCopies(world).length === 0);
 
 function findUnsettled(world: World): Violation | undefined {
   const kind = world.vm === undefined || isLostForGood(world) ? undefined : findUnsettledKind(world);
@@ -133,6 +142,7 @@ function checkRunState(world: World): Readonly<Record<string, boolean>> {
     "stop hangs": !isStopped && world.vm?.spec.runState === "Stopped",
     "stays down": !isStopped && !isRunning,
     "stays unprotected": !isStopped && !world.isReady,
+    "move hangs": !isStopped && world.findCondition("PlacementMet")?.status === "False",
     "growth hangs": !isStopped && hardware?.phase === "Growing",
   };
 }

@@ -5,6 +5,8 @@
  *   override NODE|retired     a person forces the owner, unless that is a lie because the VM runs elsewhere
  *   release                   a person releases all retired volumes
  *   delete-instance NODE      somebody deletes that replica's VMI
+ *   move NODE                 a person names a spare node in the placement instead of this one
+ *   backup, restore           of the API server's objects, see ../object-backup.ts
  *   upgrade                   the operator is that of the current release
  *   quota                     no new pod is admitted
  *   heal                      all faults and obstacles end
@@ -13,7 +15,8 @@ import type { GuestPair } from "../../../src/api/guest-pair.ts";
 import type { ProtectedVm } from "../../../src/api/protected-vm.ts";
 import { encodeOverrideRequest, requestAnnotations } from "../../../src/api/requests.ts";
 import { encodeReleaseBasis, RELEASE_VOLUMES_ANNOTATION } from "../../../src/api/retired-volumes.ts";
-import { readText } from "../../../src/lib/json-merge.ts";
+import { readObject, readObjects, readText } from "../../../src/lib/json-merge.ts";
+import { ObjectBackup } from "../object-backup.ts";
 import { OperatorScenario } from "../scenario.ts";
 import type { Setup } from "./cases.ts";
 import { Oracle } from "./oracle.ts";
@@ -40,6 +43,9 @@ export class World {
   readonly nodes: readonly string[];
   /** The power state that a person has requested last; undefined after an event that may leave the VM on or off. */
   intent: "running" | "stopped" | undefined = "running";
+  /** A restore has removed volumes with the VM's last writes from the API server, or the node that owns the VM from its pair. */
+  hasLostObjects = false;
+  #backup: { readonly objects: ObjectBackup; readonly requestsStop: boolean } | undefined;
   #hasOperator = true;
   #disruptedAt = 0;
   /** When the operator stopped the VM in order to start it again. */
@@ -146,6 +152,13 @@ export class World {
         return this.#override(argument);
       case "release":
         return this.#release();
+      case "move":
+        return this.#move(argument);
+      case "backup":
+        this.#backup = { objects: new ObjectBackup(cluster), requestsStop: this.#requestsStop() };
+        return;
+      case "restore":
+        return this.#restore();
       case "upgrade":
         cluster.release = "current";
         return this.#runAll(this.#hasOperator ? "operator on" : "");
@@ -225,6 +238,55 @@ export class World {
         `the VM was stopped and has not started: ${this.findCondition("Ready")?.message ?? ""}`,
       );
       this.#stoppedAt = undefined;
+    }
+  }
+
+  async #move(node: string): Promise<void> {
+    const used = (this.pair?.spec.sides ?? []).map((side) => side.node);
+    const nodes = [...used.filter((each) => each !== node), ...this.nodes.filter((each) => !used.includes(each))];
+    if (nodes.length === 2 && this.nodes.length > 2) {
+      await this.scenario.run(`spec db ${JSON.stringify({ placement: { nodeSelector: null, nodes } })}`);
+    }
+  }
+
+  /** True if the desired state has a stop or a restart, which applies again when it is restored. */
+  #requestsStop(): boolean {
+    const { vm, pair } = this;
+    const [machine] = this.scenario.cluster.listKind("VirtualMachine");
+    const isResizeDue =
+      readText(vm, "spec", "hardware", "restartAt") !== undefined &&
+      readText(vm, "status", "hardware", "phase") !== "Applied";
+    return (
+      isResizeDue ||
+      readText(vm, "spec", "runState") === "Stopped" ||
+      (readText(pair, "spec", "power", "state") ?? "Running") !== "Running" ||
+      !["Succeeded", "Failed"].includes(readText(vm, "status", "snapshots", "request", "phase") ?? "Succeeded") ||
+      Object.keys(readObject(vm, "metadata", "annotations")).some((name) => name.includes("restore")) ||
+      readObjects(machine, "status", "stateChangeRequests").length > 0
+    );
+  }
+
+  /** A kubelet ends a VMI that the backup lacks. Any other has to run on. */
+  async #restore(): Promise<void> {
+    const { oracle, scenario } = this;
+    if (this.#backup === undefined) {
+      return;
+    }
+    const { objects, requestsStop } = this.#backup;
+    this.intent = undefined;
+    await this.#runAll("operator off; wait 15");
+    const { running, bootsCount } = oracle;
+    const mustSurvive = running !== undefined && objects.has(running.metadata.uid) && !requestsStop;
+    const guest = readText(this.pair, "spec", "guest") ?? "";
+    const owner = scenario.agents.recordOf(guest)?.owner ?? "";
+    const { volumes } = scenario.agents.replicaOf(guest, owner);
+    objects.restore();
+    this.hasLostObjects =
+      volumes.some(({ uid }) => !objects.has(uid)) || volumes !== scenario.agents.replicaOf(guest, owner).volumes;
+    oracle.acceptVolumes();
+    await this.#runAll("operator on; wait 40");
+    if (mustSurvive && (oracle.running === undefined || oracle.bootsCount > bootsCount)) {
+      oracle.report("stopped by stale objects", `the VM ran in ${running.metadata.name} when they were restored`);
     }
   }
 

@@ -1,4 +1,4 @@
-/** Detection of placement violations: the guest's group is elsewhere, or it shares a node in violation of anti-affinity. */
+/** Detection of placement violations: a replica differs from the spec, its group is elsewhere, or it breaks an anti-affinity. */
 import type { ProtectedVmReason } from "../../../api/conditions.ts";
 import { type AvoidedNodes, listAvoidedNodes, listNodesAvoidedForOlderVms } from "./anti-affinity.ts";
 import { findGroupRelocationReason, type Group, describeScatteredGroup, viewGroup } from "./guest-group.ts";
@@ -6,6 +6,7 @@ import { listNodesOf } from "../objects/neighbours.ts";
 import { type PairView, peerOf } from "../guest/pair-view.ts";
 import { findPendingReturn } from "./preferred-node.ts";
 import type { Observed } from "../guest/plan-types.ts";
+import { listSpecDifferences, type SpecDifference } from "./spec-difference.ts";
 import type { Verdict } from "../guest/verdicts.ts";
 
 export type Misplacement = { readonly side: "primary" | "standby"; readonly reason: string };
@@ -25,10 +26,12 @@ export function findMisplacement(
     return { side: "standby", reason };
   }
   const avoided = listNodesAvoidedForOlderVms(observed);
-  const [standbyConflict, primaryConflict] = [
-    describeSharedNode(avoided, peerOf(view, primary).node),
-    describeSharedNode(avoided, primary.node),
-  ];
+  const excluded = listSpecDifferences(observed, view).filter(
+    ({ part, exemptFrom }) => part === "node" && exemptFrom === undefined,
+  );
+  const [standbyConflict, primaryConflict] = [peerOf(view, primary), primary].map(
+    ({ node }) => excluded.find(({ side }) => side.node === node)?.reason ?? describeSharedNode(avoided, node),
+  );
   if (standbyConflict !== undefined) {
     return { side: "standby", reason: standbyConflict };
   }
@@ -48,6 +51,14 @@ export function evaluatePlacement(
   if (view === undefined) {
     return { status: "Unknown", reason: "NotPlaced", message: "the VM has not been placed yet" };
   }
+  const differences = listSpecDifferences(observed, view);
+  // The class in a new ProtectedVM's spec is no request to leave the user's own claims.
+  const difference = differences.find(
+    ({ side, part, exemptFrom }) => exemptFrom === undefined || part === "node" || !side.isOrigin,
+  );
+  if (difference !== undefined) {
+    return { status: "False", reason: "ReplicaDiffers", message: describeDifference(observed, view, difference) };
+  }
   const scattered = describeScatteredGroup(group, view);
   if (scattered !== undefined) {
     return { status: "False", reason: "GroupScattered", message: scattered };
@@ -61,7 +72,22 @@ export function evaluatePlacement(
     return { status: "False", reason: "NotApart", message };
   }
   const message = group === undefined ? "no placement conflicts with other VMs" : `it is with its group ${group.name}`;
-  return { status: "True", reason: "Met", message: describePendingReturn(observed, view) ?? message };
+  const exempt = differences[0] && describeDifference(observed, view, differences[0]);
+  return { status: "True", reason: "Met", message: describePendingReturn(observed, view) ?? exempt ?? message };
+}
+
+function describeDifference({ protectedVm }: Observed, view: PairView, difference: SpecDifference): string {
+  const { part, reason, exemptFrom } = difference;
+  if (exemptFrom !== undefined) {
+    return `${reason}, but only an edit moves a replica: change ${exemptFrom} to match this one, and then change it back`;
+  }
+  if (protectedVm.spec.failover.reprotect === "Manual") {
+    return `${reason}: that replica moves when spec.failover.reprotect is Automatic`;
+  }
+  const need = part === "node" ? "an eligible node" : "its successor to start";
+  return view.hasShutDown
+    ? `${reason}: that replica moves after the VM's next start`
+    : `${reason}: that replica moves, which needs ${need} and the VM's turn`;
 }
 
 /** A preference is no rule, so it changes only the message. */

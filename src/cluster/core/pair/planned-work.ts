@@ -40,7 +40,7 @@ export type WorkRequest = WorkStep & {
 };
 
 type WorkStep =
-  /** Starts a replica's successor, or a trial of one; see sides/namespace-move.ts and sides/successor-trial.ts. */
+  /** Starts a replica's successor, or a trial of one; see sides/volume-move.ts and sides/successor-trial.ts. */
   | { readonly tag: "prepare"; readonly reason: string; readonly actions: readonly Action[] }
   /**
    * Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. One that a user
@@ -67,9 +67,9 @@ export const noWork: WorkPlan = { request: undefined, turnAt: undefined, message
 export type WorkInput = {
   /** A replacement for the standby's node, if that is in maintenance or violates the placement. */
   readonly substitute: ClusterNode | undefined;
-  /** A group or anti-affinity violation; see misplacement.ts. */
+  /** A violation of the placement; see misplacement.ts. */
   readonly misplaced: Misplacement | undefined;
-  /** The next step of a move into the VM's namespace. */
+  /** The next step of a move to other volumes; see sides/volume-move.ts. */
   readonly move?: WorkRequest | undefined;
   /** The next step of a renewal; see sides/renewal.ts. */
   readonly renewal?: WorkRequest | undefined;

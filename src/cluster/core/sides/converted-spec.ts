@@ -47,7 +47,8 @@ export function encodeConvertedSpec(
   };
 }
 
-function listExistingVolumes(observed: Observed, source: GuestSource, side: PairSide): readonly Json[] {
+/** The volumes of a VMI spec that name the claims of `side`. */
+export function listExistingVolumes(observed: Observed, source: GuestSource, side: PairSide): readonly Json[] {
   return listSideVolumes(source, side, side.vmiName.namespace).flatMap(({ volume: name, claim }): readonly Json[] => {
     const found = observed.findDataVolume(claim) ?? observed.findClaim(claim);
     if (found === undefined || isTerminating(found)) {

@@ -186,7 +186,10 @@ function planWithoutRecord(observed: Observed, runs: boolean): Removal | undefin
 const listStateClaims = (observed: Observed, { vmi }: ConversionRecord): readonly Claim[] =>
   vmi === undefined ? [] : observed.listStateClaims({ namespace: namespaceOf(observed), name: vmi });
 
-function patchMetadata({ kind, metadata: { namespace = "", name } }: DataVolume | Claim, metadata: Json): Action {
+export function patchVolumeMetadata(
+  { kind, metadata: { namespace = "", name } }: DataVolume | Claim,
+  metadata: Json,
+): Action {
   const patched = kind === "DataVolume" ? kind : "PersistentVolumeClaim";
   return { tag: "patchObject", kind: patched, name: { namespace, name }, patch: { metadata } };
 }
@@ -197,7 +200,10 @@ function planVolumeRelease(observed: Observed, record: ConversionRecord): Remova
   const actions = listOwnedVolumes(observed)
     .filter(({ metadata }) => metadata.namespace === namespaceOf(observed) && names.includes(metadata.name))
     .map((volume) =>
-      patchMetadata(volume, { labels: { [GUEST_LABEL]: null }, annotations: { [vmiAnnotations.protectedVm]: null } }),
+      patchVolumeMetadata(volume, {
+        labels: { [GUEST_LABEL]: null },
+        annotations: { [vmiAnnotations.protectedVm]: null },
+      }),
     );
   return actions.length === 0 ? undefined : { tag: "remove", actions, message: "releasing the volumes that stay" };
 }
@@ -210,7 +216,7 @@ function planStateTransfer(observed: Observed, { virtualMachine, record }: Pendi
   }
   // The start follows in a later pass. If KubeVirt saw no claim with this label, it would create one with an empty TPM.
   const actions = (name === record.vmi ? [] : listStateClaims(observed, record)).map((claim) =>
-    patchMetadata(claim, { labels: { [STATE_CLAIM_LABEL]: name } }),
+    patchVolumeMetadata(claim, { labels: { [STATE_CLAIM_LABEL]: name } }),
   );
   const message = `giving the firmware state to VirtualMachine ${name}`;
   return actions.length === 0 ? undefined : { tag: "remove", actions, message };

@@ -20,14 +20,15 @@ export function findMissingOriginal(
   context: GuestContext | undefined,
 ): string | undefined {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
-  if (own === undefined || !hasSecondCopy(view)) {
+  const { virtualMachine, protectedVm } = observed;
+  const name = protectedVm.spec.virtualMachineRef?.name;
+  if (name === undefined || !hasSecondCopy(view)) {
     return undefined;
   }
-  const { virtualMachine } = observed;
   if (virtualMachine === undefined || isTerminating(virtualMachine) || isVmReplaced(observed)) {
-    return `VirtualMachine ${own.vmiName.name} was deleted`;
+    return `VirtualMachine ${name} was deleted`;
   }
-  const lost = context && listWritableClaims(context, own).find(({ uid }) => uid === undefined);
+  const lost = context && own && listWritableClaims(context, own).find(({ uid }) => uid === undefined);
   return lost && `PersistentVolumeClaim ${lost.name} was deleted`;
 }
 
@@ -53,7 +54,7 @@ export function findOutdatedRecord(view: PairView): string | undefined {
 /** A VM that was started at another site does not move back, and the vault may lack its last writes. */
 export function findUncopiedWrites({ sides, primary, notes, isInSync }: PairView): string | undefined {
   const last = primary ?? sides.find(({ node }) => node === notes.owner?.node);
-  return last === undefined || last.isOrigin || isInSync
+  return last === undefined || last.isOrigin || (isInSync && sides.some(({ isOrigin }) => isOrigin))
     ? undefined
     : `the VM was started at another site, and its last writes here may be on ${last.node} only`;
 }

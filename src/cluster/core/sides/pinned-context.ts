@@ -8,8 +8,9 @@
  */
 import { type MachinePin, parsePin } from "../../../api/pinned-machine.ts";
 import { MACHINE_DIFFERS_MESSAGE, parseRunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
-import type { Json } from "../../../lib/json-merge.ts";
-import type { GuestSource } from "../guest/guest-source.ts";
+import { distinctSideName } from "../../../api/guest-names.ts";
+import { type Json, mergeJson, readObjects } from "../../../lib/json-merge.ts";
+import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import { hasNoQemu, pinRunningMachine, withDescription } from "../guest/machine-pinning.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import {
@@ -22,6 +23,7 @@ import {
 import { findOwnerSide, findRunningSide, hasLiveInstance, hasStopped } from "../guest/power-view.ts";
 import { type EncodedInstance, encodeInstance } from "../guest/replica-template.ts";
 import { findCondition } from "../objects/cluster-objects.ts";
+import { readItemName } from "../objects/vm-hardware.ts";
 import { awaitsResume } from "../objects/vm-identity.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { decideFallback } from "./edit-rollback.ts";
@@ -72,11 +74,25 @@ function decideMachine(context: GuestContext, view: PairView, stored: MachinePin
 
 function decideTemplate({ source, identity }: GuestContext, view: PairView, stored: MachinePin): Json | undefined {
   const running = findRunningSide(view);
-  const retained = isTemplateFixed(view, stored) ? stored.template : undefined;
+  const retained =
+    stored.template && isTemplateFixed(view, stored) ? followHandover(stored.template, source, view) : undefined;
   const template = retained ?? extractPinnedTemplate(source);
   return template === undefined || (retained !== undefined && stored.hasRun === true)
     ? template
     : adoptRunningNetworks(template, running?.vmi, identity.namespace);
+}
+
+/** A VirtualMachine that is given a replica's claims has the same disks as before, so that is no edit; see claim-handover.ts. */
+function followHandover(template: Json, source: GuestSource, { sides }: PairView): Json {
+  const given = listClaimVolumes(source).filter((volume) =>
+    sides.some((side) => !side.isOrigin && claimNameOf(volume) === distinctSideName(readItemName(volume), side)),
+  );
+  const volumes = readObjects(template, "spec", "volumes").map(
+    (volume) => given.find((each) => readItemName(each) === readItemName(volume)) ?? volume,
+  );
+  return given.length === 0 || sides.some(({ isOrigin }) => isOrigin)
+    ? template
+    : mergeJson(template, { spec: { volumes } });
 }
 
 function isTemplateFixed(view: PairView, { hasRun, isAssumed }: MachinePin): boolean {

@@ -5,6 +5,8 @@
  *   guest on the other side --switchover--> on its own side --intent Release--> released --> pair deleted -->
  *   VirtualMachine restored, second side and volumes deleted --> finalizer removed
  *
+ * If the VirtualMachine's own side has moved away, it first gets the claims of a present one; see claim-handover.ts.
+ *
  * A template may reference pre-existing claims, as for an imported guest. They belong to the user and are retained, so
  * the guest first moves back to them too, or its later writes would be lost. Users can opt out with an annotation.
  *
@@ -58,6 +60,7 @@ import { findOwnerSide, findRunningSide, isStopRequested, readPower, isStoppedBy
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 import { awaitsVolumeCheck, hasUncheckedVolumes } from "./volume-check.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
+import { addStoppedHandover, findHandoverWait } from "./claim-handover.ts";
 import { mayBeJointDeletion, planMoveWithdrawal } from "./joint-deletion.ts";
 import { hasUserClaims } from "../pair/claim-holder.ts";
 
@@ -142,8 +145,8 @@ function planUnprotect(
 ): DeletionStep {
   const step =
     planLastCopy(observed, view, context) ??
-    guardDisplacedOrigin(observed, view) ??
-    planHandBack(observed, guest, view);
+    guardStaleOrigin(observed, view, context) ??
+    addStoppedHandover(planHandBack(observed, guest, view), view, context);
   const guarded = guardEnd(observed, view, step, findDoubt(observed, view, context));
   const isInDoubt = context !== undefined && view.hasShutDown && hasSecondCopy(view) && hasUncheckedVolumes(view);
   return isInDoubt && mayLoseData(observed, view, guarded) ? planVolumeCheck(observed, view) : guarded;
@@ -228,9 +231,11 @@ function planLastCopy(observed: Observed, view: PairView, context: GuestContext 
     : { tag: "handBack", node: forced.node, message: reason };
 }
 
-function guardDisplacedOrigin(observed: Observed, view: PairView): DeletionStep | undefined {
-  const wait = findDisplacedOriginWait(observed, view);
-  return wait && (mayDiscard(observed) ? planDiscard(observed, view) : { tag: "handBack", ...wait });
+function guardStaleOrigin(observed: Observed, view: PairView, context?: GuestContext): DeletionStep | undefined {
+  const handover = context && findHandoverWait(context, view);
+  const wait = handover?.wait ?? findDisplacedOriginWait(observed, view);
+  const isGivenUp = mayDiscard(observed) && handover?.isBlocked !== false;
+  return wait && (isGivenUp ? planDiscard(observed, view) : { tag: "handBack", ...wait });
 }
 
 /** The VirtualMachine must not boot from disks that are stale, or that KubeVirt recreates. */
@@ -344,7 +349,8 @@ function isStillAtSource(observed: Observed): boolean {
 }
 
 function planHandBackToVm(observed: Observed, guest: string, view: PairView): DeletionStep {
-  const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
+  const heir = view.hasShutDown ? findOwnerSide(view) : undefined;
+  const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine) ?? heir;
   const virtualMachine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
   if (own === undefined || virtualMachine === undefined || own.report?.role === "released") {
     return planPairDeletion(view);
@@ -429,7 +435,7 @@ function planHandBackToClaims(observed: Observed, view: PairView): DeletionStep 
 
 function formatHandBackHint({ hasShutDown }: PairView, origin: string | undefined): string {
   if (origin === undefined) {
-    return "the node that had it was replaced, so copy the disks yourself (kubectl twinrun export)";
+    return "the VM has left it, so run unprotect with --keep-vm, or copy the disks yourself (kubectl twinrun export)";
   }
   return hasShutDown
     ? `run kubectl twinrun start to move the VM back to ${origin}`

@@ -8,7 +8,7 @@ import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import { summarizePair } from "../objects/pair-summary.ts";
-import { areAgentsUpgrading, findPodNetworkBlocker } from "./namespace-move.ts";
+import { areAgentsUpgrading, findPodNetworkBlocker } from "./volume-move.ts";
 import { findHookImage } from "./side-template.ts";
 import type { WorkRequest } from "../pair/planned-work.ts";
 

@@ -1,5 +1,5 @@
 /** A volume as the cluster has it, a claim with or without a DataVolume, and its relation to the pair's sides and notes. */
-import { hasSideSuffix, parseSideSuffix } from "../../../api/guest-names.ts";
+import { hasSideSuffix, parseSideSuffix, sideSuffix } from "../../../api/guest-names.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
@@ -50,6 +50,20 @@ export const findRetiredNote = ({ notes }: PairView, volume: StoredVolume): Reti
 
 export const isNamedForSide = ({ namespace, name }: ObjectName, { vmiName, suffix }: PairSide): boolean =>
   vmiName.namespace === namespace && hasSideSuffix(name, suffix);
+
+/**
+ * The suffix of the replica that takes this one's place in another storage class (volume-move.ts). It is derived, so that nothing
+ * has to be stored before the successor's volumes are created.
+ */
+export function chooseSuccessorSuffix({ guest }: Observed, { notes, sides }: PairView, { suffix }: PairSide): string {
+  const used = [...sides.map(({ vmiName }) => vmiName.name), ...(notes.retired ?? []).map(({ replica }) => replica)];
+  for (let attempt = 0; ; attempt += 1) {
+    const next = sideSuffix(guest, `${suffix}/${attempt}`);
+    if (!used.some((name) => hasSideSuffix(name, next))) {
+      return next;
+    }
+  }
+}
 
 /** The present side that the volume was retired from, if it has stayed or returned. */
 export const findNotedSide = ({ sides }: PairView, note: RetiredNote): PairSide | undefined =>

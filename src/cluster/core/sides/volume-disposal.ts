@@ -19,7 +19,7 @@ import { explainStaleReport } from "../guest/stale-report.ts";
 import type { ClusterObject } from "../objects/cluster-objects.ts";
 import { findOutdatedRecord } from "./last-copy.ts";
 import { isForced } from "./owner-volumes.ts";
-import { findRetiredNote, isNamedForSide, type StoredVolume } from "./stored-volumes.ts";
+import { chooseSuccessorSuffix, findRetiredNote, isNamedForSide, type StoredVolume } from "./stored-volumes.ts";
 import { isReplicaVolume } from "./volumes.ts";
 
 type Continuation = NonNullable<RetiredNote["continuedBy"]>;
@@ -35,15 +35,16 @@ export function mayDestroy(observed: Observed, view: PairView, volume: StoredVol
 
 /**
  * True for a volume that no VM has run from: one that a recovery was filled through, or one that was prepared for a replica's
- * move out of the shared namespace (namespace-move.ts).
+ * move to other volumes (volume-move.ts).
  */
-export function isTemporary(observed: Observed, { sides }: PairView, volume: StoredVolume): boolean {
-  const { namespace } = observed.protectedVm.metadata;
-  const isPrepared = sides.some((side) => hasSideSuffix(volume.name, side.suffix) && !isNamedForSide(volume, side));
+export function isTemporary(observed: Observed, view: PairView, volume: StoredVolume): boolean {
+  const isInOwnNamespace = volume.namespace === observed.protectedVm.metadata.namespace;
+  const isPreparedFor = (side: PairSide): boolean =>
+    hasSideSuffix(volume.name, chooseSuccessorSuffix(observed, view, side)) ||
+    (isInOwnNamespace && hasSideSuffix(volume.name, side.suffix) && !isNamedForSide(volume, side));
   return (
     volume.isManaged &&
-    ((isPrepared && volume.namespace === namespace) ||
-      !volume.objects.some((object) => isReplicaVolume(observed, object)))
+    (view.sides.some(isPreparedFor) || !volume.objects.some((object) => isReplicaVolume(observed, object)))
   );
 }
 

@@ -51,10 +51,10 @@ function overwrite(data: Buffer, offset = 0, guest = "web"): void {
   fs.closeSync(file);
 }
 
-type Start = { guest?: string; claim?: string; record?: QuorumRecord };
+type Start = { guest?: string; claim?: string; instance?: string; record?: QuorumRecord };
 
-async function startEngine({ guest = "web", claim, record = quorumRecord }: Start = {}) {
-  const qemu = { tag: "pod", namespace: "shop", instance: guest } as const;
+async function startEngine({ guest = "web", claim, instance = guest, record = quorumRecord }: Start = {}) {
+  const qemu = { tag: "pod", namespace: "shop", instance } as const;
   const replica = { guest, node: record.owner, disks: [], qemu, stateDirectory: join(root, "state") };
   const generations = new GenerationStore(replica, silentLog);
   const side = {
@@ -119,6 +119,25 @@ describe.each([
     }
     put(current);
     expect(await findRefusal()).toBeUndefined();
+  });
+
+  test("that the VM has left for another one on this node boots only after an override", async () => {
+    await (await boot()).work(1);
+    fs.renameSync(pathOf(), pathOf("left"));
+    const left = fs.existsSync(`${pathOf()}.replica`) ? fs.readFileSync(`${pathOf()}.replica`) : undefined;
+    fs.rmSync(`${pathOf()}.replica`, { force: true });
+    provide(IMAGE);
+    const record = { ...quorumRecord, term: quorumRecord.term + 2, version: quorumRecord.version + 5 };
+    await (await boot({ instance: "successor", record })).work(2);
+    expect(await findRefusal({ instance: "successor", record })).toBeUndefined();
+
+    fs.renameSync(pathOf("left"), pathOf());
+    if (left !== undefined) {
+      fs.writeFileSync(`${pathOf()}.replica`, left);
+    }
+    expect([await findRefusal({ record }), await mayOverwrite({ record })]).toEqual([OLDER, true]);
+    const override = { who: "admin", why: "restore", at: "2026-11-27T12:00:00Z", term: record.term };
+    expect(await findRefusal({ record: { ...record, override } })).toBeUndefined();
   });
 
   test("boots after the VM has overwritten its last writes", async () => {

@@ -27,7 +27,7 @@ import { hasCurrentData } from "../guest/side-predicates.ts";
 import { RecordFiles, type Replica } from "./record-files.ts";
 import { volumeSetOf } from "./record-reader.ts";
 import { inspectMarkedVolumes } from "./restored-volumes.ts";
-import type { Inspection } from "./volume-inspection.ts";
+import { type Inspection, markSucceededVolumes } from "./volume-inspection.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
 import { hashFirmware } from "./volume-samples.ts";
 import { VolumeTracker } from "./volume-tracker.ts";
@@ -214,7 +214,8 @@ export class ReplicaVolumes {
     const onNode = this.#derived ?? (await this.#files.readOnNode());
     const { replica, claims, log } = this.#options;
     const input = { replica, files: this.#files, volumes, onNode, claims: claims?.() };
-    this.#inspection = await inspectMarkedVolumes(input, log);
+    const found = await inspectMarkedVolumes(input, log);
+    this.#inspection = replica.qemu.tag === "pod" ? await markSucceededVolumes(found, this.#files) : found;
     this.#record = this.#inspection.record;
   }
 

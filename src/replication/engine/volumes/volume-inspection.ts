@@ -2,6 +2,7 @@
 import { statSync } from "node:fs";
 import { pinFile } from "../../../platform/linux/pinned-path.ts";
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
+import { isSucceededBy } from "../../core/generation.ts";
 import {
   findEntry,
   isBehindNode,
@@ -91,6 +92,16 @@ export async function inspectVolumes({
       ? findUnrecordedLosses(replica, disks, { trustsCopies: record === undefined })
       : new Map(recorded);
   return { volumes, images, onNode, record, losses };
+}
+
+/** Marks the disks as Outdated if they were left for other volumes on this node. Only for a pod, whose VM has a unique name. */
+export async function markSucceededVolumes(found: Inspection, files: RecordFiles): Promise<Inspection> {
+  const { guest, node, generation } = found.record ?? {};
+  const isSucceeded = (await files.readOthers()).some(
+    (other) => other.guest === guest && other.node === node && isSucceededBy(generation, other.generation),
+  );
+  const disks = isSucceeded ? found.volumes.filter(({ kind }) => kind === "disk") : [];
+  return { ...found, losses: new Map([...disks.map(({ name }) => [name, "Outdated"] as const), ...found.losses]) };
 }
 
 async function inspectDevice(

@@ -1,5 +1,6 @@
 /**
- * Moves a replica that an earlier release created in the shared namespace into the VM's own, on the same node.
+ * Moves a replica to new volumes on the same node: into the storage class that the spec names, or out of the shared namespace, in
+ * which an earlier release created it.
  *
  *   the successor starts beside it --> its instance ends (by a switchover, if it runs the VM) --> the primary runs alone -->
  *   the GuestPair names the successor --> resync --> the old volumes are deleted
@@ -8,7 +9,7 @@
  * The GuestPair changes only after the quorum has dropped the old standby: otherwise a failover could boot the empty volumes.
  * Each step follows from the objects, so nothing is stored that an earlier operator would have to understand.
  */
-import { distinctSideName } from "../../../api/guest-names.ts";
+import { distinctSideName, sideName } from "../../../api/guest-names.ts";
 import { hasPodNetwork } from "../../../api/network-blockers.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -18,7 +19,11 @@ import { isFinal, isTerminating, REVISION_LABEL, VERSION_LABEL, type Vmi } from 
 import { isNodeReady } from "../objects/node-eligibility.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { WorkRequest } from "../pair/planned-work.ts";
+import { listSpecDifferences } from "../pair/spec-difference.ts";
+import { planVolumeDeletion } from "./retired-list.ts";
 import { planSideInstance } from "./side-instance.ts";
+import { chooseSuccessorSuffix, isNamedForSide, listManagedVolumes, type StoredVolume } from "./stored-volumes.ts";
+import { mayDestroy } from "./volume-disposal.ts";
 
 /** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
 const START_TIMEOUT_MS = 120_000;
@@ -26,7 +31,7 @@ const RETRY_MS = 600_000;
 /** Its engines may not size a new volume's image, and its agents let a new standby's pod attract the VM's traffic. */
 const EARLIER_RELEASE = "0.1.0";
 
-export type NamespaceMove = {
+export type VolumeMove = {
   /** The future replica, whose instance and volumes are not garbage. */
   readonly successor?: PairSide;
   /** The next step, if it needs the VM's turn. */
@@ -36,27 +41,76 @@ export type NamespaceMove = {
   readonly retiredNode?: string;
   /** Set when the GuestPair must switch to the successor. */
   readonly moved?: PairSide;
+  /** `moved` is to give way to the present replica's volumes again; see operator/core/loser-replacement.ts. */
+  readonly isStandIn?: boolean;
+  /** `moved` has the present replica's volumes; see claim-handover.ts. */
+  readonly isHandover?: boolean;
   /** The reason why the move is deferred. */
   readonly deferred?: string;
 };
 
-type Replicas = { readonly old: PairSide; readonly successor: PairSide };
+type Replicas = { readonly old: PairSide; readonly successor: PairSide; readonly reason: string };
 
-export function planNamespaceMove(context: GuestContext, view: PairView): NamespaceMove {
-  const { observed, identity } = context;
-  const old = view.sides.find(({ vmiName }) => vmiName.namespace !== identity.namespace);
-  if (old === undefined || !observed.settings.movesReplicas) {
+export function planVolumeMove(context: GuestContext, view: PairView): VolumeMove {
+  const replicas = findSharedReplica(context, view) ?? findReplicaInOtherClass(context, view);
+  if (replicas === undefined) {
     return {};
   }
-  const successor = viewSuccessor(context, old);
-  const blocker = findMoveBlocker(observed, view, { old, successor });
+  const blocker = findMoveBlocker(context.observed, view, replicas);
   if (blocker !== undefined) {
-    return defer(old, blocker);
+    return defer(replicas, blocker);
   }
-  const step = view.isRedundant
-    ? planProtected(context, view, { old, successor })
-    : planUnprotected(context, view, { old, successor });
-  return { successor, ...step };
+  const correction = planCorrection(context, view, replicas);
+  const step = correction ?? (view.isRedundant ? planProtected : planUnprotected)(context, view, replicas);
+  return { successor: replicas.successor, ...step };
+}
+
+function findSharedReplica(context: GuestContext, { sides }: PairView): Replicas | undefined {
+  const old = sides.find(({ vmiName }) => vmiName.namespace !== context.identity.namespace);
+  if (old === undefined || !context.observed.settings.movesReplicas) {
+    return undefined;
+  }
+  const reason = `the replica on ${old.node} moves out of namespace ${old.vmiName.namespace}`;
+  return { old, successor: viewSuccessor(context, old), reason };
+}
+
+/** A replica that has to leave its node gets its new volumes there. */
+function findReplicaInOtherClass(context: GuestContext, view: PairView): Replicas | undefined {
+  const { observed, identity } = context;
+  const differences = listSpecDifferences(observed, view).filter(({ exemptFrom }) => exemptFrom === undefined);
+  const old = differences.find(
+    ({ side }) => !differences.some((each) => each.side === side && each.part === "node"),
+  )?.side;
+  if (old === undefined) {
+    return undefined;
+  }
+  const suffix = chooseSuccessorSuffix(observed, view, old);
+  const vmiName = { namespace: old.vmiName.namespace, name: sideName(identity.name, suffix) };
+  const successor = viewSuccessor(context, { ...old, suffix, isOrigin: false, isVirtualMachine: false }, vmiName);
+  const { storageClassName = "" } = observed.protectedVm.spec.storage[old.slot];
+  return { old, successor, reason: `the replica on ${old.node} moves to the storage class ${storageClassName}` };
+}
+
+/** Removes what was prepared for a class that the spec no longer names. */
+function planCorrection({ observed }: GuestContext, view: PairView, replicas: Replicas): VolumeMove | undefined {
+  const { successor } = replicas;
+  const { storageClassName } = observed.protectedVm.spec.storage[successor.slot];
+  const prepared = listManagedVolumes(observed).filter(
+    (volume) => isNamedForSide(volume, successor) && mayDestroy(observed, view, volume),
+  );
+  const isOutdated = ({ claim }: StoredVolume): boolean =>
+    claim !== undefined && storageClassName !== undefined && claim.spec?.storageClassName !== storageClassName;
+  if (!prepared.some(isOutdated)) {
+    return undefined;
+  }
+  const { vmi } = successor;
+  const reason = "it was prepared for another storage class";
+  const ending = vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
+  const deletions = prepared.filter(isOutdated).flatMap((volume) => planVolumeDeletion(volume, reason));
+  return {
+    ...defer(replicas, "waiting for the deletion of its successor"),
+    actions: vmi === undefined ? deletions : ending,
+  };
 }
 
 /** A replica that changes nodes stays in the shared namespace if the VM might otherwise lose its protection for good. */
@@ -66,8 +120,11 @@ export function chooseReplacementNamespace(context: GuestContext, view: PairView
   return stays ? lost.vmiName.namespace : context.identity.namespace;
 }
 
-function viewSuccessor({ observed, identity }: GuestContext, old: PairSide): PairSide {
-  const vmiName = { namespace: identity.namespace, name: old.vmiName.name };
+function viewSuccessor(
+  { observed, identity }: GuestContext,
+  old: PairSide,
+  vmiName = { namespace: identity.namespace, name: old.vmiName.name },
+): PairSide {
   const vmi = observed.findVmi(vmiName);
   const isEvacuated = isEvicted(vmi, old.state);
   return { ...old, vmiName, vmi, isEvacuated, report: old.report && { ...old.report, wantedShape: "standby" } };
@@ -82,10 +139,7 @@ const isRunning = (vmi: Vmi | undefined): boolean =>
 const ageOf = ({ metadata }: Vmi, nowMs: number): number =>
   elapsedSince(Date.parse(metadata.creationTimestamp ?? ""), nowMs);
 
-const describeMove = ({ node, vmiName }: PairSide): string =>
-  `the replica on ${node} moves out of namespace ${vmiName.namespace}`;
-
-const defer = (old: PairSide, until: string): NamespaceMove => ({ deferred: `${describeMove(old)}: ${until}` });
+const defer = ({ reason }: Replicas, until: string): VolumeMove => ({ deferred: `${reason}: ${until}` });
 
 /** A blocked move gets no successor, which would hold memory and block a drain. */
 function findMoveBlocker(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
@@ -103,7 +157,8 @@ function findMoveBlocker(observed: Observed, view: PairView, { old, successor }:
   if (drained !== undefined) {
     return `waiting for the end of the maintenance of ${drained.node}`;
   }
-  return view.primary === old ? findPodNetworkBlocker(observed, view) : undefined;
+  const isUpgrade = old.vmiName.namespace !== successor.vmiName.namespace;
+  return isUpgrade && view.primary === old ? findPodNetworkBlocker(observed, view) : undefined;
 }
 
 /** An upgrade of Twinrun breaks no connection, so it leaves such a switchover to the user. */
@@ -125,15 +180,15 @@ function groupHasPodNetwork(observed: Observed, { pair }: PairView): boolean {
     .some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec));
 }
 
-function planProtected(context: GuestContext, view: PairView, { old, successor }: Replicas): NamespaceMove {
+function planProtected(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
+  const { old, successor, reason } = replicas;
   const ineligible = view.sides.find(({ state }) => state.blocker !== undefined);
   if (ineligible !== undefined) {
-    return defer(old, `waiting for node ${ineligible.node}: ${ineligible.state.blocker ?? ""}`);
+    return defer(replicas, `waiting for node ${ineligible.node}: ${ineligible.state.blocker ?? ""}`);
   }
   if (!isRunning(successor.vmi)) {
-    return planSuccessor(context, view, { old, successor });
+    return planSuccessor(context, view, replicas);
   }
-  const reason = describeMove(old);
   if (view.primary === old) {
     return { request: { tag: "switchover", reason } };
   }
@@ -158,16 +213,20 @@ function planSuccessorInstance(
 ): { readonly actions: readonly Action[]; readonly progress: string } {
   // A CD that the old replica could not fetch must not block the move.
   const notes = { ...view.notes, unfetched: view.notes.blank?.map((disk) => distinctSideName(disk, successor)) };
-  const { actions, waitsFor = "its successor", problem } = planSideInstance(context, { ...view, notes }, successor);
+  const [first, second] = view.sides;
+  const sides = first.node === successor.node ? ([successor, second] as const) : ([first, successor] as const);
+  const future = { ...view, notes, sides };
+  const { actions, waitsFor = "its successor", problem } = planSideInstance(context, future, successor);
   return { actions, progress: problem?.message ?? `waiting for ${waitsFor}` };
 }
 
-function planSuccessor(context: GuestContext, view: PairView, { old, successor }: Replicas): NamespaceMove {
+function planSuccessor(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
+  const { successor, reason } = replicas;
   const { nowMs, refusal } = context.observed;
   const { vmi } = successor;
   const { actions, progress } = planSuccessorInstance(context, view, successor);
-  const waiting = defer(old, progress);
-  const starting: NamespaceMove = { request: { tag: "prepare", reason: describeMove(old), actions } };
+  const waiting = defer(replicas, progress);
+  const starting: VolumeMove = { request: { tag: "prepare", reason, actions } };
   if (vmi === undefined) {
     return actions.length > 0 && refusal === undefined ? starting : { ...waiting, actions };
   }
@@ -179,18 +238,19 @@ function planSuccessor(context: GuestContext, view: PairView, { old, successor }
 }
 
 /** Needs no turn, because the VM is unprotected already. */
-function planUnprotected(context: GuestContext, view: PairView, { old, successor }: Replicas): NamespaceMove {
+function planUnprotected(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
+  const { old, successor } = replicas;
   const runsOnPeer = view.primary === peerOf(view, old) || view.isInTransition;
   if (!runsOnPeer || old.report?.wantedShape !== "standby") {
     return {};
   }
   if (isRunning(successor.vmi)) {
-    return planRetirement(view, { old, successor });
+    return planRetirement(view, replicas);
   }
   return cannotStart(context, view, old) ? { actions: planSuccessorInstance(context, view, successor).actions } : {};
 }
 
-/** The shared namespace itself may be the cause, as with Multus's namespace isolation. Then only the move protects the VM. */
+/** The cause may be the old storage, or Multus's isolation of the shared namespace. Then only the move protects the VM. */
 function cannotStart(context: GuestContext, view: PairView, old: PairSide): boolean {
   const { vmi } = old;
   const isOverdue = vmi === undefined || isFinal(vmi) || ageOf(vmi, context.observed.nowMs) >= START_TIMEOUT_MS;
@@ -198,7 +258,7 @@ function cannotStart(context: GuestContext, view: PairView, old: PairSide): bool
   return isOverdue && !isStopping && planSideInstance(context, view, old).actions.length === 0;
 }
 
-function planRetirement({ primary }: PairView, { old, successor }: Replicas): NamespaceMove {
+function planRetirement({ primary }: PairView, { old, successor, reason }: Replicas): VolumeMove {
   const retiredNode = old.node;
   if (primary?.report?.state !== "alone") {
     return { retiredNode };
@@ -206,5 +266,5 @@ function planRetirement({ primary }: PairView, { old, successor }: Replicas): Na
   if (old.vmi === undefined || isFinal(old.vmi)) {
     return { retiredNode, moved: successor };
   }
-  return { retiredNode, actions: isTerminating(old.vmi) ? [] : [deleteInstance(old.vmi, describeMove(old))] };
+  return { retiredNode, actions: isTerminating(old.vmi) ? [] : [deleteInstance(old.vmi, reason)] };
 }
