@@ -14,7 +14,9 @@ export type FaultyPair = Pair & {
 };
 
 /** Each test runs under synced writes. Afterwards the guest is protected, no client has lost anything, and the disks are equal. */
-export function shareFaultyPair(failover: ScenarioGuest["failover"] = {}): (body: (pair: FaultyPair) => Promise<void>, options?: PairOptions) => Promise<void> {
+export function shareFaultyPair(
+  failover: ScenarioGuest["failover"] = {},
+): (body: (pair: FaultyPair) => Promise<void>, options?: PairOptions) => Promise<void> {
   let disks: FaultyPair["disks"];
   const withPair = sharePair({
     failover,

@@ -78,7 +78,7 @@ import {
   planTrial,
   type TrialPlan,
 } from "../../cluster/core/sides/successor-trial.ts";
-import type { HandBack } from "../../cluster/core/sides/protected-vm-deletion.ts";
+import type { HandBack } from "../../cluster/core/sides/deletion-step.ts";
 import { planCheckCycle } from "../../cluster/core/sides/volume-check.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";

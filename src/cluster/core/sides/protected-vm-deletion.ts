@@ -33,7 +33,7 @@ import { hasJustLostPair, isPairLost, describePairLoss } from "../guest/lost-pai
 import { wasDeleting, wasStalled } from "../guest/recorded-state.ts";
 import { isVmReplaced } from "../guest/replaced-vm.ts";
 import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed, type PlannedEvent } from "../guest/plan-types.ts";
+import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findDisplacedOriginWait } from "./override-loser.ts";
 import { findLostVolume } from "./owner-volumes.ts";
@@ -41,7 +41,7 @@ import { deletePair } from "./object-cleanup.ts";
 import { planRemovalAndRestore } from "./final-removal.ts";
 import { findConversionBlocker, findSurvivingSide, isConverting, planConvertedVm } from "./converted-vm.ts";
 import { findRetainedSide, hasOwnDisks, isDiscarded, listRetainedClaims, mayDiscard } from "./retained-disks.ts";
-import type { StalledReason } from "../../../api/conditions.ts";
+import type { DeletionStep, HandBack } from "./deletion-step.ts";
 import {
   findMissingOriginal,
   findOutdatedRecord,
@@ -65,26 +65,6 @@ import { mayBeJointDeletion, planMoveWithdrawal } from "./joint-deletion.ts";
 import { hasUserClaims } from "../pair/claim-holder.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
-
-/** The guest must first move back to its own side, or have its volumes checked there. The pair is reconciled until then. */
-export type HandBack = {
-  readonly tag: "handBack";
-  readonly node: string;
-  readonly message: string;
-  readonly checksVolumes?: boolean;
-};
-
-export type DeletionStep =
-  | HandBack
-  /** The owner's engine releases the guest. */
-  | { readonly tag: "release"; readonly message: string }
-  | {
-      readonly tag: "remove";
-      readonly actions: readonly Action[];
-      readonly message: string;
-      readonly events?: readonly PlannedEvent[];
-      readonly stalled?: { readonly reason: StalledReason; readonly message: string };
-    };
 
 /** `context` is undefined if the guest's source no longer exists. */
 export function planDeletion(

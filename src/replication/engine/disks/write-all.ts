@@ -30,7 +30,7 @@ export async function writeBatch(file: FileHandle, writes: readonly DataWrite[])
 }
 
 /** Applies the writes, which may be none, and syncs the file. */
-export async function writeDurably(file: FileHandle, writes: readonly DataWrite[]): Promise<void> {
+export async function writeAndSync(file: FileHandle, writes: readonly DataWrite[]): Promise<void> {
   const rest = writes.length === 0 ? [] : await writeList(file.fd, writes, true);
   for (const { data, offset } of rest) {
     await writeAll(file, data, offset);
