@@ -30,7 +30,12 @@ test.each([
   const primary = { ...buildReportedSide("node-a", reported), reportedAt: at, conditions: [found] };
   const standby = buildReportedSide("node-b", buildReport({ role: "standby", primaryNode: "node-a" }));
   const pair = parseGuestPair(buildGuestPair({}, { sides: [primary, { ...standby, reportedAt: at }] }), "pair");
-  const spec = { mode: "FaultTolerant", failover: { isolateAfterFaults: 3 }, placement: {} };
+  const spec = {
+    mode: "FaultTolerant",
+    failover: { isolateAfterFaults: 3 },
+    placement: {},
+    storage: { first: {}, second: {} },
+  };
   const observed = {
     protectedVm: { metadata: { namespace: "shop", name: "web", uid: "u" }, spec },
     nodes,

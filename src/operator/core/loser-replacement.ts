@@ -33,7 +33,8 @@ import { listWritableClaims } from "../../cluster/core/sides/owner-volumes.ts";
 import { readRunStrategy } from "../../cluster/core/guest/run-strategy.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
 import { chooseSideSuffix } from "../../cluster/core/sides/side-suffix.ts";
-import { listSideVolumes, planVolumes } from "../../cluster/core/sides/volumes.ts";
+import { listSideVolumes } from "../../cluster/core/guest/side-volumes.ts";
+import { planVolumes } from "../../cluster/core/sides/volumes.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 
 /** With `move` or `switchover`, no other move is planned in this pass. */

@@ -24,7 +24,7 @@ import {
   listReplicaChoices,
   type ReplicaChoice,
 } from "../../cluster/core/sides/replica-choice.ts";
-import { listSideVolumes } from "../../cluster/core/sides/volumes.ts";
+import { listSideVolumes } from "../../cluster/core/guest/side-volumes.ts";
 import { listSideState } from "../../cluster/core/sides/state-claims.ts";
 import { planInstanceEnd } from "./loser-replacement.ts";
 import { findPort } from "./side-replacement.ts";

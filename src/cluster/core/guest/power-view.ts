@@ -54,3 +54,7 @@ export const hasStopped = (view: PairView): boolean =>
 export const isOffOnPurpose = ({ power, primary, conditions = [] }: ProtectedVmStatus, hasEnded: boolean): boolean =>
   (power !== undefined || (primary === undefined && hasEnded)) &&
   !conditions.some(({ type, reason }) => type === "Running" && reason === "Down");
+
+/** True if this side is the primary but has no QEMU yet. */
+export const isUnstarted = ({ primary }: PairView, own: PairSide): boolean =>
+  primary === own && own.report?.wantedShape !== undefined;

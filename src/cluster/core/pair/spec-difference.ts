@@ -14,7 +14,7 @@ import { findOwnerSide } from "../guest/power-view.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { findSite, satisfiesPlacement } from "../objects/placement-rule.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
-import { listSideVolumes } from "../sides/volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
 import { listAvoidedNodes } from "./anti-affinity.ts";
 import { describeScatteredGroup, viewGroup } from "./guest-group.ts";
 import { ruleOf } from "./placement-input.ts";

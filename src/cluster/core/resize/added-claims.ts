@@ -12,7 +12,7 @@ import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import { claimBytesFor, encodeMebibytes } from "../objects/volume-overhead.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
-import { listSideVolumes, type SideVolume } from "../sides/volumes.ts";
+import { listSideVolumes, type SideVolume } from "../guest/side-volumes.ts";
 import { listAttachedClaims } from "../guest/claim-overrides.ts";
 
 /** On the claim of an added disk: the guest for which it was created. */

@@ -42,7 +42,8 @@ import { mayLoseStandby } from "./side-instance.ts";
 import { listSideState } from "./state-claims.ts";
 import { continuesPeer } from "./volume-disposal.ts";
 import type { VolumeMove } from "./volume-move.ts";
-import { listOwnedVolumes, listSideVolumes } from "./volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
+import { listOwnedVolumes } from "./volumes.ts";
 
 /** True if no replica is the adopted VirtualMachine's own, and none stands in for it until an override's loser is released. */
 export const hasLeftOwnVolumes = ({ protectedVm }: Observed, { notes, sides }: PairView): boolean =>

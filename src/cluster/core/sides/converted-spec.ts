@@ -8,7 +8,7 @@ import { encodeFirmware, encodeNetworks } from "../guest/replica-template.ts";
 import { readTemplateSpec } from "../guest/resized-spec.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
-import { listSideVolumes } from "./volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
 
 type ConvertedSpec = { readonly spec: Json; readonly claims: string[] };
 

@@ -29,7 +29,7 @@ import {
   type StoredVolume,
 } from "./stored-volumes.ts";
 import { isNewerThanRun } from "./volume-disposal.ts";
-import { listSideVolumes } from "./volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import { listAttachedClaims, listUncopiedClaims } from "../guest/claim-overrides.ts";
 import { findMissingData } from "../pair/claim-holder.ts";

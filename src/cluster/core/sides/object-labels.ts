@@ -9,7 +9,7 @@ import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairSide } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { encodeGuestMetadata } from "../guest/replica-template.ts";
-import { listSideVolumes } from "./volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
 
 export function planMetadataRepair(context: GuestContext, side: PairSide): readonly Action[] {
   const { guest } = context.identity;

@@ -10,7 +10,7 @@ import { listWritableVolumes } from "../guest/guest-source.ts";
 import { isCold, isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { listSideVolumes } from "./volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
 import { listSideState, STATE_VOLUME } from "./state-claims.ts";
 
 /** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */

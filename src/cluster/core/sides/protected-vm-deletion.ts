@@ -56,7 +56,14 @@ import {
   findUnretiredLoser,
   formatUnreleased,
 } from "./deletion-guard.ts";
-import { findOwnerSide, findRunningSide, isStopRequested, readPower, isStoppedBySpec } from "../guest/power-view.ts";
+import {
+  findOwnerSide,
+  findRunningSide,
+  isStopRequested,
+  isUnstarted,
+  readPower,
+  isStoppedBySpec,
+} from "../guest/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
 import { awaitsVolumeCheck, hasUncheckedVolumes } from "./volume-check.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
@@ -459,10 +466,6 @@ function formatWaitSuffix(view: PairView): string {
   const waits = unmet === undefined ? "" : `; it waits for ${unmet}`;
   return view.isInSync ? waits : "; that replica has to be in sync first";
 }
-
-/** True if this side is the primary but has no QEMU yet. */
-export const isUnstarted = ({ primary }: PairView, own: PairSide): boolean =>
-  primary === own && own.report?.wantedShape !== undefined;
 
 /** A VMI that no engine ever attached to is still paused, so KubeVirt must recreate it. An unmanaged VMI keeps running. */
 function planUnstarted(

@@ -11,7 +11,7 @@ import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
 import { deletePair, planObjectCleanup } from "./object-cleanup.ts";
-import { isUnstarted } from "./protected-vm-deletion.ts";
+import { isUnstarted } from "../guest/power-view.ts";
 import { type Action, deleteInstance } from "../guest/plan-types.ts";
 import { findUnreachable, listOriginalClaims } from "../pair/volume-affinity.ts";
 import { readRecordedTerm } from "../objects/guest-notes.ts";

@@ -22,7 +22,7 @@ import {
   type StoredVolume,
 } from "./stored-volumes.ts";
 import { continuesPeer, isNewerThanRun, isStillContinued, readContinuation } from "./volume-disposal.ts";
-import { listSideVolumes } from "./volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
 import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
 
 type DiskVolume = { readonly disk: string; readonly volume: StoredVolume };

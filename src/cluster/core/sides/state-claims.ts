@@ -15,7 +15,8 @@ import { parseNotes } from "../objects/guest-notes.ts";
 import { hasPersistentState, STATE_CLAIM_LABEL } from "../objects/persistent-state.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
-import { listSideVolumes, type VolumeInput, type VolumePlan } from "./volumes.ts";
+import { listSideVolumes } from "../guest/side-volumes.ts";
+import type { VolumeInput, VolumePlan } from "./volumes.ts";
 
 /** The state needs 1 MiB, but XFS needs 300. */
 const CLAIM_SIZE = "512Mi";

@@ -15,7 +15,8 @@ import { copyFillerPrefixOf, isCopyFiller } from "../../../cluster/core/guest/sn
 import { isTerminating, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
 import { hasLasted } from "../../../cluster/core/power/power-state.ts";
-import { deleteVolume, listSideVolumes, type SideVolume } from "../../../cluster/core/sides/volumes.ts";
+import { listSideVolumes, type SideVolume } from "../../../cluster/core/guest/side-volumes.ts";
+import { deleteVolume } from "../../../cluster/core/sides/volumes.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 import { sha256 } from "../../../lib/sha.ts";
