@@ -178,12 +178,15 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   /** As CDI does. */
   async function fillVolume(namespace: string, name: string): Promise<void> {
     const volume = await waitFor(dataVolumes, namespace, name);
-    const { resources, accessModes } = { ...readObject(volume.spec, "storage"), ...readObject(volume.spec, "pvc") };
+    const { resources, accessModes, storageClassName } = {
+      ...readObject(volume.spec, "storage"),
+      ...readObject(volume.spec, "pvc"),
+    };
     const claim = {
       apiVersion: "v1",
       kind: "PersistentVolumeClaim",
       metadata: { namespace, name },
-      spec: { resources, accessModes },
+      spec: { resources, accessModes, storageClassName },
     };
     await cluster.apply<KubeObject>(claim, "cdi");
     const status = { phase: "Bound", capacity: { storage: "11Gi" } };
