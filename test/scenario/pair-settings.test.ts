@@ -29,7 +29,8 @@ test.each([
   { installation: "an upgraded", hasDurableCommits: false, unset: undefined },
 ])("in $installation installation, a VM without durableCommits gets $unset", async ({ hasDurableCommits, unset }) => {
   const scenario = await protect();
-  const listInstances = (): unknown => scenario.cluster.listKind("VirtualMachineInstance").map(({ metadata }) => metadata);
+  const listInstances = (): unknown =>
+    scenario.cluster.listKind("VirtualMachineInstance").map(({ metadata }) => metadata);
   const instances = listInstances();
   scenario.cluster.hasDurableCommits = hasDurableCommits;
   await scenario.play("operator on");
