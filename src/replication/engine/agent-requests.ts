@@ -72,8 +72,7 @@ export class AgentRequests {
         this.#parts.otherSite.update(message);
         return;
       case "freezeNews":
-        this.#parts.attached.primaryDisks?.drainRing(); // The frozen point has to include the VM's last writes.
-        this.#parts.recovery.freeze.onAgentUpdate(message.news);
+        this.#onFreezeUpdate(message);
         return;
       case "groupCut":
         this.#parts.recovery.source.applyGroupStep(message.step);
@@ -113,6 +112,11 @@ export class AgentRequests {
         this.#onStopRequested(message.handOver);
         return;
     }
+  }
+
+  #onFreezeUpdate({ news }: Extract<AgentMessage, { tag: "freezeNews" }>): void {
+    this.#parts.attached.primaryDisks?.drainRing(); // The frozen point has to include the VM's last writes.
+    this.#parts.recovery.freeze.onAgentUpdate(news);
   }
 
   #onGuestFailed(reason: string): void {

@@ -58,7 +58,7 @@ const formatSide = (side: Side | undefined): string | undefined =>
   side && `${side.node} (VirtualMachineInstance ${side.vmi.namespace}/${side.vmi.name})`;
 
 export function listPlacementFields({ spec = {}, status = {} }: ProtectedVmView): readonly DescribedField[] {
-  const { placement, failover, checkpoint } = spec;
+  const { placement, failover } = spec;
   return [
     ["Nodes", placement?.nodes?.join(", ")],
     ["Node selector", formatLabels(placement?.nodeSelector)],
@@ -66,10 +66,14 @@ export function listPlacementFields({ spec = {}, status = {} }: ProtectedVmView)
     ...listGroupingFields({ spec, status }),
     ["Reprotect", failover?.reprotect],
     ["Detection", formatDetection(spec)],
-    ["Latency bound", checkpoint && `${checkpoint.maxAddedLatencyMs} ms`],
-    ["Durable commits", checkpoint?.durableCommits?.toString()],
+    ...listCheckpointFields(spec),
   ];
 }
+
+const listCheckpointFields = ({ checkpoint }: NonNullable<ProtectedVmView["spec"]>): readonly DescribedField[] => [
+  ["Latency bound", checkpoint && `${checkpoint.maxAddedLatencyMs} ms`],
+  ["Durable commits", checkpoint?.durableCommits?.toString()],
+];
 
 const formatDetection = ({ mode, failover }: NonNullable<ProtectedVmView["spec"]>): string | undefined =>
   mode && failover && `${decideDetectionMs({ mode, failover })} ms of silence`;

@@ -101,10 +101,9 @@ function findUnfitHolder(
     return `the replica on ${node} is in the shared namespace; move it into the VM's (chart value guests.move)`;
   }
   const unreachable = state.node && findUnreachable(observed, [claim], state.node);
-  return (
-    unreachable &&
-    `${unreachable}, but the replica on ${node} has to use it; create it there, as with import --nodes ${node}`
-  );
+  return unreachable === undefined
+    ? undefined
+    : `${unreachable}, but the replica on ${node} has to use it; create it there, as with import --nodes ${node}`;
 }
 
 /** The other side's volume is overwritten, so it must have nothing but an earlier copy of the same claim. */
@@ -118,11 +117,10 @@ function findTakenName(
   const isOther = volume?.objects.every(({ metadata }) => metadata.annotations?.[COPY_ANNOTATION] !== uid) === true;
   const newer = notes.retired?.find((note) => note.disk === disk && note.isNewest === true && note.uid !== uid);
   const taken = newer?.claim ?? (isOther ? volume.name : undefined);
-  return (
-    taken &&
-    `claim ${taken} has the data of an earlier disk ${disk}; give the new disk another name, or discard that data ` +
-      `(${formatReleaseCommand(observed.protectedVm.metadata, [taken])})`
-  );
+  return taken === undefined
+    ? undefined
+    : `claim ${taken} has the data of an earlier disk ${disk}; give the new disk another name, or discard that data ` +
+        `(${formatReleaseCommand(observed.protectedVm.metadata, [taken])})`;
 }
 
 /** A running VM switches over before it stops (start-check.ts). After a clean stop, either side can start it. */
@@ -142,7 +140,7 @@ function findBootProblem(context: GuestContext, view: PairView, holder: PairSide
     view.isRedundant && findRunningSide(view) === owner
       ? (findStartProblem(context, view, holder) ?? findMoveProblem(observed, view, holder))
       : undefined;
-  return blocker && `${missing}, but ${blocker}`;
+  return blocker === undefined ? undefined : `${missing}, but ${blocker}`;
 }
 
 function markCopy(action: Action, { metadata: { uid = "" } }: Claim): Action {

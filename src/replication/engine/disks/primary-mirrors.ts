@@ -46,7 +46,9 @@ export class PrimaryMirrors {
 
   /** True if the shim reports the flushes of every mirrored disk. */
   get seesFlushes(): boolean {
-    return this.#reader !== undefined && this.#mirrors.every(({ index }) => this.#reader?.ring.isLinked(index));
+    return (
+      this.#reader !== undefined && this.#mirrors.every(({ index }) => this.#reader?.ring.isLinked(index) === true)
+    );
   }
 
   get isTargetFull(): boolean {

@@ -141,11 +141,9 @@ export class RingReader implements RingLink {
           throw new RangeError("a record is malformed");
         }
         this.#sink.writeBatch({ bytes, records });
-        for (const record of records) {
-          if (record.tag === "diskFlush") {
-            this.#flushedRequests.set(record.disk, record.socketRequests);
-            this.#flushedAt = this.ring.tail;
-          }
+        for (const flush of records.filter((record) => record.tag === "diskFlush")) {
+          this.#flushedRequests.set(flush.disk, flush.socketRequests);
+          this.#flushedAt = this.ring.tail;
         }
       }
     } catch (error) {

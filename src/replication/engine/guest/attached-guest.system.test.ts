@@ -101,6 +101,7 @@ test("mirrors that a busy disk kept from starting are restarted for the next ses
   };
   const socket = join(directory, "mirror.sock");
   const guest = {
+    found: {},
     qmp: {
       isOpen: true,
       version: { major: 10 },
