@@ -9,4 +9,4 @@ export const DEVICE_NAME_PATTERN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?$/;
 export const NETWORK_PATTERN = /^([a-z0-9][-a-z0-9]*[/])?[a-z0-9][-a-z0-9.]*$/;
 
 export const isClaimName = (name: string): boolean =>
-  name.length <= 253 && name.split(".").every((label) => /^[a-z0-9]([-a-z0-9]*[a-z0-9])?$/.test(label));
+  name.length <= 253 && name.split(".").every((label) => DEVICE_NAME_PATTERN.test(label));

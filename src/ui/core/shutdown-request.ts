@@ -9,6 +9,7 @@ import type { Json } from "../../lib/json-merge.ts";
 import { listReplicaViews } from "./content-text.ts";
 import { explainStop, findUnmanaged, offerPower } from "./power-changes.ts";
 import type { WaitStep } from "./requests.ts";
+import { formatObjectName } from "./server-volumes.ts";
 import { findVmState } from "./vm-state.ts";
 
 export type SiteChange = {
@@ -21,7 +22,6 @@ type ShutdownOffer = SiteChange & { readonly warnings: readonly string[]; readon
 
 type ShutdownOptions = { readonly nowMs: number; readonly forMs: number; readonly isForced: boolean };
 
-const keyOf = ({ metadata }: ProtectedVmView): string => `${metadata.namespace ?? ""}/${metadata.name}`;
 const orderOf = ({ spec }: ProtectedVmView): number => spec?.start?.order ?? 0;
 const countVms = ({ length }: readonly unknown[]): string => `${length} VM${length === 1 ? "" : "s"}`;
 
@@ -37,7 +37,7 @@ export function offerShutdown(
   return {
     warnings: vms.flatMap((vm) => {
       const problem = findUnmanaged(vm);
-      return problem === undefined ? [] : [`${keyOf(vm)} is not stopped, because it ${problem}`];
+      return problem === undefined ? [] : [`${formatObjectName(vm)} is not stopped, because it ${problem}`];
     }),
     confirmation: {
       explains: [
@@ -105,8 +105,10 @@ function evaluateAll(
   evaluate: (vm: ProtectedVmView) => WaitStep,
   outcome: string,
 ): WaitStep {
-  const keys = new Set(awaited.map(keyOf));
-  const steps = current.filter((vm) => keys.has(keyOf(vm))).map((vm) => ({ key: keyOf(vm), ...evaluate(vm) }));
+  const keys = new Set(awaited.map(formatObjectName));
+  const steps = current
+    .filter((vm) => keys.has(formatObjectName(vm)))
+    .map((vm) => ({ key: formatObjectName(vm), ...evaluate(vm) }));
   const done = steps.filter(({ tag }) => tag === "done");
   const next = steps.find(({ tag }) => tag === "waiting") ?? steps.find(({ tag }) => tag === "refused");
   return next === undefined

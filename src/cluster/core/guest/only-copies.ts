@@ -18,17 +18,18 @@ export function listOnlyCopies(pair: PairLike, facts: NodeFacts, nowMs: number):
   const { nodes, primary, isRedundant } = summarizePair(pair);
   const evidence = readEvidence(pair, nowMs);
   // An unknown copy is no substitute for the other one, but may itself be the only one.
-  const proven = listProvenCopies(pair, facts, nowMs);
+  const proven = listProven(pair, evidence, facts);
   return nodes
     .filter((node) => evaluateCopy(node, evidence) !== "unusable")
     .filter((node) => proven.every((other) => other === node))
     .map((node) => ({ node, state: primary === undefined && isRedundant ? "Stopped" : "Running" }));
 }
 
-export function listProvenCopies(pair: PairLike, facts: NodeFacts, nowMs: number): readonly string[] {
-  const evidence = readEvidence(pair, nowMs);
-  return listNodesOf(pair).filter((node) => evaluateCopy(node, evidence) === "current" && isUp(node, facts));
-}
+export const listProvenCopies = (pair: PairLike, facts: NodeFacts, nowMs: number): readonly string[] =>
+  listProven(pair, readEvidence(pair, nowMs), facts);
+
+const listProven = (pair: PairLike, evidence: CopyEvidence, facts: NodeFacts): readonly string[] =>
+  listNodesOf(pair).filter((node) => evaluateCopy(node, evidence) === "current" && isUp(node, facts));
 
 function readEvidence(pair: PairLike, nowMs: number): CopyEvidence {
   const { primary, isRedundant } = summarizePair(pair);

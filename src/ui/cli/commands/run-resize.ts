@@ -61,11 +61,15 @@ async function assertClaimsUnused(
   { metadata }: ProtectedVmView,
   { attachDisks = {} }: ResizeRequest,
 ): Promise<void> {
-  for (const claim of Object.values(attachDisks)) {
-    const pods = valueOr(
-      await tryLookup(listObjects<PodView>(session, kinds.pod, { namespace: metadata.namespace })),
-      [],
-    );
+  const claims = Object.values(attachDisks);
+  if (claims.length === 0) {
+    return;
+  }
+  const pods = valueOr(
+    await tryLookup(listObjects<PodView>(session, kinds.pod, { namespace: metadata.namespace })),
+    [],
+  );
+  for (const claim of claims) {
     const user = pods.find((pod) => isUsingClaim(pod, claim));
     if (user !== undefined) {
       const message = `pod ${user.metadata.name} uses claim ${claim}: stop its workload first, or attach a copy`;

@@ -2,6 +2,7 @@
 import type { Node } from "../../../cluster/core/objects/object-views.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { isTolerableKubeError } from "../../../platform/kube/cluster-reader.ts";
+import { formatObjectName } from "../../core/server-volumes.ts";
 import { offerShutdown, offerShutdownEnd, type SiteChange } from "../../core/shutdown-request.ts";
 import { confirm } from "../shell/confirm.ts";
 import { readWaitTimeoutMs, shouldWait, waitUntil } from "../shell/follow.ts";
@@ -44,13 +45,13 @@ async function submitSiteChange(session: Session, scope: string | undefined, cha
         if (!isTolerableKubeError(error)) {
           throw error;
         }
-        terminal.log(`Warning: ${namespace}/${name}: ${error.message}`);
-        failed.push(`${namespace}/${name}`);
+        terminal.log(`Warning: ${formatObjectName(vm)}: ${error.message}`);
+        failed.push(formatObjectName(vm));
       });
   }
   const poll = async () => {
     const vms = await readVms(session, scope);
-    return change.evaluate(vms.filter(({ metadata }) => !failed.includes(`${metadata.namespace}/${metadata.name}`)));
+    return change.evaluate(vms.filter((vm) => !failed.includes(formatObjectName(vm))));
   };
   const timeoutHint = "it continues in the background; check with: kubectl twinrun status -A";
   terminal.print([shouldWait(session) ? await waitUntil(session, { timeoutHint, poll }) : `requested; ${timeoutHint}`]);
