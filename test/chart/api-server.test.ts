@@ -126,7 +126,10 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
         // A vault that is added after the upgrade is new.
         const defaults = { compatibilityVersion: version, vault: { limitNamespaces: true } };
         const changed = { "377fd027": { vault, watchdog }, e31a8035: { watchdog } }[commit] ?? {};
-        const reused = flag === "--reuse-values" ? changed : {};
+        const tolerations = [
+          { key: "node-role.kubernetes.io/control-plane", operator: "Exists", effect: "NoSchedule" },
+        ];
+        const reused = flag === "--reuse-values" ? { ...changed, quorum: { tolerations } } : {};
         for (const values of [{}, added]) {
           helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
           const upgraded = readManifest();
