@@ -10,6 +10,7 @@ import {
   truncateSync,
   writeFileSync,
 } from "node:fs";
+import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { failureWith, textWith, varying } from "../../../../test/fixtures/messages.ts";
@@ -17,6 +18,7 @@ import { allocateAligned, openForReading } from "../../../platform/memory/block-
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { StandbyDisk } from "./standby-disk.ts";
+import { writeAndSync } from "./write-all.ts";
 
 const BYTES = 8 << 20;
 let directory: string;
@@ -319,4 +321,28 @@ test("a probe undoes neither an earlier nor a later write, and leaves nothing to
   expect(disk.backlogBytes).toBe(0);
   await disk.close();
   expect(readFileSync(file).toString("latin1", 0, 10)).toBe("earlylate\x07");
+});
+
+describe("a commit, which is written and synced in one request,", () => {
+  test("ends before the disk is closed, also if it has timed out", async () => {
+    const disk = await StandbyDisk.open({ id: "disk", path: file });
+    const storage = Promise.withResolvers<void>();
+    disk.writeDurably = (writes) => storage.promise.then(() => writeAndSync(disk.file, writes));
+    disk.write(0, Buffer.from("late"));
+    disk.flush(() => undefined);
+    disk.checkStall(monotonicMs() + 3_600_000);
+    const closed = disk.close();
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    storage.resolve();
+    await closed;
+    expect(readFileSync(file).subarray(0, 4).toString()).toBe("late");
+  });
+
+  test("fails with the first error of its write, which some file systems report only once", async () => {
+    const readOnly = await open(file, "r");
+    readOnly.write = () => Promise.reject(new Error("the write was repeated"));
+    const writes = [{ offset: 0, data: Buffer.from("lost"), bytes: 4 }];
+    await expect(writeAndSync(readOnly, writes)).rejects.toMatchObject({ code: "EBADF" });
+    await readOnly.close();
+  });
 });

@@ -1,6 +1,7 @@
 /* QEMU's disk requests and the engine's slots: both ends of a write are marked, and nothing is written outside the tables. */
 #include "activity-log.c"
 #include <stdio.h>
+#include <sys/mman.h>
 #include "driver.h"
 
 enum { LOG_BYTES = TABLES_OFFSET + 2 * EXTENTS };
