@@ -465,8 +465,8 @@ async function readMark(node: string): Promise<string> {
       expect(refused.stderr).toMatch(/\b4\b/);
       expect((await plane.admin.send("GET", `${vmPath}/gamer`)).status).toBe(404);
       const nowhere = await twinrun("protect", "gamer", "-n", "shop");
-      expect(nowhere).toMatchObject({ status: 2 });
-      expect(nowhere.stderr).toMatch(/--nodes.*--selector.*node-a, node-b/);
+      expect(nowhere).toMatchObject({ status: 3 });
+      expect(nowhere.stderr).toMatch(/two eligible nodes, node-a and node-b[^]*devices.gpus/);
       const twice = await twinrun("protect", "web", "-n", "shop", "--nodes", "node-a,node-b");
       expect(twice).toMatchObject({ status: 3 });
       expect(twice.stderr).toContain("ProtectedVM web");

@@ -168,3 +168,8 @@ guests.durableCommits:
   default: true
   earlier: false
   effect: after a blackout the standby may lack confirmed commits, so only the primary's node boots the VM
+guests.switchBack:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: protect leaves a running VM on its second node, where KubeVirt shows it as Paused

@@ -322,6 +322,7 @@ data:
       "guests.omitReadyWhenStopped": false,
       "guests.raiseMemoryLimits": false,
       "guests.shareNewReplicas": false,
+      "guests.switchBack": false,
       "hook.allowedSidecarImages": [],
       "listenOnIPv6": true,
       "quorum.pair.minCpu": "500m",
@@ -356,6 +357,10 @@ data:
       "guests.raiseMemoryLimits": {
         "default": true,
         "effect": "a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs"
+      },
+      "guests.switchBack": {
+        "default": true,
+        "effect": "protect leaves a running VM on its second node, where KubeVirt shows it as Paused"
       }
     }
 ---

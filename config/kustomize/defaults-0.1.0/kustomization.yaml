@@ -48,6 +48,7 @@ patches:
             "guests.omitReadyWhenStopped": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": true,
+            "guests.switchBack": false,
             "hook.allowedSidecarImages": [
               "*"
             ],
@@ -146,6 +147,10 @@ patches:
             "guests.shareNewReplicas": {
               "default": false,
               "effect": "new VMs get their second replica in the shared namespace, unless guests.move is true"
+            },
+            "guests.switchBack": {
+              "default": true,
+              "effect": "protect leaves a running VM on its second node, where KubeVirt shows it as Paused"
             },
             "hook.allowedSidecarImages": {
               "default": [],

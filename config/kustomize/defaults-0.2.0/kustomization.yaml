@@ -56,6 +56,7 @@ patches:
             "guests.omitReadyWhenStopped": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": false,
+            "guests.switchBack": false,
             "hook.allowedSidecarImages": [],
             "listenOnIPv6": false,
             "quorum.pair.minCpu": "500m",
@@ -132,6 +133,10 @@ patches:
             "guests.raiseMemoryLimits": {
               "default": true,
               "effect": "a large VM with a memory limit or dedicated CPUs may be killed for the memory that its protection needs"
+            },
+            "guests.switchBack": {
+              "default": true,
+              "effect": "protect leaves a running VM on its second node, where KubeVirt shows it as Paused"
             },
             "vault.guardGiveBack": {
               "default": true,

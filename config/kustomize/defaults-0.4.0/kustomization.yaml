@@ -35,6 +35,7 @@ patches:
           guests.omitReadyWhenStopped
           guests.raiseMemoryLimits
           guests.shareNewReplicas
+          guests.switchBack
           hook.allowedSidecarImages
           listenOnIPv6
           quorum.pair.minCpu
@@ -69,6 +70,7 @@ patches:
             "guests.omitReadyWhenStopped": true,
             "guests.raiseMemoryLimits": true,
             "guests.shareNewReplicas": false,
+            "guests.switchBack": true,
             "hook.allowedSidecarImages": [],
             "listenOnIPv6": true,
             "quorum.pair.minCpu": "500m",
@@ -126,6 +128,7 @@ patches:
           guests.omitReadyWhenStopped
           guests.raiseMemoryLimits
           guests.shareNewReplicas
+          guests.switchBack
           hook.allowedSidecarImages
           listenOnIPv6
           quorum.pair.minCpu

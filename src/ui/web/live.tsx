@@ -127,8 +127,8 @@ function useOperatorFeed(cluster: string, vms: readonly ProtectedVmView[]): Feed
 }
 
 /** The values in effect for defaults that a release made stricter. Empty if unknown, so that the current defaults apply. */
-export function useDefaults(vm: ProtectedVmView): OperatorState["defaults"] {
-  return useOperatorFeed(useConsole().cluster, [vm]).objects[0]?.defaults ?? {};
+export function useDefaults(...vms: readonly ProtectedVmView[]): OperatorState["defaults"] {
+  return useOperatorFeed(useConsole().cluster, vms).objects[0]?.defaults ?? {};
 }
 
 type OperatorCheck = { readonly isPending: boolean; readonly outage: OperatorOutage | undefined };

@@ -33,7 +33,7 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
   demo.recordIncident("live protection");
   const startedAtMs = Date.now();
   await shell.show(
-    `kubectl twinrun protect ${guest} ${namespaceFlag} --nodes ${source},${target} --wait --timeout 10m`,
+    `kubectl twinrun protect ${guest} ${namespaceFlag} --nodes ${source},${target} --no-switch-back --wait --timeout 10m`,
   );
   const { status = {} } = await demo.readReady();
   const { phase, pauseMs } = status.liveProtection ?? {};

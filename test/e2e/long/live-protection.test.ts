@@ -49,7 +49,8 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     expect(remembered).toMatch(/^[0-9a-f]{40} /);
     const senders = new SenderWatch(machine);
     const flags = ["--nodes", `${source},${target}`, "--detection-timeout", `${LONG_DETECTION_MS}ms`];
-    log(await twinrun(platform, "protect", name, "-n", tenantNamespace, ...flags, "--wait", "--timeout", "5m"));
+    const waiting = ["--no-switch-back", "--wait", "--timeout", "5m"];
+    log(await twinrun(platform, "protect", name, "-n", tenantNamespace, ...flags, ...waiting));
     const { status } = await machine.waitUntilProtected();
     expect(status).toMatchObject({ primary: { node: target }, standby: { node: source } });
     expect(status?.liveProtection).toMatchObject({ phase: "Moved", sourceNode: source, targetNode: target });

@@ -90,7 +90,7 @@ describeOnCluster(import.meta.filename)("VMs from KubeVirt's tools", () => {
     async () => {
       await applyManifest();
       await writeFirmware(firstSecret, firstVariable);
-      log(await runTwinrun(`protect ${name} ${protectFlags} --max-pause 5s`));
+      log(await runTwinrun(`protect ${name} ${protectFlags} --max-pause 5s --no-switch-back`));
       const { status } = await platform.waitUntilReady(name);
       expect(status?.liveProtection?.phase).toBe("Moved");
       await expectFirmware(firstSecret, firstVariable);

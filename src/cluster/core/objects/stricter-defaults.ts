@@ -31,6 +31,9 @@ export function applyNetworkDefault<T extends WithMetadata>(vm: T, { values }: D
   return values["guests.allowNetworkLoss"] === true ? { ...vm, metadata: { ...vm.metadata, annotations } } : vm;
 }
 
+/** False without a record of the value, as in an installation of 0.3.0, because a switch back pauses the VM again. */
+export const switchesBackByDefault = (values: Json): boolean => values["guests.switchBack"] === true;
+
 const compareVersions = (one: string, other: string): number => one.localeCompare(other, "en", { numeric: true });
 
 export const isOfFirstRelease = ({ metadata }: WithMetadata): boolean =>

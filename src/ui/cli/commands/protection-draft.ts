@@ -16,13 +16,16 @@ export type ProtectionDraft = {
   readonly vm: ProtectedVmView;
 };
 
+/** What applies where the command line has no flag. */
+type DraftDefaults = { readonly nodes: string | undefined; readonly switchesBack: boolean };
+
 /** Throws UsageWrong, or an InputFailure that names the field. */
-export function parseDraft(invocation: Invocation, namespace: string): ProtectionDraft {
+export function parseDraft(invocation: Invocation, namespace: string, defaults: DraftDefaults): ProtectionDraft {
   const { names, texts, switches } = invocation;
   const [virtualMachine = ""] = names;
   const liveProtection = omitUndefined({
     maxPauseMs: parseLivePauseMs(invocation),
-    switchBack: switches.has("switch-back") || undefined,
+    switchBack: shouldSwitchBack(invocation, defaults) || undefined,
   });
   const object = {
     apiVersion: API_VERSION,
@@ -32,7 +35,7 @@ export function parseDraft(invocation: Invocation, namespace: string): Protectio
       name: texts.get("name") ?? virtualMachine,
       virtualMachine,
       mode: texts.get("mode") ?? "FaultTolerant",
-      placement: parsePlacement(texts.get("nodes"), texts.get("selector")),
+      placement: parsePlacement(texts.get("nodes") ?? defaults.nodes, texts.get("selector")),
       mayRestart: switches.has("allow-restart"),
       extraSpec: {
         ...parseSettings(invocation),
@@ -44,6 +47,10 @@ export function parseDraft(invocation: Invocation, namespace: string): Protectio
   const { apiVersion, kind, metadata, spec } = parseProtectedVm(object, "the ProtectedVM of this command line");
   return { object, vm: { apiVersion, kind, metadata, spec } };
 }
+
+/** A VM that is restarted does not migrate, so there is no move to undo. */
+const shouldSwitchBack = ({ switches, negated }: Invocation, { switchesBack }: DraftDefaults): boolean =>
+  switches.has("switch-back") || (switchesBack && !negated.has("switch-back") && !switches.has("allow-restart"));
 
 export const withRunStateStopped = ({ object, vm }: ProtectionDraft): ProtectionDraft => ({
   object: { ...object, spec: { ...object.spec, runState: "Stopped" } },

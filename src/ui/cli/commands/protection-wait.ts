@@ -87,8 +87,10 @@ export function addCommands(step: WaitStep, vm: ProtectedVmView | undefined, inv
 
 function formatMigrationLines(vm: ProtectedVmView, invocation: Invocation): readonly string[] {
   const [migrationResult, sourceNode] = [formatMigrationResult(vm), findVacatedNode(vm)];
+  const ownNode = vm.status?.liveProtection?.sourceNode;
+  const isBack = ownNode !== undefined && vm.status?.primary?.node === ownNode;
   return [
-    migrationResult ?? [],
+    migrationResult === undefined ? [] : `${migrationResult}${isBack ? `; it is back on ${ownNode}` : ""}`,
     sourceNode === undefined ? [] : formatSwitchBackHint(vm, sourceNode, invocation),
   ].flat();
 }

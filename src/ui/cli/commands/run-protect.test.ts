@@ -13,7 +13,7 @@ import {
 } from "../../../../test/console/sample-clusters.ts";
 import { FakeApiServer } from "../../../../test/fixtures/cluster/fake-api-server.ts";
 import { buildCondition } from "../../../../test/fixtures/ui/vm-views.ts";
-import { type Json, readText } from "../../../lib/json-merge.ts";
+import { type Json, readPath, readText } from "../../../lib/json-merge.ts";
 import { plainPalette } from "../../../lib/colors.ts";
 import { run } from "../run.ts";
 import type { Terminal } from "../shell/terminal.ts";
@@ -110,6 +110,74 @@ function refuse(more: Json = {}): void {
   changeSample(api, "ProtectedVM", "billing", { metadata: { generation: 1 } });
   report({ phase: "Refused", reason: "MemoryTooBusy", ...more }, { conditions, observedGeneration: 1 });
 }
+
+describe("protect without flags", () => {
+  const readSpec = (): unknown => readPath(findSample(api, "ProtectedVM", "billing"), "spec");
+
+  beforeEach(() => changeSample(api, "Node", "node-d", { spec: { unschedulable: true } }));
+
+  function putDefaults(values: Json): void {
+    const metadata = { namespace: "twinrun", name: "twinrun-defaults" };
+    const record = { apiVersion: "v1", kind: "ConfigMap", metadata, data: { values: JSON.stringify(values) } };
+    api.put(record);
+  }
+
+  test("uses the two eligible nodes, and neither a witness nor a node that is down or cordoned", async () => {
+    const metadata = { name: "witness", labels: { "node-role.kubernetes.io/etcd": "true" } };
+    api.put({ apiVersion: "v1", kind: "Node", metadata });
+    changeSample(api, "Node", "witness", { status: { conditions: [{ type: "Ready", status: "True" }] } });
+    expect(await twinrun("protect billing")).toEqual({
+      status: 0,
+      output: expect.stringContaining("node-b and node-c"),
+    });
+    expect(readSpec()).toMatchObject({ placement: { nodes: ["node-b", "node-c"] } });
+  });
+
+  test("lists the nodes if there is a choice", async () => {
+    changeSample(api, "Node", "node-d", { spec: { unschedulable: false } });
+    expect(await twinrun("protect billing")).toEqual({
+      status: 2,
+      output: expect.stringMatching(/--nodes.*node-b, node-c, node-d/),
+    });
+  });
+
+  test("names doctor if only one node is eligible", async () => {
+    changeSample(api, "Node", "node-c", { spec: { unschedulable: true } });
+    expect(await twinrun("protect billing")).toEqual({ status: 2, output: expect.stringMatching(/--nodes.*doctor/) });
+  });
+
+  test.each([
+    { value: true, flags: "", switchBack: true },
+    { value: true, flags: " --no-switch-back", switchBack: undefined },
+    { value: true, flags: " --allow-restart", switchBack: undefined },
+    { value: false, flags: "", switchBack: undefined },
+    { value: false, flags: " --switch-back", switchBack: true },
+    { value: undefined, flags: "", switchBack: undefined },
+  ])("sets switchBack to $switchBack with guests.switchBack=$value$flags", async ({ value, flags, switchBack }) => {
+    putDefaults({ "guests.switchBack": value });
+    expect((await twinrun(`protect billing${flags}`)).status).toBe(0);
+    expect(readPath(findSample(api, "ProtectedVM", "billing"), "spec", "liveProtection", "switchBack")).toBe(
+      switchBack,
+    );
+  });
+
+  test("waits until the VM is back on its own node", async () => {
+    putDefaults({ "guests.switchBack": true });
+    const { ended, see } = start("protect billing --wait");
+    await see("created");
+    const conditions = [...ready, buildCondition("Reconciling", "True", "SwitchingOver", "moving to node-b")];
+    report({ phase: "Moved" }, { conditions, primary: side("node-c"), standby: side("node-b") });
+    await see("moving to node-b");
+    report({ phase: "Moved" }, { conditions: ready, primary: side("node-b"), standby: side("node-c") });
+    expect(await ended).toEqual({ status: 0, output: expect.stringMatching(/; it is back on node-b$/) });
+  });
+
+  test("retains --no-switch-back in the command that it offers", async () => {
+    changeSample(api, "VirtualMachineInstance", "billing", { spec: { volumes: [] } });
+    const { output } = await twinrun("protect billing --no-switch-back");
+    expect(output.split("\n").at(-1)).toBe("  kubectl twinrun protect billing --no-switch-back --allow-restart");
+  });
+});
 
 describe("protect of a stopped VM", () => {
   const STARTS = "protecting it starts it";

@@ -19,6 +19,8 @@ import { tryLookup, findObject, kinds, listObjects, readNamespace, type Session 
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { offerSwitchBack } from "./switch-back.ts";
 import { isStoppedVm } from "../../core/stopped-vm.ts";
+import { switchesBackByDefault } from "../../../cluster/core/objects/stricter-defaults.ts";
+import { readDefaultsRecord } from "../../../cluster/informers/defaults-record.ts";
 
 export async function runProtect(session: Session): Promise<number> {
   const { invocation, terminal } = session;
@@ -43,8 +45,10 @@ export async function runProtect(session: Session): Promise<number> {
 async function createProtection(session: Session, namespace: string): Promise<string> {
   const { invocation, cluster, terminal, call } = session;
   const facts = await readClusterFacts(session, { readsSecrets: false });
-  assertPlacement(session, facts);
-  const usual = parseDraft(invocation, namespace);
+  const usual = parseDraft(invocation, namespace, {
+    nodes: chooseNodes(session, facts),
+    switchesBack: switchesBackByDefault((await readDefaultsRecord(session)).values),
+  });
   const virtualMachine = await readVirtualMachine(session, namespace);
   const draft = (await staysStopped(session, virtualMachine)) ? withRunStateStopped(usual) : usual;
   const isDryRun = invocation.switches.has("dry-run");
@@ -103,16 +107,21 @@ function showGroups({ terminal }: Session, groups: readonly FindingGroup[]): voi
   }
 }
 
-/** If no nodes are given, the error lists the eligible ones. */
-function assertPlacement({ invocation: { texts } }: Session, facts: ClusterFacts): void {
-  if (!texts.has("nodes") && !texts.has("selector")) {
-    const eligible = listEligibleNodes(facts).map(({ metadata }) => metadata.name);
+/** Undefined if the command line has a placement. Throws UsageWrong unless there is exactly one choice. */
+function chooseNodes({ invocation: { texts }, terminal }: Session, facts: ClusterFacts): string | undefined {
+  if (texts.has("nodes") || texts.has("selector")) {
+    return undefined;
+  }
+  const eligible = listEligibleNodes(facts).map(({ metadata }) => metadata.name);
+  if (eligible.length !== 2) {
     const advice =
       eligible.length < 2
         ? "kubectl twinrun doctor shows why nodes are not eligible"
         : `eligible nodes: ${eligible.join(", ")}`;
     throw usageError(`protect needs --nodes A,B or --selector KEY=VALUE; ${advice}`);
   }
+  terminal.log(`using the two eligible nodes, ${eligible.join(" and ")}`);
+  return eligible.join(",");
 }
 
 /** The VMI is read too, because the status of a VirtualMachine lags behind its start. */

@@ -59,7 +59,7 @@ describe("an invalid command line gets an error that names the argument and the 
 });
 
 describe("the ProtectedVM of a command line", () => {
-  const draft = (line: string) => parseDraft(parse(line), "shop");
+  const draft = (line: string) => parseDraft(parse(line), "shop", { nodes: undefined, switchesBack: false });
 
   test("has only the given settings", () => {
     expect(draft("protect web --nodes node-a,node-b --detection-timeout 1s --allow-restart").object).toEqual({

@@ -263,11 +263,13 @@ const commandTable = {
     details: [
       "Creates a ProtectedVM for the VM. It first runs doctor's checks for the VM and prints every " +
         "problem with its fix. If a check fails, nothing is created unless you pass --force.",
+      "If exactly two nodes are eligible, they are used. Otherwise pass --nodes or --selector.",
       "A stopped VM is started, unless you pass --keep-stopped. That flag has no effect on a running VM.",
       "A running VM is protected without a restart. Its disks and memory are copied to the second node while it runs; " +
         "then it pauses briefly and resumes there, and its original node gets the standby. --wait shows the progress " +
         "and the length of the pause. From then on, KubeVirt shows the standby under the VM's name, until " +
-        "a switchover brings the VM back. In a terminal, --wait offers that; --switch-back does it without asking.",
+        "a switchover brings the VM back. That follows automatically, unless you pass --no-switch-back. If the chart value " +
+        "guests.switchBack is false, it needs --switch-back, and --wait offers it in a terminal.",
       "A VM that cannot migrate keeps running, and the command reports why. Repeat it with --max-pause if the VM dirties " +
         "its memory too fast, or with --allow-restart. Both also update a ProtectedVM that was refused or is still copying; " +
         "--nodes is optional then. Without either flag, a failed migration is retried.",
@@ -277,6 +279,7 @@ const commandTable = {
         line: "protect web --nodes node-a,node-b --wait",
         summary: "protect a VM on two nodes, and wait until it is protected",
       },
+      { line: "protect web", summary: "in a cluster with two eligible nodes" },
       { line: "protect web --max-pause 2s --wait", summary: "try again with a longer pause, after a refusal" },
       {
         line: "protect web --selector rack=1 --dry-run > web.yaml",

@@ -13,13 +13,14 @@ const formatWords = (words: readonly string[]): string => ["kubectl", "twinrun",
 
 /** The command that the user gave, with `changes` in addition or in place of its own flags. */
 export function formatRepeatedCommand(
-  { command, names, texts, numbers, switches }: Invocation,
+  { command, names, texts, numbers, switches, negated }: Invocation,
   changes: FlagValues,
 ): string {
   const flags = new Map<string, string | true>([
     ...texts,
     ...[...numbers].map(([name, value]) => [name, `${value}${isDurationFlag(name) ? "ms" : ""}`] as const),
     ...[...switches].map((name) => [name, true] as const),
+    ...[...negated].filter((name) => !(name in changes)).map((name) => [`no-${name}`, true] as const),
     ...Object.entries(changes),
   ]);
   const words = [...flags].flatMap(([name, value]) => (value === true ? [`--${name}`] : [`--${name}`, value]));
