@@ -268,8 +268,8 @@ const commandTable = {
       "A running VM is protected without a restart. Its disks and memory are copied to the second node while it runs; " +
         "then it pauses briefly and resumes there, and its original node gets the standby. --wait shows the progress " +
         "and the length of the pause. From then on, KubeVirt shows the standby under the VM's name, until " +
-        "a switchover brings the VM back. That follows automatically, unless you pass --no-switch-back. If the chart value " +
-        "guests.switchBack is false, it needs --switch-back, and --wait offers it in a terminal.",
+        "a switchover brings the VM back. That follows automatically, unless you pass --no-switch-back. An installation " +
+        "that retains the defaults of 0.3.0 needs --switch-back, and --wait offers it in a terminal.",
       "A VM that cannot migrate keeps running, and the command reports why. Repeat it with --max-pause if the VM dirties " +
         "its memory too fast, or with --allow-restart. Both also update a ProtectedVM that was refused or is still copying; " +
         "--nodes is optional then. Without either flag, a failed migration is retried.",
