@@ -2,14 +2,19 @@
 import { ReleaseFailure, run } from "./commands.ts";
 import { checkout, readVersion, VERSION_PATTERN } from "./version.ts";
 
-export type ReleasedVersion = { readonly version: string; readonly ref: string };
+export type ReleasedVersion = {
+  /** What tests and pages call it: the version, unless a later commit was released under that version too. */
+  readonly name: string;
+  readonly version: string;
+  readonly ref: string;
+};
 
 /** Released before there were tags. */
 const UNTAGGED: readonly ReleasedVersion[] = [
-  { version: "0.1.0", ref: "ffce80a" },
-  { version: "0.1.0", ref: "377fd027" },
-  { version: "0.2.0", ref: "e31a8035" },
-  { version: "0.3.0", ref: "c0a902cc" },
+  { name: "0.1.0-early", version: "0.1.0", ref: "ffce80a" },
+  { name: "0.1.0", version: "0.1.0", ref: "377fd027" },
+  { name: "0.2.0", version: "0.2.0", ref: "e31a8035" },
+  { name: "0.3.0", version: "0.3.0", ref: "c0a902cc" },
 ];
 
 const git = (cwd: string, ...args: string[]): string[] =>
@@ -21,13 +26,17 @@ const git = (cwd: string, ...args: string[]): string[] =>
 function listReleases(root: string, ...filter: string[]): ReleasedVersion[] {
   const tags = git(root, "tag", "--list", "--sort=creatordate", ...filter);
   const releases = tags.filter((tag) => new RegExp(`^v${VERSION_PATTERN}$`).test(tag));
-  return [...UNTAGGED, ...releases.map((ref) => ({ version: ref.slice(1), ref }))];
+  return [...UNTAGGED, ...releases.map((ref) => ({ name: ref.slice(1), version: ref.slice(1), ref }))];
 }
 
 /** The releases that users can upgrade from. */
 export function listEarlierReleases(root = checkout): ReleasedVersion[] {
   return listReleases(root, "--merged", "HEAD").filter(({ version }) => version !== readVersion(root));
 }
+
+/** Returns the Git reference of the release `name`. Any other text is taken to be a reference already. */
+export const resolveRelease = (name: string): string =>
+  listReleases(checkout).find((release) => release.name === name)?.ref ?? name;
 
 const findRelease = (root: string, version: string): ReleasedVersion | undefined =>
   listReleases(root).findLast((release) => release.version === version);

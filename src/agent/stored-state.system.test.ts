@@ -1,5 +1,5 @@
 /**
- * Quorum stores and run directories that commit 377fd027 wrote. The stores come from its quorum service, and the run directories
+ * Quorum stores and run directories that 0.1.0 wrote. The stores come from its quorum service, and the run directories
  * from its agents with a real VM after a failover; only the paths of the VM's files were shortened.
  */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
@@ -23,9 +23,7 @@ import { FaultRecorder } from "./fault-recorder.ts";
 type Files = Readonly<Record<string, string>>;
 
 const stored = JSON.parse(
-  gunzipSync(
-    readFileSync(new URL("../../test/fixtures/replication/state-377fd027.json.gz", import.meta.url)),
-  ).toString(),
+  gunzipSync(readFileSync(new URL("../../test/fixtures/replication/state-0.1.0.json.gz", import.meta.url))).toString(),
 ) as {
   readonly records: readonly QuorumRecord[];
   readonly fileStore: Files;

@@ -1,12 +1,12 @@
 /**
  * `make bench JSON=FILE`: measures all of Twinrun's performance targets in one run on the lab.
  *
- *   node test/bench/main.ts [--json FILE] [--only PART,...] [--baseline COMMIT] [--quick]
+ *   node test/bench/main.ts [--json FILE] [--only PART,...] [--baseline RELEASE] [--quick]
  *     [--variants NAME,...] [--loads NAME,...] [--turns COUNT] [--standby-directory DIRECTORY] [--aio native|threads]
  *
  * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
- * --baseline names the commit that the parts `baseline` and `vault-cost` compare this checkout with.
+ * --baseline names the release or commit that the parts `baseline` and `vault-cost` compare this checkout with.
  * The flags of the second line are for the parts `native-disk` and `native-commits` (native-disk.ts).
  * --quick shortens everything to test the benchmark itself; its results are meaningless.
  */
@@ -110,7 +110,7 @@ const { values: flags } = parseArgs({
   options: {
     json: { type: "string", default: "build/bench.json" },
     only: { type: "string", default: "" },
-    baseline: { type: "string", default: "377fd027" },
+    baseline: { type: "string", default: "0.1.0" },
     variants: { type: "string" },
     loads: { type: "string" },
     turns: { type: "string" },

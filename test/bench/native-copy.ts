@@ -16,7 +16,7 @@ import { withBaseline } from "./baseline.ts";
 import type { Bench, ProtectOptions } from "./bench.ts";
 import { readThreadMs } from "./cpu-time.ts";
 import { fillMemory } from "./first-copy.ts";
-import { BASELINE_COMMIT, compareNative, takeTurns } from "./native-guest.ts";
+import { BASELINE_RELEASE, compareNative, takeTurns } from "./native-guest.ts";
 import { measureMigrationRate, PEER_NAME, startStockQemu, stopStockQemu } from "./qemu-peers.ts";
 import type { BenchResult } from "./row.ts";
 
@@ -40,7 +40,7 @@ function measureMemory(bench: Bench): Promise<BenchResult[]> {
     fillMemory(present((await cluster.readGuest(NAME)).sides.a?.qemu, "a QEMU").pid, USED_MIB);
     return cluster;
   };
-  return withBaseline(bench, BASELINE_COMMIT, protect, async ({ baseline, current }) => {
+  return withBaseline(bench, BASELINE_RELEASE, protect, async ({ baseline, current }) => {
     const peer = bench.place(current.lab, "busybox", PEER_NAME, { index: 1, options: hardware });
     const replaceStandby = (cluster: Cluster): Promise<Turn> =>
       measureResync(cluster, () => cluster.killQemu("b", NAME));
@@ -77,7 +77,7 @@ function measureComparison(bench: Bench): Promise<BenchResult[]> {
     }
     return bench.protect(lab, [guest], { ...options, mode: "HighAvailability" });
   };
-  return withBaseline(bench, BASELINE_COMMIT, protect, async ({ baseline, current }) => {
+  return withBaseline(bench, BASELINE_RELEASE, protect, async ({ baseline, current }) => {
     const compare = (cluster: Cluster): Promise<Turn> => measureResync(cluster, () => loseChangeRecord(cluster), 1024);
     const turns = await takeTurns(bench.count(TURNS_COUNT), {
       baseline: () => compare(baseline),
@@ -96,7 +96,7 @@ async function loseChangeRecord(cluster: Cluster): Promise<void> {
 
 const compareThreads = (name: string, turns: Readonly<Record<"baseline" | "current", Turn[]>>): BenchResult =>
   compareNative(
-    { name: `${name}: CPU time of the busiest thread`, unit: "s/GiB", reference: BASELINE_COMMIT, bound: ["≤", 0.4] },
+    { name: `${name}: CPU time of the busiest thread`, unit: "s/GiB", reference: BASELINE_RELEASE, bound: ["≤", 0.4] },
     turns.current.map(({ threadSeconds }) => threadSeconds),
     turns.baseline.map(({ threadSeconds }) => threadSeconds),
   );

@@ -30,7 +30,7 @@ const turnsCount = 10;
 /** Time for a client to start and connect. */
 const warmUpMs = 1_500;
 /** Release 0.2.0, which hands the VM over without waiting for the standby to sync its disks and load the state. */
-const reference = "e31a8035";
+const reference = "0.2.0";
 
 export async function measureSwitchovers(bench: Bench): Promise<BenchResult[]> {
   const unprotectedGaps = await measureMigrations(bench, bench.count(migrationsCount));

@@ -48,7 +48,7 @@ GuestStore.open = (directory, options) => {
   const onStep = async (step: string): Promise<void> => {
     mergesCount += Number(step === "layersRemoved");
   };
-  const hooks = { onStep, passStep: onStep }; // The second is its name in 377fd027.
+  const hooks = { onStep, passStep: onStep }; // The second is its name in 0.1.0.
   opened.resolve(openStore(directory, { ...options, time, ...hooks }));
   return opened.promise;
 };

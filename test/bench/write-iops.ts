@@ -19,7 +19,7 @@ import type { Bench, ProtectOptions } from "./bench.ts";
 import { readThreadsMs } from "./cpu-time.ts";
 import { type BenchResult, median } from "./row.ts";
 
-const commit = "e31a8035";
+const release = "0.2.0";
 const diskBytes = 8 * 2 ** 30;
 const turnsCount = 10;
 const target = 0.9;
@@ -38,7 +38,7 @@ type Turn = { readonly iops: number; readonly cpuUs: number };
 const socketOf = (lab: Lab): string => join(lab.runDirectory("a"), "load.sock");
 
 export function measureWriteIops(bench: Bench): Promise<BenchResult[]> {
-  return withBaseline(bench, commit, protect.bind(undefined, bench), async (clusters) => {
+  return withBaseline(bench, release, protect.bind(undefined, bench), async (clusters) => {
     const results: BenchResult[] = [];
     for (const load of loads) {
       const turns = { baseline: [] as Turn[], current: [] as Turn[] };
@@ -98,7 +98,7 @@ function summarize({ name, depth }: Load, baseline: readonly Turn[], current: re
       unit: "IOPS",
       p50: median(current.map(({ iops }) => iops)),
       ratio,
-      target: `≥ ${target} × the ${median(baseline.map(({ iops }) => iops))} of ${commit}`,
+      target: `≥ ${target} × the ${median(baseline.map(({ iops }) => iops))} of ${release}`,
       met: ratio >= target,
       detail: { ratiosOfTurns: ratiosOf("iops"), cpuRatio: median(ratiosOf("cpuUs")) },
     },

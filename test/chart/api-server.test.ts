@@ -86,7 +86,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
     expect(await listRefusals(renderWith(field, value))).toEqual([]);
   });
 
-  describe.each(listEarlierReleases())("an installation of $ref", ({ ref: commit, version }) => {
+  describe.each(listEarlierReleases())("an installation of $name", ({ name: release, version }) => {
     const installed = {
       imagePullSecrets: ["registry"],
       networkPolicies: { enabled: false },
@@ -105,7 +105,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
     beforeAll(() => {
       const tree = mkdtempSync(join(tmpdir(), "twinrun-earlier-"));
       try {
-        extractCommit(commit, tree, "charts");
+        extractCommit(release, tree, "charts");
         helm(["install", "twinrun", join(tree, "charts/twinrun")], installed);
       } finally {
         rmSync(tree, { recursive: true });
@@ -125,7 +125,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
         const watchdog = { runbookUrl: "https://github.com/twinrun/twinrun/blob/main/docs/watchdog.md" };
         // A vault that is added after the upgrade is new.
         const defaults = { compatibilityVersion: version, vault: { limitNamespaces: true } };
-        const changed = { "377fd027": { vault, watchdog }, e31a8035: { watchdog } }[commit] ?? {};
+        const changed = { "0.1.0": { vault, watchdog }, "0.2.0": { watchdog } }[release] ?? {};
         const tolerations = [
           { key: "node-role.kubernetes.io/control-plane", operator: "Exists", effect: "NoSchedule" },
         ];
@@ -144,7 +144,7 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
     );
 
     test("is also upgraded on a cluster with VMs", () => {
-      expect(existsSync(join(import.meta.dirname, `../e2e/long/upgrade-${commit.replaceAll(".", "-")}.test.ts`))).toBe(
+      expect(existsSync(join(import.meta.dirname, `../e2e/long/upgrade-${release.replaceAll(".", "-")}.test.ts`))).toBe(
         true,
       );
     });

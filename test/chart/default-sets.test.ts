@@ -34,10 +34,10 @@ const HARMLESS_POLICIES: Readonly<Record<string, string>> = {
   "twinrun-vault-commands": "restricts only the roles that were added with it",
 };
 
-function renderRelease(ref: string, values: Json): readonly ChartObject[] {
+function renderRelease(name: string, values: Json): readonly ChartObject[] {
   const tree = mkdtempSync(join(tmpdir(), "twinrun-earlier-"));
   try {
-    extractCommit(ref, tree, "charts");
+    extractCommit(name, tree, "charts");
     const { status, stdout, stderr } = runHelmWithValues(values, "template", "twinrun", join(tree, "charts/twinrun"));
     expect({ status, stderr }).toMatchObject({ status: 0 });
     return parseObjects(stdout);
@@ -75,10 +75,10 @@ describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () =
   });
 
   // Of two commits with one version, the later one defines the defaults.
-  test.each([...new Map(listEarlierReleases().map(({ version, ref }) => [version, ref]))])(
+  test.each([...new Set(listEarlierReleases().map(({ version }) => version))])(
     "those of %s listen where that release did, and add no denying policy without a reason",
-    (version, ref) => {
-      const before = renderRelease(ref, optionalParts);
+    (version) => {
+      const before = renderRelease(version, optionalParts);
       const after = renderChart({ ...optionalParts, compatibilityVersion: version });
       const known = [...listDenyingPolicies(before), ...Object.keys(HARMLESS_POLICIES)];
       expect(listDenyingPolicies(after).filter((name) => !known.includes(name))).toEqual([]);
@@ -97,9 +97,7 @@ describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () =
       present(findPodSpec(objects, "Deployment twinrun-operator").initContainers?.[0]?.args, "the guard");
     const objects = renderChart(optionalParts);
     expect(readRecord(objects)).toEqual(readRecord(renderChart({ ...optionalParts, compatibilityVersion: "0.3.0" })));
-    expect(readGuard(renderRelease("c0a902cc", optionalParts))).toEqual(
-      expect.arrayContaining([...readGuard(objects)]),
-    );
+    expect(readGuard(renderRelease("0.3.0", optionalParts))).toEqual(expect.arrayContaining([...readGuard(objects)]));
   });
 
   test("each value can be set, so that an administrator can decide on it", () => {

@@ -19,6 +19,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { resolveRelease } from "../../config/release/tags.ts";
 import { readVersion } from "../../config/release/version.ts";
 import { PROTOCOL_VERSION } from "../../src/replication/core/messages.ts";
 import { assert, present } from "../../src/lib/assert.ts";
@@ -57,11 +58,11 @@ export function buildSourceTree(commit: string, tree: string): void {
   execFileSync(join(tree, present(script, `the shim's build.sh in ${commit}`)));
 }
 
-/** Extracts the whole commit, or only `paths`, into the existing directory `tree`. */
+/** Extracts a release, by its name, or any other commit. Writes all files, or only `paths`, into the existing directory `tree`. */
 export function extractCommit(commit: string, tree: string, ...paths: string[]): void {
   const archive = `${tree}.tar`;
   // In a shallow clone git fails and reports the missing commit.
-  execFileSync("git", ["archive", `--output=${archive}`, commit, ...paths], { cwd: checkout });
+  execFileSync("git", ["archive", `--output=${archive}`, resolveRelease(commit), ...paths], { cwd: checkout });
   execFileSync("tar", ["--extract", "--file", archive, "--directory", tree]);
   rmSync(archive);
 }

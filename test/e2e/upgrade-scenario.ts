@@ -75,11 +75,11 @@ function isRenewed({ status }: ProtectedVm): boolean {
 
 /**
  * The resyncs that a new hook costs a VM: its standby is renewed or moves into the VM's namespace, and the VM switches over.
- * An agent of ffce80a switches its primary over when it exits, so that replica returns as a standby with the new hook. On the VM's
+ * An agent of 0.1.0-early switches its primary over when it exits, so that replica returns as a standby with the new hook. On the VM's
  * first node it need not move either.
  */
 const countRenewals = ({ spec, status }: ProtectedVm, from: string): number =>
-  from === "ffce80a" && status?.primary?.node === spec.placement.nodes?.[0] ? 1 : 2;
+  from === "0.1.0-early" && status?.primary?.node === spec.placement.nodes?.[0] ? 1 : 2;
 
 /** Silences this long are logged when they end, next to the related state changes. */
 const loggedSilenceMs = 1_500;

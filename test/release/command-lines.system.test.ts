@@ -10,7 +10,7 @@ import { extractCommit } from "../e2e/releases.ts";
 import type { CommandLineComparison } from "./compare-command-lines.ts";
 
 test.each(listEarlierReleases())(
-  "the command lines of $ref keep their meaning",
+  "the command lines of $name keep their meaning",
   ({ ref }) => {
     const tree = mkdtempSync(join(tmpdir(), "twinrun-earlier-"));
     try {

@@ -46,7 +46,7 @@ describe("the record of releases", () => {
   const write = (path: string, text: string): void => {
     writeFileSync(join(root, path), text);
   };
-  const listEarlierRefs = (): string[] => listEarlierReleases(root).map(({ ref }) => ref);
+  const listEarlierNames = (): string[] => listEarlierReleases(root).map(({ name }) => name);
 
   beforeEach(() => {
     root = mkdtempSync(join(tmpdir(), "twinrun-tags-"));
@@ -92,10 +92,11 @@ describe("the record of releases", () => {
 
   test("once the version is raised, the release is one to upgrade from", () => {
     recordRelease(commit, root);
-    expect(listEarlierRefs()).toEqual(["ffce80a", "377fd027", "e31a8035", "c0a902cc"]);
+    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0"]);
     write("package.json", '{ "version": "1.1.0" }');
     expect(commitAll(root)).toBe(validateCheckout(root));
-    expect(listEarlierRefs()).toEqual(["ffce80a", "377fd027", "e31a8035", "c0a902cc", "v1.0.0"]);
+    expect(listEarlierNames()).toEqual(["0.1.0-early", "0.1.0", "0.2.0", "0.3.0", "1.0.0"]);
+    expect(listEarlierReleases(root).at(-1)?.ref).toBe("v1.0.0");
   });
 });
 

@@ -76,7 +76,7 @@ function expectSameVm(scenario: OperatorScenario, original: OperatorScenario): v
   expect(listChanges(scenario).filter((line) => /DataVolume|Claim|supersede/.test(line))).toEqual([]);
 }
 
-/** As 377fd027 stored them. */
+/** As 0.1.0 stored them. */
 async function backUpWithoutId(commands: string): Promise<OperatorScenario> {
   return await start(`${commands}; ${RUN_ALONE_ON_B}; forget web id owner recovered; annotate web ${ID_ANNOTATION}`);
 }

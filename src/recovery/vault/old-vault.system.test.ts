@@ -11,7 +11,7 @@ import { present } from "../../lib/assert.ts";
 import { encodeBlocks, encodeZeros } from "../core/wire/vault-wire.ts";
 import type { GuestStore } from "./store/guest-store.ts";
 
-const archive = new URL("../../../test/fixtures/recovery/vault-377fd027.tar.zst", import.meta.url);
+const archive = new URL("../../../test/fixtures/recovery/vault-0.1.0.tar.zst", import.meta.url);
 let bench: VaultBench;
 
 afterEach(() => bench.remove());
@@ -40,7 +40,7 @@ async function hashPoints(store: GuestStore): Promise<OldVault["points"]> {
 }
 
 test.each(["plain", "encrypted"])(
-  "[vault-of-377fd027] a vault of that commit opens intact, also after new points and merges: %s",
+  "[vault-of-first-release] a vault of 0.1.0 opens intact, also after new points and merges: %s",
   async (kind) => {
     bench = await VaultBench.create([{ service: "site", name: "here" }]);
     const old = extract(kind);

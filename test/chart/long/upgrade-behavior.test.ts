@@ -64,7 +64,6 @@ const strict = {
 };
 const releases = [
   {
-    commit: "377fd027",
     version: "0.1.0",
     expected: {
       api: { sample: 201, siteFailover: 201, consent: 200, editOfRunningVm: 200, operatorReadsSecrets: true },
@@ -74,7 +73,6 @@ const releases = [
     },
   },
   {
-    commit: "e31a8035",
     version: "0.2.0",
     expected: {
       ...strict,
@@ -82,7 +80,6 @@ const releases = [
     },
   },
   {
-    commit: "c0a902cc",
     version: "0.3.0",
     expected: {
       ...strict,
@@ -194,16 +191,16 @@ async function createOperatorPod({ manifest }: Installation): Promise<void> {
 }
 
 describeWith(["etcd", "kube-apiserver", "helm", "kubectl"], import.meta.filename)("stricter defaults", () => {
-  describe.each(releases)("an installation of $commit", ({ commit, version, expected }) => {
+  describe.each(releases)("an installation of $version", ({ version, expected }) => {
     let earlier: Installation;
     let recorded: Json;
     let upgraded: Installation;
 
     beforeAll(async () => {
       await startCluster();
-      const tree = join(bench.directory, commit);
+      const tree = join(bench.directory, version);
       mkdirSync(tree);
-      extractCommit(commit, tree, "charts", "src", "package.json");
+      extractCommit(version, tree, "charts", "src", "package.json");
       symlinkSync(join(checkout, "node_modules"), join(tree, "node_modules"));
       earlier = await deploy(tree, values);
       await createOperatorPod(earlier);

@@ -23,9 +23,9 @@ import { buildEarlierRelease, type InstalledRelease, installOnHosts, sourceTreeO
 import { writeNumber } from "../numbered-writes.ts";
 
 const MIB = 2 ** 20;
-const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").ref;
-const LAST_WITHOUT_CHANGE_RECORDS = "e31a8035";
-const LAST_WITHOUT_SHIM_CHECKPOINTS = "c0a902cc";
+const PREVIOUS_RELEASE = present(listEarlierReleases().at(-1), "a release").name;
+const LAST_WITHOUT_CHANGE_RECORDS = "0.2.0";
+const LAST_WITHOUT_SHIM_CHECKPOINTS = "0.3.0";
 
 /** `install` selects the release of the agents, and of the shims of the QEMUs, that start from then on. */
 type Hosts = Scenario & { readonly install: (release: InstalledRelease) => void };

@@ -12,7 +12,6 @@ import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
 import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
 import { buildEarlierRelease, installOnHosts } from "../installed-release.ts";
 
-const RELEASE_0_3_0 = "c0a902cc";
 const MIB = 2 ** 20;
 /** The image from which the VM's second disk was created. */
 const IMAGE = randomBytes(32 * MIB);
@@ -238,7 +237,7 @@ test(
 test(
   "a standby that 0.3.0 has left stale is repaired after the upgrade, before a switchover",
   () =>
-    withHosts({ release: RELEASE_0_3_0 }, async (hosts) => {
+    withHosts({ release: "0.3.0" }, async (hosts) => {
       const { lab, cluster, guest } = hosts;
       await waitForActivityLog(cluster, guest, "a");
       const snapshot = await lab.storageOf("a").snapshot();

@@ -330,11 +330,9 @@ describeWithS3(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` ($
     expect(Date.parse(renewed.manifest.lockedUntil)).toBe(Date.now() + 600_000);
   }, 300_000);
 
-  test("copies that 377fd027 wrote restore intact, plain and encrypted", async () => {
+  test("copies that 0.1.0 wrote restore intact, plain and encrypted", async () => {
     // A dump of its bucket, layers first, with the SHA-256 of what each disk held at each point.
-    const dump = readFileSync(
-      new URL("../../../../test/fixtures/recovery/s3-copies-377fd027.json.br", import.meta.url),
-    );
+    const dump = readFileSync(new URL("../../../../test/fixtures/recovery/s3-copies-0.1.0.json.br", import.meta.url));
     const { key, objects, disks } = JSON.parse(brotliDecompressSync(dump).toString()) as {
       key: string;
       objects: { key: string; versionId: string; base64: string }[];
