@@ -37,7 +37,7 @@ modules_stamp=node_modules/.twinrun-lock-hash
 list_members() {
   case $1 in
     for-lint) echo modules shellcheck actionlint clang-format-19 gcc libc6-dev ;;
-    for-system) echo host-tools etcd-server lua5.4 postgresql-contrib mariadb-server-core mariadb-client-core swtpm ;;
+    for-system) echo host-tools etcd-server lua5.4 postgresql-contrib mariadb-server-core mariadb-client-core swtpm systemd ;;
     for-hosts) echo host-tools busybox_guest ;;
     for-api) echo modules git openssl iproute2 etcd-server control_plane ;;
     for-oldest-api) echo for-api oldest_api ;;
@@ -118,6 +118,7 @@ requirements=(
   "syslinux syslinux"
   "mformat mtools"
   "unshare util-linux"
+  "systemd-analyze systemd"
   "setcap libcap2-bin"
   "virsh libvirt-clients"
   "/usr/lib/*/libvirt/connection-driver/libvirt_driver_qemu.so libvirt-daemon-driver-qemu"

@@ -1,23 +1,37 @@
 /** `twinrun join`: accepts invitations; see platform/net/renewal/join.ts. Exits with status 2 for any error. */
+import { join, resolve } from "node:path";
 import { messageOf } from "../lib/failure.ts";
 import { FlagFailure } from "../lib/flag-failure.ts";
 import { parseFlagsOrExit, tokenizeFlags } from "../platform/linux/flag-parser.ts";
 import { parseInvitations } from "../platform/net/renewal/invitation.ts";
 import { JOIN_PROGRAM, joinDirectory } from "../platform/net/renewal/join.ts";
+import { installSystemdService, listSystemdServices, openSystemdHost } from "../platform/net/renewal/join-services.ts";
 import { readStandardInput } from "../platform/linux/config-text.ts";
 
-const { directory, texts } = parseFlagsOrExit(JOIN_PROGRAM, (args) => {
+const { directory, texts, hasService, root } = parseFlagsOrExit(JOIN_PROGRAM, (args) => {
   const { values, positionals } = tokenizeFlags(JOIN_PROGRAM.flags, args, { allowPositionals: true });
-  const { dir } = values;
+  const { dir, service, root: given } = values;
   if (typeof dir !== "string" || dir === "" || positionals.length === 0) {
     throw new FlagFailure("--dir and an invitation are required");
   }
-  return { directory: dir, texts: positionals };
+  if (given !== undefined && (given === "" || service !== true)) {
+    throw new FlagFailure("--root needs a directory, and --service");
+  }
+  return { directory: dir, texts: positionals, hasService: service === true, root: given?.toString() };
 });
 try {
   const invitations = parseInvitations(texts.map((text) => (text === "-" ? readStandardInput() : text)).join(" "));
-  for (const { identity, ...files } of await joinDirectory(directory, invitations)) {
+  const roles = invitations.map(({ identity }) => identity.service);
+  const services = hasService ? listSystemdServices(roles, directory) : [];
+  const host = hasService ? openSystemdHost(root) : undefined;
+  const target = root === undefined ? directory : join(root, resolve(directory));
+  for (const { identity, ...files } of await joinDirectory(target, invitations)) {
     process.stdout.write(`${JSON.stringify({ ...identity, ...files })}\n`);
+  }
+  if (host !== undefined) {
+    for (const service of services) {
+      process.stderr.write(`${await installSystemdService(service, host)}\n`);
+    }
   }
 } catch (error) {
   process.stderr.write(`${messageOf(error)}\n`);

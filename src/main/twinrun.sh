@@ -5,7 +5,7 @@ set -eu
 print_usage() {
   cat <<'END'
 usage: twinrun pki --dir DIRECTORY --node NAME... --quorum NAME...    create certificates
-       twinrun join --dir DIRECTORY INVITATION                        obtain a certificate from another host's CA
+       twinrun join --dir DIRECTORY [--service] INVITATION            obtain a certificate from another host's CA
        twinrun quorum --listen HOST:PORT --store STORE ...            run a quorum server
        twinrun pair status|force-sole|import --directory DIRECTORY    manage the pair store of two servers
        twinrun agent --config FILE                                    run the agent of a host

@@ -86,6 +86,15 @@ describe("the npm package", () => {
     });
   });
 
+  test("installs a unit whose command runs", () => {
+    const { output: invitation } = npx("twinrun", "pki", "--dir", "pki", "--invite", "--witness", "third");
+    const flags = ["--dir", "/var/lib/twinrun/witness/plant", "--service", "--root", join(directory, "host")];
+    expect(npx("twinrun", "join", ...flags, invitation).status).toBe(0);
+    const unit = readFileSync(join(directory, "host/etc/systemd/system/twinrun-witness.service"), "utf8");
+    const program = present(/^ExecStart="(.*)"/m.exec(unit)?.[1], "the unit's program");
+    expect(execFileSync(program, ["help"], { encoding: "utf8" })).toContain("twinrun quorum");
+  });
+
   test(
     "protects a guest between two hosts, whose clients do not notice that the first one loses power",
     async () => {

@@ -16,7 +16,11 @@ export const JOIN_PROGRAM = {
   summary:
     'Takes invitations as arguments, or "-" for standard input. Creates a key for each, and prints the paths of its files as ' +
     "a JSON line. The process that uses these files then receives its certificate, and renews it from then on.",
-  flags: { dir: { value: "DIR", required: true, help: "the directory for the keys, the certificates and ca.crt" } },
+  flags: {
+    dir: { value: "DIR", required: true, help: "the directory for the keys, the certificates and ca.crt" },
+    service: { help: "also install and enable each role's systemd unit, and start it if it has its configuration" },
+    root: { value: "DIR", help: "with --service: write all files below this directory, and start nothing" },
+  },
 } as const satisfies ProgramSpec;
 
 type CertificateFiles = TlsFiles & { readonly identity: PeerIdentity };
