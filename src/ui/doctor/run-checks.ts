@@ -1,6 +1,6 @@
 /** Runs doctor's checks for the CLI and the console: all of them, or those for a draft ProtectedVM. */
 import { checkCluster } from "./core/cluster-checks.ts";
-import type { ClusterFacts } from "./core/facts.ts";
+import type { ClusterFacts, GuestFacts } from "./core/facts.ts";
 import { unknownFinding, type Finding, type FindingGroup, note } from "./core/findings.ts";
 import { checkGuest } from "./core/guest-checks.ts";
 import { checkNodes, listCheckedNodes } from "./core/node-checks.ts";
@@ -18,6 +18,7 @@ import { readDefaultsRecord } from "../../cluster/informers/defaults-record.ts";
 import { kinds, listObjects, tryLookup } from "../../platform/kube/cluster-reader.ts";
 import { checkRecoveryConsent } from "./core/consent-checks.ts";
 import { checkRetainedDefaults } from "./core/default-checks.ts";
+import { checkRollback } from "./core/rollback-checks.ts";
 import { checkVaultStatus } from "./core/vault-checks.ts";
 import { readChartVaultStatus } from "./vault-pod.ts";
 import { listVaultVms } from "./vault-vms.ts";
@@ -54,12 +55,12 @@ export async function runDoctorChecks(
       { subject: "ProtectedVMs", findings: [unknownFinding("ProtectedVMs", vms, "list of ProtectedVMs")] },
     ];
   }
+  const guests: GuestFacts[] = [];
   for (let at = 0; at < vms.value.length; at += CONCURRENCY) {
     const batch = vms.value.slice(at, at + CONCURRENCY).map((vm) => applyNetworkDefault(maskVm(vm, outage), defaults));
-    groups.push(
-      ...(await Promise.all(batch.map(async (vm) => checkGuest(facts, await readGuestFacts(context, facts, vm))))),
-    );
+    guests.push(...(await Promise.all(batch.map((vm) => readGuestFacts(context, facts, vm)))));
   }
+  groups.push(...guests.map((guest) => checkGuest(facts, guest)), ...checkRollback(guests));
   return vms.value.length === 0
     ? [...groups, { subject: "ProtectedVMs", findings: [note("ProtectedVMs", "nothing is protected yet")] }]
     : groups;
