@@ -75,8 +75,8 @@ function isRenewed({ status }: ProtectedVm): boolean {
 
 /**
  * The resyncs that a new hook costs a VM: its standby is renewed or moves into the VM's namespace, and the VM switches over.
- * An agent of 0.1.0-early switches its primary over when it exits, so that replica returns as a standby with the new hook. On the VM's
- * first node it need not move either.
+ * An agent of 0.1.0-early switches its primary over when it exits, so that replica returns as a standby with the new hook. On
+ * the VM's first node it need not move either.
  */
 const countRenewals = ({ spec, status }: ProtectedVm, from: string): number =>
   from === "0.1.0-early" && status?.primary?.node === spec.placement.nodes?.[0] ? 1 : 2;
