@@ -5,8 +5,8 @@
  * overwrite it. An owner with an outdated volume must not boot. After a refusal, the replica gets its own volume back.
  */
 import { hash } from "node:crypto";
-import { readFileSync, rmSync } from "node:fs";
-import { dirname } from "node:path";
+import { globSync, readFileSync, rmSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import type { HostStorage, StorageSnapshot } from "../lab/host-storage.ts";
@@ -87,6 +87,17 @@ function targetOf(context: FaultContext, host: PairHost, kind: Kind): Target {
   return { context, host, storage: context.cluster.lab.storageOf(host), disk };
 }
 
+/**
+ * A standby stores Consistent a moment after it is in sync. Until then, a device that has kept its identifier, as the lab's do, may
+ * have any content, because a resync can have overwritten every sample.
+ */
+async function waitForConsistentRecord({ context: { cluster, guest }, host }: Target): Promise<void> {
+  const pattern = join(cluster.lab.diskDirectory(host), "state/generations", `${guest}@*.replica`);
+  const isStored = (): boolean =>
+    globSync(pattern).some((path) => readFileSync(path, "utf8").includes('"state":"Consistent"'));
+  await cluster.waitFor(`${label(host)} has stored that ${guest} is consistent`, isStored, TIMEOUT_MS);
+}
+
 /** Expects that the replica reports its changed volume after `powerOn`, and leaves it alone. Then undoes the change. */
 async function expectRefusal(
   target: Target,
@@ -130,6 +141,7 @@ function onStandby(role: Role, kind: Kind, change: Change, outcome: "protected" 
     const target = targetOf(context, host, kind);
     const apply = await change.prepare(target);
     await cluster.waitUntilRedundant(TIMEOUT_MS);
+    await (outcome === "refused" ? waitForConsistentRecord(target) : undefined);
     const atMs = Date.now();
     await (random.chance(0.5) ? reboot(context, host) : cluster.powerOff(host));
     await cluster.waitFor(
