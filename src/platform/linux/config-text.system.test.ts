@@ -69,6 +69,7 @@ test("an invitation survives wrapping and quoting, but not the loss of a line", 
     wrap(line, "\r\n"),
     `Here it is:\n> ${wrap(line, "\n> ")}\n\nRegards,`,
     `"${wrap(line, "\u200b")}"`,
+    ...["=\r\n", "\\\n", "\n| ", " │\n│ "].map((lineEnd) => wrap(line, lineEnd)),
   ]) {
     expect(parseInvitation(pasted)).toEqual(parseInvitation(line));
   }

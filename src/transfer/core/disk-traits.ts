@@ -5,6 +5,8 @@ import { hasBytes, hasDiskSignature } from "./raw-disk.ts";
 export type DiskTraits = {
   /** UEFI can boot the disk, and a BIOS cannot. */
   readonly needsEfi: boolean;
+  /** False for a disk with nothing but data. */
+  readonly mayBoot: boolean;
   readonly isWindows: boolean;
   readonly sectorBytes: SectorBytes;
 };
@@ -40,7 +42,10 @@ export function listProbeOffsets(table: PartitionTable, diskBytes: number): read
 
 export function findDiskTraits(table: PartitionTable, heads: PartitionHeads): DiskTraits {
   const isWindows = hasType(table, WINDOWS_ONLY) || hasWindowsVolume(table, heads);
+  // Windows writes its boot code to every disk, but that needs an active partition.
+  const mayBootWithBios = bootsWithBios(table) && (table.hasActivePartition || !isWindows || hasType(table, BIOS_BOOT));
   return {
+    mayBoot: hasType(table, EFI_SYSTEM) || mayBootWithBios,
     needsEfi: hasType(table, EFI_SYSTEM) && !bootsWithBios(table),
     isWindows,
     sectorBytes: table.scheme === "gpt" ? table.sectorBytes : findMbrSectorBytes(table, heads),

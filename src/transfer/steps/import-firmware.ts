@@ -1,5 +1,6 @@
 /** Selects the firmware of an import, and carries an OVF's Secure Boot, TPM and firmware state over to the imported VM. */
 import { encodePersistentFirmware, readFirmwareSettings, FIRMWARE_CLAIM_BYTES } from "../../api/firmware-settings.ts";
+import { usageError } from "../../lib/cli-failure.ts";
 import { type Json, mergeJson, readObject, readPath } from "../../lib/json-merge.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import type { OvfExtra } from "../core/ovf-extras.ts";
@@ -24,7 +25,7 @@ export function chooseFirmware(
   given: string | undefined,
   domain: Json,
   machine: OvfMachine | undefined,
-  bootDisk: DiskTraits | undefined,
+  disks: readonly (DiskTraits | undefined)[],
 ): FirmwareChoice {
   if (given !== undefined) {
     return { firmware: parseChoice("firmware", given, ["bios", "efi"] as const, "bios"), notes: [] };
@@ -35,9 +36,23 @@ export function chooseFirmware(
   if (machine?.isEfi === true) {
     return { firmware: "efi", notes: [] };
   }
-  return bootDisk?.needsEfi === true && machine?.isBios !== true
+  if (machine === undefined) {
+    assertBootDiskIsFirst(disks);
+  }
+  return disks[0]?.needsEfi === true && machine?.isBios !== true
     ? { firmware: "efi", notes: [EFI_NOTE] }
     : { firmware: "bios", notes: [] };
+}
+
+/** A shell's pattern sorts the files by name. The VM would find nothing to boot, and only after the copy. */
+function assertBootDiskIsFirst(disks: readonly (DiskTraits | undefined)[]): void {
+  const index = disks.findIndex((disk) => disk?.mayBoot === true);
+  if (disks[0]?.mayBoot === false && index > 0) {
+    throw usageError(
+      `the VM boots from the first disk, but that has no boot loader, and disk ${index + 1} has one: name the boot disk ` +
+        "first, or add --firmware to retain this order",
+    );
+  }
 }
 
 /** Returns a merge patch for the template's `domain`, whose own settings override the OVF's. */

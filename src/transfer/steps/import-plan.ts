@@ -112,7 +112,7 @@ export function parseImportSpec({ texts, numbers, switches }: TransferFlags, inp
     texts.get("firmware"),
     readObject(template, ...INSTANCE_PATH, "domain"),
     machine,
-    traits[0],
+    traits,
   );
   return {
     name: requireName(texts.get("name"), inputs),

@@ -76,6 +76,7 @@ const disk = z.strictObject({
   traits: z
     .strictObject({
       needsEfi: booleanField,
+      mayBoot: booleanField,
       isWindows: booleanField,
       sectorBytes: z.literal([512, 4096], "512 or 4096"),
     })

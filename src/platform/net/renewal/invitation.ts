@@ -19,8 +19,8 @@ export class JoinFailure extends Failure<{ readonly code: "BadInvitation" | "Dir
 /** Text that follows an invitation does no harm, because the certificate states its own length. */
 const FORMAT = /^([a-z]+):([^:]+):(\d{1,15}):([\w-]{43}):([\w-]{1,4096})/;
 const PREFIX = "twinrun-invitation:";
-/** What terminals and mail programs insert into a long line: white space, invisible breaks and quote markers. */
-const WRAPPING = /[\s\p{Cf}>]/gu;
+/** What terminals and mail programs insert into a long line: white space, invisible breaks, continuation and quote markers. */
+const WRAPPING = /[\s\p{Cf}=\\>|│]/gu;
 
 /** Names the first CA of `caPem`, which is the one that signs. */
 export const createInvitation = (identity: PeerIdentity, caPem: string): Invitation => ({

@@ -154,6 +154,20 @@ test.each([
   expect(await previewHardware(writeImage(WINDOWS, format))).toBe("bus: sata, efi, model: e1000e");
 });
 
+test.each<[string, DiskLayout, DiskLayout]>([
+  ["generation 2", { gpt: ["reserved", "ntfs"], hasBootCode: true }, WINDOWS],
+  ["generation 1", { mbr: ["ntfs"], hasBootCode: true }, { mbr: ["ntfs*"], hasBootCode: true }],
+  ["Linux", { mbr: [] }, { mbr: ["linux"], hasBootCode: true }],
+])("a data disk before the boot disk is refused before the copy: %s", async (_, dataLayout, bootLayout) => {
+  const [data, boot] = [
+    write("data.raw", buildPartitionedDisk(dataLayout)),
+    write("os.raw", buildPartitionedDisk(bootLayout)),
+  ];
+  expect(await previewHardware(data, boot)).toContain("disk 2 has one: name the boot disk first");
+  expect(await previewHardware(boot, data)).toMatch(/^bus: /);
+  expect(await previewHardware(data, boot, "--firmware", "bios")).toMatch(/^bus: /);
+});
+
 test("flags win over the disk, and an OVF only where it names the firmware", async () => {
   const image = writeImage(WINDOWS, "vmdk");
   expect(await previewHardware(image, "--firmware", "bios", "--disk-bus", "virtio", "--nic-model", "virtio")).toBe(
