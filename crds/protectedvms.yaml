@@ -1285,6 +1285,11 @@ spec:
                       description: The time in seconds that the guest OS has to shut down before it is powered off.
                       type: integer
                       minimum: 0
+                    until:
+                      description: "Only if a site shutdown has stopped the VM: when it starts again, unless its nodes
+                        reboot earlier."
+                      type: string
+                      format: date-time
                   required:
                     - phase
                     - message

@@ -29,6 +29,9 @@ export const powerStatus = struct({
   phase: oneOf(["Stopping", "Stopped", "Starting"]).describe("The progress of the stop or restart."),
   message: text(1_024).describe("Why the VM is stopped, or what the operation is waiting for."),
   gracePeriodSeconds,
+  until: time()
+    .optional()
+    .describe("Only if a site shutdown has stopped the VM: when it starts again, unless its nodes reboot earlier."),
 }).describe("Present from the beginning of an intended stop until the VM runs again, or has failed to start.");
 
 const agentFields = {

@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { parseJsonObject } from "../lib/json-merge.ts";
+import type { PowerStatus } from "./power.ts";
 import { powerAnnotations } from "./requests.ts";
 
 const time = z.iso.datetime({ offset: true });
@@ -29,8 +30,4 @@ export function readShutdownRequest({ metadata }: Annotated): ShutdownRequest | 
   return text === undefined ? undefined : shutdownRequest.safeParse(parseJsonObject(text)).data;
 }
 
-/** How `status.power.message` names this stop. Clients match these words. */
-export const SHUTDOWN_CAUSE = "until its nodes have rebooted";
-
-export const isStoppedUntilReboot = (power: { readonly message: string } | undefined): boolean =>
-  power?.message.includes(SHUTDOWN_CAUSE) === true;
+export const isStoppedUntilReboot = (power: PowerStatus | undefined): boolean => power?.until !== undefined;

@@ -10,6 +10,7 @@ import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import { needsDecision } from "../../cluster/core/objects/retired-views.ts";
 import { findMigration, type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { Json } from "../../lib/json-merge.ts";
+import { isControlPlane } from "./node-roles.ts";
 import {
   findPairOf,
   formatObjectName,
@@ -112,11 +113,8 @@ export function findReplacementBlocker(facts: ServerFacts, server: OldServer): s
   );
 }
 
-const hasControlPlane = ({ metadata }: Node): boolean =>
-  metadata.labels?.["node-role.kubernetes.io/control-plane"] !== undefined;
-
 function findNodeBlocker({ name, to = "", nodes, vms }: ServerFacts, { node }: OldServer): string | undefined {
-  if (node !== undefined && hasControlPlane(node) && nodes.filter(hasControlPlane).length === 1 && isNodeReady(node)) {
+  if (node !== undefined && isControlPlane(node) && nodes.filter(isControlPlane).length === 1 && isNodeReady(node)) {
     return `${name} has the only control plane, so nothing could continue once it is off: add another one first`;
   }
   const onBoth = vms.find(({ spec }) => [name, to].every((each) => spec?.placement?.nodes?.includes(each) === true));

@@ -92,7 +92,9 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
   const autoRestart = planAutoRestart(observed, view);
   const requested = { ...readPowerInput(observed, view, limits), autoRestart: autoRestart.pending };
   const shutdown = planShutdownHold(requested);
-  const input = { ...requested, hold: shutdown.hold ?? requested.hold };
+  const { until } = shutdown;
+  const hold = until === undefined ? requested.hold : `until its nodes have rebooted, or else until ${until}`;
+  const input = { ...requested, hold };
   const stepped = stepPower(input);
   const isStopping = stepped.state !== "Running";
   const pause = isStopping ? { actions: [] } : planPause(input);
@@ -111,7 +113,7 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
     power: isUnused ? undefined : defined,
     isStopping,
     switchoverCause: input.check.tag === "needsSwitchover" ? input.check.cause : undefined,
-    status: reportPower(input, power),
+    status: reportPower(input, power, until),
     autoRestart,
     waitsFor: shutdown.waitsFor ?? pause.waitsFor ?? explainResetWait(observed),
     actions: [

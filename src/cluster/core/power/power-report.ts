@@ -24,7 +24,8 @@ function formatCause({ observed, hold }: PowerInput, { stoppedBy }: PairPower): 
   return isStoppedBySpec(observed) ? "because spec.runState is Stopped" : "for a restart";
 }
 
-export function reportPower(input: PowerInput, power: PairPower): PowerStatus | undefined {
+/** `until` is that of a site shutdown which holds the VM. */
+export function reportPower(input: PowerInput, power: PairPower, until: string | undefined): PowerStatus | undefined {
   const { state, since, gracePeriodSeconds } = power;
   if (state === "Running" && input.checksVolumes === true) {
     return { phase: "Stopped", message: "the VM is stopped, and its disks are being checked" };
@@ -35,9 +36,13 @@ export function reportPower(input: PowerInput, power: PairPower): PowerStatus | 
   const cause = formatCause(input, power);
   if (!isPoweredOff(input.view)) {
     const message = `the VM is being stopped ${cause}${formatWait(input, power)}`;
-    return { phase: "Stopping", message, ...omitUndefined({ gracePeriodSeconds }) };
+    return { phase: "Stopping", message, ...omitUndefined({ gracePeriodSeconds, until }) };
   }
-  return { phase: "Stopped", message: `the VM is stopped ${cause}${formatNextStart(input)}` };
+  return {
+    phase: "Stopped",
+    message: `the VM is stopped ${cause}${formatNextStart(input)}`,
+    ...omitUndefined({ until }),
+  };
 }
 
 function formatNextStart({ observed, hold, autoRestart }: PowerInput): string {

@@ -7,12 +7,7 @@
  * one does not check that the VM could start again: the alternative is a power loss.
  */
 import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../../api/requests.ts";
-import {
-  hasShutdownRequest,
-  readShutdownRequest,
-  SHUTDOWN_CAUSE,
-  type ShutdownRequest,
-} from "../../../api/site-shutdown.ts";
+import { hasShutdownRequest, readShutdownRequest, type ShutdownRequest } from "../../../api/site-shutdown.ts";
 import { listSideHardware, type PairView } from "../guest/pair-view.ts";
 import type { Action, Observed, PlannedEvent } from "../guest/plan-types.ts";
 import { isSideDown, isStoppedBySpec, isStopRequested, readPower } from "../guest/power-view.ts";
@@ -20,8 +15,8 @@ import { isNodeReady } from "../objects/node-eligibility.ts";
 import { hasLasted, hasPowerRequest, type PowerInput } from "./power-state.ts";
 
 export type ShutdownHold = {
-  /** Completes "the VM is stopped". */
-  readonly hold?: string | undefined;
+  /** Set while the VM is held: the time at which the request expires. */
+  readonly until?: string | undefined;
   readonly waitsFor?: string;
   readonly outcomes: readonly { readonly action: Action; readonly event: PlannedEvent }[];
 };
@@ -36,15 +31,16 @@ export function planShutdownHold(input: HoldInput): ShutdownHold {
   if (shutdown === undefined) {
     return hasShutdownRequest(observed.protectedVm) ? refuseMalformed() : { outcomes: [] };
   }
-  const hold = staysOff(input) ? undefined : `${SHUTDOWN_CAUSE}, or else until ${shutdown.until}`;
+  // The API server refuses a status with some notations that a request may have.
+  const until = staysOff(input) ? undefined : new Date(shutdown.until).toISOString();
   const cause = findEnd(input, shutdown);
   if (cause !== undefined) {
     const event = { type: "Normal", reason: "ShutdownEnded", message: `the shutdown has ended: ${cause}` } as const;
-    return { hold: isStopRequested(view) ? hold : undefined, outcomes: [{ action: REMOVAL, event }] };
+    return { until: isStopRequested(view) ? until : undefined, outcomes: [{ action: REMOVAL, event }] };
   }
   const awaited = isStopRequested(view) ? undefined : findEarlierStop(observed, shutdown);
   return awaited === undefined
-    ? { hold, outcomes: [] }
+    ? { until, outcomes: [] }
     : { outcomes: [], waitsFor: `${awaited}, which stops before it (spec.start)` };
 }
 

@@ -1,15 +1,11 @@
 /** Doctor's check of the Kubernetes control plane: whether it survives the loss of each node, judged by the nodes' roles. */
 import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
 import type { Node } from "../../../cluster/core/objects/object-views.ts";
+import { hasRole, isControlPlane } from "../../core/node-roles.ts";
 import { type Finding, note, ok, warning } from "./findings.ts";
 
 const CHECK = "ControlPlane";
 const IMPACT = "running VMs would continue, but none could start";
-
-const hasRole = ({ metadata: { labels = {} } }: Node, ...roles: readonly string[]): boolean =>
-  roles.some((role) => `node-role.kubernetes.io/${role}` in labels);
-
-export const isControlPlane = (node: Node): boolean => hasRole(node, "control-plane", "master");
 
 /** k3s and RKE2 report a member that is unhealthy, or still catches up, on a node that is Ready. */
 const isVoting = (node: Node): boolean =>
