@@ -17,6 +17,7 @@ import {
 import { parseSplitSitePair, type SplitSitePair } from "../../src/api/split-site-pair.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL, vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import type { ClusterObject, ObjectName, Vmi } from "../../src/cluster/core/objects/cluster-objects.ts";
+import { DISRUPTIVE_REQUESTS, findRequestTimeMs } from "../../src/cluster/core/objects/request-time.ts";
 import { listUsedPorts } from "../../src/cluster/core/objects/engine-ports.ts";
 import type { HardwarePolicy } from "../../src/api/hardware-fault.ts";
 import { exemptFromPruning } from "../../src/cluster/core/objects/gitops-tools.ts";
@@ -49,6 +50,7 @@ import {
   trimNode,
   trimPod,
   trimScheduledPod,
+  trimProtectedVm,
   trimVmi,
 } from "../../src/cluster/informers/cache-transforms.ts";
 import { viewRecovered } from "../../src/recovery/core/plan/recovered-view.ts";
@@ -454,6 +456,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       refusal: remembered.refusal,
       nowMs,
       leadingSinceMs: this.leadingSinceMs,
+      findRequestTimeMs: (annotation) => findRequestTimeMs(trimProtectedVm(object).metadata, annotation),
     };
   }
 
@@ -764,12 +767,14 @@ export class SimulatedCluster implements ProtectedVmCluster {
   patch(kind: string, name: ObjectName, patch: Json): void {
     const object = this.get(kind, name);
     if (object !== undefined) {
+      const before = object.metadata;
       const { metadata, ...others } = mergeJson(object, patch);
       this.put({ ...(others as unknown as Stored), metadata: metadata as Stored["metadata"] });
       const stored = this.get(kind, name);
       if (stored !== undefined) {
         const { generation } = stored.metadata;
         stored.metadata = { ...(metadata as Stored["metadata"]), generation, resourceVersion: undefined };
+        this.#dateRequests(stored, before);
       }
     }
   }
@@ -779,7 +784,22 @@ export class SimulatedCluster implements ProtectedVmCluster {
     if (object !== undefined) {
       const others = Object.entries(object.metadata.annotations ?? {}).filter(([each]) => each !== annotation);
       const given = value === undefined ? [] : [[annotation, value] as const];
-      object.metadata = { ...object.metadata, annotations: Object.fromEntries([...others, ...given]) };
+      const before = object.metadata;
+      object.metadata = { ...before, annotations: Object.fromEntries([...others, ...given]) };
+      this.#dateRequests(object, before);
+    }
+  }
+
+  /** Writes the `managedFields` of changed requests, as if each had a client of its own. */
+  #dateRequests(object: Stored, before: Stored["metadata"]): void {
+    for (const manager of DISRUPTIVE_REQUESTS) {
+      const { annotations, managedFields = [] } = object.metadata;
+      if (annotations?.[manager] !== before.annotations?.[manager]) {
+        const fieldsV1 = { "f:metadata": { "f:annotations": { [`f:${manager}`]: {} } } };
+        const added = annotations?.[manager] === undefined ? [] : [{ manager, time: this.iso(), fieldsV1 }];
+        const others = managedFields.filter((entry) => entry["manager"] !== manager);
+        object.metadata = { ...object.metadata, managedFields: [...others, ...added] };
+      }
     }
   }
 

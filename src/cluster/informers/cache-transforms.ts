@@ -25,6 +25,7 @@ import {
 import { readPluggableParts, summarizeInstance } from "../core/objects/instance-summary.ts";
 import { isNodeProblem } from "../core/objects/node-problems.ts";
 import { listAntiAffinityTerms, type ScheduledPod } from "../core/objects/pod-topology.ts";
+import { DISRUPTIVE_REQUESTS } from "../core/objects/request-time.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../core/guest/original-spec.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
@@ -52,6 +53,15 @@ export function stripApplyMetadata<T extends KubeObject>(object: T): T {
     ...object,
     metadata: { ...object.metadata, managedFields: undefined, annotations: Object.fromEntries(annotations) },
   };
+}
+
+/** Retains `managedFields` only while they date a request; see request-time.ts. */
+export function trimProtectedVm<T extends KubeObject>(object: T): T {
+  const { annotations = {}, managedFields } = object.metadata;
+  const trimmed = stripApplyMetadata(object);
+  return DISRUPTIVE_REQUESTS.some((name) => name in annotations)
+    ? { ...trimmed, metadata: { ...trimmed.metadata, managedFields } }
+    : trimmed;
 }
 
 /** Drops most of the status, which KubeVirt updates often. */

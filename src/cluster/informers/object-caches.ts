@@ -38,6 +38,7 @@ import {
   trimPod,
   trimVmi,
   stripApplyMetadata,
+  trimProtectedVm,
 } from "./cache-transforms.ts";
 import { choosePair, newGuestName } from "../core/objects/vm-identity.ts";
 import { findLatestWarning, trimPodWarning, POD_WARNINGS, type PodWarning } from "./pod-warnings.ts";
@@ -127,7 +128,7 @@ export class ObjectCaches {
     const { namespace } = options;
     this.protectedVms = this.#open<StoredVm, StoredVm>({
       kind: cachedKinds.protectedVm,
-      transform: stripApplyMetadata,
+      transform: trimProtectedVm,
       indexes: VM_INDEXES,
       onChange: this.#vmChanged,
     });
