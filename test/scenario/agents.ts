@@ -951,7 +951,17 @@ export class SimulatedAgents {
       this.#attach(pair, node);
       Object.assign(side, { role: "standby", state: "waiting", hasGuest: false, wanted: undefined });
     } else {
+      this.#killUsedStandby(pair, node, side);
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, wanted: "standby" });
+    }
+  }
+
+  /** An agent that waits for a QEMU kills those in its pods that are not fresh; see agent/launch/pod-launcher.ts. */
+  #killUsedStandby(pair: GuestPair, node: string, { wanted }: Side): void {
+    const { shape, vmi } = this.#findQemu(pair, node) ?? {};
+    const isUsed = shape === "standby" && readText(vmi?.status, "qemu") === "taken";
+    if (wanted === "standby" && isUsed && vmi !== undefined && isAssigned(pair, node, vmi)) {
+      this.#kill(pair, node);
     }
   }
 

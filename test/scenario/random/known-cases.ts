@@ -121,6 +121,10 @@ export const KNOWN_CASES = {
       "restore",
     ],
   },
+  "restored objects name the standby's former VMI for a moment": {
+    setup: { source: "template" },
+    steps: ['spec db {"storage":{"second":{"storageClassName":"sata"}}}; wait 4', "backup; wait 7", "restore"],
+  },
   "a restart is requested while the quorum is down": {
     setup: { source: "template" },
     steps: ["quorum off; wait 20; twinrun restart db; wait 10"],
