@@ -212,6 +212,8 @@ export class OperatorScenario {
   onReconcileError = (error: unknown): void => {
     throw error;
   };
+  /** Another release's class takes effect with the next `operator on`. */
+  reconcilerClass = ProtectedVmReconciler;
   #reconciler = this.#createReconciler();
   #crashesAlways = false;
   #hasOperator = true;
@@ -263,7 +265,7 @@ export class OperatorScenario {
 
   #createReconciler(): ProtectedVmReconciler {
     this.#cluster.caches.relist();
-    return new ProtectedVmReconciler({
+    return new this.reconcilerClass({
       cluster: this.#cluster,
       expand: this.#cluster.presets.expand,
       nowMs: () => this.#cluster.nowMs,

@@ -94,7 +94,8 @@ export function planPair(
   const recordedTerm = readRecordedTerm(notes);
   const reports = status?.sides ?? [];
   const isUserClaim = (disk: string): boolean =>
-    notes?.origin === node || readHeldClaims(notes, own.vmi.name)?.has(disk) === true;
+    (notes?.origin === node && notes.copiedToOrigin?.includes(disk) !== true) ||
+    readHeldClaims(notes, own.vmi.name)?.has(disk) === true;
   const hadRecord = recordedTerm > 0 || reports.some((side) => side.node === node && side.term > 0);
   return {
     assignment: {

@@ -17,7 +17,7 @@ import {
 import { type Action, deleteInstance } from "../../cluster/core/guest/plan-types.ts";
 import { findRunningSide, hasLiveInstance } from "../../cluster/core/guest/power-view.ts";
 import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
-import type { GuestNotes } from "../../cluster/core/objects/guest-notes.ts";
+import { type GuestNotes, readDisplacedOrigin } from "../../cluster/core/objects/guest-notes.ts";
 import type { PlannedSwitchover } from "../../cluster/core/pair/pair-roles.ts";
 import type { GuestContext, PairChange } from "../../cluster/core/pair/pair-spec.ts";
 import { findAdoptedVm } from "../../cluster/core/power/kubevirt-requests.ts";
@@ -94,7 +94,7 @@ function findReturningOrigin(
   { observed, source, identity }: GuestContext,
   view: PairView,
 ): { readonly origin: PairSide; readonly standIn: PairSide } | undefined {
-  const note = view.notes.override?.displacedOrigin;
+  const note = readDisplacedOrigin(view.notes);
   const standIn = view.sides.find(({ node }) => node === note?.node);
   if (note === undefined || standIn === undefined || isOriginRetired(view) || standIn.state.blocker !== undefined) {
     return undefined;
@@ -154,7 +154,7 @@ function planRelease(
   view: PairView,
   { moved, otherVolumesOn }: Exchange,
 ): OverrideNote["released"] {
-  const { uids = [] } = view.notes.override?.displacedOrigin ?? {};
+  const { uids = [] } = readDisplacedOrigin(view.notes) ?? {};
   const isReturn =
     moved?.isOrigin === true &&
     otherVolumesOn === undefined &&
@@ -182,7 +182,7 @@ function planDisplacedOrigin(
   if (leaving !== undefined) {
     return encodeDisplacedOrigin(context, leaving);
   }
-  const before = notes.override?.displacedOrigin;
+  const before = readDisplacedOrigin(notes);
   const isBack = [moved, replacement].some((each) => each?.isOrigin === true);
   const left = [replacement?.lost, isByOverride ? undefined : moved];
   return isBack || left.some((side) => side !== undefined && side.node === before?.node) ? undefined : before;

@@ -236,6 +236,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     intent: "Protect",
     replacement,
     moved: move.moved,
+    heirNode: move.isHandover === true ? move.moved?.node : undefined,
     power: goal.power,
     resize: { ...goal.resize, note: pruneDetachedNodes(context, goal.resize.note, retired) },
     retired,
@@ -260,7 +261,6 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
         findUnschedulableSide(context, view, replacement) ??
         findUnusableOwner(context, view) ??
         findBlockedStart(context, view));
-  const stalled = error ?? missing();
   return {
     actions: [
       ...rolePlan.actions, // First: a request that was answered must not be taken for a new one.
@@ -275,7 +275,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       ...listMoveActions(work, move), // Last, because a quota may refuse them.
     ],
     findings: {
-      stalled,
+      stalled: error ?? missing(),
       remedy: adviseOnLostOwner(context, view),
       waitsFor: sides.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
       moving: rolePlan.message,

@@ -24,7 +24,7 @@ import type { Action, Observed } from "../../cluster/core/guest/plan-types.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
-import type { GuestNotes } from "../../cluster/core/objects/guest-notes.ts";
+import { type GuestNotes, readDisplacedOrigin } from "../../cluster/core/objects/guest-notes.ts";
 import { findFreePort, isFree } from "../../cluster/core/objects/engine-ports.ts";
 import {
   awaitsResume,
@@ -159,7 +159,7 @@ function isSameVm({ virtualMachine }: GuestSource, { pair, notes, sides }: PairV
   if (virtualMachine === undefined) {
     return notes.virtualMachineUid === undefined;
   }
-  const own = notes.override?.displacedOrigin?.vmi ?? sides.find(({ isOrigin }) => isOrigin)?.vmiName.name;
+  const own = readDisplacedOrigin(notes)?.vmi ?? sides.find(({ isOrigin }) => isOrigin)?.vmiName.name;
   return own === undefined
     ? readAdoptingGuest(virtualMachine) === pair.spec.guest
     : own === virtualMachine.metadata.name;

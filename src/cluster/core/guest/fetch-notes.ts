@@ -74,6 +74,17 @@ export function planFetchNotes(
   return { unfetched: toNote(unfetched), blank: toNote(blank), copied: toNote(copied) };
 }
 
+/** An engine never writes to the origin's CDs, but the copies that a new origin takes over may be incomplete. */
+export function planCopiedToOrigin(
+  { notes, sides }: PairView,
+  heirNode: string | undefined,
+): GuestNotes["copiedToOrigin"] {
+  const heir = sides.find(({ node }) => node === heirNode);
+  return heir === undefined
+    ? notes.copiedToOrigin
+    : toNote((notes.copied ?? []).filter((disk) => heir.heldClaims?.has(disk) !== true));
+}
+
 const toNote = (names: readonly string[]): readonly string[] | undefined => (names.length === 0 ? undefined : names);
 
 /** The `copied` note of a new pair. */

@@ -9,6 +9,7 @@ import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, isPoweredOff } from "../guest/power-view.ts";
 import { readAppliedOverrides } from "../guest/resized-spec.ts";
+import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import { type Claim, isTerminating } from "../objects/cluster-objects.ts";
 import { readHardware } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
@@ -94,7 +95,7 @@ function findUnfitHolder(
   { node, state, vmiName }: PairSide,
   claim: Claim,
 ): string | undefined {
-  if (notes.override?.displacedOrigin !== undefined) {
+  if (readDisplacedOrigin(notes) !== undefined) {
     return "an override has retired the VM's original volumes; release them first (kubectl twinrun retired)";
   }
   if (vmiName.namespace !== claim.metadata.namespace) {

@@ -28,9 +28,11 @@ import { isLost, type PairSide, type PairView, peerOf, viewFutureSide } from "..
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, hasLiveInstance } from "../guest/power-view.ts";
 import { isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
+import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import { readNodeState } from "../objects/node-eligibility.ts";
 import { STATE_CLAIM_LABEL } from "../objects/persistent-state.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
+import { findMissingData } from "../pair/claim-holder.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { patchVirtualMachine } from "./adoption.ts";
 import { listExistingVolumes } from "./converted-spec.ts";
@@ -48,7 +50,7 @@ import { listOwnedVolumes } from "./volumes.ts";
 /** True if no replica is the adopted VirtualMachine's own, and none stands in for it until an override's loser is released. */
 export const hasLeftOwnVolumes = ({ protectedVm }: Observed, { notes, sides }: PairView): boolean =>
   protectedVm.spec.virtualMachineRef !== undefined &&
-  notes.override?.displacedOrigin === undefined &&
+  readDisplacedOrigin(notes) === undefined &&
   !sides.some(({ isVirtualMachine }) => isVirtualMachine);
 
 /** The replica whose claims the VirtualMachine gets. A replica in the shared namespace has none that it could use. */
@@ -80,7 +82,8 @@ export function findHandoverWait(context: GuestContext, view: PairView): Handove
 /** KubeVirt stores UEFI variables under the name of the VMI, so only an engine can give them to the VirtualMachine. */
 function findStoppedBlocker(context: GuestContext, view: PairView, heir: PairSide): string | undefined {
   const hasVariables = readPath(context.source.spec, "domain", "firmware", "bootloader", "efi", "persistent") === true;
-  const needsStart = hasVariables || heir !== findOwnerSide(view) || hasLostData(context, view, heir);
+  const lacksClaim = findMissingData(context.observed, view, heir, view.notes.resize?.applied) !== undefined;
+  const needsStart = hasVariables || lacksClaim || heir !== findOwnerSide(view) || hasLostData(context, view, heir);
   return needsStart ? "run kubectl twinrun start" : undefined;
 }
 

@@ -9,6 +9,7 @@ import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
+import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listWritableClaims } from "./owner-volumes.ts";
 import { hasExaminedVolumes } from "./replica-choice.ts";
@@ -88,7 +89,7 @@ export function findReleaseCommand({ protectedVm }: Observed, { notes }: PairVie
 /** True until the user has released all volumes of a displaced origin. */
 export const isOriginRetired = ({ notes }: PairView): boolean =>
   (notes.retired ?? []).some(
-    ({ replica, reason }) => replica === notes.override?.displacedOrigin?.vmi && reason !== "Detached",
+    ({ replica, reason }) => replica === readDisplacedOrigin(notes)?.vmi && reason !== "Detached",
   );
 
 /**
@@ -99,7 +100,7 @@ export function findDisplacedOriginWait(
   observed: Observed,
   view: PairView,
 ): { readonly node: string; readonly message: string } | undefined {
-  const origin = view.notes.override?.displacedOrigin?.node;
+  const origin = readDisplacedOrigin(view.notes)?.node;
   const other = view.sides.find(({ node }) => node !== origin);
   if (origin === undefined || other === undefined) {
     return undefined;
