@@ -8,8 +8,11 @@ import { JOIN_PROGRAM, joinDirectory } from "../platform/net/renewal/join.ts";
 import { installSystemdService, listSystemdServices, openSystemdHost } from "../platform/net/renewal/join-services.ts";
 import { readStandardInput } from "../platform/linux/config-text.ts";
 
+/** A line of a wrapped invitation may begin with a hyphen. Unlike a flag, it has capitals or digits. */
+const escapeLine = (arg: string): string => (/^-[\w:-]{3,}$/.test(arg) && /[A-Z\d]/.test(arg) ? ` ${arg}` : arg);
+
 const { directory, texts, hasService, root } = parseFlagsOrExit(JOIN_PROGRAM, (args) => {
-  const { values, positionals } = tokenizeFlags(JOIN_PROGRAM.flags, args, { allowPositionals: true });
+  const { values, positionals } = tokenizeFlags(JOIN_PROGRAM.flags, args.map(escapeLine), { allowPositionals: true });
   const { dir, service, root: given } = values;
   if (typeof dir !== "string" || dir === "" || positionals.length === 0) {
     throw new FlagFailure("--dir and an invitation are required");

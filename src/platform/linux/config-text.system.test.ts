@@ -79,7 +79,8 @@ test("an invitation survives wrapping and quoting, but not the loss of a line", 
 });
 
 test("join takes wrapped invitations from its arguments and its input", () => {
-  const args = ["--dir", join(directory, "joined"), ...wrap(invitations[0], " ").split(" "), "-"];
+  const lines = wrap(invitations[0], " ").replace("-invitation", " -invitation").split(" ");
+  const args = ["--dir", join(directory, "joined"), ...lines, "-"];
   const { stdout, stderr } = run("join", args, encodeUtf16(wrap(invitations[1], "\r\n")));
   expect([stdout.match(/"service":"\w+"/g), stderr]).toEqual([['"service":"witness"', '"service":"watchdog"'], ""]);
 }, 60_000);
