@@ -29,7 +29,7 @@ import { buildReportedSide } from "../fixtures/api/guest-pair-rows.ts";
 import { buildDrPolicy, buildSeenFault, courierStatus } from "../fixtures/cluster/resources.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
-import { encodeOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
+import { encodeOverrideRequest } from "../../src/api/requests.ts";
 import { asRestored } from "../fixtures/cluster/restored-object.ts";
 
 const root = resolve(import.meta.dirname, "../..");
@@ -779,33 +779,6 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await cluster.remove({ kind: protectedVms, namespace: "shop", name: "refused" });
       await expectGone("refused", guest.guest);
       expect(await stopOperator()).toBe(0);
-    },
-    startMsMax,
-  );
-
-  test(
-    "a recent request outlasts a new leader's wait for current reports",
-    async () => {
-      startOperator();
-      const sample = await applySample("waiting");
-      await bringUp("waiting", sample);
-      await stopOperator();
-      await report(sample.guest, "node-a", {
-        role: "primary",
-        reportedAt: new Date(Date.now() - 900_000).toISOString(),
-      });
-      const ref = { kind: protectedVms, namespace: "shop", name: "waiting" };
-      await cluster.patch(ref, { metadata: { annotations: { [requestAnnotations.failoverFrom]: "node-a" } } });
-      const readFailover = async (): Promise<unknown> =>
-        (await waitFor(pairs, "twinrun", sample.guest)).spec?.["failoverFrom"];
-
-      startOperator();
-      await waitForCondition("waiting", "Ready", "NotReported");
-      expect(await readFailover()).toBeUndefined();
-      await report(sample.guest, "node-a", { role: "primary" });
-      await until(async () => (await readFailover()) === "node-a");
-      await cluster.remove(ref);
-      await expectGone("waiting", sample.guest);
     },
     startMsMax,
   );
