@@ -9,7 +9,7 @@ import type { PushedImage } from "./images.ts";
 import { isLoopback } from "./registry.ts";
 import { checkout, readVersion } from "./version.ts";
 
-const findHelm = (): string => present(requirePrograms(["helm"]).get("helm"), "helm");
+export const findHelm = (): string => present(requirePrograms(["helm"]).get("helm"), "helm");
 const tlsFlags = (registry: string): string[] => (isLoopback(registry) ? ["--plain-http"] : []);
 
 /** The arguments by which Helm finds a published chart. */

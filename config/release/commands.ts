@@ -1,5 +1,7 @@
 /** Runs the programs that a release needs. */
 import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { Failure } from "../../src/lib/failure.ts";
 import { checkout } from "./version.ts";
 
@@ -22,4 +24,28 @@ export function run(program: string, args: readonly string[], { cwd = checkout, 
     throw new ReleaseFailure({ code: "CommandFailed" }, `${program} ${args.join(" ")} failed: ${reason}`);
   }
   return isVerbose ? "" : stdout.trim();
+}
+
+/** `editable` are files that users are meant to change. */
+export function writeChecksums(directory: string, editable: readonly string[] = []): void {
+  const names = readdirSync(directory).filter((name) => !editable.includes(name));
+  const sums = run("sha256sum", names.sort(), { cwd: directory });
+  writeFileSync(join(directory, "SHA256SUMS"), `${sums}\n`);
+}
+
+/** Runs a make target's work with a scratch directory in build, and reports an expected error in one line. */
+export function runBuild(name: string, build: (scratch: string) => void): void {
+  mkdirSync(join(checkout, "build"), { recursive: true });
+  const scratch = mkdtempSync(join(checkout, "build", `${name}-`));
+  try {
+    build(scratch);
+  } catch (error) {
+    if (!(error instanceof ReleaseFailure)) {
+      throw error;
+    }
+    process.stderr.write(`${name}: ${error.message} (${error.detail.code})\n`);
+    process.exitCode = 1;
+  } finally {
+    rmSync(scratch, { recursive: true });
+  }
 }

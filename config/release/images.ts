@@ -1,4 +1,4 @@
-/** Builds, inspects and pushes the images of config/image/Containerfile with buildah. */
+/** Builds, inspects, pushes and archives the images of config/image/Containerfile with buildah. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../../src/lib/assert.ts";
@@ -63,11 +63,26 @@ function readPackages(name: string): Pick<Image, "debianPackages" | "npmPackages
   }
 }
 
+/** Returns the digest of the manifest at the destination. */
+function copyImage(name: string, destination: string, scratch: string): string {
+  const digestFile = join(scratch, "digest");
+  run("buildah", ["push", ...tlsFlags(name), `--digestfile=${digestFile}`, name, destination], { isVerbose: true });
+  return readFileSync(digestFile, "utf8").trim();
+}
+
 export function pushImage(image: Image, scratch: string): PushedImage {
   const name = `${image.repository}:${image.tag}`;
-  const digestFile = join(scratch, "digest");
-  run("buildah", ["push", ...tlsFlags(name), `--digestfile=${digestFile}`, name, `docker://${name}`], {
-    isVerbose: true,
-  });
-  return { ...image, digest: readFileSync(digestFile, "utf8").trim() };
+  return { ...image, digest: copyImage(name, `docker://${name}`, scratch) };
+}
+
+export function pullImage(name: string): void {
+  run("buildah", ["pull", "--quiet", "--policy=missing", name]);
+}
+
+/** Writes an OCI archive, in which the images share their layers. Returns their digests by name. */
+export function writeImageArchive(names: readonly string[], path: string, scratch: string): Map<string, string> {
+  const layout = join(scratch, "layout");
+  const digests = new Map(names.map((name) => [name, copyImage(name, `oci:${layout}:${name}`, scratch)]));
+  run("tar", ["--create", "--file", path, "--directory", layout, "oci-layout", "index.json", "blobs"]);
+  return digests;
 }

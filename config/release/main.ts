@@ -1,5 +1,5 @@
 /** `make release`: pushes images and chart, and writes the other files to build/release. See docs/development/releasing.md. */
-import { copyFileSync, cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import {
@@ -10,7 +10,7 @@ import {
   renderInstallYaml,
   requireUnpublished,
 } from "./chart.ts";
-import { ReleaseFailure, run } from "./commands.ts";
+import { ReleaseFailure, run, runBuild, writeChecksums } from "./commands.ts";
 import { listDefaultSets } from "./default-sets.ts";
 import { type Build, buildImages, pushImage } from "./images.ts";
 import { readNotes } from "./notes.ts";
@@ -47,8 +47,8 @@ function publish(build: Build, scratch: string): void {
   const notes = readNotes(version);
   const built = buildImages(build, flags["base-image"]);
   const packages = join(scratch, "packages");
-  run("bash", ["config/tools/packages.sh", packages]);
   const chart = packageChart(registry, scratch);
+  run("bash", ["config/tools/packages.sh", packages, chart]);
 
   recordRelease(commit);
   const images = built.map((image) => pushImage(image, scratch));
@@ -64,7 +64,7 @@ function publish(build: Build, scratch: string): void {
   const sbom = buildSbom(build, images);
   writeFileSync(join(output, "sbom.cdx.json"), `${JSON.stringify(sbom, undefined, 2)}\n`);
   writeFileSync(join(output, "release-notes.md"), notes);
-  writeFileSync(join(output, "SHA256SUMS"), `${run("sha256sum", readdirSync(output).sort(), { cwd: output })}\n`);
+  writeChecksums(output);
 
   // Last, because the chart marks the release as complete: a run that failed earlier can be repeated.
   pushChart(chart, registry);
@@ -76,16 +76,4 @@ helm install twinrun ${locateChart(registry, version).join(" ")} --namespace twi
 `);
 }
 
-mkdirSync(join(checkout, "build"), { recursive: true });
-const scratch = mkdtempSync(`${output}-`);
-try {
-  publish(validate(), scratch);
-} catch (error) {
-  if (!(error instanceof ReleaseFailure)) {
-    throw error;
-  }
-  process.stderr.write(`release: ${error.message} (${error.detail.code})\n`);
-  process.exitCode = 1;
-} finally {
-  rmSync(scratch, { recursive: true });
-}
+runBuild("release", (scratch) => publish(validate(), scratch));

@@ -1,17 +1,20 @@
 #!/usr/bin/env bash
 # Builds the installable packages.
 #
-# usage: packages.sh DIRECTORY       DIRECTORY is emptied first
+# usage: packages.sh DIRECTORY [CHART]   DIRECTORY is emptied first
 #   npm/twinrun-VERSION.tgz          the programs for hosts without Kubernetes, and kubectl-twinrun
 #   helm/twinrun-VERSION.tgz         the chart
 #   krew/twinrun.yaml                the kubectl plugin's krew manifest
 #   krew/kubectl-twinrun-*.tar.gz    the plugin; Linux archives include Node
+#
+# CHART: the chart archive that `kubectl twinrun install` installs, instead of the chart of the checkout.
 #
 # RELEASE_URL: the base URL from which krew downloads the archives. If unset, the manifest works only with `kubectl krew install
 # --manifest FILE --archive FILE`.
 set -euo pipefail
 mkdir -p "$1"
 target=$(cd "$1" && pwd)
+chart=${2:+$(realpath "$2")}
 cd "$(dirname "$0")/../.."
 release_url=${RELEASE_URL:-https://releases.example/twinrun}
 scratch=$(mktemp -d)
@@ -34,6 +37,10 @@ make_archive() {
 make_npm_package() {
   npm pack "${npm_quiet[@]}" --pack-destination "$scratch" >/dev/null
   tar --extract --gzip --file "$scratch/twinrun-$version.tgz" --directory "$scratch"
+  if [ "$chart" != "" ]; then
+    rm -r "$scratch/package/charts/twinrun"
+    tar --extract --gzip --file "$chart" --directory "$scratch/package/charts"
+  fi
   node_modules/.bin/node config/release/npm-lock.ts "$scratch/package"
   make_archive "$target/npm/twinrun-$version.tgz" "$scratch" package
 }

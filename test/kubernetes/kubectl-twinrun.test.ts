@@ -306,7 +306,7 @@ async function readMark(node: string): Promise<string> {
     const doctor = await twinrun("doctor");
     expect(doctor.status).toBe(1);
     expect(doctor.out).toMatch(/FAIL {2}CustomResources: .*protectedvms[.]twinrun[.]dev, guestpairs[.]twinrun[.]dev/);
-    expect(doctor.out).toMatch(/-> .*helm upgrade --install twinrun oci:/);
+    expect(doctor.out).toMatch(/-> run kubectl twinrun install/);
     expect(doctor.out).toMatch(/FAIL {2}KubeVirt:/);
   });
 

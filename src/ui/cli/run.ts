@@ -16,6 +16,7 @@ import { runComplete } from "./commands/run-complete.ts";
 import { runDoctor } from "./commands/run-doctor.ts";
 import { runExport } from "./commands/run-export.ts";
 import { runImport } from "./commands/run-import.ts";
+import { runInstall } from "./commands/run-install.ts";
 import { runIncidents, runNotify } from "./commands/run-incidents.ts";
 import { runFaults } from "./commands/run-faults.ts";
 import { runSupportBundle } from "./commands/run-support-bundle.ts";
@@ -127,6 +128,7 @@ const COMMANDS_BY_NAME: Readonly<Record<NeedsCluster, (session: Session) => Prom
   advise: runAdvise,
   incidents: runIncidents,
   notify: runNotify,
+  install: runInstall,
   doctor: runDoctor,
   vnc: runVnc,
   serial: runSerial,

@@ -156,7 +156,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
       "one command installs Twinrun",
       async () => {
         // It fails, because Twinrun is missing, and names the command to run.
-        expect(await runShell(`! ${findCommand("kubectl twinrun doctor")}`)).toContain("helm upgrade --install");
+        expect(await runShell(`! ${findCommand("kubectl twinrun doctor")}`)).toContain("kubectl twinrun install");
         await runShell(`${findCommand("helm install twinrun oci:")} --plain-http`);
         await expectPulled("twinrun");
         await runShell(findCommand("helm test"));

@@ -38,6 +38,12 @@ export function adviseChange(kubevirt: KubeVirt, relative: KubeVirtChange): stri
     : `${manager} owns KubeVirt ${name} and would revert a patch; set this there: ${patch}`;
 }
 
+/** Checks a feature gate that is off by default. */
+export function hasFeatureGate({ spec }: KubeVirt, gate: string): boolean {
+  const { featureGates = [], disabledFeatureGates = [] } = spec?.configuration?.developerConfiguration ?? {};
+  return featureGates.includes(gate) && !disabledFeatureGates.includes(gate);
+}
+
 export const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
   adviseChange(kubevirt, { at: ["developerConfiguration", "featureGates"], member: gate });
 

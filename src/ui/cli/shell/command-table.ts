@@ -8,6 +8,7 @@ import { RESIZE_COMMAND, RESIZE_FLAGS } from "./resize-command.ts";
 import { UNPROTECT_COMMAND, UNPROTECT_FLAGS } from "./unprotect-command.ts";
 import { DURATION_VALUE } from "./duration-flag.ts";
 import { RETIRED_COMMAND } from "./retired-command.ts";
+import { INSTALL_COMMAND, INSTALL_FLAGS } from "./install-command.ts";
 import { JOIN_COMMANDS } from "./join-commands.ts";
 import { POWER_COMMANDS } from "./power-commands.ts";
 import { SERVER_COMMANDS } from "./server-commands.ts";
@@ -138,6 +139,7 @@ const flagTable = {
   uid: { value: "UID", help: "which VM to recover, if the vault has several of that name" },
   site: { value: "NAME", help: "the name of the other site" },
   ...CHART_VAULT_FLAGS,
+  ...INSTALL_FLAGS,
   "take-over": { help: "disconnect the user who has the console open" },
   "proxy-only": { help: "do not start a viewer; print the local port for your own viewer" },
   port: { value: COUNT_VALUE, help: "the local port (default: any free port)" },
@@ -614,6 +616,7 @@ const commandTable = {
     details: ["The test alert is critical, so it takes the route of real critical alerts."],
     examples: [{ line: "notify test", summary: "check that notifications arrive" }],
   },
+  install: INSTALL_COMMAND,
   doctor: {
     summary: "check the cluster, the nodes and each protected VM, and suggest fixes",
     usage: "[NAME...]",

@@ -60,7 +60,7 @@ function checkKubernetes({ kubernetesVersion }: ClusterFacts): Finding {
     : ok("Kubernetes", kubernetesVersion.value);
 }
 
-function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
+function checkResources({ resources }: ClusterFacts): Finding {
   if (resources.tag !== "known") {
     return unknownFinding("CustomResources", resources, "the list of CustomResourceDefinitions");
   }
@@ -72,8 +72,7 @@ function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
     : failure(
         "CustomResources",
         `missing: ${missing.join(", ")}`,
-        "install Twinrun from the registry that has its release (docs/start/install.md): " +
-          `helm upgrade --install twinrun oci://REGISTRY/charts/twinrun -n ${systemNamespace} --create-namespace`,
+        "run kubectl twinrun install, or see docs/start/install.md",
       );
 }
 

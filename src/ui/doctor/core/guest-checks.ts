@@ -254,7 +254,8 @@ function encodeBlocker({ severity, field, message, remedy }: GuestBlocker, adopt
   return (severity === "refused" ? failure : warning)("GuestSpec", `${where}: ${message}`, remedy);
 }
 
-const DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class";
+export const isDefaultStorageClass = ({ metadata }: Pick<Node, "metadata">): boolean =>
+  metadata.annotations?.["storageclass.kubernetes.io/is-default-class"] === "true";
 
 function checkVolumes({ storageClasses }: ClusterFacts, guest: GuestFacts): readonly Finding[] {
   return [
@@ -269,7 +270,7 @@ function checkClasses(
   { spec }: ProtectedVmView,
 ): readonly Finding[] {
   const names = classes.map(({ metadata }) => metadata.name);
-  const hasDefault = classes.some(({ metadata }) => metadata.annotations?.[DEFAULT_CLASS] === "true");
+  const hasDefault = classes.some(isDefaultStorageClass);
   return (["first", "second"] as const).map((side) => {
     const desired = spec?.storage?.[side].storageClassName;
     if (desired === undefined) {

@@ -7,7 +7,7 @@ import { isControlPlane } from "../../core/node-roles.ts";
 import type { ClusterFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";
-import { adviseChange, adviseGate } from "../../../cluster/core/objects/kubevirt-change.ts";
+import { adviseChange, adviseGate, hasFeatureGate } from "../../../cluster/core/objects/kubevirt-change.ts";
 import { isOlder } from "./versions.ts";
 
 export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion, nodes }: ClusterFacts): readonly Finding[] {
@@ -64,7 +64,7 @@ export function checkHook(kubevirt: KubeVirt, workloads: readonly Workload[]): F
 }
 
 function checkSidecarGate(kubevirt: KubeVirt): Finding {
-  return hasGate(kubevirt, "Sidecar")
+  return hasFeatureGate(kubevirt, "Sidecar")
     ? ok("HookAdmission", "the feature gate Sidecar is on")
     : failure(
         "HookAdmission",
@@ -79,7 +79,7 @@ function checkPlugin(kubevirt: KubeVirt): Finding {
     const message = `hook.mode is Plugin, and KubeVirt ${versionOf(kubevirt)} has no plugins`;
     return failure("HookAdmission", message, `upgrade KubeVirt to 1.9 or later; ${otherwise}`);
   }
-  return hasGate(kubevirt, "Plugins")
+  return hasFeatureGate(kubevirt, "Plugins")
     ? ok("HookAdmission", "the feature gate Plugins is on")
     : failure(
         "HookAdmission",
@@ -91,7 +91,7 @@ function checkPlugin(kubevirt: KubeVirt): Finding {
 /** Since 1.5 network bindings are always on. */
 function checkBindingGate(kubevirt: KubeVirt): Finding {
   const gate = "NetworkBindingPlugins";
-  return isOlder(versionOf(kubevirt), 1, 5) && !hasGate(kubevirt, gate)
+  return isOlder(versionOf(kubevirt), 1, 5) && !hasFeatureGate(kubevirt, gate)
     ? failure(
         "HookAdmission",
         `KubeVirt ${versionOf(kubevirt)} uses the network binding twinrun only with its feature gate ${gate}`,
@@ -108,12 +108,6 @@ function adviseBinding(kubevirt: KubeVirt, workloads: readonly Workload[]): Find
     "hook.mode is NetworkBinding, and KubeVirt has no network binding twinrun",
     `${adviseChange(kubevirt, { at: ["network", "binding", "twinrun"], value })}; or set hook.mode to Sidecar`,
   );
-}
-
-/** Checks a feature gate that is off by default. */
-function hasGate({ spec }: KubeVirt, gate: string): boolean {
-  const { featureGates = [], disabledFeatureGates = [] } = spec?.configuration?.developerConfiguration ?? {};
-  return featureGates.includes(gate) && !disabledFeatureGates.includes(gate);
 }
 
 /** Only reports the profile. Each engine tests what it allows, and the node probe detects a default profile. */
@@ -138,7 +132,7 @@ const IMAGE_GATE = "ImageVolume";
 function checkImageVolumes(kubevirt: KubeVirt, kubernetesVersion: string): readonly Finding[] {
   const { disabledFeatureGates = [] } = kubevirt.spec?.configuration?.developerConfiguration ?? {};
   const isOnByDefault = !isOlder(versionOf(kubevirt), 1, 9) && !disabledFeatureGates.includes(IMAGE_GATE);
-  if (!isOlder(kubernetesVersion, 1, 35) || !(isOnByDefault || hasGate(kubevirt, IMAGE_GATE))) {
+  if (!isOlder(kubernetesVersion, 1, 35) || !(isOnByDefault || hasFeatureGate(kubevirt, IMAGE_GATE))) {
     return [];
   }
   const change = { at: ["developerConfiguration", "disabledFeatureGates"], member: IMAGE_GATE };

@@ -1,0 +1,76 @@
+/** The Helm commands of `install`, on the chart that comes with the plugin. */
+import { execFile } from "node:child_process";
+import { fileURLToPath } from "node:url";
+import { parse } from "yaml";
+import { CliFailure } from "../../../lib/cli-failure.ts";
+import { isJson, type Json, readObject } from "../../../lib/json-merge.ts";
+import { HELM_RELEASE, type InstalledRelease } from "../../core/install-plan.ts";
+import type { Session } from "../shell/session.ts";
+
+const CHART = fileURLToPath(new URL("../../../../charts/twinrun", import.meta.url));
+const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
+
+/** Values go through standard input, because they may have secrets. */
+function runHelm({ invocation, systemNamespace, signal }: Session, args: readonly string[], values?: Json): Promise<string> {
+  const flags = Object.entries({
+    namespace: systemNamespace,
+    kubeconfig: invocation.texts.get("kubeconfig"),
+    "kube-context": invocation.texts.get("context"),
+    values: values && "-",
+  }).flatMap(([name, value]) => (value === undefined ? [] : [`--${name}=${value}`]));
+  // These variables would direct Helm to another cluster than the one that was checked.
+  const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HELM_KUBE")));
+  return new Promise((resolve, reject) => {
+    const options = { env, signal, maxBuffer: OUTPUT_BYTES_MAX };
+    const child = execFile("helm", [...args, ...flags], options, (error, stdout, stderr) => {
+      if (error === null) {
+        resolve(stdout);
+      } else if (error.code === "ENOENT") {
+        reject(new CliFailure("Failed", "helm is not on the PATH: run the bundle's load.sh, or see https://helm.sh"));
+      } else {
+        reject(new CliFailure("Failed", `helm ${args[0] ?? ""} failed: ${stderr.trim() || error.message}`));
+      }
+    });
+    // If Helm exits without reading, the callback reports why.
+    child.stdin?.on("error", () => undefined).end(values && JSON.stringify(values));
+  });
+}
+
+type Revision = { readonly revision: number; readonly status: string; readonly app_version: string };
+
+/** A refused upgrade is the latest revision, but the values in effect are those of the deployed one. */
+export async function readInstalledRelease(session: Session): Promise<InstalledRelease | undefined> {
+  const history = await runHelm(session, ["history", HELM_RELEASE, "--output=json"]).catch((error: unknown) => {
+    if (error instanceof CliFailure && error.message.includes("release: not found")) {
+      return "[]";
+    }
+    throw error;
+  });
+  const revisions = JSON.parse(history) as readonly Revision[];
+  const latest = revisions.at(-1);
+  if (latest === undefined || latest.status === "uninstalled") {
+    return undefined;
+  }
+  if (latest.status !== "deployed" && latest.status !== "failed") {
+    const command = `helm history ${HELM_RELEASE} --namespace ${session.systemNamespace}`;
+    throw new CliFailure("Refused", `the Helm release is ${latest.status}: let that finish, or see ${command}`);
+  }
+  const { revision, app_version: version } = revisions.findLast(({ status }) => status === "deployed") ?? latest;
+  const text = await runHelm(session, ["get", "values", HELM_RELEASE, `--revision=${revision}`, "--output=json"]);
+  const values: unknown = JSON.parse(text);
+  return { version, isDeployed: latest.status === "deployed", values: isJson(values) ? values : {} };
+}
+
+/** The agents' pod spec, for its image. Other values are left out, because some are valid only with access to the cluster. */
+export async function renderAgentPod(session: Session, values: Json, kubernetesVersion: string): Promise<Json> {
+  const { global, image, imagePullSecrets } = values;
+  const flags = ["--show-only=templates/agent/daemonset.yaml", `--kube-version=${kubernetesVersion}`];
+  const text = await runHelm(session, ["template", HELM_RELEASE, CHART, ...flags], { global, image, imagePullSecrets });
+  return readObject(parse(text), "spec", "template", "spec");
+}
+
+/** Returns the chart's notes, which have the warnings for these values. */
+export async function applyChart(session: Session, values: Json): Promise<string> {
+  const output = await runHelm(session, ["upgrade", HELM_RELEASE, CHART, "--install", "--reset-values"], values);
+  return output.replace(/^.*?^NOTES:\n/ms, "");
+}

@@ -1,0 +1,219 @@
+/** `install`: reads the cluster, prints the planned values, installs the chart with Helm, and runs doctor. */
+import { REPLICATION_LINKS_ANNOTATION } from "../../../api/requests.ts";
+import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
+import type { KubeVirt, Node } from "../../../cluster/core/objects/object-views.ts";
+import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
+import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
+import { messageOf } from "../../../lib/failure.ts";
+import { parseHostPort } from "../../../lib/host-port.ts";
+import { isJson, isSameJson, type Json, readText } from "../../../lib/json-merge.ts";
+import { valueOr } from "../../../lib/known.ts";
+import type { KubeObject } from "../../../platform/kube/kube-object.ts";
+import { encodeOutput } from "../../../platform/kube/object-text.ts";
+import { parseYamlDocuments } from "../../../platform/kube/yaml-documents.ts";
+import { readConfigText } from "../../../platform/linux/config-text.ts";
+import { planLinks, validateSubnets } from "../../core/install-links.ts";
+import {
+  encodeGatePatch,
+  type InstallFacts,
+  type InstallPlan,
+  type InstallRequest,
+  listVmNodes,
+  planInstall,
+} from "../../core/install-plan.ts";
+import { checkCluster } from "../../doctor/core/cluster-checks.ts";
+import { isDefaultStorageClass } from "../../doctor/core/guest-checks.ts";
+import { readClusterFacts, TWINRUN_SELECTOR } from "../../doctor/read-facts.ts";
+import { confirm } from "../shell/confirm.ts";
+import { waitUntil } from "../shell/follow.ts";
+import { findObject, kinds, listObjects, type Session } from "../shell/session.ts";
+import { applyChart, readInstalledRelease, renderAgentPod } from "./install-helm.ts";
+import { readNodeAddresses } from "./install-probe.ts";
+import { runDoctor } from "./run-doctor.ts";
+
+type Facts = InstallFacts & { readonly kubernetesVersion: string; readonly hasNamespace: boolean };
+type Request = InstallRequest & { readonly subnets: readonly string[] | undefined };
+/** The value of the links annotation by node. */
+type Links = ReadonlyMap<string, string>;
+
+const readDeclaredLinks = ({ metadata }: Node): string | undefined => metadata.annotations?.[REPLICATION_LINKS_ANNOTATION];
+
+export async function runInstall(session: Session): Promise<number> {
+  const { terminal, invocation } = session;
+  const request = await parseRequest(session);
+  const facts = await readFacts(session);
+  const plan = planInstall(facts, request);
+  if (plan.tag === "refused") {
+    throw new CliFailure("Refused", plan.message);
+  }
+  const links = await chooseLinks(session, facts, plan.values, request.subnets);
+  terminal.print([
+    ...[...links].map(([node, value]) => `# kubectl annotate node ${node} ${REPLICATION_LINKS_ANNOTATION}=${value}`),
+    encodeOutput(plan.values, "yaml"),
+  ]);
+  if (invocation.switches.has("dry-run")) {
+    if (plan.gate !== undefined) {
+      terminal.log(`KubeVirt lacks the feature gate ${plan.gate}, which the installation would offer to enable.`);
+    }
+    return 0;
+  }
+  await enableGate(session, facts.kubevirt, plan.gate);
+  await install(session, facts, plan, links);
+  await waitForWorkloads(session);
+  const log = (lines: readonly string[]): void => lines.forEach((line) => terminal.log(line));
+  const status = await runDoctor({ ...session, terminal: { ...terminal, paint: terminal.stderrPaint, print: log } });
+  if (facts.release === undefined && readText(plan.values, "quorum", "witness", "kind") === "quorum") {
+    terminal.log("The witness must join next: kubectl twinrun invite witness NAME");
+  }
+  return status;
+}
+
+async function parseRequest({ invocation: { texts } }: Session): Promise<Request> {
+  if (texts.has("namespace")) {
+    throw usageError("install takes no --namespace: name Twinrun's namespace with --system-namespace");
+  }
+  const witness = texts.get("witness");
+  if (witness !== undefined && witness !== "none" && parseHostPort(witness) === undefined) {
+    throw usageError("--witness must be HOST:PORT, such as 192.0.2.9:7400, or none");
+  }
+  const subnets = texts.get("links")?.split(",");
+  const error = subnets && validateSubnets(subnets);
+  if (error !== undefined) {
+    throw usageError(error);
+  }
+  const path = texts.get("values");
+  return { witness, subnets, values: path === undefined ? {} : await readValues(path) };
+}
+
+async function readValues(path: string): Promise<Json> {
+  let documents: readonly unknown[];
+  try {
+    documents = await parseYamlDocuments(readConfigText(path));
+  } catch (error) {
+    throw usageError(`--values ${path}: ${messageOf(error)}`);
+  }
+  const values = documents[0] ?? {};
+  if (!isJson(values) || documents.length > 1) {
+    throw usageError(`--values ${path} must be one YAML map of chart values`);
+  }
+  return values;
+}
+
+async function readFacts(session: Session): Promise<Facts> {
+  const { ownVersion, systemNamespace } = session;
+  // First, so that an unreachable cluster or a missing permission is reported as such.
+  const nodes = await listObjects<Node>(session, kinds.node);
+  const release = await readInstalledRelease(session);
+  const cluster = await readClusterFacts(session, { readsSecrets: false });
+  const problem = checkCluster(cluster).findings.find(
+    ({ check, level }) => ["Kubernetes", "KubeVirt"].includes(check) && level !== "ok",
+  );
+  const [kubevirt] = valueOr(cluster.kubevirts, []);
+  if (problem !== undefined || kubevirt === undefined) {
+    throw new CliFailure("Refused", [problem?.message, problem?.remedy].filter(Boolean).join(": "));
+  }
+  const labelSelector = `${TWINRUN_SELECTOR},app.kubernetes.io/component=operator`;
+  return {
+    ownVersion,
+    systemNamespace,
+    nodes,
+    kubevirt,
+    release,
+    kubernetesVersion: valueOr(cluster.kubernetesVersion, ""),
+    hasDefaultStorageClass: valueOr(cluster.storageClasses, []).some(isDefaultStorageClass),
+    hasNamespace: (await findObject(session, { kind: kinds.namespace, name: systemNamespace })) !== undefined,
+    operators: await listObjects(session, kinds.deployment, { labelSelector }),
+  };
+}
+
+async function chooseLinks(session: Session, facts: Facts, values: Json, subnets: Request["subnets"]): Promise<Links> {
+  const vmNodes = listVmNodes(facts.nodes);
+  const declared = vmNodes.flatMap((node) => {
+    const value = readDeclaredLinks(node);
+    return value === undefined ? [] : [[node.metadata.name, value] as const];
+  });
+  if (facts.release !== undefined && subnets === undefined) {
+    return new Map(declared);
+  }
+  if (facts.release !== undefined && declared.length < vmNodes.length) {
+    const reason = "--links cannot add links to an installation, because that restarts its engines";
+    throw new CliFailure("Refused", `${reason}: see docs/guides/replication-network.md`);
+  }
+  const down = vmNodes.find((node) => !isNodeReady(node) && readDeclaredLinks(node) === undefined)?.metadata.name;
+  if (down !== undefined) {
+    const remedy = `repair it, or annotate the nodes with ${REPLICATION_LINKS_ANNOTATION}`;
+    throw new CliFailure("Refused", `${down} is not Ready, so its links cannot be derived: ${remedy}`);
+  }
+  // Of three nodes, each gets a member of the quorum.
+  const probed = (facts.nodes.length > 3 ? vmNodes : facts.nodes).filter(isNodeReady);
+  const addresses = await readNodeAddresses(session, {
+    nodes: probed.map(({ metadata }) => metadata.name),
+    // Nothing is created before the plan is complete. A pull Secret would be in Twinrun's namespace.
+    namespace: facts.hasNamespace ? facts.systemNamespace : "kube-system",
+    agent: await renderAgentPod(session, values, facts.kubernetesVersion),
+  });
+  const networks = vmNodes.map((node) => ({
+    name: node.metadata.name,
+    internalIp: node.status?.addresses?.find(({ type }) => type === "InternalIP")?.address,
+    declared: readDeclaredLinks(node),
+    addresses: addresses.get(node.metadata.name) ?? [],
+  }));
+  const plan = planLinks(networks, subnets);
+  if (plan.tag === "refused") {
+    throw new CliFailure("Refused", plan.message);
+  }
+  return plan.annotations;
+}
+
+async function enableGate(session: Session, kubevirt: KubeVirt, gate: string | undefined): Promise<void> {
+  if (gate === undefined) {
+    return;
+  }
+  const { namespace = "", name } = kubevirt.metadata;
+  await confirm(session, {
+    explains: [
+      `Twinrun's hook needs KubeVirt's feature gate ${gate}, which is off. It applies to all VMs of the cluster, and restarts none.`,
+      "For the alternatives, see the hook modes in docs/start/install.md.",
+    ],
+    asks: `Enable it in KubeVirt ${namespace}/${name}?`,
+  });
+  await session.cluster.patch({ kind: kinds.kubevirt, namespace, name }, encodeGatePatch(kubevirt, gate), session.call);
+}
+
+async function install(session: Session, facts: Facts, { values }: InstallPlan, links: Links): Promise<void> {
+  const { cluster, call, terminal, systemNamespace, ownVersion } = session;
+  if (facts.release?.isDeployed === true && isSameJson(facts.release.values, values)) {
+    terminal.log(`Twinrun ${ownVersion} is already installed with these values.`);
+    return;
+  }
+  if (!facts.hasNamespace) {
+    const metadata = { name: systemNamespace, labels: { "pod-security.kubernetes.io/enforce": "privileged" } };
+    await cluster.create<KubeObject>({ apiVersion: "v1", kind: "Namespace", metadata }, call);
+  }
+  // Before the chart, which checks the links of a pair store.
+  for (const [name, value] of facts.release === undefined ? links : []) {
+    const annotations = { [REPLICATION_LINKS_ANNOTATION]: value };
+    await cluster.patch({ kind: kinds.node, name }, { metadata: { annotations } }, call);
+  }
+  terminal.showProgress(`installing Twinrun ${ownVersion} in the namespace ${systemNamespace}`);
+  terminal.log(await applyChart(session, values));
+}
+
+const isReady = ({ kind, spec, status }: Workload): boolean =>
+  kind === "DaemonSet"
+    ? (status?.numberReady ?? 0) >= Math.max(1, status?.desiredNumberScheduled ?? 0)
+    : (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1);
+
+async function waitForWorkloads(session: Session): Promise<void> {
+  const { systemNamespace: namespace } = session;
+  const poll = async () => {
+    const lists = await Promise.all(
+      [kinds.deployment, kinds.daemonSet, kinds.statefulSet].map((kind) =>
+        listObjects<Workload>(session, kind, { namespace, labelSelector: TWINRUN_SELECTOR }),
+      ),
+    );
+    const names = lists.flat().flatMap((workload) => (isReady(workload) ? [] : [workload.metadata.name]));
+    return { tag: names.length === 0 ? "done" : "waiting", message: `waiting for ${names.join(", ")}` } as const;
+  };
+  await waitUntil(session, { timeoutHint: `see kubectl get pods --namespace ${namespace}, and repeat the command`, poll });
+}

@@ -1,0 +1,164 @@
+/** The plan of `install`: the chart's values for a cluster, and the feature gate that KubeVirt lacks. */
+import { findGitOpsTool } from "../../cluster/core/objects/gitops-tools.ts";
+import { adviseGate, hasFeatureGate } from "../../cluster/core/objects/kubevirt-change.ts";
+import { findNodeBlocker } from "../../cluster/core/objects/node-eligibility.ts";
+import type { KubeVirt, Node, ObjectHead } from "../../cluster/core/objects/object-views.ts";
+import { isJson, type Json, readPath, readText } from "../../lib/json-merge.ts";
+
+export const HELM_RELEASE = "twinrun";
+
+/** The revision of the Helm release that is in effect. */
+export type InstalledRelease = { readonly version: string; readonly isDeployed: boolean; readonly values: Json };
+
+export type InstallFacts = {
+  readonly ownVersion: string;
+  readonly systemNamespace: string;
+  readonly nodes: readonly Node[];
+  readonly kubevirt: KubeVirt;
+  readonly hasDefaultStorageClass: boolean;
+  /** The operator's Deployments in all namespaces. */
+  readonly operators: readonly ObjectHead[];
+  readonly release: InstalledRelease | undefined;
+};
+
+export type InstallRequest = {
+  /** The user's values, which override all others. */
+  readonly values: Json;
+  /** HOST:PORT or `none`. */
+  readonly witness: string | undefined;
+};
+
+export type InstallPlan = {
+  readonly tag: "install";
+  readonly values: Json;
+  /** The feature gate to enable, if the user agrees. */
+  readonly gate: string | undefined;
+};
+
+type InstallRefusal = { readonly tag: "refused"; readonly message: string };
+
+const refuse = (message: string): InstallRefusal => ({ tag: "refused", message });
+
+const formatNames = (nodes: readonly Node[]): string => nodes.map(({ metadata }) => metadata.name).join(", ");
+
+/** The nodes on which KubeVirt runs, also those that cannot start a VM now. */
+export const listVmNodes = (nodes: readonly Node[]): readonly Node[] =>
+  nodes.filter(({ metadata }) => metadata.labels?.["kubevirt.io/schedulable"] !== undefined);
+
+/** Nothing is derived for an existing installation: a node that joins or fails must not change its quorum. */
+export function planInstall(facts: InstallFacts, request: InstallRequest): InstallPlan | InstallRefusal {
+  const given = mergeValues(encodeWitness(request.witness), request.values);
+  const refusal = validateExisting(facts) ?? (facts.release === undefined ? validateNew(facts, given) : undefined);
+  if (refusal !== undefined) {
+    return refuse(refusal);
+  }
+  const values = mergeValues(facts.release?.values ?? deriveValues(facts), given);
+  const gate = findMissingGate(facts.kubevirt, values);
+  return gate !== undefined && isManaged(facts.kubevirt)
+    ? refuse(`KubeVirt lacks the feature gate ${gate}: ${adviseGate(facts.kubevirt, gate)}`)
+    : { tag: "install", values, gate };
+}
+
+/** As in Helm, `null` is retained, because it removes a default. */
+function mergeValues(base: Json, overrides: Json): Json {
+  const merged = Object.entries(overrides).map(([name, value]): [string, unknown] => {
+    const before = base[name];
+    return [name, isJson(before) && isJson(value) ? mergeValues(before, value) : value];
+  });
+  return { ...base, ...Object.fromEntries(merged) };
+}
+
+function encodeWitness(witness: string | undefined): Json {
+  const fields = witness === "none" ? { kind: "none" } : { kind: "quorum", endpoint: witness };
+  return witness === undefined ? {} : { quorum: { store: "pair", witness: fields } };
+}
+
+/** With `compatibilityVersion`, a tool that renders these values without access to the cluster gets the same defaults. */
+const deriveValues = ({ ownVersion, kubevirt }: InstallFacts): Json => ({
+  compatibilityVersion: ownVersion.replace(/-.*/, ""),
+  kubevirt: { namespace: kubevirt.metadata.namespace },
+  quorum: { store: "etcd" },
+});
+
+function validateExisting({ operators, release, systemNamespace, ownVersion }: InstallFacts): string | undefined {
+  const isOwn = ({ metadata }: ObjectHead): boolean =>
+    release !== undefined &&
+    metadata.annotations?.["meta.helm.sh/release-name"] === HELM_RELEASE &&
+    metadata.annotations["meta.helm.sh/release-namespace"] === systemNamespace &&
+    findGitOpsTool(metadata) === undefined;
+  const foreign = operators.find((operator) => !isOwn(operator))?.metadata;
+  if (foreign !== undefined) {
+    const { namespace = "" } = foreign;
+    const remedy =
+      namespace === systemNamespace
+        ? `change it with ${findGitOpsTool(foreign) ?? "the tool that installed it"}`
+        : `pass --system-namespace ${namespace}`;
+    return `Twinrun is already installed in the namespace ${namespace}, and a cluster can have only one installation: ${remedy}`;
+  }
+  return release === undefined || release.version === ownVersion
+    ? undefined
+    : `Twinrun ${release.version} is installed, and this plugin is ${ownVersion}: to change the release, see docs/guides/upgrade.md`;
+}
+
+function validateNew(facts: InstallFacts, given: Json): string | undefined {
+  const usable = facts.nodes.filter((node) => findNodeBlocker(node, []) === "agentMissing");
+  if (usable.length < 2) {
+    return (
+      `Twinrun needs two nodes that can run VMs, but ${usable.length === 0 ? "none" : `only ${formatNames(usable)}`} can: ` +
+      "join another server, or see why with kubectl get nodes -L kubevirt.io/schedulable"
+    );
+  }
+  return needsOwnEtcd(given) ? validateOwnEtcd(facts, given) : undefined;
+}
+
+function needsOwnEtcd(values: Json): boolean {
+  const endpoints = readPath(values, "quorum", "etcd", "endpoints");
+  return (
+    (readText(values, "quorum", "store") ?? "etcd") === "etcd" &&
+    readPath(values, "quorum", "install") !== false &&
+    !(Array.isArray(endpoints) && endpoints.length > 0)
+  );
+}
+
+/** The taints that the chart's quorum tolerates by default, and those of a node's passing state. */
+const TOLERATED_TAINT = /^node-role[.]kubernetes[.]io\/(control-plane|etcd|arbiter)$|^node[.]kubernetes[.]io\//;
+
+function validateOwnEtcd({ nodes, hasDefaultStorageClass }: InstallFacts, given: Json): string | undefined {
+  const hasOwnTolerations = readPath(given, "quorum", "tolerations") !== undefined;
+  const hosts = nodes.filter(
+    ({ spec }) =>
+      hasOwnTolerations ||
+      (spec?.taints ?? []).every(({ key, effect }) => effect === "PreferNoSchedule" || TOLERATED_TAINT.test(key)),
+  );
+  if (hosts.length < 3) {
+    const remedy =
+      nodes.length > 2
+        ? "set quorum.tolerations for the others' taints in --values"
+        : "join a witness node, or pass --witness HOST:PORT for a witness outside the cluster";
+    return `the quorum needs a third vote besides ${formatNames(hosts)}: ${remedy} (docs/guides/two-servers.md)`;
+  }
+  return hasDefaultStorageClass || (readText(given, "quorum", "etcd", "storageClassName") ?? "") !== ""
+    ? undefined
+    : "the quorum's etcd needs volumes, but there is no default storage class: set quorum.etcd.storageClassName in --values";
+}
+
+const GATES_BY_HOOK_MODE: Readonly<Record<string, string>> = { Sidecar: "Sidecar", Plugin: "Plugins" };
+
+function findMissingGate(kubevirt: KubeVirt, values: Json): string | undefined {
+  const gate = GATES_BY_HOOK_MODE[readText(values, "hook", "mode") ?? "Sidecar"];
+  return gate === undefined || hasFeatureGate(kubevirt, gate) ? undefined : gate;
+}
+
+/** Such an object's owner would revert a patch. */
+const isManaged = ({ metadata }: KubeVirt): boolean =>
+  (metadata.ownerReferences ?? []).length > 0 || findGitOpsTool(metadata) !== undefined;
+
+/** A merge patch replaces whole lists, so it applies only to the version that was read. */
+export function encodeGatePatch({ metadata: { resourceVersion }, spec }: KubeVirt, gate: string): Json {
+  const { featureGates = [], disabledFeatureGates } = spec?.configuration?.developerConfiguration ?? {};
+  const developerConfiguration = {
+    featureGates: [...new Set([...featureGates, gate])],
+    disabledFeatureGates: disabledFeatureGates?.filter((each) => each !== gate),
+  };
+  return { metadata: { resourceVersion }, spec: { configuration: { developerConfiguration } } };
+}
