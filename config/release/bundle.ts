@@ -3,25 +3,18 @@
  * neither a clean checkout nor a tag. See docs/development/releasing.md.
  */
 import { spawnSync } from "node:child_process";
-import { copyFileSync, cpSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { parse } from "yaml";
-import { readText } from "../../src/lib/json-merge.ts";
 import { findHelm, packageChart } from "./chart.ts";
 import { run, runBuild, writeChecksums } from "./commands.ts";
-import { buildImages, pullImage, writeImageArchive } from "./images.ts";
+import { buildImages, pullImage, readEtcdImage, writeImageArchive } from "./images.ts";
 import { checkout, readVersion } from "./version.ts";
 
 /** Not a public name: a node that lacks the images must not pull a stranger's. */
 const REGISTRY = "localhost/twinrun";
 
 const { values: flags } = parseArgs({ options: { "base-image": { type: "string" } } });
-
-function readEtcdImage(): string {
-  const values: unknown = parse(readFileSync(join(checkout, "charts/twinrun/values.yaml"), "utf8"));
-  return ["repository", "tag"].map((key) => readText(values, "quorum", "etcd", "image", key)).join(":");
-}
 
 /** Empty in an unpacked source archive. */
 function describeCommit(): string {

@@ -10,7 +10,7 @@ export function readVersion(root = checkout): string {
 
 export const VERSION_PATTERN = String.raw`\d+[.]\d+[.]\d+(?:-(?:alpha|beta|rc)[.]\d+)?`;
 
-const imageOrArchive = "twinrun(?:-hook|-vault)?[:-]";
+const imageOrArchive = "twinrun(?:-hook|-vault|-chart)?[:-]";
 
 /** For each glob of files with copies, a pattern for the text before them. */
 const PREFIXES = {

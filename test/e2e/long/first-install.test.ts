@@ -8,11 +8,10 @@ import { spawn } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { parse } from "yaml";
+import { readEtcdImage } from "../../../config/release/images.ts";
 import type { Sbom } from "../../../config/release/sbom.ts";
 import { readVersion } from "../../../config/release/version.ts";
 import { present } from "../../../src/lib/assert.ts";
-import { type Json, readText } from "../../../src/lib/json-merge.ts";
 import { collectOutput } from "../../lab/command-output.ts";
 import { publishBaseImage } from "../../lab/kubernetes/containerfile.ts";
 import { etcdImage, provideTwinrunImages } from "../../lab/kubernetes/images.ts";
@@ -69,11 +68,9 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
     const images = (await provideTwinrunImages(log)).filter((path) => basename(path).startsWith("etcd-"));
     platform = await startPlatform({ store: "etcd", kinds: ["busybox"], images, installChart: async () => {}, log });
     env["KUBECONFIG"] = platform.lab.kubeconfigPath;
-    const values = parse(read("charts/twinrun/values.yaml").text) as Json;
-    const etcd = ["repository", "tag"].map((key) => readText(values, "quorum", "etcd", "image", key)).join(":");
     const ctr = ["ctr", "--address", containerdSocket, "--namespace", "k8s.io", "images"];
     for (const name of platform.lab.nodeNames) {
-      await platform.lab.node(name).execute([...ctr, "tag", etcdImage, etcd]);
+      await platform.lab.node(name).execute([...ctr, "tag", etcdImage, readEtcdImage()]);
       expect(await platform.lab.node(name).execute([...ctr, "list", "--quiet"])).not.toContain("/twinrun/twinrun");
     }
     await registry.exposeTo(platform.lab);

@@ -1,0 +1,126 @@
+import { describe, expect, test } from "@jest/globals";
+import type { KubeVirt, Node, ObjectHead } from "../../cluster/core/objects/object-views.ts";
+import type { Json } from "../../lib/json-merge.ts";
+import { encodeGatePatch, type InstallFacts, planInstall } from "./install-plan.ts";
+
+const status = { conditions: [{ type: "Ready", status: "True" }] };
+const buildServer = (name: string): Node =>
+  ({ metadata: { name, labels: { "kubevirt.io/schedulable": "true" } }, status }) as unknown as Node;
+const buildTainted = (key: string): Node =>
+  ({ metadata: { name: "third" }, spec: { taints: [{ key, effect: "NoSchedule" }] }, status }) as unknown as Node;
+
+function buildKubeVirt(developerConfiguration: Json, metadata: Json = {}): KubeVirt {
+  return {
+    metadata: { name: "kubevirt", namespace: "virt", resourceVersion: "7", ...metadata },
+    spec: { configuration: { developerConfiguration } },
+  } as unknown as KubeVirt;
+}
+
+function buildOperator(namespace: string, metadata: Json = {}): ObjectHead {
+  const annotations = { "meta.helm.sh/release-name": "twinrun", "meta.helm.sh/release-namespace": namespace };
+  return { metadata: { name: "twinrun-operator", namespace, annotations, ...metadata } } as unknown as ObjectHead;
+}
+
+const servers = [buildServer("node-a"), buildServer("node-b")];
+const fresh: InstallFacts = {
+  ownVersion: "0.4.0-rc.1",
+  systemNamespace: "twinrun",
+  nodes: [...servers, buildTainted("node-role.kubernetes.io/etcd")],
+  kubevirt: buildKubeVirt({ featureGates: ["Sidecar"] }),
+  hasDefaultStorageClass: true,
+  operators: [],
+  release: undefined,
+};
+
+const plan = (facts: Partial<InstallFacts>, values: Json = {}, witness?: string) =>
+  planInstall({ ...fresh, ...facts }, { values, witness });
+const refusal = (text: string): object => ({ tag: "refused", message: expect.stringContaining(text) });
+
+describe("a new installation", () => {
+  test("gets etcd with a witness node", () => {
+    expect(plan({})).toEqual({
+      tag: "install",
+      values: { compatibilityVersion: "0.4.0", kubevirt: { namespace: "virt" }, quorum: { store: "etcd" } },
+    });
+  });
+
+  test.each([
+    ["192.0.2.9:7400", { kind: "quorum", endpoint: "192.0.2.9:7400" }],
+    ["none", { kind: "none" }],
+  ])("gets the pair store on two nodes with the witness %s", (flag, witness) => {
+    expect(plan({ nodes: servers, hasDefaultStorageClass: false }, {}, flag)).toMatchObject({
+      values: { quorum: { store: "pair", witness } },
+    });
+  });
+
+  test.each([{ store: "pair", witness: { kind: "s3" } }, { install: false }, { etcd: { endpoints: ["https://a"] } }])(
+    "on two nodes takes the user's quorum %j",
+    (quorum) => expect(plan({ nodes: servers }, { quorum })).toMatchObject({ values: { quorum } }),
+  );
+
+  test.each<[string, Partial<InstallFacts>, string]>([
+    ["one server", { nodes: fresh.nodes.slice(1) }, "only node-b can"],
+    ["two nodes without a witness", { nodes: servers }, "--witness HOST:PORT"],
+    ["a third node that etcd does not tolerate", { nodes: [...servers, buildTainted("gpu")] }, "quorum.tolerations"],
+    ["no default storage class", { hasDefaultStorageClass: false }, "quorum.etcd.storageClassName"],
+  ])("is refused with %s", (_what, facts, remedy) => expect(plan(facts)).toEqual(refusal(remedy)));
+
+  test("accepts the values that those refusals name", () => {
+    const quorum = { tolerations: [{ key: "gpu" }], etcd: { storageClassName: "local" } };
+    const facts = { nodes: [...servers, buildTainted("gpu")], hasDefaultStorageClass: false };
+    expect(plan(facts, { quorum }).tag).toBe("install");
+  });
+});
+
+describe("an existing installation", () => {
+  const values = { quorum: { store: "pair", witness: { kind: "none" } }, agent: { nodeSelector: null } };
+  const release = { version: fresh.ownVersion, isDeployed: true, values };
+  const installed = { release, operators: [buildOperator("twinrun")] };
+
+  test("retains its values, whatever nodes it has now", () => {
+    expect(plan(installed)).toEqual({ tag: "install", values });
+    expect(plan({ ...installed, nodes: [] })).toEqual({ tag: "install", values });
+  });
+
+  test("gets new values on top of its own", () => {
+    expect(plan(installed, { agent: { logLevel: "debug", tolerations: null } }, "192.0.2.9:7400")).toHaveProperty(
+      "values",
+      {
+        quorum: { store: "pair", witness: { kind: "quorum", endpoint: "192.0.2.9:7400" } },
+        agent: { nodeSelector: null, logLevel: "debug", tolerations: null },
+      },
+    );
+  });
+
+  const byFlux = { labels: { "helm.toolkit.fluxcd.io/name": "twinrun" } };
+  test.each<[string, Partial<InstallFacts>, string]>([
+    ["of another release", { ...installed, release: { ...release, version: "0.3.0" } }, "docs/guides/upgrade.md"],
+    ["in another namespace", { operators: [buildOperator("ft")] }, "--system-namespace ft"],
+    ["without Helm", { operators: [buildOperator("twinrun", { annotations: {} })] }, "the tool that installed it"],
+    ["by Flux", { release, operators: [buildOperator("twinrun", byFlux)] }, "change it with Flux"],
+  ])("%s is left alone", (_what, facts, remedy) => expect(plan(facts)).toEqual(refusal(remedy)));
+});
+
+describe("KubeVirt's feature gate", () => {
+  test.each([
+    ["Sidecar", "Sidecar"],
+    ["Plugin", "Plugins"],
+    ["NetworkBinding", undefined],
+  ])("for the hook mode %s is %s", (mode, gate) => {
+    expect(plan({ kubevirt: buildKubeVirt({}) }, { hook: { mode } })).toHaveProperty("gate", gate);
+  });
+
+  test("is not set in an object whose owner would revert it", () => {
+    const kubevirt = buildKubeVirt({}, { ownerReferences: [{ kind: "HyperConverged", name: "hco" }] });
+    expect(plan({ kubevirt })).toEqual(refusal("kubectl annotate -n virt hyperconverged hco"));
+  });
+
+  test("is added to the others, and no longer disabled", () => {
+    const kubevirt = buildKubeVirt({ featureGates: ["Snapshot"], disabledFeatureGates: ["Sidecar", "ImageVolume"] });
+    const developerConfiguration = { featureGates: ["Snapshot", "Sidecar"], disabledFeatureGates: ["ImageVolume"] };
+    expect(encodeGatePatch(kubevirt, "Sidecar")).toEqual({
+      metadata: { resourceVersion: "7" },
+      spec: { configuration: { developerConfiguration } },
+    });
+  });
+});
