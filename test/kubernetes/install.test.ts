@@ -199,4 +199,13 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     const other = await install(["--system-namespace", "other"]);
     expect(other).toMatchObject(ended(3, "already installed in the namespace twinrun"));
   });
+
+  test("adds values to the installed ones, but not from a chart with other images", async () => {
+    await install(writeValues("agent: { logLevel: debug }"));
+    expect(readHelm("get", "values", "twinrun")).toMatchObject({ agent: { surge: false, logLevel: "debug" } });
+    const spec = { template: { spec: { containers: [{ name: "operator", image: "registry.example/twinrun:1" }] } } };
+    await send("PATCH", "/apis/apps/v1/namespaces/twinrun/deployments/twinrun-operator", { spec });
+    const refused = await install(writeValues("agent: { logLevel: warn }"));
+    expect(refused).toMatchObject(ended(3, "would replace the image registry.example/twinrun:1"));
+  });
 });

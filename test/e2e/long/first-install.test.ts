@@ -137,6 +137,11 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
       expect(names.includes("qemu-utils")).toBe(name === "twinrun-vault");
     });
 
+    test("has a plugin whose chart names the registry", () => {
+      const values = join(directory, "kubectl-twinrun/node_modules/twinrun/charts/twinrun/values.yaml");
+      expect(readFileSync(values, "utf8")).toContain(`repository: ${registry.host}/twinrun/twinrun\n`);
+    });
+
     test("is tagged, and cannot be published again or under another tag", async () => {
       expect(await runShell("git tag --points-at HEAD")).toBe(`v${version}\n`);
       await expect(release()).rejects.toThrow("AlreadyReleased");

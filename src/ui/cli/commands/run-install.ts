@@ -6,7 +6,7 @@ import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { CliFailure, usageError } from "../../../lib/cli-failure.ts";
 import { messageOf } from "../../../lib/failure.ts";
 import { parseHostPort } from "../../../lib/host-port.ts";
-import { isJson, isSameJson, type Json, readText } from "../../../lib/json-merge.ts";
+import { isJson, isSameJson, type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
@@ -186,6 +186,7 @@ async function install(session: Session, facts: Facts, { values }: InstallPlan, 
     terminal.log(`Twinrun ${ownVersion} is already installed with these values.`);
     return;
   }
+  await assertSameImages(session, facts);
   if (!facts.hasNamespace) {
     const metadata = { name: systemNamespace, labels: { "pod-security.kubernetes.io/enforce": "privileged" } };
     await cluster.create<KubeObject>({ apiVersion: "v1", kind: "Namespace", metadata }, call);
@@ -197,6 +198,21 @@ async function install(session: Session, facts: Facts, { values }: InstallPlan, 
   }
   terminal.showProgress(`installing Twinrun ${ownVersion} in the namespace ${systemNamespace}`);
   terminal.log(await applyChart(session, values));
+}
+
+/** The charts of a bundle and of each registry have their own default images, which no value of the release records. */
+async function assertSameImages(session: Session, { release, operators, kubernetesVersion }: Facts): Promise<void> {
+  const readImage = (pod: Json): string | undefined => readText(readObjects(pod, "containers")[0], "image");
+  const installed = readImage(readObject(operators[0], "spec", "template", "spec"));
+  if (release === undefined || installed === undefined) {
+    return;
+  }
+  const { global, image } = release.values;
+  const own = readImage(await renderAgentPod(session, { global, image }, kubernetesVersion));
+  if (own !== installed) {
+    const remedy = "use the plugin or the chart that Twinrun was installed from";
+    throw new CliFailure("Refused", `this plugin's chart would replace the image ${installed} with ${own ?? ""}: ${remedy}`);
+  }
 }
 
 const isReady = ({ kind, spec, status }: Workload): boolean =>
