@@ -39,7 +39,9 @@ const nameOf = (object: Json): string => readText(object, "metadata", "name") ??
 
 async function addNode(number: number, runsVms: boolean): Promise<void> {
   const name = `node-${number}`;
-  await send("POST", "/api/v1/nodes", { metadata: { name, labels: runsVms ? { "kubevirt.io/schedulable": "true" } : {} } });
+  await send("POST", "/api/v1/nodes", {
+    metadata: { name, labels: runsVms ? { "kubevirt.io/schedulable": "true" } : {} },
+  });
   const addresses = [{ type: "InternalIP", address: `192.0.2.${number}` }];
   const conditions = [{ type: "Ready", status: "True" }];
   await send("PATCH", `/api/v1/nodes/${name}/status`, { status: { addresses, conditions } });
@@ -140,7 +142,10 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     plane = await startControlPlane();
     await send("POST", "/api/v1/namespaces/kube-system/serviceaccounts", { metadata: { name: "default" } });
     const annotations = { "storageclass.kubernetes.io/is-default-class": "true" };
-    await send("POST", "/apis/storage.k8s.io/v1/storageclasses", { metadata: { name: "a", annotations }, provisioner: "a" });
+    await send("POST", "/apis/storage.k8s.io/v1/storageclasses", {
+      metadata: { name: "a", annotations },
+      provisioner: "a",
+    });
     await addNode(1, true);
   });
 
@@ -169,7 +174,9 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     expect(await install()).toMatchObject(ended(3, "node-3 cannot get the image"));
     nodeWithoutImage = undefined;
     expect(await install()).toMatchObject(ended(3, "share several networks"));
-    expect(await install([...LINKS, "--yes", ...writeValues("agent: { colour: red }")])).toMatchObject(ended(1, "colour"));
+    expect(await install([...LINKS, "--yes", ...writeValues("agent: { colour: red }")])).toMatchObject(
+      ended(1, "colour"),
+    );
     expect(await install([...LINKS, "--dry-run"])).toMatchObject(ended(0, "lacks the feature gate Sidecar"));
     expect(await install(LINKS)).toMatchObject(ended(3, "not a terminal; pass --yes"));
     expect(await readState()).toEqual(untouched);

@@ -4,7 +4,16 @@
  */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { spawnSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseAllDocuments } from "yaml";
@@ -78,16 +87,21 @@ test.each([
   expect(once.calls.match(/^kubectl apply/gm) ?? []).toHaveLength(appliedCount);
   expect(readFile("lib/rancher/k3s/agent/etc/kubelet.conf.d/50-shutdown.conf")).toContain("shutdownGracePeriod: 180s");
 
-  const twice = prepare(line, line === witness ? "touch ready" : `touch ready; ip address add ${/eno2=(\S+)/.exec(line)?.[1]} dev eno2`);
+  const twice = prepare(
+    line,
+    line === witness ? "touch ready" : `touch ready; ip address add ${/eno2=(\S+)/.exec(line)?.[1]} dev eno2`,
+  );
   expect(twice).toMatchObject({ status: 0, stderr: "" });
   expect(twice.calls).not.toMatch(/installer|apply|restart/);
 });
 
 test("a single control plane lets KubeVirt's pods leave it", () => {
   prepare(first.replace("first", "single"));
-  expect(parseAllDocuments(readFile("applied")).map((document): unknown => document.toJS())).toMatchObject([
+  expect(parseAllDocuments(readFile("applied")).map((document) => document.toJS() as unknown)).toMatchObject([
     { kind: "HelmChart" },
-    { spec: { infra: { nodePlacement: {} }, configuration: { developerConfiguration: { featureGates: ["Sidecar"] } } } },
+    {
+      spec: { infra: { nodePlacement: {} }, configuration: { developerConfiguration: { featureGates: ["Sidecar"] } } },
+    },
   ]);
 });
 

@@ -132,6 +132,7 @@ const sharesDevice = (one: Link, other: Link): boolean =>
   one.ends.some((end, index) => portOf(end) === portOf(other.ends[index] ?? end));
 
 function encodeLinks(nodes: readonly NodeNetworks[], links: readonly Link[]): LinksPlan {
-  const encode = (at: number): string => links.map(({ ends }, index) => `link${index + 1}=${ends[at]?.host ?? ""}`).join();
+  const encode = (at: number): string =>
+    links.map(({ ends }, index) => `link${index + 1}=${ends[at]?.host ?? ""}`).join();
   return { tag: "links", annotations: new Map(nodes.map(({ name }, at) => [name, encode(at)])) };
 }

@@ -74,7 +74,11 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
     writeFileSync(join(tree, "notes.txt"), "not committed");
     const registry = await LoopbackRegistry.start(join(directory, "registry"));
     try {
-      await runShell(present(readCommands(1)[0], "a command"), tree, await prepareBundleBuild(directory, registry, log));
+      await runShell(
+        present(readCommands(1)[0], "a command"),
+        tree,
+        await prepareBundleBuild(directory, registry, log),
+      );
     } finally {
       await registry.stop();
     }
@@ -109,10 +113,15 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
         const [command = ""] = readCommands(3);
         await runOnServer(command);
         const printed = readFileSync(join(directory, "values.yaml"), "utf8");
-        const shown = twoServers.nodes.reduce((text, node, index) => {
-          const { address, replicationAddress } = platform.lab.network.addressingOf(node);
-          return text.replace(`198.51.100.1${index + 1}`, replicationAddress).replace(`192.0.2.1${index + 1}`, address);
-        }, readBlocks(PAGE, "3. ", "yaml").join(""));
+        const shown = twoServers.nodes.reduce(
+          (text, node, index) => {
+            const { address, replicationAddress } = platform.lab.network.addressingOf(node);
+            return text
+              .replace(`198.51.100.1${index + 1}`, replicationAddress)
+              .replace(`192.0.2.1${index + 1}`, address);
+          },
+          readBlocks(PAGE, "3. ", "yaml").join(""),
+        );
         expect(printed).toBe(shown.replace("namespace: kubevirt", `namespace: ${kubevirtNamespace}`));
 
         await runOnServer(command);
@@ -145,7 +154,14 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
       async () => {
         const { witness } = withWitnessNode.joinedNodes;
         await load(witness);
-        const list = ["ctr", "--namespace=k8s.io", "images", "list", "--quiet", 'labels."io.cri-containerd.pinned"==pinned'];
+        const list = [
+          "ctr",
+          "--namespace=k8s.io",
+          "images",
+          "list",
+          "--quiet",
+          'labels."io.cri-containerd.pinned"==pinned',
+        ];
         const images = readFileSync(join(bundle, "images.txt"), "utf8");
         const pinned = (await platform.lab.nodeExec(witness, list)).trim().split("\n");
         expect(pinned.sort()).toEqual(images.match(/^\S+/gm)?.sort());
@@ -171,8 +187,13 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
         const page = readFileSync(join(root, "docs/guides", PAGE), "utf8");
         const [, install = "", invite = ""] = /(kubectl twinrun install --witness .*)\n +(.*)/.exec(page) ?? [];
         await runOnServer(install.replace("192.0.2.9", new WitnessHost(platform.lab).address));
-        expect(parse(readFileSync(join(directory, "values.yaml"), "utf8"))).toMatchObject({ quorum: { store: "pair" } });
-        expect(parseInvitation((await runOnServer(invite)).trim()).identity).toEqual({ service: "witness", name: "office" });
+        expect(parse(readFileSync(join(directory, "values.yaml"), "utf8"))).toMatchObject({
+          quorum: { store: "pair" },
+        });
+        expect(parseInvitation((await runOnServer(invite)).trim()).identity).toEqual({
+          service: "witness",
+          name: "office",
+        });
       },
       faultMsMax,
     );

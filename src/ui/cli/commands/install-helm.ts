@@ -11,7 +11,11 @@ const CHART = fileURLToPath(new URL("../../../../charts/twinrun", import.meta.ur
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
 
 /** Values go through standard input, because they may have secrets. */
-function runHelm({ invocation, systemNamespace, signal }: Session, args: readonly string[], values?: Json): Promise<string> {
+function runHelm(
+  { invocation, systemNamespace, signal }: Session,
+  args: readonly string[],
+  values?: Json,
+): Promise<string> {
   const flags = Object.entries({
     namespace: systemNamespace,
     kubeconfig: invocation.texts.get("kubeconfig"),

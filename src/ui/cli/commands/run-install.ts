@@ -36,7 +36,8 @@ type Request = InstallRequest & { readonly subnets: readonly string[] | undefine
 /** The value of the links annotation by node. */
 type Links = ReadonlyMap<string, string>;
 
-const readDeclaredLinks = ({ metadata }: Node): string | undefined => metadata.annotations?.[REPLICATION_LINKS_ANNOTATION];
+const readDeclaredLinks = ({ metadata }: Node): string | undefined =>
+  metadata.annotations?.[REPLICATION_LINKS_ANNOTATION];
 
 export async function runInstall(session: Session): Promise<number> {
   const { terminal, invocation } = session;
@@ -211,7 +212,10 @@ async function assertSameImages(session: Session, { release, operators, kubernet
   const own = readImage(await renderAgentPod(session, { global, image }, kubernetesVersion));
   if (own !== installed) {
     const remedy = "use the plugin or the chart that Twinrun was installed from";
-    throw new CliFailure("Refused", `this plugin's chart would replace the image ${installed} with ${own ?? ""}: ${remedy}`);
+    throw new CliFailure(
+      "Refused",
+      `this plugin's chart would replace the image ${installed} with ${own ?? ""}: ${remedy}`,
+    );
   }
 }
 
@@ -231,5 +235,8 @@ async function waitForWorkloads(session: Session): Promise<void> {
     const names = lists.flat().flatMap((workload) => (isReady(workload) ? [] : [workload.metadata.name]));
     return { tag: names.length === 0 ? "done" : "waiting", message: `waiting for ${names.join(", ")}` } as const;
   };
-  await waitUntil(session, { timeoutHint: `see kubectl get pods --namespace ${namespace}, and repeat the command`, poll });
+  await waitUntil(session, {
+    timeoutHint: `see kubectl get pods --namespace ${namespace}, and repeat the command`,
+    poll,
+  });
 }
