@@ -64,11 +64,12 @@ check_host() {
 }
 
 configure_networks() {
-  printf '%s\n' 'auto br1' 'iface br1 inet manual' "    bridge_ports $clients" '    bridge_stp off' >/etc/network/interfaces.d/twinrun
+  local file=/etc/network/interfaces.d/twinrun port=${direct%%=*}
+  printf '%s\n' 'auto br1' 'iface br1 inet manual' "    bridge_ports $clients" '    bridge_stp off' >$file
   ifup br1
   if [ "$direct" != "" ]; then
-    printf '%s\n' "auto ${direct%%=*}" "iface ${direct%%=*} inet static" "    address ${direct#*=}" >>/etc/network/interfaces.d/twinrun
-    ifup "${direct%%=*}"
+    printf '%s\n' "auto $port" "iface $port inet static" "    address ${direct#*=}" >>$file
+    ifup "$port"
   fi
 }
 
