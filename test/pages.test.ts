@@ -194,7 +194,7 @@ const FOREIGN_FIELDS = [
 /** Code spans such as `checkpoint.maxAddedLatencyMs` or `quorum.store=lease`: a custom resource field or a chart value. */
 function isUnknownField(span: string): boolean {
   const [, path = ""] = /^([a-z]\w*(?:[.][a-z]\w*)+)(?:=\S*|: .*)?$/i.exec(span) ?? [];
-  if (path === "" || /[.](yaml|json|txt|crt|key|ts|sh|md)$/.test(path) || FOREIGN_FIELDS.includes(path)) {
+  if (path === "" || /[.](yaml|json|txt|tar|crt|key|ts|sh|md)$/.test(path) || FOREIGN_FIELDS.includes(path)) {
     return false;
   }
   const names = path.split(".");

@@ -301,7 +301,7 @@ const kinds = [
       kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=60s");
       kubectl("create", "namespace", "images"); // The reader of docs/guides/volumes.md has it already.
       for (const { kind, metadata } of listManifests().flatMap(({ objects }) => objects)) {
-        if (kind === "Namespace") {
+        if (kind === "Namespace" && metadata["name"] !== namespace) {
           await expectStatus(201, "POST", "/api/v1/namespaces", { metadata });
           // The controller that would create it does not run here.
           const path = `/api/v1/namespaces/${String(metadata["name"])}/serviceaccounts`;

@@ -17,14 +17,14 @@ const lines = Object.entries(os.networkInterfaces()).flatMap(([device, addresses
   addresses.filter(({ internal, scopeid }) => !internal && !scopeid).map(({ cidr }) => device + " " + cidr));
 fs.writeFileSync("/dev/termination-log", lines.join("\\n"));`;
 
-export type ProbeRequest = {
+type AddressQuery = {
   readonly nodes: readonly string[];
   readonly namespace: string;
   /** The agents' pod spec. */
   readonly agent: Json;
 };
 
-function encodeProbe({ namespace, agent }: ProbeRequest, id: string, index: number, nodeName: string): KubeObject {
+function encodeProbe({ namespace, agent }: AddressQuery, id: string, index: number, nodeName: string): KubeObject {
   const [{ image, imagePullPolicy } = {}] = readObjects(agent, "containers");
   const securityContext = {
     runAsNonRoot: true,
@@ -48,7 +48,7 @@ function encodeProbe({ namespace, agent }: ProbeRequest, id: string, index: numb
 /** Returns the addresses by node. The pods are deleted also after a failure or ^C. */
 export async function readNodeAddresses(
   session: Session,
-  request: ProbeRequest,
+  request: AddressQuery,
 ): Promise<ReadonlyMap<string, readonly InterfaceAddress[]>> {
   const { cluster, call } = session;
   const { nodes, namespace } = request;
