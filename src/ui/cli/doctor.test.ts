@@ -112,7 +112,7 @@ describe("of the cluster", () => {
       level: "failure",
       check: "CustomResources",
       message: /guestpairs/,
-      remedy: /helm/,
+      remedy: /twinrun install/,
     },
     {
       when: "no KubeVirt",
