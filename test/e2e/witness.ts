@@ -75,7 +75,7 @@ export class ClusterWitness {
   static async watch(
     platform: Platform,
     manifest: Pick<ManifestOptions, "name" | "address" | "disks">,
-    options: Pick<CountedOptions, "disksCount" | "firstConnection" | "stallMs" | "thinkMs"> = {},
+    options: Pick<CountedOptions, "disksCount" | "firstConnection" | "memoryOnly" | "stallMs" | "thinkMs"> = {},
   ): Promise<ClusterWitness> {
     const client = startClient(platform.lab, "counted", {
       host: manifest.address,

@@ -139,7 +139,8 @@ describeOnCluster(import.meta.filename)("[first-hour] the page for two servers, 
         }
         expect(await runOnServer("kubectl twinrun status --namespace shop")).toMatch(/^web +True +Protected/m);
         expect(await runOnServer("kubectl twinrun describe web --namespace shop")).toMatch(/link1 +up.*\n +link2 +up/);
-        client = await ClusterWitness.watch(platform, vm);
+        // The guest would write to its boot disk and to the small disk of cloud-init.
+        client = await ClusterWitness.watch(platform, vm, { memoryOnly: true });
         await platform.lab.powerOff((await client.readContext()).primary);
         await client.waitForReplies();
       },
