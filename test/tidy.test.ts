@@ -148,7 +148,12 @@ describe("layout", () => {
     const isTest = (path: string): boolean => path.startsWith("test/") || path.endsWith(".test.ts");
     const isStarted = (path: string): boolean =>
       path.startsWith("src/main/") ||
-      ["src/ui/web/main.tsx", "config/release/main.ts", "config/release/bundle.ts", "config/reference/main.ts"].includes(path);
+      [
+        "src/ui/web/main.tsx",
+        "config/release/main.ts",
+        "config/release/bundle.ts",
+        "config/reference/main.ts",
+      ].includes(path);
     const inProcesses = reach(sources.filter(({ path }) => isStarted(path) && !isTest(path)));
     const unused = sources.map(({ path }) => path).filter((path) => !isTest(path) && !inProcesses.has(path));
     expectNone(unused);

@@ -326,14 +326,14 @@ test("a probe undoes neither an earlier nor a later write, and leaves nothing to
 describe("a commit, which is written and synced in one request,", () => {
   test("ends before the disk is closed, also if it has timed out", async () => {
     const disk = await StandbyDisk.open({ id: "disk", path: file });
-    const storage = Promise.withResolvers<void>();
+    const storage = Promise.withResolvers<undefined>();
     disk.writeDurably = (writes) => storage.promise.then(() => writeAndSync(disk.file, writes));
     disk.write(0, Buffer.from("late"));
     disk.flush(() => undefined);
     disk.checkStall(monotonicMs() + 3_600_000);
     const closed = disk.close();
     await new Promise((resolve) => setTimeout(resolve, 50));
-    storage.resolve();
+    storage.resolve(undefined);
     await closed;
     expect(readFileSync(file).subarray(0, 4).toString()).toBe("late");
   });
