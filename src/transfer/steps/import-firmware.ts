@@ -1,6 +1,5 @@
 /** Selects the firmware of an import, and carries an OVF's Secure Boot, TPM and firmware state over to the imported VM. */
 import { encodePersistentFirmware, readFirmwareSettings, FIRMWARE_CLAIM_BYTES } from "../../api/firmware-settings.ts";
-import { usageError } from "../../lib/cli-failure.ts";
 import { type Json, mergeJson, readObject, readPath } from "../../lib/json-merge.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import type { OvfExtra } from "../core/ovf-extras.ts";
@@ -36,23 +35,19 @@ export function chooseFirmware(
   if (machine?.isEfi === true) {
     return { firmware: "efi", notes: [] };
   }
-  if (machine === undefined) {
-    assertBootDiskIsFirst(disks);
-  }
   return disks[0]?.needsEfi === true && machine?.isBios !== true
     ? { firmware: "efi", notes: [EFI_NOTE] }
-    : { firmware: "bios", notes: [] };
+    : { firmware: "bios", notes: machine === undefined ? listBootOrderNotes(disks) : [] };
 }
 
-/** A shell's pattern sorts the files by name. The VM would find nothing to boot, and only after the copy. */
-function assertBootDiskIsFirst(disks: readonly (DiskTraits | undefined)[]): void {
+/** A shell's pattern sorts the files by name. This is no refusal, because scripts may set the boot order afterwards. */
+function listBootOrderNotes(disks: readonly (DiskTraits | undefined)[]): readonly string[] {
   const index = disks.findIndex((disk) => disk?.mayBoot === true);
-  if (disks[0]?.mayBoot === false && index > 0) {
-    throw usageError(
-      `the VM boots from the first disk, but that has no boot loader, and disk ${index + 1} has one: name the boot disk ` +
-        "first, or add --firmware to retain this order",
-    );
-  }
+  return disks[0]?.mayBoot === false && index > 0
+    ? [
+        `the VM boots from the first disk, but that has no boot loader, and disk ${index + 1} has one: name the boot disk first`,
+      ]
+    : [];
 }
 
 /** Returns a merge patch for the template's `domain`, whose own settings override the OVF's. */

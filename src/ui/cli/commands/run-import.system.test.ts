@@ -158,14 +158,14 @@ test.each<[string, DiskLayout, DiskLayout]>([
   ["generation 2", { gpt: ["reserved", "ntfs"], hasBootCode: true }, WINDOWS],
   ["generation 1", { mbr: ["ntfs"], hasBootCode: true }, { mbr: ["ntfs*"], hasBootCode: true }],
   ["Linux", { mbr: [] }, { mbr: ["linux"], hasBootCode: true }],
-])("a data disk before the boot disk is refused before the copy: %s", async (_, dataLayout, bootLayout) => {
+])("a data disk before the boot disk is reported before the copy: %s", async (_, dataLayout, bootLayout) => {
   const [data, boot] = [
     write("data.raw", buildPartitionedDisk(dataLayout)),
     write("os.raw", buildPartitionedDisk(bootLayout)),
   ];
-  expect(await previewHardware(data, boot)).toContain("disk 2 has one: name the boot disk first");
-  expect(await previewHardware(boot, data)).toMatch(/^bus: /);
-  expect(await previewHardware(data, boot, "--firmware", "bios")).toMatch(/^bus: /);
+  const note = expect.stringContaining("disk 2 has one: name the boot disk first");
+  expect(await twinrun("import", data, boot, ...GUEST, "--dry-run")).toMatchObject({ status: 0, output: note });
+  expect(await twinrun("import", boot, data, ...GUEST, "--dry-run")).not.toMatchObject({ output: note });
 });
 
 test("flags win over the disk, and an OVF only where it names the firmware", async () => {
