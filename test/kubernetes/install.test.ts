@@ -93,6 +93,17 @@ async function reportStatus(): Promise<void> {
   }
 }
 
+/** Helm waits for the chart's hooks. */
+async function completeJobs(): Promise<void> {
+  const path = "/apis/batch/v1/namespaces/twinrun/jobs";
+  const conditions = ["SuccessCriteriaMet", "Complete"].map((type) => ({ type, status: "True" }));
+  const time = "2026-01-01T00:00:00Z";
+  const status = { startTime: time, completionTime: time, succeeded: 1, conditions };
+  for (const job of await list(path)) {
+    await send("PATCH", `${path}/${nameOf(job)}/status`, { status });
+  }
+}
+
 async function install(args: readonly string[] = [], hasHelm = true) {
   const env = { PATH: `${join(directory, "bin")}${hasHelm ? `:${join(directory, "helm")}` : ""}`, HOME: directory };
   const flags = ["--kubeconfig", plane.kubeconfigPath, ...args];
@@ -102,7 +113,7 @@ async function install(args: readonly string[] = [], hasHelm = true) {
   child.stderr.setEncoding("utf8").on("data", (text: string) => (output.errors += text));
   const closed = once(child, "close");
   while (child.exitCode === null && child.signalCode === null) {
-    await Promise.all([reportStatus(), sleep(500)]);
+    await Promise.all([reportStatus(), completeJobs(), sleep(500)]);
   }
   await closed;
   return { status: child.exitCode, ...output };
