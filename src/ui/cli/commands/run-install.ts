@@ -64,7 +64,8 @@ export async function runInstall(session: Session): Promise<number> {
   const log = (lines: readonly string[]): void => lines.forEach((line) => terminal.log(line));
   const status = await runDoctor({ ...session, terminal: { ...terminal, paint: terminal.stderrPaint, print: log } });
   if (facts.release === undefined && readText(plan.values, "quorum", "witness", "kind") === "quorum") {
-    terminal.log("The witness must join next: kubectl twinrun invite witness NAME");
+    terminal.log("The witness must join next: kubectl twinrun invite witness NAME. Then run kubectl twinrun doctor.");
+    return 0; // Only an installation can invite its witness, so doctor cannot pass yet.
   }
   return status;
 }
