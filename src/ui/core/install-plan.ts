@@ -1,7 +1,7 @@
 /** The plan of `install`: the chart's values for a cluster, and the feature gate that KubeVirt lacks. */
 import { findGitOpsTool } from "../../cluster/core/objects/gitops-tools.ts";
 import { adviseGate, hasFeatureGate } from "../../cluster/core/objects/kubevirt-change.ts";
-import { findNodeBlocker } from "../../cluster/core/objects/node-eligibility.ts";
+import { findNodeBlocker, SCHEDULABLE_LABEL } from "../../cluster/core/objects/node-eligibility.ts";
 import type { KubeVirt, Node, ObjectHead } from "../../cluster/core/objects/object-views.ts";
 import { isJson, type Json, readPath, readText } from "../../lib/json-merge.ts";
 
@@ -43,7 +43,7 @@ const formatNames = (nodes: readonly Node[]): string => nodes.map(({ metadata })
 
 /** The nodes on which KubeVirt runs, also those that cannot start a VM now. */
 export const listVmNodes = (nodes: readonly Node[]): readonly Node[] =>
-  nodes.filter(({ metadata }) => metadata.labels?.["kubevirt.io/schedulable"] !== undefined);
+  nodes.filter(({ metadata }) => metadata.labels?.[SCHEDULABLE_LABEL] !== undefined);
 
 /** Nothing is derived for an existing installation: a node that joins or fails must not change its quorum. */
 export function planInstall(facts: InstallFacts, request: InstallRequest): InstallPlan | InstallRefusal {

@@ -13,7 +13,7 @@ import { findIpFamily } from "../../../lib/ip-address.ts";
 /** Time that a side's node or agent may be unavailable before the side is replaced. */
 export const LOSS_GRACE_MS = 60_000;
 
-const SCHEDULABLE_LABEL = "kubevirt.io/schedulable";
+export const SCHEDULABLE_LABEL = "kubevirt.io/schedulable";
 
 export type NodeState = {
   readonly name: string;
