@@ -183,6 +183,15 @@ describe.each([
     expect(await request("stop", true)).toContain("powers the guest off");
   });
 
+  test("virtctl start does not boot a VM without protection that was stopped when it was protected", async () => {
+    await begin("operator off", "vm db stopped", APPLY, STOP, "operator on", "wait 10");
+    expect(await run("virtctl start db", "wait 30")).not.toMatch(/RestartNeeded|runs the guest/);
+    expect(readState()).toBe("Stopped");
+    await request("start");
+    await run("wait 25");
+    expect(readState()).toBe("Protected");
+  });
+
   test("a stopped VM stays off when its protection ends", async () => {
     await begin("vm db", ...ADOPT, STOP, "wait 10", "delete db", "wait 15");
     expect([scenario.listProtectedVms(), readStrategy()]).toEqual([[], "Halted"]);

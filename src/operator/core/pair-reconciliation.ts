@@ -3,6 +3,7 @@ import { isTerminating, type ObjectName, type Vmi } from "../../cluster/core/obj
 import { findUnmanagedVmi, planAdoption } from "../../cluster/core/sides/adoption.ts";
 import type { PartialPlan } from "./creation.ts";
 import type { GuestSource } from "../../cluster/core/guest/guest-source.ts";
+import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
 import { shouldAvoidStandby } from "../../cluster/core/pair/degraded-nodes.ts";
 import { findGroupSwitchoverReason, type Group, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { planDrainCancelled } from "../../cluster/core/sides/cancelled-drain.ts";
@@ -318,9 +319,10 @@ function planSide(context: GuestContext, view: PairView, side: PairSide, { isSto
   if (!isStopping) {
     return planSideInstance(context, view, side);
   }
-  // Halted agrees with a stop, so it is left to whoever wrote it.
-  const needsAdoption = side.isVirtualMachine && readRunStrategy(source.virtualMachine?.spec) !== "Halted";
-  return { actions: needsAdoption ? planAdoption(context, view) : [] };
+  // Halted agrees with a stop, so it is left to whoever wrote it, once no start can boot the VM without the hook.
+  const { spec, metadata } = source.virtualMachine ?? {};
+  const staysHalted = readRunStrategy(spec) === "Halted" && metadata?.annotations?.[ORIGINAL_ANNOTATION] !== undefined;
+  return { actions: side.isVirtualMachine && !staysHalted ? planAdoption(context, view) : [] };
 }
 
 type Moves = {
