@@ -10,7 +10,8 @@ import { readClusterFacts } from "../../doctor/read-facts.ts";
 import { tryLookup, readNamespace, readScope, readVms, type Session } from "../shell/session.ts";
 import { parseSmokeTestFlags, runSmokeTest } from "./smoke-test.ts";
 
-export async function runDoctor(session: Session): Promise<number> {
+/** A failure of `pendingCheck` is printed, but does not change the exit status. */
+export async function runDoctor(session: Session, pendingCheck?: string): Promise<number> {
   const { terminal, invocation } = session;
   const smokeTest = parseSmokeTestFlags(invocation);
   // An unreachable cluster is an error, not a finding.
@@ -31,7 +32,11 @@ export async function runDoctor(session: Session): Promise<number> {
   } else {
     terminal.print(formatFindings(groups, terminal.paint, output === "wide"));
   }
-  return hasFailure(groups) ? EXIT_STATUSES.Failed.status : 0;
+  const decided = groups.map((group) => ({
+    ...group,
+    findings: group.findings.filter(({ check }) => check !== pendingCheck),
+  }));
+  return hasFailure(decided) ? EXIT_STATUSES.Failed.status : 0;
 }
 
 /** Lists all protected VMs if no namespace is given. Users who may not list all get those of their own namespace. */

@@ -62,10 +62,14 @@ export async function runInstall(session: Session): Promise<number> {
   await install(session, facts, plan, links);
   await waitForWorkloads(session);
   const log = (lines: readonly string[]): void => lines.forEach((line) => terminal.log(line));
-  const status = await runDoctor({ ...session, terminal: { ...terminal, paint: terminal.stderrPaint, print: log } });
-  if (facts.release === undefined && readText(plan.values, "quorum", "witness", "kind") === "quorum") {
+  // Only an installation can invite its witness, so that check cannot pass yet.
+  const awaitsWitness = facts.release === undefined && readText(plan.values, "quorum", "witness", "kind") === "quorum";
+  const status = await runDoctor(
+    { ...session, terminal: { ...terminal, paint: terminal.stderrPaint, print: log } },
+    awaitsWitness ? "QuorumStore" : undefined,
+  );
+  if (awaitsWitness) {
     terminal.log("The witness must join next: kubectl twinrun invite witness NAME. Then run kubectl twinrun doctor.");
-    return 0; // Only an installation can invite its witness, so doctor cannot pass yet.
   }
   return status;
 }
