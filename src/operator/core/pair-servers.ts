@@ -4,6 +4,7 @@ import { REPLICATION_LINKS_ANNOTATION } from "../../api/requests.ts";
 import type { ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
 import { pairInternalLinks, pairLinks } from "../../cluster/core/objects/node-eligibility.ts";
 import { isSameHost } from "../../lib/ip-address.ts";
+import { PAIR_LINKS_MAX } from "../../replication/core/pair-store-report.ts";
 
 export type PairServersView = {
   /** The servers that were chosen before. */
@@ -18,9 +19,6 @@ export type PairServersView = {
 
 /** With a problem the previous servers stay, so that a mistake in labels or annotations does not break a working pair. */
 export type PairServersPlan = { readonly servers: PairServers | undefined; readonly problem?: string };
-
-/** The store refuses more addresses. */
-const LINKS_MAX = 8;
 
 export function planPairServers(view: PairServersView): PairServersPlan {
   const { previous, nodes, podNodes, selectedCount, hasWitness } = view;
@@ -37,7 +35,7 @@ export function planPairServers(view: PairServersView): PairServersPlan {
   if (first === undefined || second === undefined || third !== undefined) {
     return { servers: previous }; // A pod is being replaced.
   }
-  const links = listLinkAddresses(first, second)?.slice(-LINKS_MAX);
+  const links = listLinkAddresses(first, second)?.slice(-PAIR_LINKS_MAX);
   const names = `${first.metadata.name} and ${second.metadata.name}`;
   if (links === undefined) {
     return refuse(`the pair store needs an InternalIP on both ${names}`);

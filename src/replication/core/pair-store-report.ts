@@ -11,6 +11,9 @@ import {
   type ParsedBy,
 } from "../../lib/message-parsers.ts";
 
+/** A server refuses more addresses for its peer. */
+export const PAIR_LINKS_MAX = 8;
+
 export type WitnessKind = ParsedBy<typeof aWitnessKind>;
 const aWitnessKind = anEnum("quorum", "s3", "none");
 const aProblem = optional(aNameOf(4096));

@@ -1,6 +1,7 @@
 /** Derivation of the replication links of a new installation from the subnets that its nodes share. */
 import { REPLICATION_LINKS_ANNOTATION } from "../../api/requests.ts";
 import { isSameHost, parseIpAddress } from "../../lib/ip-address.ts";
+import { PAIR_LINKS_MAX } from "../../replication/core/pair-store-report.ts";
 
 /** `cidr` is an address with its prefix length, such as 192.0.2.11/24. */
 export type InterfaceAddress = { readonly device: string; readonly cidr: string };
@@ -26,7 +27,6 @@ type LinkEnd = { readonly host: string; readonly device: string | undefined };
 /** Devices of pod networks, container runtimes and tunnels. They have no cable of their own, so they are no second link. */
 const VIRTUAL_DEVICE =
   /^(cni|flannel|cali|tunl|vxlan|genev|cilium|weave|antrea|ovn|kube-|docker|podman|virbr|lxc|wg|tun|tailscale|zt|br-[0-9a-f]{12})/;
-const LINKS_MAX = 8;
 
 /** Returns the network bits, which are equal for all addresses of a subnet. Undefined if the text is not ADDRESS/LENGTH. */
 function identifySubnet(cidr: string): string | undefined {
@@ -42,8 +42,8 @@ const hostOf = (cidr: string): string => cidr.replace(/\/.*/, "");
 /** Returns the error in the subnets that the user names. */
 export function validateSubnets(subnets: readonly string[]): string | undefined {
   const keys = subnets.map(identifySubnet);
-  return keys.includes(undefined) || new Set(keys).size < keys.length || keys.length > LINKS_MAX
-    ? `--links must be up to ${LINKS_MAX} different subnets, such as 198.51.100.0/24,192.0.2.0/24`
+  return keys.includes(undefined) || new Set(keys).size < keys.length || keys.length > PAIR_LINKS_MAX
+    ? `--links must be up to ${PAIR_LINKS_MAX} different subnets, such as 198.51.100.0/24,192.0.2.0/24`
     : undefined;
 }
 

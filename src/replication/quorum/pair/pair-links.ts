@@ -15,8 +15,8 @@ import { connectSecurely, type SecureSocket } from "../../../platform/net/secure
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
-import type { PairStoreReport } from "../../core/pair-store-report.ts";
-import { PAIR_LINKS_MAX, type PairPeer } from "./pair-members.ts";
+import { PAIR_LINKS_MAX, type PairStoreReport } from "../../core/pair-store-report.ts";
+import type { PairPeer } from "./pair-members.ts";
 import type { PairMessage } from "./pair-message.ts";
 import { PAIR_MESSAGE_BYTES_MAX, PAIR_PROTOCOL, PairMessageDecoder, PairMessageEncoder } from "./pair-wire.ts";
 

@@ -8,6 +8,7 @@ import { parseHostPort } from "../../../lib/host-port.ts";
 import { findIpFamily } from "../../../lib/ip-address.ts";
 import { isPeerName } from "../../../platform/net/peer-identity.ts";
 import { readConfigText } from "../../../platform/linux/config-text.ts";
+import { PAIR_LINKS_MAX } from "../../core/pair-store-report.ts";
 
 export type PairPeer = { readonly node: string; readonly endpoints: readonly Endpoint[] };
 
@@ -18,8 +19,6 @@ export type MemberOptions = {
   readonly port: number;
   readonly linksMin: number;
 };
-
-export const PAIR_LINKS_MAX = 8;
 
 /** Undefined if the file lists only this node, as it may while the other is replaced. Throws a {@link FlagFailure}. */
 export function readPairPeer(options: MemberOptions): Promise<PairPeer | undefined> {
