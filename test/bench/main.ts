@@ -1,5 +1,5 @@
 /**
- * `make bench JSON=FILE`: measures all of Twinrun's performance targets in one run on the lab.
+ * `make bench JSON=FILE`: measures the figures of docs/reference/performance.md in one run on the lab. --only selects other parts.
  *
  *   node test/bench/main.ts [--json FILE] [--only PART,...] [--baseline RELEASE] [--quick]
  *     [--variants NAME,...] [--loads NAME,...] [--turns COUNT] [--standby-directory DIRECTORY] [--aio native|threads]
@@ -106,6 +106,13 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   "live-protection": measureLiveProtection,
 };
 
+/** The parts that the manual quotes. The others compare alternatives, or examine one mechanism. */
+const publishedParts = [
+  ...["native-replies", "native-pages", "native-disk", "native-commits", "native-copy", "request-reply", "scan"],
+  ...["takeover", "switchover", "cluster", "live-protection", "changes", "idle", "recovery-start", "vault-cost"],
+  ...["operator", "monitoring"],
+];
+
 const { values: flags } = parseArgs({
   options: {
     json: { type: "string", default: "build/bench.json" },
@@ -129,7 +136,7 @@ const log = (line: string): void => {
 };
 
 function chooseParts(): readonly string[] {
-  const chosen = flags.only === "" ? Object.keys(parts) : flags.only.split(",");
+  const chosen = flags.only === "" ? publishedParts : flags.only.split(",");
   const unknown = chosen.find((name) => !Object.hasOwn(parts, name));
   if (unknown !== undefined) {
     process.stderr.write(`there is no part ${unknown}: ${Object.keys(parts).join(", ")}\n`);
