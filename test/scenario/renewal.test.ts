@@ -108,12 +108,13 @@ test("a group switches over only after the standbys of all its members are renew
   expect(steps).toEqual(["Renewing", "Renewing", "ChangedSides", "ChangedSides"]);
 });
 
-test("after an upgrade from 0.3.0, the renewal switches over only when the standby is verified", async () => {
+test("after an upgrade from 0.3.0, the renewal begins only when the standby is verified", async () => {
   const scenario = await protect("web");
   scenario.agents.renewals.isVerificationRequired = true;
   await scenario.run("outdate-hook\nwait 40");
   expect(readVm(scenario).status?.primary?.node).toBe("node-a");
   expect(findVmCondition(readVm(scenario), "Reconciling")?.message).toContain("verification of its standby");
+  expect(count(scenario, "Renewing")).toBe(0);
   scenario.agents.renewals.isVerificationRequired = false;
   await scenario.run("wait 20");
   expect(readVm(scenario).status?.primary?.node).toBe("node-b");

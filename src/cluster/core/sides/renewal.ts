@@ -47,9 +47,18 @@ export function planRenewal(observed: Observed, view: PairView): Renewal {
     return {};
   }
   const renewal = planStandbyRenewal(observed, peerOf(view, primary)) ?? planPrimaryRenewal(observed, view, primary);
-  return renewal.request === undefined || canCheckTrials(observed, view)
+  const unmet = findUnmetRenewalCondition(observed, view);
+  return renewal.request === undefined || unmet === undefined
     ? renewal
-    : { deferred: `${renewal.request.reason}: waiting for the upgrade of the agents` };
+    : { deferred: `${renewal.request.reason}: waiting for ${unmet}` };
+}
+
+function findUnmetRenewalCondition(observed: Observed, view: PairView): string | undefined {
+  if (!canCheckTrials(observed, view)) {
+    return "the upgrade of the agents";
+  }
+  // A new VMI keeps the standby's disks, so the verification would start again, and they would be stale for longer.
+  return view.primary?.report?.verification?.isRequired === true ? "the verification of its standby" : undefined;
 }
 
 function planStandbyRenewal(observed: Observed, { node, vmi }: PairSide): Renewal | undefined {
