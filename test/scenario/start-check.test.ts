@@ -119,6 +119,30 @@ test.each([
   expect(scenario.read().node).toBe("node-a");
 });
 
+test.each([
+  { seconds: 2, reason: undefined },
+  { seconds: 70, reason: "StartBlocked" },
+])("a boot that has lacked the quorum for $seconds s is stalled with $reason", async ({ seconds, reason }) => {
+  const scenario = await StartScenario.start("template");
+  const { cluster } = scenario;
+  await scenario.play("wait 70; mute node-a; mute node-b");
+  const lastTransitionTime = new Date(cluster.nowMs - seconds * 1_000).toISOString();
+  const conditions = [
+    { type: "QuorumReachable", status: "False", reason: "Unreachable", message: "", lastTransitionTime },
+  ];
+  for (const pair of cluster.listKind("GuestPair")) {
+    const sides = readObjects(pair, "status", "sides").map((side) => ({
+      ...side,
+      state: side["node"] === "node-a" ? "coldWaiting" : "waiting",
+      conditions,
+    }));
+    cluster.setStatus(pair.kind, pair.metadata, { sides });
+  }
+  await scenario.play("wait 2");
+  const stalled = scenario.readCondition("Stalled");
+  expect(stalled?.["status"] === "True" ? stalled["reason"] : undefined).toBe(reason);
+});
+
 test("a resize is not rolled back because the quorum fails after the stop", async () => {
   const scenario = await StartScenario.start("template");
   await scenario.play(`${RESIZE}; wait 2`);

@@ -13,6 +13,7 @@ import { findOwnerSide, findRunningSide, hasLiveInstance, isSideDown, isStopRequ
 import { findCondition, isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { isNodeReady, LOSS_GRACE_MS } from "../objects/node-eligibility.ts";
+import { findQuorumFailure } from "../objects/switchover-preconditions.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findStartProblem } from "./start-check.ts";
 import { findSchedulerRefusal } from "../pair/unschedulable.ts";
@@ -155,5 +156,10 @@ function isOverdue({ observed: { nowMs } }: GuestContext, view: PairView, owner:
     return hasLasted(coldStart.since, coldStart.node === owner.node ? LOSS_GRACE_MS : CLAIM_TIMEOUT_MS);
   }
   const ready = owner.state.node && findCondition(owner.state.node, "Ready");
-  return view.primary === owner && isCold(owner) && hasLasted(ready?.lastTransitionTime, LOSS_GRACE_MS);
+  const changes = [ready, findQuorumFailure(owner.report) ?? ready];
+  return (
+    view.primary === owner &&
+    isCold(owner) &&
+    changes.every((each) => hasLasted(each?.lastTransitionTime, LOSS_GRACE_MS))
+  );
 }
