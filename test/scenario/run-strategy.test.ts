@@ -104,12 +104,12 @@ describe("a VM that powers itself off", () => {
   });
 });
 
-test("a stopped VM that is protected as Stopped never boots, and is Halted afterwards", async () => {
+test("a stopped VM that is protected as Stopped never boots, and is released as Manual, like any VM that was Halted", async () => {
   await prepare({ runStrategy: "Halted" });
   const lines = await play(`${PROTECT}; spec web {"runState":"Stopped"}; wait 15`);
   expect([readState(), readVm().status?.power?.phase]).toEqual(["Stopped", "Stopped"]);
   expect(lines + (await play("delete web; wait 15"))).not.toMatch(/runs on|Warning/);
-  expect([scenario.listProtectedVms(), scenario.readVmSpec()["runStrategy"]]).toEqual([[], "Halted"]);
+  expect([scenario.listProtectedVms(), scenario.readVmSpec()["runStrategy"]]).toEqual([[], "Manual"]);
 });
 
 describe("a VM with a liveness probe", () => {
