@@ -1,5 +1,5 @@
 /**
- * `make bench JSON=FILE`: measures the figures of docs/reference/performance.md in one run on the lab. --only selects other parts.
+ * `make bench JSON=FILE`: measures the main figures of docs/reference/performance.md in one run on the lab.
  *
  *   node test/bench/main.ts [--json FILE] [--only PART,...] [--baseline RELEASE] [--quick]
  *     [--variants NAME,...] [--loads NAME,...] [--turns COUNT] [--standby-directory DIRECTORY] [--aio native|threads]
@@ -106,7 +106,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   "live-protection": measureLiveProtection,
 };
 
-/** The parts that the manual quotes. The others compare alternatives, or examine one mechanism. */
+/** The parts that users plan with. The others compare alternatives or examine one mechanism, and need --only. */
 const publishedParts = [
   ...["native-replies", "native-pages", "native-disk", "native-commits", "native-copy", "request-reply", "scan"],
   ...["takeover", "switchover", "cluster", "live-protection", "changes", "idle", "recovery-start", "vault-cost"],
