@@ -17,6 +17,9 @@ export const findUplinkFault = (
 export const findUnmetFailoverCondition = (report: PairReport | undefined): string | undefined =>
   findQuorumFailure(report) && "a response from the quorum";
 
+export const findUnmetVerification = (primary: PairReport | undefined): string | undefined =>
+  primary?.verification?.isRequired === true ? "the verification of its standby" : undefined;
+
 /** Also checks that the other node reaches the quorum, that its disks are proven, and that clients can reach the guest there. */
 export function findUnmetSwitchoverCondition(
   primary: PairReport | undefined,
@@ -26,7 +29,7 @@ export function findUnmetSwitchoverCondition(
   return (
     findUnmetFailoverCondition(primary) ??
     findUnmetFailoverCondition(standby) ??
-    (primary?.verification?.isRequired === true ? "the verification of its standby" : undefined) ??
+    findUnmetVerification(primary) ??
     (fault && `a working uplink on ${fault.node} (${fault.message})`)
   );
 }

@@ -8,6 +8,7 @@ import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import type { Vmi } from "../objects/cluster-objects.ts";
 import { summarizePair } from "../objects/pair-summary.ts";
+import { findUnmetVerification } from "../objects/switchover-preconditions.ts";
 import { areAgentsUpgrading, findPodNetworkBlocker } from "./volume-move.ts";
 import { findHookImage } from "./side-template.ts";
 import type { WorkRequest } from "../pair/planned-work.ts";
@@ -58,7 +59,7 @@ function findUnmetRenewalCondition(observed: Observed, view: PairView): string |
     return "the upgrade of the agents";
   }
   // A new VMI keeps the standby's disks, so the verification would start again, and they would be stale for longer.
-  return view.primary?.report?.verification?.isRequired === true ? "the verification of its standby" : undefined;
+  return findUnmetVerification(view.primary?.report);
 }
 
 function planStandbyRenewal(observed: Observed, { node, vmi }: PairSide): Renewal | undefined {
