@@ -9,8 +9,9 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
 import { clientClockMs } from "../lab/clients/client-session.ts";
 import { listGuestArguments, qemuBinary } from "../lab/guests.ts";
+import { RELAX_CONNTRACK } from "../lab/host-firewall.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
-import { otherHost, type PairHost, type PlacedGuest } from "../lab/placement.ts";
+import { otherHost, type PairHost, pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import type { Bench } from "./bench.ts";
 import { listLoads, type LoadName, measureMoves, restSeconds } from "./moves.ts";
 import type { Interval } from "./samples.ts";
@@ -26,6 +27,8 @@ type Running = { readonly host: PairHost; readonly qemu: ChildProcess; readonly 
 /** The longest client wait in each of `times` migrations, in milliseconds, by load. */
 export function measureMigrations(bench: Bench, times: number): Promise<ReadonlyMap<LoadName, readonly number[]>> {
   return withLab({ log: bench.log }, async (lab) => {
+    // No agent runs here. Without its setting, the clients would wait for the next move whenever the VM returns to a host.
+    pairHosts.forEach((host) => lab.run(host, RELAX_CONNTRACK.split(" ")));
     const guest = bench.place(lab, "busybox", "migrant");
     let running = await startOn(lab, guest, "a");
     await bench.waitForServices(lab, guest);

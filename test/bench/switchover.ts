@@ -20,8 +20,7 @@ import { compareNative, takeTurns } from "./native-guest.ts";
 import type { Interval } from "./samples.ts";
 import { quantilesOf, type BenchResult } from "./row.ts";
 
-const switchoversCount = 30;
-const migrationsCount = 15;
+const movesCount = 15;
 const switchoverTimeoutMs = 30_000;
 const protectTimeoutMs = 120_000;
 const targetMs = 250;
@@ -33,13 +32,13 @@ const warmUpMs = 1_500;
 const reference = "0.2.0";
 
 export async function measureSwitchovers(bench: Bench): Promise<BenchResult[]> {
-  const unprotectedGaps = await measureMigrations(bench, bench.count(migrationsCount));
+  const unprotectedGaps = await measureMigrations(bench, bench.count(movesCount));
   return withLab({ log: bench.log }, async (lab) => {
     const guest = bench.place(lab, "busybox", guestName);
     const cluster = await bench.protect(lab, [guest]);
     const results: BenchResult[] = [];
     for (const load of listLoads()) {
-      const options = { lab, guest, times: bench.count(switchoversCount), load };
+      const options = { lab, guest, times: bench.count(movesCount), load };
       const { moves, gaps, repliesCount } = await measureMoves(options, async () => {
         await cluster.waitUntilProtected(protectTimeoutMs);
         await sleep(bench.durationMs(restSeconds));
