@@ -6,7 +6,7 @@
  *
  * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
- * --baseline names the release or commit that the parts `baseline` and `vault-cost` compare this checkout with.
+ * --baseline names the release or commit that the parts `baseline` (0.1.0) and `vault-cost` (0.3.0) compare this checkout with.
  * The flags of the second line are for the parts `native-disk` and `native-commits` (native-disk.ts).
  * --quick shortens everything to test the benchmark itself; its results are meaningless.
  */
@@ -61,7 +61,7 @@ import { measureWriteIops } from "./write-iops.ts";
 const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> = {
   "request-reply": measureRequestReply,
   database: measureDatabase,
-  baseline: (bench) => compareWithBaseline(bench, flags.baseline),
+  baseline: (bench) => compareWithBaseline(bench, flags.baseline ?? "0.1.0"),
   "native-replies": measureNativeReplies,
   "native-uefi": measureNativeUefi,
   "native-pages": measureNativePages,
@@ -95,7 +95,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   "recovery-resume": measureRecoveryResume,
   "recovery-start": measureRecoveryStart,
   "vault-store": measureVaultStore,
-  "vault-cost": (bench) => measureVaultCost(bench, flags.baseline),
+  "vault-cost": (bench) => measureVaultCost(bench, flags.baseline ?? "0.3.0"),
   watchdog: measureWatchdog,
   monitoring: measureMonitoring,
   "monitoring-turns": measureMonitoringTurns,
@@ -117,7 +117,7 @@ const { values: flags } = parseArgs({
   options: {
     json: { type: "string", default: "build/bench.json" },
     only: { type: "string", default: "" },
-    baseline: { type: "string", default: "0.1.0" },
+    baseline: { type: "string" },
     variants: { type: "string" },
     loads: { type: "string" },
     turns: { type: "string" },
