@@ -293,6 +293,7 @@ class Harness {
       "--max-semi-space-size=4",
       ...[join(root, "src/main/operator.ts"), `--namespace=${systemNamespace}`, "--hook-image=twinrun/hook:bench"],
       ...[`--identity=operator-${this.#startsCount}`, `--kubeconfig=${this.#plane.kubeconfigPath}`, "--log-level=warn"],
+      "--max-replicas-per-node=0",
       `--metrics=127.0.0.1:${this.#port}`,
       ...[`--cert=${certPath}`, `--key=${keyPath}`, `--ca=${caPath}`],
     ];

@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { sleep } from "../telemetry/sleep.ts";
 import { WorkQueue, type WorkQueueOptions } from "./work-queue.ts";
@@ -78,6 +79,15 @@ describe("the work queue", () => {
     queue.add("now");
     await until(() => worked.length === 2);
     expect(worked).toEqual(["now", "late"]);
+  });
+
+  test("a backlog of runs without I/O does not block timers, such as the renewal of the leader's Lease", async () => {
+    const queue = open({ work: async () => undefined });
+    Array.from({ length: 2_000 }, (_, index) => queue.add(`key-${index}`));
+    queue.start();
+    await nextTurn();
+    expect(queue.waitingCount).toBeGreaterThan(1_900);
+    await until(() => queue.waitingCount === 0);
   });
 
   test("stop aborts the runs, waits for them and starts no more", async () => {

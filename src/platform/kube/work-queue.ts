@@ -4,6 +4,7 @@
  * See {@link QueueState} for the invariants. A run that throws is retried with exponential backoff. Stopping aborts the
  * runs' signal and waits for them.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Clock, monotonicClock } from "../telemetry/clock.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
 import { type Backoff, QueueState, type WorkOutcome } from "./queue-state.ts";
@@ -125,5 +126,7 @@ export class WorkQueue {
       this.#log.warn({ object: key, error: failure, delayMs }, "reconcile failed; retrying");
     }
     this.#options.onFinished?.({ key, durationMs: nowMs - startedAtMs, isFailed });
+    // Runs without I/O would follow each other as microtasks. A long backlog would then block watches and the Lease's renewal.
+    await nextTurn();
   }
 }
