@@ -358,6 +358,16 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     }
   });
 
+  test("gives probes that need CPU time more than the default second, so that a busy node loses no healthy pod", () => {
+    const hurried = listPodSpecs(renderChart(optionalParts)).filter(({ spec }) =>
+      spec.containers
+        .flatMap((container) => Object.entries(container).filter(([field]) => field.endsWith("Probe")))
+        .map(([, probe]) => probe as { tcpSocket?: unknown; timeoutSeconds?: number })
+        .some(({ tcpSocket, timeoutSeconds = 1 }) => tcpSocket === undefined && timeoutSeconds < 4),
+    );
+    expect(hurried.map(({ name }) => name)).toEqual([]);
+  });
+
   test("names images by digest where one is given", () => {
     const digest = `sha256:${"a".repeat(64)}`;
     const objects = renderChart({ image: { digest }, hook: { image: { digest } } });

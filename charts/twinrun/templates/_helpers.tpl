@@ -165,6 +165,8 @@ IPv6), because a DNS failure would make the sender appear lost.
 {{/* Health probe on a file that the process touches (src/platform/telemetry/health-files.ts). Takes the file name. */}}
 {{- define "twinrun.probe" -}}
 exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/{{ . }} -mmin -1)"'] }
+{{- /* On a busy node, the container runtime needs more than the default second to start the command. */}}
+timeoutSeconds: 9
 {{- end -}}
 
 {{/* The operator's settings for probers (src/monitoring/api/prober-settings.ts); empty if probing is off. Takes the root. */}}

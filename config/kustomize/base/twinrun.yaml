@@ -8378,8 +8378,10 @@ spec:
             - { name: quorum, containerPort: 7000 }
           readinessProbe:
             exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/ready -mmin -1)"'] }
+            timeoutSeconds: 9
           livenessProbe:
             exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/alive -mmin -1)"'] }
+            timeoutSeconds: 9
             periodSeconds: 30
           resources:
             limits:

@@ -149,6 +149,7 @@ spec:
           readinessProbe:
             httpGet: { path: /healthz, port: https, scheme: HTTPS }
             periodSeconds: 5
+            timeoutSeconds: 4
           livenessProbe:
             httpGet: { path: /healthz, port: https, scheme: HTTPS }
             periodSeconds: 20
