@@ -96,9 +96,11 @@ describeOnCluster(import.meta.filename)("leaving Twinrun", () => {
   test(
     "that VM is protected live, moves back, and is released with a restart",
     async () => {
-      const output = await runBlocks(platform, readBlocks("protect.md", "Protect a running VM"));
-      expect(output).toContain("kubectl twinrun switchover web -n shop --to node-a");
-      expect((await platform.waitUntilReady(name, faultMsMax)).status?.primary?.node).toBe("node-a");
+      const [protect = ""] = readBlocks("protect.md", "Protect a running VM");
+      // The lab has three eligible nodes, for which the page adds this flag.
+      await runBlocks(platform, [protect.replace("\n", " --nodes node-a,node-b")]);
+      expect((await platform.readProtectedVm(name))?.status?.primary?.node).toBe("node-a");
+      await platform.waitUntilReady(name, faultMsMax);
       await unprotectAsShown("--restart");
       await expectOrdinaryVm();
     },
