@@ -4,14 +4,14 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { execSync, spawnSync } from "node:child_process";
-import { mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { checkout } from "../../../config/release/version.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { mergeJson, readObject, readObjects } from "../../../src/lib/json-merge.ts";
 import { Cluster } from "../../../src/platform/kube/cluster.ts";
-import { extractCommit } from "../../e2e/releases.ts";
+import { buildSourceTree } from "../../e2e/releases.ts";
 import { addNode } from "../../fixtures/cluster/cluster-node.ts";
 import { VaultBench } from "../../fixtures/recovery/vault-bench.ts";
 import { type ControlPlane, startControlPlane } from "../../lab/kubernetes/control-plane.ts";
@@ -199,9 +199,7 @@ describeWith(["etcd", "kube-apiserver", "helm", "kubectl"], import.meta.filename
     beforeAll(async () => {
       await startCluster();
       const tree = join(bench.directory, version);
-      mkdirSync(tree);
-      extractCommit(version, tree, "charts", "src", "package.json");
-      symlinkSync(join(checkout, "node_modules"), join(tree, "node_modules"));
+      buildSourceTree(version, tree);
       earlier = await deploy(tree, values);
       await createOperatorPod(earlier);
       recorded = await observe(earlier, "before");
