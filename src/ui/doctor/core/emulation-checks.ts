@@ -1,4 +1,4 @@
-/** Emulation check: warns of a QEMU bug that aborts multi-vCPU guests during boot (docs/reference/compatibility.md). */
+/** Emulation check: warns of a QEMU bug that aborts or hangs multi-vCPU guests during boot (docs/reference/compatibility.md). */
 import { valueOr } from "../../../lib/known.ts";
 import { readHardware } from "../../../cluster/core/objects/vm-hardware.ts";
 import { type ClusterFacts, findGuestTemplate, type GuestFacts } from "./facts.ts";
@@ -12,7 +12,7 @@ export function checkEmulation({ kubevirts }: ClusterFacts, guest: GuestFacts): 
     ? [
         warning(
           "Emulation",
-          `KubeVirt emulates on nodes without KVM, and there QEMU can abort while a VM with ${cpus} CPUs boots`,
+          `KubeVirt emulates on nodes without KVM, and there QEMU can abort or hang while a VM with ${cpus} CPUs boots`,
           "give the VM one CPU; ignore this if its nodes have KVM",
         ),
       ]
