@@ -108,8 +108,11 @@ export function buildMachine(options: Omit<ManifestOptions, "placement">): KubeO
 
 const storage = { first: { storageClassName: "lab-local" }, second: { storageClassName: "lab-local" } };
 
+/** Under QEMU 10's emulation a CPU can hang while another configures PCI devices, so init.sh starts the others afterwards. */
+const busyboxOptions = "rdinit=/init maxcpus=1";
+
 function formatKernelArguments({ kind, address, isVerbose = false, role }: Omit<ManifestOptions, "placement">): string {
-  const root = kind === "debian" ? "root=/dev/vda rw fsck.mode=skip net.ifnames=1" : "rdinit=/init";
+  const root = kind === "debian" ? "root=/dev/vda rw fsck.mode=skip net.ifnames=1" : busyboxOptions;
   const more = role === undefined ? "" : ` ${role}`;
   return `console=ttyS0 ${isVerbose ? "" : "quiet "}${kernelOptions} ${root} twinrun.ip=${address}/24${more}`;
 }

@@ -1,5 +1,7 @@
 /** `kubectl twinrun resize` beyond the acceptance suite: a rollback, and block volumes. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
+import { mergeJson } from "../../../src/lib/json-merge.ts";
+import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { formatDial, queryGuest } from "../../lab/guest-commands.ts";
 import { guestPorts } from "../../lab/guests.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
@@ -57,7 +59,8 @@ describeOnCluster(import.meta.filename)("resize", () => {
   test(
     "a VM that fits on no node comes back with its previous hardware",
     async () => {
-      await platform.apply(buildMachine(adopted));
+      // A VM that starts before it is protected may get its volume on the third node.
+      await platform.apply(mergeJson(buildMachine(adopted), { spec: { runStrategy: "Halted" } }) as KubeObject);
       await platform.apply(buildProtection(adopted));
       await platform.waitUntilReady(adopted.name, faultMsMax / 2);
       await run("resize adopted --cpus 2 --memory 160Mi --add-disk data=64Mi --nic second=lan --restart now");

@@ -48,6 +48,10 @@ for argument in $(cat /proc/cmdline); do
   esac
 done
 sed 1,/virtio_net/d /modules/order | load
+# With maxcpus=1 the other CPUs start here, after the drivers have configured their PCI devices.
+for state in /sys/devices/system/cpu/cpu*/online; do
+  grep -qs 0 "$state" && echo 1 >"$state"
+done
 [ -n "$rereads" ] && reread "$rereads" &
 [ -n "$is_ledger" ] && nc -ll -p 7700 -e /bin/serve-synced.sh 0 &
 
