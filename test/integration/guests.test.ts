@@ -33,8 +33,7 @@ const variants: readonly Variant[] = [
   { name: "full comparison as its tracker", options: { tracker: "comparison" } },
   {
     name: "UEFI and its variables",
-    // OVMF crashes with less memory.
-    request: { firmware: present(firmware[0], "OVMF"), options: { memoryMiB: 256 } },
+    request: { firmware: present(firmware[0], "OVMF") },
     check: expectSameVariables,
   },
 ];

@@ -72,6 +72,9 @@ export function placeGuest(lab: Lab, request: GuestRequest, firstHost: PairHost)
   return { name, kind, index, address: guestAddress(index), specs };
 }
 
+/** With 128 MiB some boots crash in the firmware before Linux starts. */
+const UEFI_MEMORY_MIB = 256;
+
 function specifyGuest(lab: Lab, request: GuestRequest, host: PairHost): GuestSpec {
   const { name, kind, image, index, nicsCount = 1, disksCount = 1, options = {}, firmware } = request;
   const directory = join(lab.diskDirectory(host), name);
@@ -99,6 +102,7 @@ function specifyGuest(lab: Lab, request: GuestRequest, host: PairHost): GuestSpe
     serialLog: join(lab.logDirectory, `${name}-${host}.serial`),
     options: {
       ...defaultOptions[kind],
+      ...(firmware === undefined ? {} : { memoryMiB: Math.max(defaultOptions[kind].memoryMiB, UEFI_MEMORY_MIB) }),
       ...options,
       ...(firmware === undefined ? {} : { firmware: { code: firmware.code, variables } }),
     },
