@@ -58,7 +58,7 @@ const firmware = { code: "/usr/share/OVMF/OVMF_CODE_4M.fd", variables: "/usr/sha
         });
         expect(await scenario.readOutcome()).toMatchObject({ phase: "Moved" });
       },
-      { firmware, hasOwnQemu: true },
+      { firmware },
     ),
   5 * MIGRATION_TIMEOUT_MS,
 );
