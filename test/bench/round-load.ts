@@ -41,6 +41,7 @@ const guests = Array.from({ length: MONITORED_COUNT }, (_, at): ProbedGuest => {
     primary,
     standby,
     isInSync: true,
+    hasDurableCommits: true,
   };
 });
 const names = guests.map(({ name }) => name);

@@ -73,7 +73,7 @@ const isHealthy = (vm: ProtectedVm): boolean =>
 export type DatabaseLocation = { readonly node: string; readonly volume: string };
 /** The slowdowns of both guests. */
 export type Findings = { readonly database: Slowdown; readonly shop: Slowdown };
-/** The median time of an order in milliseconds: before the disk is slow, while it is, and after the remedy. */
+/** The median time of an order in milliseconds: before the disk is slow, while it is, and after its repair. */
 export type OrderTimes = { readonly beforeMs: number; readonly duringMs: number; readonly afterMs: number };
 
 type Instance = KubeObject & {
@@ -118,6 +118,13 @@ export class MonitoredShop {
     };
   }
 
+  /** Resolves when the database's slowdown is attributed to its standby's disk. */
+  async waitUntilStandbyIsSlow(): Promise<Slowdown> {
+    const isFound = (vm: ProtectedVm): boolean => activeSlowdownOf(vm)?.causes.join() === "StandbyDisk";
+    const vm = await this.#cluster.waitForProtectedVm(database, isFound, WAIT_MS_MAX);
+    return present(activeSlowdownOf(vm), "the database is slow");
+  }
+
   /** The median time of a customer's orders, in milliseconds. Throws if an order is not stored. */
   async measureOrders(): Promise<number> {
     const options = { host: addresses.shop, requestsMax: ORDERS_COUNT, thinkMs: 500 };
@@ -160,12 +167,34 @@ export function checkFindings(found: Findings, { node, volume }: DatabaseLocatio
   ];
 }
 
+/** Checks the diagnosis after the switchover, when durable commits wait for the slow disk on the standby. */
+export function checkStandbyFinding(
+  before: Findings,
+  found: Slowdown,
+  { node, volume }: DatabaseLocation,
+): readonly Check[] {
+  return [
+    {
+      description: "the remedy said that commits would still wait for the slow disk",
+      isMet: before.database.remedy?.says.includes("every commit still waits") === true,
+      observed: JSON.stringify(before.database.remedy),
+    },
+    {
+      description: `after the switchover, the diagnosis names volume ${volume} on ${node}, and offers no switchover back`,
+      isMet:
+        found.says.includes(`${volume} on ${node}`) && found.remedy !== undefined && found.remedy.command === undefined,
+      observed: `${found.says} ${JSON.stringify(found.remedy)}`,
+    },
+  ];
+}
+
 export function checkOrders({ beforeMs, duringMs, afterMs }: OrderTimes): readonly Check[] {
-  const observed = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the remedy`;
+  const observed = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the repair`;
   return [
     { description: "the slow disk delays the customer", isMet: duringMs > Math.max(SLO_MS, 2 * beforeMs), observed },
     {
-      description: "the remedy removes two thirds of the extra latency, and an order meets the SLO again",
+      description:
+        "the switchover and the repair remove two thirds of the extra latency, and an order meets the SLO again",
       isMet: afterMs < Math.min(SLO_MS, beforeMs + (duringMs - beforeMs) / 3),
       observed,
     },

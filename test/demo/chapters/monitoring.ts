@@ -1,12 +1,13 @@
 /**
  * `make demo CHAPTER=monitoring`: probes monitor a web shop and its database. When the database's disk slows down,
- * Twinrun identifies the volume and suggests a command that restores the response time.
+ * Twinrun identifies the volume and suggests a switchover and a repair.
  */
 import {
   buildDatabase,
   buildShop,
   checkFindings,
   checkOrders,
+  checkStandbyFinding,
   database,
   MonitoredShop,
   shop,
@@ -51,16 +52,26 @@ async function run(demo: ClusterDemo): Promise<readonly Check[]> {
 
   narrator.announce("Run the command suggested in the shop's status. The disk stays slow");
   await shell.show(command);
+  const onStandby = await monitored.waitUntilStandbyIsSlow();
+  const switchedMs = await measure();
+  await shell.show(`kubectl twinrun slow ${database} ${namespaceFlag}`);
+
+  narrator.announce("Every commit still waits for the standby's disk. Repair it");
+  await shell.show(`make lab-repair-disk NODE=${location.node}`);
   const afterMs = await measure();
   await monitored.waitUntilSloMet();
   await shell.show(`kubectl twinrun slow ${namespaceFlag}`);
-  await shell.show(`make lab-repair-disk NODE=${location.node}`);
   narrator.table("Order latency (median)", [
     ["before", `${beforeMs} ms`],
     ["with the slow disk", `${duringMs} ms`],
-    ["after the remedy", `${afterMs} ms`],
+    ["after the switchover", `${switchedMs} ms`],
+    ["after the repair", `${afterMs} ms`],
   ]);
-  return [...checkFindings(found, location), ...checkOrders({ beforeMs, duringMs, afterMs })];
+  return [
+    ...checkFindings(found, location),
+    ...checkStandbyFinding(found, onStandby, location),
+    ...checkOrders({ beforeMs, duringMs, afterMs }),
+  ];
 }
 
 await runChapter(run, formatProtectedVmDeletion(tenantNamespace, shop, database));

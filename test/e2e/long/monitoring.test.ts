@@ -13,6 +13,7 @@ import {
   buildDatabase,
   buildShop,
   checkFindings,
+  checkStandbyFinding,
   database,
   type DatabaseLocation,
   type Findings,
@@ -22,7 +23,7 @@ import {
   shop,
 } from "../monitored-shop.ts";
 import { findLeader, scrapeLeader } from "../operator-metrics.ts";
-import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { isReady, type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { component } from "../cluster-faults.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
@@ -183,9 +184,19 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expectAll(checkFindings(found, place));
   });
 
-  scenario("the offered command helps, although the disk stays slow", async () => {
+  scenario("after the offered command, durable commits still wait for the slow disk, as announced", async () => {
     const command = present(slow.found.shop.remedy?.command, "a command");
     await twinrun(platform, ...command.split(" ").slice(2));
+    expectAll(checkStandbyFinding(slow.found, await monitored.waitUntilStandbyIsSlow(), place));
+  });
+
+  scenario("without durable commits the switchover suffices, although the disk stays slow", async () => {
+    const patch = JSON.stringify({ spec: { checkpoint: { durableCommits: false } } });
+    await kubectl(platform, "patch", "protectedvm", database, "--type", "merge", "--patch", patch, ...inNamespace);
+    await platform.waitForProtectedVm(
+      database,
+      (vm) => isReady(vm) && vm.status?.replicas?.every(({ content }) => content?.hasAllCommits !== true) === true,
+    );
     const { beforeMs, duringMs } = slow;
     expect(duringMs).toBeGreaterThan(Math.max(SLO_MS, 2 * beforeMs));
     await waitUntil(async () => (await monitored.measureOrders()) < beforeMs + (duringMs - beforeMs) / 3);

@@ -57,7 +57,7 @@ export function filterAssigned(response: unknown, assignment: ProbeAssignment): 
 
 export function encodeGuestRound(responses: GuestResponses): MonitoringRound {
   const { guest, response, dependencies, findService, changes } = responses;
-  const { namespace, name, mode, spec, isInSync } = guest;
+  const { namespace, name, mode, spec, isInSync, hasDurableCommits } = guest;
   const problems = listServices(guest).flatMap((service) => {
     const found = findService(service);
     return "problem" in found ? [[service, truncateProblem(found.problem)] as const] : [];
@@ -72,6 +72,7 @@ export function encodeGuestRound(responses: GuestResponses): MonitoringRound {
     primary: encodeMeasured(guest, guest.primary, responses.primary),
     standby: encodeMeasured(guest, guest.standby, responses.standby),
     isInSync,
+    hasDurableCommits,
     dependencies,
     serviceProblems: Object.fromEntries(problems),
     changes,

@@ -26,6 +26,16 @@ test.each<[string, ShopOptions, string | undefined]>([
   expect(viewShop(options, known).target?.address).toBe(address);
 });
 
+test("a guest has durable commits if its standby has all commits", () => {
+  const content = { state: "Consistent", hasAllCommits: true, volumes: [] };
+  const on = (node: string): ShopOptions => ({ status: { replicas: [{ node, content }] } });
+  expect([on("node-b"), on("node-a"), {}].map((each) => viewShop(each).hasDurableCommits)).toEqual([
+    true,
+    false,
+    false,
+  ]);
+});
+
 test("addresses that no guest can have are ignored", () => {
   const none = [
     "127.0.0.1",

@@ -46,6 +46,7 @@ export type ProbedGuest = {
   readonly primary: ProbedSide | undefined;
   readonly standby: ProbedSide | undefined;
   readonly isInSync: boolean;
+  readonly hasDurableCommits: boolean;
   /** The last known address; it is kept also while the guest is not probed. */
   readonly target: ProbeTarget | undefined;
   /** The reason that the guest is not being probed, with the remedy. */
@@ -80,9 +81,13 @@ export function viewProbedGuest(facts: ProbedFacts): ProbedGuest {
     primary: primary && encodeProbedSide(primary),
     standby: standby && encodeProbedSide(standby),
     isInSync: isTrue(status.conditions, "InSync"),
+    hasDurableCommits: hasDurableStandby(facts.protectedVm),
     ...viewConnectivity(facts, primary, sides),
   };
 }
+
+const hasDurableStandby = ({ status }: ProbedVm): boolean =>
+  status?.replicas?.find(({ node }) => node === status.standby?.node)?.content?.hasAllCommits === true;
 
 /** Derives network and address from the guest's VMIs. The primary's VMI takes precedence. */
 function viewConnectivity(

@@ -12,6 +12,8 @@ const find = (slow: Conditions, options?: Options, usual: Conditions = {}): Slow
 const SLOW_DISK = { latencyMs: 280, diskMs: 83 };
 const STARVED_QEMU = { latencyMs: 140, vcpuWait: 0.8, mainLoopWait: 0.16, diskMs: 12, stopMs: 9, holdMs: 21 };
 const LATE_ACK = { latencyMs: 240, holdMs: 214, acknowledgeMs: 208 };
+const DURABLE: Options = { alter: (round) => ({ ...round, hasDurableCommits: true }) };
+const DURABLE_MIRROR: Options = { ...DURABLE, mode: "HighAvailability" };
 const BUSY = { latencyMs: 200, vcpuRun: 0.9, vcpuWait: 0.04 };
 
 describe("each layer", () => {
@@ -209,6 +211,19 @@ describe("a symptom is charged to its cause", () => {
     expect(find({ ...LATE_ACK, standbyDiskMs: 10 }).causes).toEqual(["ReplicationLink"]);
   });
 
+  test("with durable commits a reply waits for the standby's disk, even if that keeps up", () => {
+    const usual = { standbyDiskMs: 4, requestsPerSecond: 2 };
+    const slow = { latencyMs: 130, standbyDiskMs: 34 };
+    const shares = [{ layer: "StandbyDisk", ms: expect.closeTo(90, 0), subject: "volume orders-data on node-b" }];
+    expect(find({ ...slow, holdMs: 104, acknowledgeMs: 98 }, DURABLE, usual).shares).toEqual(shares);
+    expect(find(slow, DURABLE_MIRROR, usual).shares).toEqual(shares);
+  });
+
+  test("with durable commits a slow link is not the standby's disk", () => {
+    expect(find(LATE_ACK, DURABLE).causes).toEqual(["ReplicationLink"]);
+    expect(find({ latencyMs: 140, rttMs: 100.5 }, DURABLE_MIRROR).causes).toEqual(["ReplicationLink"]);
+  });
+
   test.each([
     { what: "completes nothing", counters: () => ({ count: 3_600, ms: 7_200 }) },
     {
@@ -254,6 +269,10 @@ describe("the remedy", () => {
       command,
     });
     expect(find(SLOW_DISK, { mode: "HighAvailability" }).remedy?.says).toEqual(textWith());
+  });
+
+  test.each([DURABLE, DURABLE_MIRROR])("with durable commits promises no faster commits (%#)", (options) => {
+    expect(find(SLOW_DISK, options).remedy).toEqual({ says: textWith("every commit"), command });
   });
 
   test("for a contended node is a switchover to one that is not", () => {

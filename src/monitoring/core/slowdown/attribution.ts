@@ -18,6 +18,7 @@ import {
   waitedMsOf,
   hasCpuWaitIncreased,
 } from "./cpu-wait-time.ts";
+import { claimConfirmation } from "./standby-time.ts";
 import { type Comparison, fitParts, growthOf, type TimePart, totalMsOf } from "./time-parts.ts";
 
 export type LayerShare = TimePart & { readonly layer: Layer };
@@ -66,6 +67,7 @@ function listPossibleDelays(comparison: Comparison): readonly TimePart[] {
     ...chargeQemuWait(comparison, mainLoopMs),
     // A starved engine sees a response late, and with the shim of an earlier release the hold counts only from then on.
     chargeEngineWait(comparison, "primary", now.roundTripsCount * starvedMsOf(comparison, "primary")),
+    ...claimConfirmation(comparison),
   ];
 }
 

@@ -3,7 +3,7 @@ import { inGuestMsOf, splitDiskRequests } from "./disk-time.ts";
 import type { CheckpointCosts } from "./layer-costs.ts";
 import { pagesFactorOf } from "./guest-load.ts";
 import { chargeEngineWait, chargeQemuWait, slowdownFactorOf, starvedMsOf } from "./cpu-wait-time.ts";
-import { chargeLink, claimBacklog, isRemainderDueToLink } from "./standby-time.ts";
+import { chargeLink, claimBacklog, claimCommits, isRemainderDueToLink } from "./standby-time.ts";
 import {
   type Claims,
   type Comparison,
@@ -41,6 +41,7 @@ function splitAcknowledgement(comparison: Comparison, { now, before }: Checkpoin
     { layer: "GuestMemory", ms: (before.acknowledgeMs ?? 0) * (pagesFactorOf(comparison) - 1) },
     chargeEngineWait(comparison, "standby", starvedMsOf(comparison, "standby")),
     chargeLink(comparison, growthOf(comparison.now.rttMs, comparison.before.rttMs)),
+    ...claimCommits(comparison, now.perMs),
     ...claimBacklog(comparison),
     chargeLink(comparison, isRemainderDueToLink(comparison) ? Infinity : 0),
   ]);

@@ -39,6 +39,8 @@ export type MonitoringRound = {
   readonly standby?: MeasuredSide | undefined;
   /** True if a switchover is possible now. */
   readonly isInSync: boolean;
+  /** True if responses wait until the standby has synced the guest's flushes. */
+  readonly hasDurableCommits?: boolean;
   /** The newest findings for the ProtectedVMs of `dependsOn`, by their names; absent for one that is missing or has no probes. */
   readonly dependencies: Readonly<Record<string, MonitoringStatus | undefined>>;
   /** The reason that a Service of `dependsOn` is not probed, by its name. */

@@ -109,6 +109,7 @@ function compare({ window, healthy }: Evidence, round: MonitoringRound): Compari
     before: healthy === undefined ? idealCostsOf(now) : usual,
     isOutputBuffered: round.mode === "FaultTolerant",
     hasStandby: round.isInSync || round.standby !== undefined,
+    hasDurableCommits: round.hasDurableCommits === true,
   };
 }
 

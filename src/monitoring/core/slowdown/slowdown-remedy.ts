@@ -26,6 +26,16 @@ function offerSwitchover(round: MonitoringRound, message: string, fallback: stri
     : { says: `${fallback} A switchover has to wait until the standby is in sync.` };
 }
 
+/** After a switchover, the slow disk is the standby's. */
+function describeRemainingDelay({ mode, hasDurableCommits }: MonitoringRound): string {
+  if (hasDurableCommits === true) {
+    return "That helps reads, but every commit still waits for the slow disk: repair it, or move that replica to other storage.";
+  }
+  return mode === "FaultTolerant"
+    ? "The slow disk is then the standby's, and still delays responses if it cannot keep up with the writes."
+    : "That helps reads; writes are mirrored, and may still wait for the slow disk.";
+}
+
 function remedyDisk(share: LayerShare, { round, now }: RemedyContext): Remedy {
   const [onPrimary, onStandby] = [now.primary, now.standby].map(({ disks }) => disks?.get(share.disk ?? ""));
   const standbyNode = nodeNameOf(round, "standby");
@@ -38,12 +48,8 @@ function remedyDisk(share: LayerShare, { round, now }: RemedyContext): Remedy {
       says: `${fix} Moving does not help: the disk of ${standbyNode} takes ${formatLatencyMs(onStandby.ms)} ms.`,
     };
   }
-  const caveat =
-    round.mode === "FaultTolerant"
-      ? "The slow disk is then the standby's, and still delays responses if it cannot keep up with the writes."
-      : "That helps reads; writes are mirrored, and may still wait for the slow disk.";
   const moves = `A switchover moves ${round.name} to ${standbyNode}, whose disk responds in ${formatLatencyMs(onStandby.ms)} ms.`;
-  return offerSwitchover(round, `${moves} ${caveat}`, fix);
+  return offerSwitchover(round, `${moves} ${describeRemainingDelay(round)}`, fix);
 }
 
 function remedyCpu({ round, now }: RemedyContext): Remedy {

@@ -1,6 +1,6 @@
 /** Attribution of a late acknowledgement to the standby's engine, its disk, or the link. */
 import type { Layer } from "../../../api/monitoring-status.ts";
-import type { LayerCosts } from "./layer-costs.ts";
+import type { DiskLoad, LayerCosts } from "./layer-costs.ts";
 import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
 
 function countResyncs({ primary, standby }: LayerCosts): number | undefined {
@@ -42,12 +42,32 @@ export const isRemainderDueToLink = (comparison: Comparison): boolean =>
 /** Utilization above which a disk has a backlog. */
 const BACKLOGGED = 0.5;
 
+function listSlowerDisks({ now, before }: Comparison): readonly (DiskLoad & { disk: string; addedMs: number })[] {
+  return [...(now.standby.disks ?? [])].flatMap(([disk, load]) => {
+    const usualMs = before.standby.disks?.get(disk)?.ms ?? load.ms;
+    return load.ms > 2 * usualMs ? [{ ...load, disk, addedMs: load.ms - usualMs }] : [];
+  });
+}
+
+/** In FaultTolerant a standby whose disk has a backlog stops reading from the link for as long as it takes. */
+export const claimBacklog = (comparison: Comparison): readonly TimePart[] =>
+  listSlowerDisks(comparison)
+    .filter(({ ms, perMs }) => ms * perMs >= BACKLOGGED)
+    .map(({ disk }) => ({ layer: "StandbyDisk", disk, ms: Infinity }));
+
 /**
- * In FaultTolerant the standby acknowledges before it writes. Its disk delays nothing until it has a backlog, and then the standby
- * stops reading from the link for as long as it takes.
+ * With durable commits the standby syncs before it acknowledges, so even a disk that keeps up delays responses. Its added time is
+ * divided among the checkpoints or requests that wait for it, which occur at the rate `waitsPerMs`.
  */
-export function claimBacklog({ now, before }: Comparison): readonly TimePart[] {
-  return [...(now.standby.disks ?? [])]
-    .filter(([id, { ms, perMs }]) => ms * perMs >= BACKLOGGED && ms > 2 * (before.standby.disks?.get(id)?.ms ?? ms))
-    .map(([disk]) => ({ layer: "StandbyDisk", disk, ms: Infinity }));
+export const claimCommits = (comparison: Comparison, waitsPerMs: number): readonly TimePart[] =>
+  (comparison.hasDurableCommits && waitsPerMs > 0 ? listSlowerDisks(comparison) : []).map(
+    ({ disk, addedMs, perMs }) => ({ layer: "StandbyDisk", disk, ms: (addedMs * perMs) / waitsPerMs }),
+  );
+
+/** In HighAvailability with durable commits, a response waits for the standby after its writes. No engine measures that wait. */
+export function claimConfirmation(comparison: Comparison): readonly TimePart[] {
+  const { now, before, hasDurableCommits, isOutputBuffered } = comparison;
+  return hasDurableCommits && !isOutputBuffered
+    ? [chargeLink(comparison, growthOf(now.rttMs, before.rttMs)), ...claimCommits(comparison, now.requestsPerMs)]
+    : [];
 }

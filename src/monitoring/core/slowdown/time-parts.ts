@@ -24,6 +24,8 @@ export type Comparison = {
   /** True if output is buffered, as in FaultTolerant. Otherwise disk writes wait for the standby. */
   readonly isOutputBuffered: boolean;
   readonly hasStandby: boolean;
+  /** True if responses wait until the standby has synced the guest's flushes, in either mode. */
+  readonly hasDurableCommits: boolean;
 };
 
 /** The increase of a value: never negative, and 0 if unknown. */
