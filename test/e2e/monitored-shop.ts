@@ -16,7 +16,7 @@ export const database = "database";
 const addresses = { shop: "10.77.0.61", database: "10.77.0.62" };
 
 /** Far above an emulated guest's latency on a busy host, and below that with a saturated disk. */
-export const SLO_MS = 700;
+const SLO_MS = 700;
 const objective = { latencyMs: SLO_MS, percent: 80 };
 const network = { attachment: podAttachment };
 /** A host that stalls for a second must not cause a takeover, which would restart the measurement. */

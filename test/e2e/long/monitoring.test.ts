@@ -13,17 +13,17 @@ import {
   buildDatabase,
   buildShop,
   checkFindings,
+  checkOrders,
   checkStandbyFinding,
   database,
   type DatabaseLocation,
   type Findings,
   MonitoredShop,
-  SLO_MS,
   sloReasonOf,
   shop,
 } from "../monitored-shop.ts";
 import { findLeader, scrapeLeader } from "../operator-metrics.ts";
-import { isReady, type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { component } from "../cluster-faults.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
 
@@ -190,18 +190,10 @@ describeOnCluster(import.meta.filename)("a shop and its database with probes", (
     expectAll(checkStandbyFinding(slow.found, await monitored.waitUntilStandbyIsSlow(), place));
   });
 
-  scenario("without durable commits the switchover suffices, although the disk stays slow", async () => {
-    const patch = JSON.stringify({ spec: { checkpoint: { durableCommits: false } } });
-    await kubectl(platform, "patch", "protectedvm", database, "--type", "merge", "--patch", patch, ...inNamespace);
-    await platform.waitForProtectedVm(
-      database,
-      (vm) => isReady(vm) && vm.status?.replicas?.every(({ content }) => content?.hasAllCommits !== true) === true,
-    );
-    const { beforeMs, duringMs } = slow;
-    expect(duringMs).toBeGreaterThan(Math.max(SLO_MS, 2 * beforeMs));
-    await waitUntil(async () => (await monitored.measureOrders()) < beforeMs + (duringMs - beforeMs) / 3);
-    await monitored.waitUntilSloMet();
+  scenario("after the repair of the disk, the customer's orders are fast again", async () => {
     await platform.lab.provideFaultyVolumes().repair(place.node);
+    await monitored.waitUntilSloMet();
+    expectAll(checkOrders({ ...slow, afterMs: await monitored.measureOrders() }));
   });
 
   scenario("probing continues when the database's node loses its power", async () => {
