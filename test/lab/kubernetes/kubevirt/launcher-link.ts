@@ -30,6 +30,10 @@ const lostRounds = 200;
 /** The delay after a failed sync doubles each time, as in virt-handler's work queue. */
 const syncBackoff = { minMs: 5, maxMs: 1_000_000 };
 
+/** virt-handler sees a VMI only when it is Scheduled, so no domain starts before the API server reports the pod as running. */
+const isHandedOver = (vmi: Vmi | undefined): vmi is Vmi =>
+  vmi?.status?.phase !== undefined && !["Pending", "Scheduling"].includes(vmi.status.phase);
+
 export class LauncherLink {
   readonly #options: LinkOptions;
   #report: DomainReport | undefined;
@@ -141,7 +145,7 @@ export class LauncherLink {
     while (this.#mustSync && !this.#isStopped) {
       this.#mustSync = false;
       const vmi = this.#options.readVmi();
-      if (vmi === undefined || this.#socketPath === undefined || this.#report?.state === "ended") {
+      if (!isHandedOver(vmi) || this.#socketPath === undefined || this.#report?.state === "ended") {
         return;
       }
       await this.#syncOnce(vmi, this.#socketPath).then(
