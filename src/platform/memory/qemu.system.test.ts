@@ -30,6 +30,8 @@ let qemu: ChildProcess;
 let qmp: Qmp;
 let shim: Shim;
 
+type QmpLine = { event?: string; data?: { reason?: string }; return?: unknown; QMP?: unknown };
+
 /** Just enough of QMP for this test, without src/platform/qemu, which this folder may not use. */
 class Qmp {
   readonly events: string[] = [];
@@ -42,8 +44,11 @@ class Qmp {
     socket.on("data", (bytes: Buffer) => {
       this.#text += bytes.toString();
       for (let end = this.#text.indexOf("\n"); end >= 0; end = this.#text.indexOf("\n")) {
-        const line = JSON.parse(this.#text.slice(0, end)) as { event?: string; return?: unknown; QMP?: unknown };
+        const line = JSON.parse(this.#text.slice(0, end)) as QmpLine;
         this.#text = this.#text.slice(end + 1);
+        if (line.data?.reason === "guest-reset") {
+          continue; // SeaBIOS follows a reset with one of its own, at any time.
+        }
         if (line.event !== undefined) {
           this.events.push(line.event);
         } else if (line.QMP === undefined) {
