@@ -12,6 +12,7 @@ import {
   evaluateBoot,
   evaluateResume,
   readConsole,
+  recordReset,
   type BootCriteria,
 } from "./boot-verdict.ts";
 import { GuestAgentProbe } from "./guest-agent.ts";
@@ -95,14 +96,14 @@ type WatchContext = {
 async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }: WatchContext): Promise<BootVerdict> {
   const { plan, proof, timeoutSeconds, signal, loaded } = options;
   const agent = new GuestAgentProbe(join(plan.directory, MACHINE_FILES.agent));
-  let seen: Pick<BootObservations, "hasPanicked" | "resetsCount" | "stopReason"> = {
-    hasPanicked: false,
-    resetsCount: 0,
-  };
+  let seen: Pick<BootObservations, "hasPanicked" | "stopReason"> = { hasPanicked: false };
+  let rebootTimesMs: readonly number[] = [];
   const unsubscribe = qmp.onEvent(({ event }) => {
+    if (event === "RESET") {
+      rebootTimesMs = recordReset(rebootTimesMs, performance.now());
+    }
     seen = {
       hasPanicked: seen.hasPanicked || event === "GUEST_PANICKED",
-      resetsCount: seen.resetsCount + (event === "RESET" ? 1 : 0),
       stopReason: event === "SHUTDOWN" ? "the VM powered itself off" : seen.stopReason,
     };
   });
@@ -111,6 +112,7 @@ async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }
       const seconds = secondsSince(startedMs);
       const observed: BootObservations = {
         ...seen,
+        resetsCount: rebootTimesMs.length,
         stopReason: qmp.isOpen ? seen.stopReason : `QEMU exited: ${readRecoveryQemuLog(plan.directory)}`,
         console: readConsole(readTail(consoleLog)),
         hasAgentResponded: agent.hasResponded,

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../../test/fixtures/messages.ts";
-import { type BootObservations, evaluateBoot, readConsole, type BootCriteria } from "./boot-verdict.ts";
+import { type BootObservations, evaluateBoot, readConsole, recordReset, type BootCriteria } from "./boot-verdict.ts";
 
 const baseline: BootObservations = {
   console: "[    0.000000] Linux version 6.1\n",
@@ -56,6 +56,14 @@ describe("boot evaluation", () => {
       expected === undefined ? undefined : textWith(expected),
     );
   });
+});
+
+test.each([
+  { when: "two reboots under SeaBIOS", eventsMs: [9_000, 9_038, 9_039, 30_000, 30_038, 30_039], expected: undefined },
+  { when: "a tight reboot loop", eventsMs: Array.from({ length: 50 }, (_, index) => index * 100), expected: "Failed" },
+])("the verdict after $when is $expected", ({ eventsMs, expected }) => {
+  const resetsCount = eventsMs.reduce<readonly number[]>((times, atMs) => recordReset(times, atMs), []).length;
+  expect(evaluateBoot({ ...baseline, resetsCount }, undefined)?.result).toBe(expected);
 });
 
 test("the console is read as a terminal shows it", () => {

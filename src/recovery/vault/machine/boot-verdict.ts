@@ -32,6 +32,12 @@ const FATAL_MESSAGES = [
 ] as const;
 /** This many resets fail the test. A guest that first boots after a crash may reset itself once or twice. */
 const RESETS_MAX = 5;
+/** SeaBIOS follows each reset with two of its own, so the RESET events within this time belong to one reboot. */
+const REBOOT_MS = 1_000;
+
+/** Returns the times of the reboots so far, given one more RESET event. */
+export const recordReset = (rebootTimesMs: readonly number[], nowMs: number): readonly number[] =>
+  nowMs - (rebootTimesMs.at(-1) ?? -Infinity) < REBOOT_MS ? rebootTimesMs : [...rebootTimesMs, nowMs];
 
 /** Returns undefined while the guest has to be watched further. */
 export function evaluateBoot(observed: BootObservations, criteria: BootCriteria | undefined): BootVerdict | undefined {
