@@ -15,6 +15,7 @@ const UNTAGGED: readonly ReleasedVersion[] = [
   { name: "0.1.0", version: "0.1.0", ref: "377fd027" },
   { name: "0.2.0", version: "0.2.0", ref: "e31a8035" },
   { name: "0.3.0", version: "0.3.0", ref: "c0a902cc" },
+  { name: "0.4.0", version: "0.4.0", ref: "13b69404" },
 ];
 
 const git = (cwd: string, ...args: string[]): string[] =>

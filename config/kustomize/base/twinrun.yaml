@@ -12,8 +12,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 value: 0
 preemptionPolicy: Never
 ---
@@ -30,8 +30,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   podSelector:
     matchLabels:
@@ -56,8 +56,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   podSelector:
     matchLabels:
@@ -80,8 +80,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   podSelector:
     matchLabels:
@@ -126,8 +126,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   hard: { pods: 1G }
   scopeSelector:
@@ -146,8 +146,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   maxUnavailable: 1
   selector:
@@ -167,8 +167,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   maxUnavailable: 1
   selector:
@@ -188,8 +188,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   maxUnavailable: 1
   # An unready member must not block its own replacement.
@@ -211,8 +211,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 ---
 # Source: twinrun/templates/operator/rbac.yaml
 apiVersion: v1
@@ -226,8 +226,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -241,8 +241,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 ---
 # Source: twinrun/templates/quorum/rbac.yaml
 apiVersion: v1
@@ -256,8 +256,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 ---
 # Source: twinrun/templates/defaults-record.yaml
 # Which stricter defaults this installation has. The next upgrade, the CLI and the console read it.
@@ -271,8 +271,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 data:
   settled: |-
     admissionPolicies.denyHarvesterBackups
@@ -375,8 +375,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
     grafana_dashboard: "1"
   annotations:
     kustomize.toolkit.fluxcd.io/substitute: disabled
@@ -1004,8 +1004,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -1336,8 +1336,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -3539,8 +3539,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -6801,8 +6801,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -7126,8 +7126,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -7241,8 +7241,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   # The agent requests its certificate; the operator approves and signs it.
   - apiGroups: [certificates.k8s.io]
@@ -7259,8 +7259,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7282,8 +7282,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -7318,8 +7318,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -7354,8 +7354,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   - apiGroups: [""]
     resources: [pods]
@@ -7389,8 +7389,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7502,8 +7502,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   # The labels and the readiness gate of replicas' pods.
   - apiGroups: [""]
@@ -7525,8 +7525,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
@@ -7543,8 +7543,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7563,8 +7563,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7583,8 +7583,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7603,8 +7603,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -7625,8 +7625,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7657,8 +7657,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -7683,8 +7683,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
@@ -7740,8 +7740,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7761,8 +7761,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7782,8 +7782,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -7804,8 +7804,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   selector:
     app.kubernetes.io/name: twinrun
@@ -7825,8 +7825,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   # Agents read the EndpointSlices and contact the pods directly.
   clusterIP: None
@@ -7848,8 +7848,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
@@ -7880,8 +7880,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
@@ -7912,8 +7912,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   # The members store each other's addresses on their volumes, which outlast a pruning. A new Service would have another one.
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
@@ -7944,8 +7944,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   selector:
     matchLabels:
@@ -7964,8 +7964,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: twinrun-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: twinrun-0.5.0
     spec:
       serviceAccountName: twinrun-agent
       priorityClassName: "system-node-critical"
@@ -7978,7 +7978,7 @@ spec:
       initContainers:
         # Probes the node's capabilities. Doctor and placement read the result from the termination message.
         - name: node-probe
-          image: "docker.io/twinrun/twinrun:0.4.0"
+          image: "docker.io/twinrun/twinrun:0.5.0"
           imagePullPolicy: IfNotPresent
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
@@ -8001,7 +8001,7 @@ spec:
             capabilities: { drop: [ALL], add: [SYS_PTRACE] }
       containers:
         - name: agent
-          image: "docker.io/twinrun/twinrun:0.4.0"
+          image: "docker.io/twinrun/twinrun:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/agent.ts
@@ -8100,8 +8100,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   replicas: 2
   selector:
@@ -8116,8 +8116,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: twinrun-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: twinrun-0.5.0
       annotations:
         twinrun.dev/settled-defaults: |-
           admissionPolicies.denyHarvesterBackups
@@ -8156,7 +8156,7 @@ spec:
       # Without Helm there is no upgrade guard. This one leaves an older installation's operator running, and stops the rollout.
       initContainers:
         - name: check-defaults
-          image: "docker.io/twinrun/twinrun:0.4.0"
+          image: "docker.io/twinrun/twinrun:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/preflight.ts
@@ -8193,7 +8193,7 @@ spec:
             capabilities: { drop: [ALL] }
       containers:
         - name: operator
-          image: "docker.io/twinrun/twinrun:0.4.0"
+          image: "docker.io/twinrun/twinrun:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             # The operator's heap is mostly long-lived, so a small young generation is enough.
@@ -8202,7 +8202,7 @@ spec:
             - --namespace=$(POD_NAMESPACE)
             - --identity=$(POD_NAME)
             - --guests-namespace=
-            - --hook-image=docker.io/twinrun/twinrun-hook:0.4.0
+            - --hook-image=docker.io/twinrun/twinrun-hook:0.5.0
             - --hook-mode=Sidecar
             - --ports=7100-8099
             - --quorum-service=twinrun-quorum
@@ -8234,7 +8234,7 @@ spec:
               value: >-
                 {
                   "agentPort": 9443,
-                  "image": "docker.io/twinrun/twinrun:0.4.0",
+                  "image": "docker.io/twinrun/twinrun:0.5.0",
                   "pullPolicy": "IfNotPresent",
                   "pullSecrets": [],
                   "resources": {
@@ -8321,8 +8321,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   replicas: 3
   selector:
@@ -8341,8 +8341,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: twinrun-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: twinrun-0.5.0
     spec:
       serviceAccountName: twinrun-quorum
       automountServiceAccountToken: false
@@ -8356,7 +8356,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: quorum
-          image: "docker.io/twinrun/twinrun:0.4.0"
+          image: "docker.io/twinrun/twinrun:0.5.0"
           imagePullPolicy: IfNotPresent
           args:
             - src/main/quorum.ts
@@ -8443,8 +8443,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
     twinrun.dev/etcd-member: "0"
 spec:
   replicas: 1
@@ -8464,8 +8464,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: twinrun-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: twinrun-0.5.0
         twinrun.dev/etcd-member: "0"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8588,8 +8588,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
     twinrun.dev/etcd-member: "1"
 spec:
   replicas: 1
@@ -8609,8 +8609,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: twinrun-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: twinrun-0.5.0
         twinrun.dev/etcd-member: "1"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8733,8 +8733,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
     twinrun.dev/etcd-member: "2"
 spec:
   replicas: 1
@@ -8754,8 +8754,8 @@ spec:
         app.kubernetes.io/managed-by: kustomize
         app.kubernetes.io/name: twinrun
         app.kubernetes.io/part-of: twinrun
-        app.kubernetes.io/version: 0.4.0
-        helm.sh/chart: twinrun-0.4.0
+        app.kubernetes.io/version: 0.5.0
+        helm.sh/chart: twinrun-0.5.0
         twinrun.dev/etcd-member: "2"
     spec:
       serviceAccountName: twinrun-etcd
@@ -8878,8 +8878,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   group: subresources.twinrun.dev
   version: v1alpha1
@@ -8903,8 +8903,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     twinrun.dev/agent-memory: 256Mi
 template:
@@ -8932,7 +8932,7 @@ template:
       seccompProfile: { type: RuntimeDefault }
     containers:
       - name: placeholder
-        image: "docker.io/twinrun/twinrun:0.4.0"
+        image: "docker.io/twinrun/twinrun:0.5.0"
         imagePullPolicy: IfNotPresent
         command: [sleep, infinity]
         # For four engines.
@@ -8955,8 +8955,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -8985,14 +8985,14 @@ spec:
     - expression: >-
         request.operation == 'DELETE' || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
         && variables.container.?command.orValue([]) == ['sleep', 'infinity']
-        && variables.container.image == 'docker.io/twinrun/twinrun:0.4.0'
+        && variables.container.image == 'docker.io/twinrun/twinrun:0.5.0'
         && !has(variables.container.lifecycle) && !has(variables.container.livenessProbe)
         && !has(variables.container.readinessProbe) && !has(variables.container.startupProbe) && !has(variables.container.ports)
         && !variables.pod.spec.?automountServiceAccountToken.orValue(true) && !has(variables.pod.spec.volumes)
         && !variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
         && !variables.container.?securityContext.?privileged.orValue(false))
       message: >-
-        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.4.0, without a token, volumes or host access;
+        a placeholder may only sleep, in the image docker.io/twinrun/twinrun:0.5.0, without a token, volumes or host access;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
 ---
@@ -9008,8 +9008,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9058,8 +9058,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -9102,8 +9102,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9345,8 +9345,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9441,8 +9441,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9473,8 +9473,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -9531,8 +9531,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9574,8 +9574,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9609,8 +9609,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9691,8 +9691,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   matchConstraints:
@@ -9719,8 +9719,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   # A convenience only.
   failurePolicy: Ignore
@@ -9756,8 +9756,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9807,8 +9807,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: GuestPair }
@@ -9887,8 +9887,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9916,9 +9916,9 @@ spec:
         && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
       message: Twinrun's operator may create and delete only prober pods
       reason: Forbidden
-    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.4.0'
+    - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.5.0'
       message: >-
-        a prober must run the image docker.io/twinrun/twinrun:0.4.0;
+        a prober must run the image docker.io/twinrun/twinrun:0.5.0;
         if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
     - expression: >-
@@ -9961,8 +9961,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -9991,8 +9991,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10022,8 +10022,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10064,8 +10064,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10097,8 +10097,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10134,8 +10134,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -10179,8 +10179,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: twinrun.dev/v1alpha1, kind: ProtectedVM }
@@ -10263,8 +10263,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   failurePolicy: Ignore
   paramKind: { apiVersion: kubevirt.io/v1, kind: VirtualMachineInstance }
@@ -10292,8 +10292,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-reservation-pods
   validationActions: [Deny]
@@ -10308,8 +10308,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-agent-reports
   validationActions: [Deny]
@@ -10324,8 +10324,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -10348,8 +10348,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-guest-devices
   validationActions: [Deny]
@@ -10364,8 +10364,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-guest-marks
   validationActions: [Deny]
@@ -10380,8 +10380,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-guest-migrations
   paramRef:
@@ -10400,8 +10400,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-guest-snapshots
   # Looked up in the request's namespace.
@@ -10420,8 +10420,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-guest-starts
   paramRef:
@@ -10440,8 +10440,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-guest-stops
   validationActions: [Deny]
@@ -10456,8 +10456,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-guest-template
   validationActions: [Deny]
@@ -10472,8 +10472,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-machine-deletion
   validationActions: [Warn]
@@ -10488,8 +10488,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-one-protection
   # Looked up in the request's namespace.
@@ -10508,8 +10508,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-owner-overrides
   validationActions: [Deny]
@@ -10524,8 +10524,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-primary-deletion
   paramRef:
@@ -10544,8 +10544,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-prober-pods
   validationActions: [Deny]
@@ -10560,8 +10560,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-prober-secrets
   validationActions: [Deny]
@@ -10576,8 +10576,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-recovery-consent
   validationActions: [Deny]
@@ -10592,8 +10592,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-recovery-starts
   validationActions: [Deny]
@@ -10608,8 +10608,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-replica-pods
   validationActions: [Deny]
@@ -10624,8 +10624,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-vm-services
   validationActions: [Deny]
@@ -10640,8 +10640,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-snapshot-requests
   validationActions: [Deny]
@@ -10656,8 +10656,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-stale-claims
   # Looked up in the request's namespace.
@@ -10676,8 +10676,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
 spec:
   policyName: twinrun-unprotected-migrations
   # Without a namespace, these are the instances in the migration's namespace.

@@ -159,7 +159,7 @@ patches:
         value: |-
           {
             "agentPort": 7002,
-            "image": "docker.io/twinrun/twinrun:0.4.0",
+            "image": "docker.io/twinrun/twinrun:0.5.0",
             "pullPolicy": "IfNotPresent",
             "pullSecrets": [],
             "resources": {

@@ -8,8 +8,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -87,8 +87,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -167,8 +167,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -237,8 +237,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -260,8 +260,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -283,8 +283,8 @@ metadata:
     app.kubernetes.io/managed-by: kustomize
     app.kubernetes.io/name: twinrun
     app.kubernetes.io/part-of: twinrun
-    app.kubernetes.io/version: 0.4.0
-    helm.sh/chart: twinrun-0.4.0
+    app.kubernetes.io/version: 0.5.0
+    helm.sh/chart: twinrun-0.5.0
   annotations:
     argocd.argoproj.io/compare-options: IgnoreExtraneous
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
