@@ -4,6 +4,7 @@ import { findOverrideRefusal } from "../core/override-refusal.ts";
 import type { ExitReason } from "../core/side-state.ts";
 import { limitsOf } from "./session/heartbeats.ts";
 import { roleOf, stateName } from "./guest/side-predicates.ts";
+import { MirrorBlock } from "./disks/mirror-block.ts";
 import type { EngineParts } from "./engine-parts.ts";
 import type { GuestLifecycle } from "./guest-lifecycle.ts";
 import { describeEngineState } from "../core/engine-states.ts";
@@ -17,6 +18,7 @@ export class AgentRequests {
   readonly #parts: EngineParts;
   readonly #lifecycle: GuestLifecycle;
   readonly #engine: EngineControl;
+  readonly #mirrorBlock: MirrorBlock;
   #isReleasing = false;
   #isUnprotecting = false;
   #isDetaching = false;
@@ -27,6 +29,7 @@ export class AgentRequests {
     this.#parts = parts;
     this.#lifecycle = lifecycle;
     this.#engine = engine;
+    this.#mirrorBlock = new MirrorBlock(parts);
   }
 
   /** True if the agent has stopped this engine without a switchover, so that no other engine follows. */
@@ -226,8 +229,8 @@ export class AgentRequests {
   }
 
   /**
-   * Applies a change of mode or of `durableCommits`, or a full resync, once the quorum is reachable. Each may cost the guest its
-   * standby for a moment, and a healthy guest would pause if the quorum could not let it run alone.
+   * Applies a longer detection timeout, a change of mode or of `durableCommits`, or a full resync, once the quorum is reachable. Each
+   * may cost the guest its standby for a moment, and a healthy guest would pause if the quorum could not let it run alone.
    */
   applyPendingChanges(): void {
     if (this.#parts.machine.isOver || !this.#canQuorumDecide) {
@@ -240,6 +243,7 @@ export class AgentRequests {
     if (this.#parts.resync.mustRestart || this.#parts.sessions.replication?.hasOutdatedGuarantee === true) {
       this.#parts.sessions.fail();
     }
+    void this.#mirrorBlock.update();
   }
 
   /** Without a switchover QEMU is left as it is, because the guest has not been assigned elsewhere. */

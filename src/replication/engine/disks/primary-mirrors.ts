@@ -18,11 +18,8 @@ type MirroredDisk = {
 export type PrimaryMirrorsOptions = {
   readonly disks: readonly MirroredDisk[];
   readonly sink: MirrorSink & RingSink;
-  /**
-   * Time for which the guest's writes block if this process dies. An unmirrored write must not complete while the
-   * output lease may still let the guest report it to clients.
-   */
-  readonly reconnectSeconds: number;
+  /** The least time for which the guest's writes block if this process dies. */
+  readonly blockMs: number;
   readonly onLost: (disk: string, reason: string) => void;
 };
 
@@ -31,9 +28,18 @@ export class PrimaryMirrors {
   #target: MirrorTarget | undefined;
   #mirrors: DiskMirror[] = [];
   #reader: RingReader | undefined;
+  /** The block of the next mirror that starts, and the shortest one that a running mirror may have. Neither ever decreases. */
+  #nextBlockSeconds: number;
+  #blockSeconds: number;
 
   constructor(options: PrimaryMirrorsOptions) {
     this.#options = options;
+    this.#nextBlockSeconds = this.#blockSeconds = Math.ceil(options.blockMs / 1000);
+  }
+
+  /** The time for which a write to any disk blocks if this process dies. Afterwards it completes without being mirrored. */
+  get blockMs(): number {
+    return this.#blockSeconds * 1000;
   }
 
   get reader(): RingReader | undefined {
@@ -77,6 +83,16 @@ export class PrimaryMirrors {
         await this.#startMirror(qmp, socket, index);
       }
     }
+    this.#blockSeconds = this.#nextBlockSeconds;
+  }
+
+  /** Replaces the mirrors with ones that block for at least `blockMs`. The guest must be paused. */
+  async extendBlock(qmp: QmpClient, socket: SharedPath, blockMs: number): Promise<void> {
+    this.#nextBlockSeconds = Math.max(this.#nextBlockSeconds, Math.ceil(blockMs / 1000));
+    for (const index of this.#mirrors.map((mirror) => mirror.index)) {
+      await this.without(qmp, socket, index, () => Promise.resolve());
+    }
+    this.#blockSeconds = this.#nextBlockSeconds;
   }
 
   async stop(): Promise<void> {
@@ -120,14 +136,14 @@ export class PrimaryMirrors {
   }
 
   async #startMirror(qmp: QmpClient, socket: SharedPath, index: number): Promise<void> {
-    const { disks, reconnectSeconds, onLost } = this.#options;
+    const { disks, onLost } = this.#options;
     const { id, device } = present(disks[index], "a disk").resolved;
     const mirror = await DiskMirror.start(qmp, {
       device,
       index,
       socketPath: socket.inQemu,
       exportName: id,
-      reconnectSeconds,
+      reconnectSeconds: this.#nextBlockSeconds,
       isTargetFull: () => this.isTargetFull,
     });
     void mirror.ended.then((end) => {

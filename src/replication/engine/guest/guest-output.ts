@@ -17,7 +17,7 @@ export class GuestOutput {
   /** The peer is known to have been alive after this time. */
   #peerAliveAtMs = -Infinity;
 
-  /** `gate` returns the current guest's gate, and `leaseMs` the length of an output lease under the current timing. */
+  /** `gate` returns the current guest's gate, and `leaseMs` the length that an output lease may have now. */
   constructor(gate: () => Gate | undefined, leaseMs: () => number) {
     this.#gate = gate;
     this.#leaseMs = leaseMs;
