@@ -6,6 +6,7 @@ import type { Failure } from "../../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { openShim, type Shim } from "./shim.ts";
 import {
+  LEASE_ENDS_AT_OFFSET,
   LOCK,
   OUTPUT_SINCE_OFFSET,
   PACKETS_SENT_OFFSET,
@@ -13,6 +14,8 @@ import {
   SHIM_VERSION,
   WORD,
 } from "./shim-layout.ts";
+
+const DAY_MS = 86_400_000;
 
 let guest: FakeGuest;
 let shim: Shim;
@@ -156,6 +159,40 @@ describe("modes", () => {
     shim = openShim(guest.pid);
     expect(await received()).toEqual([]);
     expect(shim.gate.heldPackets).toBe(1);
+  });
+
+  test.each([
+    ["none", Infinity],
+    ["one that ended 30 days ago", 30 * DAY_MS],
+  ])("no packet passes under a lease that is %s, also with a shim that counts in 32 bits", async (_, agoMs) => {
+    shim.gate.permitUntil(monotonicMs() - agoMs);
+    await send(0, 1);
+    expect(await received()).toEqual([]);
+    shim.gate.discard();
+    clearLongWord(LEASE_ENDS_AT_OFFSET);
+    await send(1, 1);
+    expect(await received()).toEqual([]);
+  });
+
+  test("a lease stays expired if no engine returns for 30 days", async () => {
+    shim.gate.permitUntil(monotonicMs());
+    const endedAtMs = BigInt(Math.floor(monotonicMs()) - 30 * DAY_MS);
+    guest.applyWord(WORD.leasedUntil, Number(BigInt.asUintN(32, endedAtMs)));
+    guest.applyWord(LEASE_ENDS_AT_OFFSET / 4, Number(BigInt.asUintN(32, endedAtMs)));
+    guest.applyWord(LEASE_ENDS_AT_OFFSET / 4 + 1, Number(BigInt.asUintN(32, endedAtMs >> 32n)));
+    await send(0, 1);
+    expect(await received()).toEqual([]);
+  });
+
+  test("the lease of an engine that counts in 32 bits replaces an earlier one", async () => {
+    shim.gate.permitUntil(monotonicMs() - 1);
+    guest.applyWord(WORD.leasedUntil, (Math.floor(monotonicMs()) + 60_000) >>> 0);
+    await send(0, 1);
+    expect(await received()).toEqual([0]);
+    shim.gate.permitUntil(monotonicMs() + 60_000);
+    guest.applyWord(WORD.leasedUntil, Math.floor(monotonicMs()) >>> 0);
+    await send(1, 1);
+    expect(await received()).toEqual([]);
   });
 
   test("closed drops packets and discard drops the held ones, and both are counted", async () => {

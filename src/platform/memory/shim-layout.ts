@@ -46,6 +46,7 @@ export const WORD = {
 export const OUTPUT_SINCE_OFFSET = 88;
 export const PACKETS_SENT_OFFSET = 96;
 export const STATE_TAKEN_AT_OFFSET = 144;
+export const LEASE_ENDS_AT_OFFSET = 152;
 
 /** Clock compensation across checkpoints: active ("kept") or unavailable ("loses"). An older shim leaves "unknown". */
 export const CLOCKS = ["unknown", "kept", "loses"] as const;
