@@ -24,7 +24,7 @@ export async function runTestFiles(step: JestStep, files: readonly string[], run
   const scratch = mkdtempSync(join(tmpdir(), "twinrun-jest-"));
   const summary = join(scratch, "summary.json");
   const program = step.onKvm ? ["bash", "test/kvm/machine/run.sh"] : [...jest, `--maxWorkers=${step.workers ?? 2}`];
-  const wrapper = step.isSanitized ? ["bash", "test/runner/sanitized.sh"] : [];
+  const wrapper = [...atUptime(step.uptimeDays), ...(step.isSanitized ? ["bash", "test/runner/sanitized.sh"] : [])];
   // A test that timed out keeps running, and without --forceExit Jest would wait for it.
   const options = ["--runTestsByPath", "--ci", "--json", `--outputFile=${summary}`, "--forceExit"];
   const { titles } = step;
@@ -36,6 +36,11 @@ export async function runTestFiles(step: JestStep, files: readonly string[], run
   rmSync(scratch, { recursive: true });
   const isUnexplained = status !== 0 && results.every(hasPassed);
   return isUnexplained ? [...results, resultOfCheck(step.name, 0, `Jest exited with status ${status}`)] : results;
+}
+
+function atUptime(days: number | undefined): readonly string[] {
+  const offsetSeconds = Math.round((days ?? 0) * 86_400 - Number(process.hrtime.bigint()) / 1e9);
+  return days === undefined ? [] : ["unshare", "--time", `--monotonic=${offsetSeconds}`, "--fork", "--kill-child"];
 }
 
 const escapePattern = (text: string): string => text.replaceAll(/[^\w ]/g, "\\$&");
