@@ -30,7 +30,7 @@
  */
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../lib/assert.ts";
-import { Failure } from "../../lib/failure.ts";
+import { Failure, messageOf } from "../../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { firstWithin } from "../telemetry/sleep.ts";
 import { GuestSleep } from "./guest-sleep.ts";
@@ -45,6 +45,7 @@ export type CheckpointFailureDetail =
   | { readonly code: "SaveTimedOut"; readonly afterMs: number }
   | { readonly code: "HoldBroken"; readonly stateBytes: number; readonly roomBytes: number }
   | { readonly code: "PermitExpired" }
+  | { readonly code: "RegistersOutdated" }
   | { readonly code: "StateTooLarge"; readonly stateBytes: number; readonly bufferBytes: number }
   | { readonly code: "StateMalformed"; readonly stateBytes: number };
 export class CheckpointFailure extends Failure<CheckpointFailureDetail> {}
@@ -331,10 +332,18 @@ async function waitForStop(attempt: Attempt, timeoutMs: number): Promise<void> {
     return;
   }
   if (attempt.isSettled) {
-    await attempt.response; // Throws why QEMU refused, if it did.
+    await attempt.response.catch(explainRefusal);
     throw holdBroken(0, 0);
   }
   throw stopTimedOut(timeoutMs);
+}
+
+/** The shim makes QEMU's open fail with ENOTRECOVERABLE (../memory/shim/checkpoint-fifo.c). */
+function explainRefusal(cause: unknown): never {
+  const message = "the shim cannot read a vCPU's current registers: QEMU's log has the cause and the fix";
+  throw messageOf(cause).includes("State not recoverable")
+    ? new CheckpointFailure({ code: "RegistersOutdated" }, message, { cause })
+    : cause;
 }
 
 type CaptureTimes = Readonly<Record<"sentAtMs" | "stoppedAtMs" | "copiedAtMs" | "savedAtMs", number>>;

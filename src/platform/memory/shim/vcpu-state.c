@@ -3,7 +3,8 @@
  *
  * QEMU reads the state for a save, and does not read it again before the vCPU has run. But KVM's local APIC accepts interrupts at
  * any time. If a vCPU's thread gets no CPU time between two checkpoints, the second would have a completed request or a sent IPI in
- * its memory, without the interrupt. After a failover the guest would wait for it forever.
+ * its memory, without the interrupt. After a failover the guest would wait for it forever. So a checkpoint fails if such a
+ * copy cannot be refreshed.
  */
 #include <stdio.h>
 #include "shim.h"
@@ -26,25 +27,47 @@ void record_vcpu_copy(bool is_copied) {
   has_copy = is_copied;
 }
 
+struct refresh {
+  int stale_count;
+  bool has_failed;
+};
+
 /* QEMU may have changed its copy, so that is written first, as it would be before the vCPU runs. This leaves the APIC alone. */
-static void refresh_vcpu(void *vcpu, void *stale_count) {
+static void refresh_vcpu(void *vcpu, void *context) {
+  struct refresh *refresh = context;
   bool is_stale = has_copy;
   cpu_synchronize_state(vcpu); /* Spares the save a second visit to a vCPU without a copy. */
   if (is_stale && (kvm_arch_put_registers(vcpu, KVM_PUT_RUNTIME_STATE, NULL) != 0 || kvm_arch_get_registers(vcpu, NULL) != 0)) {
     fputs("twinrun: KVM refused access to a vCPU's registers: check the host's kernel log\n", stderr);
+    record_vcpu_copy(true); /* QEMU would use its old copy for the next checkpoint too. */
+    refresh->has_failed = true;
   }
-  *(int *)stale_count -= is_stale;
+  refresh->stale_count -= is_stale;
 }
 
-void refresh_vcpu_states(void) {
-  if (!qemu_get_cpu || !run_on_cpu || !cpu_synchronize_state || !kvm_arch_put_registers || !kvm_arch_get_registers) {
-    return;
+static const char *find_missing_symbol(void) {
+  return !qemu_get_cpu             ? "qemu_get_cpu"
+         : !run_on_cpu             ? "run_on_cpu"
+         : !cpu_synchronize_state  ? "cpu_synchronize_state"
+         : !kvm_arch_put_registers ? "kvm_arch_put_registers"
+         : !kvm_arch_get_registers ? "kvm_arch_get_registers"
+                                   : NULL;
+}
+
+bool refresh_vcpu_states(void) {
+  struct refresh refresh = { .stale_count = __atomic_load_n(&copies_count, __ATOMIC_SEQ_CST) };
+  const char *missing = find_missing_symbol();
+  if (refresh.stale_count > 0 && missing != NULL) {
+    fprintf(stderr,
+            "twinrun: QEMU does not export %s, so a vCPU's registers are outdated: use a QEMU that was built with modules\n",
+            missing);
+    return false;
   }
-  int stale_count = __atomic_load_n(&copies_count, __ATOMIC_SEQ_CST);
-  for (int index = 0; stale_count > 0 && index < VCPUS_MAX; index++) {
+  for (int index = 0; refresh.stale_count > 0 && index < VCPUS_MAX; index++) {
     void *vcpu = qemu_get_cpu(index); /* Hot-plugging can leave gaps. */
     if (vcpu != NULL) {
-      run_on_cpu(vcpu, refresh_vcpu, &stale_count);
+      run_on_cpu(vcpu, refresh_vcpu, &refresh);
     }
   }
+  return !refresh.has_failed;
 }
