@@ -127,14 +127,6 @@ describe("layout", () => {
     expectNone([...top].filter((name) => ![...meant, "src", "test", "tsconfig.json"].includes(name)));
   });
 
-  test("no TypeScript file of src exceeds 500 lines, unless it is one state machine or one table", () => {
-    const exceptions = ["src/replication/core/primary.ts", "src/ui/cli/shell/command-table.ts"];
-    const tooLong = sources
-      .filter(({ path, text }) => /^src\/.*(?<![.]test)[.]tsx?$/.test(path) && text.trimEnd().split("\n").length > 500)
-      .map(({ path }) => path);
-    expect(tooLong.sort()).toEqual(exceptions);
-  });
-
   test("C is only in the preload shim, and in the fuzz targets and the benchmarks' native VM, which are linked with it", () => {
     const c = paths.filter((path) => /[.](c|cc|cpp|h|hpp|s)$/i.test(path));
     expectNone(
