@@ -1263,8 +1263,8 @@ spec:
                               then start the VM.
                             type: boolean
                           hasAllCommits:
-                            description: True for a standby with durable commits, as long as it is not known that the VM has run
-                              without it. It boots the VM by itself after a blackout.
+                            description: True for a standby with durable commits while its primary or the quorum confirms that
+                              it is in sync. It boots the VM by itself after a blackout.
                             type: boolean
                           isChecked:
                             description: True if the volumes of a stopped VM were examined for the end of its protection.
@@ -1313,7 +1313,8 @@ spec:
                                 type: string
                                 minLength: 1
                                 maxLength: 253
-                                description: The primary's term, override and volumes. Only serials of one lineage can be compared.
+                                description: The primary's term, override and volumes. Only serials of the same override and volumes
+                                  can be compared.
                               serial:
                                 type: integer
                                 minimum: 0
@@ -2167,7 +2168,8 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
-                            description: The primary's term, override and volumes. Only serials of one lineage can be compared.
+                            description: The primary's term, override and volumes. Only serials of the same override and volumes
+                              can be compared.
                           serial:
                             type: integer
                             minimum: 0

@@ -16,7 +16,9 @@ export const generationFields = struct({
 
 /** See replication/core/provenance.ts. */
 export const serialFields = struct({
-  lineage: text(253).describe("The primary's term, override and volumes. Only serials of one lineage can be compared."),
+  lineage: text(253).describe(
+    "The primary's term, override and volumes. Only serials of the same override and volumes can be compared.",
+  ),
   serial: counter().describe(
     "Grows while the VM writes to both replicas. It falls if the primary's server is reverted.",
   ),
@@ -45,7 +47,7 @@ export const replicaContent = struct({
     .boolean("true or false")
     .optional()
     .describe(
-      "True for a standby with durable commits, as long as it is not known that the VM has run without it. It boots " +
+      "True for a standby with durable commits while its primary or the quorum confirms that it is in sync. It boots " +
         "the VM by itself after a blackout.",
     ),
   isChecked: z

@@ -31,3 +31,14 @@ test("a VM with durable commits shows the setting, and the standby that has all 
     expect.stringContaining("node-b: Consistent (has all commits)."),
   ]);
 });
+
+test("the last report of a standby that is down does not show that it has all commits", async () => {
+  const scenario = new PresetScenario(false);
+  await scenario.play("node node-a; node node-b; apply web nodes=node-a,node-b");
+  await scenario.play('spec web {"checkpoint":{"durableCommits":true}}; wait 15');
+  for (const step of ["power node-b off; wait 5", "power node-a off; wait 60"]) {
+    await scenario.play(step);
+    const vm = present(scenario.cluster.get("ProtectedVM", { namespace: "shop", name: "web" }), "the VM");
+    expect(explainContents(vm as ProtectedVmView)[1]).toMatch(/node-b: Consistent as of \S+$/);
+  }
+});

@@ -2604,8 +2604,8 @@ spec:
                               then start the VM.
                             type: boolean
                           hasAllCommits:
-                            description: True for a standby with durable commits, as long as it is not known that the VM has run
-                              without it. It boots the VM by itself after a blackout.
+                            description: True for a standby with durable commits while its primary or the quorum confirms that
+                              it is in sync. It boots the VM by itself after a blackout.
                             type: boolean
                           isChecked:
                             description: True if the volumes of a stopped VM were examined for the end of its protection.
@@ -2654,7 +2654,8 @@ spec:
                                 type: string
                                 minLength: 1
                                 maxLength: 253
-                                description: The primary's term, override and volumes. Only serials of one lineage can be compared.
+                                description: The primary's term, override and volumes. Only serials of the same override and volumes
+                                  can be compared.
                               serial:
                                 type: integer
                                 minimum: 0
@@ -3508,7 +3509,8 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
-                            description: The primary's term, override and volumes. Only serials of one lineage can be compared.
+                            description: The primary's term, override and volumes. Only serials of the same override and volumes
+                              can be compared.
                           serial:
                             type: integer
                             minimum: 0
@@ -4919,8 +4921,8 @@ spec:
                               then start the VM.
                             type: boolean
                           hasAllCommits:
-                            description: True for a standby with durable commits, as long as it is not known that the VM has run
-                              without it. It boots the VM by itself after a blackout.
+                            description: True for a standby with durable commits while its primary or the quorum confirms that
+                              it is in sync. It boots the VM by itself after a blackout.
                             type: boolean
                           isChecked:
                             description: True if the volumes of a stopped VM were examined for the end of its protection.
@@ -4969,7 +4971,8 @@ spec:
                                 type: string
                                 minLength: 1
                                 maxLength: 253
-                                description: The primary's term, override and volumes. Only serials of one lineage can be compared.
+                                description: The primary's term, override and volumes. Only serials of the same override and volumes
+                                  can be compared.
                               serial:
                                 type: integer
                                 minimum: 0

@@ -2,6 +2,7 @@
 import type { ProtectedVmStatus } from "../../api/protected-vm.ts";
 import type { ReplicaContent } from "../../api/replica-content.ts";
 import { isCold, type PairSide, type PairView } from "../../cluster/core/guest/pair-view.ts";
+import { findRunningSide, isSideDown } from "../../cluster/core/guest/power-view.ts";
 import type { GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { listReplicaChoices } from "../../cluster/core/sides/replica-choice.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
@@ -22,12 +23,24 @@ export function encodeReplicas(view: PairView, unknownOn: readonly string[] = []
 }
 
 /** The time of a current replica advances with every report, and would cause a status write for each. */
-function contentOf({ primary, isInSync }: PairView, side: PairSide): ReplicaContent | undefined {
-  const content = side.report?.content;
+function contentOf(view: PairView, side: PairSide): ReplicaContent | undefined {
+  const { primary, isInSync } = view;
+  const content = readContent(view, side);
   const isCurrent = side === primary ? !isCold(side) : isInSync;
   if (content === undefined || !isCurrent) {
     return content;
   }
   const { state, message, hasAllCommits, generation, volumes } = content;
   return { state, ...omitUndefined({ message, hasAllCommits, generation }), volumes };
+}
+
+/** A standby's last report does not show the commits that the VM has made without it, or may have made while its node is down. */
+function readContent(view: PairView, side: PairSide): ReplicaContent | undefined {
+  const content = side.report?.content;
+  const isRunningAlone = findRunningSide(view) !== undefined && !view.isInSync;
+  if (content === undefined || !(isRunningAlone || isSideDown(side))) {
+    return content;
+  }
+  const { state, volumes } = content;
+  return { state, ...omitUndefined({ ...content, hasAllCommits: undefined }), volumes };
 }

@@ -1,4 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
+import { holding } from "../../../test/fixtures/replication/protocol-side.ts";
+import { hasAllCommits } from "./cold-start.ts";
 import { advanceAsOwner } from "./generation.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import type { QuorumRecord } from "./quorum-record.ts";
@@ -94,6 +96,33 @@ describe("a standby with all commits", () => {
     const after = run("b", [ready, read(), ...events, read()]);
     expect(after.effects.slice(before.effects.length)).toContainEqual({ tag: "startTimer", timer: "bootGrace" });
     expect(after.requests).toEqual(before.requests);
+  });
+});
+
+describe("a standby is known to have all commits", () => {
+  const declaration = { term: 1, version: 3 };
+  const waiting = run("b", [{ tag: "guestReady", shape, holds: null }]).side;
+  const beforeSession = { ...stopped, version: 2, peerState: "Stale", lastRequestId: "a1:1:runAlone" } as const;
+  const inSession = { ...waiting, record: beforeSession, state: holding };
+
+  test.each<[string, Side, boolean, boolean]>([
+    ["in a session, also without the quorum", inSession, false, true],
+    ["while the quorum confirms its declaration", waiting, true, true],
+    ["not before it has read the record", { ...waiting, record: null }, true, false],
+    ["not once the quorum has stopped responding", waiting, false, false],
+    ["not if the quorum has lost its record since", { ...waiting, recordConflict: "Missing" }, true, false],
+    ["not from a record that precedes its declaration", { ...waiting, record: beforeSession }, true, false],
+    ["not once the session has lost its link", { ...inSession, state: { ...holding, link: null } }, true, false],
+    [
+      "not in a session that the owner has left",
+      { ...inSession, record: { ...beforeSession, version: 4 } },
+      true,
+      false,
+    ],
+    ["not if the record names another standby", { ...waiting, record: { ...stopped, peer: "c" } }, true, false],
+  ])("%s", (_, side, isQuorumResponding, expected) => {
+    expect(hasAllCommits(side, declaration, isQuorumResponding)).toBe(expected);
+    expect(hasAllCommits(side, undefined, isQuorumResponding)).toBe(false);
   });
 });
 

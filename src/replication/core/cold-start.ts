@@ -29,10 +29,24 @@ function isStillDeclared(
   return record?.peer === node && record.peerState === "InSync" && record.term === term && !isLaterSync;
 }
 
-/** False once the record shows that the VM has run without these volumes. A standby in a session has read none since. */
-export const hasAllCommits = (side: Pick<Side, "node" | "record">, durableSince: Declaration | undefined): boolean =>
-  durableSince !== undefined &&
-  ((side.record?.version ?? 0) < durableSince.version || isStillDeclared(side, durableSince));
+/**
+ * True if a standby is known to have every confirmed commit. Without a session only a quorum that responds can show that, because
+ * the owner may have run alone since the record was last read. A standby in a session reads no record, so its own may be older.
+ */
+export function hasAllCommits(
+  side: Pick<Side, "node" | "record" | "recordConflict" | "state">,
+  durableSince: Declaration | undefined,
+  isQuorumResponding: boolean,
+): boolean {
+  const { state, record, recordConflict } = side;
+  if (durableSince === undefined) {
+    return false;
+  }
+  if (state.tag === "holding" && state.link !== null) {
+    return (record?.version ?? 0) < durableSince.version || isStillDeclared(side, durableSince);
+  }
+  return isQuorumResponding && recordConflict === undefined && isStillDeclared(side, durableSince);
+}
 
 /** Explains why a standby must not start the VM. `stoppedTerm`: its volumes hold the end of a clean stop in that term. */
 function findColdStartRefusal(side: Side, record: QuorumRecord, stoppedTerm: number | undefined): string | undefined {

@@ -38,6 +38,7 @@ export class QuorumRequests {
   #unanswered: SentOverride | undefined;
   #ticks = 0;
   #isPolling = false;
+  #hasResponded = false;
 
   constructor(options: QuorumRequestsOptions) {
     this.#options = options;
@@ -52,6 +53,11 @@ export class QuorumRequests {
   /** The reason why the last request was not decided. */
   get undecidedReason(): string | undefined {
     return this.#undecidedReason;
+  }
+
+  /** False if the last read or request got no response. */
+  get hasResponded(): boolean {
+    return this.#hasResponded;
   }
 
   /** Returns the number of failed requests since the last response, and increments it. */
@@ -76,6 +82,7 @@ export class QuorumRequests {
   async #submit(request: QuorumRequest): Promise<void> {
     const outcome = await this.#options.quorums.submit(request);
     const isDecided = outcome.tag === "granted" || outcome.tag === "refused";
+    this.#hasResponded = isDecided;
     if (isDecided) {
       this.#resetBackoff();
     }
@@ -116,6 +123,7 @@ export class QuorumRequests {
     const { quorums, guest, side } = this.#options;
     const before = side().generation;
     const reading = await quorums.read(guest);
+    this.#hasResponded = reading.tag === "read";
     const { generation, node } = side();
     const isBehind =
       reading.tag === "read" && findRecordConflict(generation, reading.record ?? null, node) !== undefined;
