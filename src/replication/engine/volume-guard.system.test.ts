@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { record } from "../../../test/fixtures/replication/protocol-side.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { advanceAsOwner, type Generation } from "../core/generation.ts";
+import type { ReplicaRecord } from "../core/replica-record.ts";
 import type { SideEvent, SideState } from "../core/side-state.ts";
 import { GenerationStore } from "./disks/generation-store.ts";
 import { StandbyDisk } from "./disks/standby-disk.ts";
@@ -24,6 +25,7 @@ const STATES = {
 let directory: string;
 const standbyDisks: StandbyDisk[] = [];
 const imagePath = (): string => join(directory, "disk.img");
+const readRecord = (): ReplicaRecord => JSON.parse(readFileSync(`${imagePath()}.replica`, "utf8")) as ReplicaRecord;
 
 /** Starts an engine, up to the check of its volumes. */
 async function startEngine(role: keyof typeof STATES) {
@@ -43,7 +45,7 @@ async function startEngine(role: keyof typeof STATES) {
     side,
     volumes,
     problems,
-    guest: { disks: [{ id: "disk", device: "disk", path: imagePath() }], machine: { disks: [] } },
+    guest: { disks: [{ id: "disk", device: "disk", path: imagePath() }], machine: { disks: [] }, blockers: [] },
     attached: { standbyDisks },
     post: (event: SideEvent) => events.push(event),
     log: silentLog,
@@ -119,4 +121,31 @@ test("a standby may become the owner only once its record lets it boot", async (
   write.mockRestore();
   expect(await guard.storeBootable()).toBe(true);
   await boot();
+});
+
+test("a standby responds to its primary only once its record lets it boot", async () => {
+  const { guard, volumes } = await startEngine("standby");
+  const responses: string[] = [];
+  const respond = (name: string): void => guard.afterBootable(() => responses.push(`${name} ${readRecord().state}`));
+  await volumes.beginOverwrite();
+  respond("of an abandoned resync");
+  guard.beginOverwrite();
+  await volumes.beginOverwrite();
+  guard.endOverwrite();
+  ["first", "second"].forEach(respond);
+  await guard.completed;
+  respond("third");
+  expect(responses).toEqual(["first Consistent", "second Consistent", "third Consistent"]);
+});
+
+test("a standby that cannot store the end of a resync responds when that has been repeated", async () => {
+  const { guard, volumes } = await startEngine("standby");
+  await volumes.beginOverwrite();
+  const write = jest.spyOn(RecordFiles.prototype, "write").mockRejectedValue(new Error("EIO"));
+  const responded = new Promise((resolve) => guard.afterBootable(() => resolve(readRecord().state)));
+  guard.endOverwrite();
+  await guard.completed;
+  write.mockRestore();
+  guard.tick();
+  expect(await responded).toBe("Consistent");
 });

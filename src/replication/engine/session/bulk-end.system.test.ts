@@ -136,3 +136,18 @@ test("the standby withdraws its record of a clean stop before it is Consistent, 
   reception.receive({ tag: "bulkEnd" });
   expect(events).toEqual(["withdrawn", "disks"]);
 });
+
+test("the copy does not end before the standby's volumes can boot", async () => {
+  const sent: unknown[] = [];
+  const waiting = Promise.withResolvers<() => void>();
+  const reception = new Reception({
+    disks: [],
+    connection: { send: (parts: unknown) => sent.push(parts) },
+    events: { afterBootable: waiting.resolve },
+  } as unknown as ConstructorParameters<typeof Reception>[0]);
+  reception.receive({ tag: "bulkEnd" });
+  const respond = await waiting.promise;
+  expect(sent).toHaveLength(0);
+  respond();
+  expect(sent).toHaveLength(1);
+});
