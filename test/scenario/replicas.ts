@@ -92,7 +92,8 @@ export class SimulatedReplica {
   }
 
   get #serial(): PrimarySerial {
-    return { lineage: [this.generation?.term, this.generation?.overrideTerm].join("/"), serial: this.sharedSerial };
+    const lineage = [this.generation?.term, this.generation?.overrideTerm, this.#node].join("/");
+    return { lineage, serial: this.sharedSerial };
   }
 
   get #state(): ContentState {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { present } from "../../lib/assert.ts";
-import { advanceAsOwner, findPeerConflict, findRecordConflict, type Generation } from "./generation.ts";
+import { advanceAsOwner, findPeerConflict, findRecordConflict, type Generation, hasGoneBack } from "./generation.ts";
 import { encodeMessageText, parseMessageText } from "./message-codec.ts";
 import { type Message, PROTOCOL_VERSION } from "./messages.ts";
 import { downgradeMessage } from "./revision.ts";
@@ -137,4 +137,16 @@ describe("the state machine", () => {
     expect(step(booting, { tag: "recordRead", record }).side.generation).toBeUndefined();
     expect(step(booting, { tag: "guestReady", shape, holds: null }).side.generation).toMatchObject({ isOwner: true });
   });
+});
+
+test.each([
+  ["a lower serial", { lineage: "2/0/a", serial: 4 }, true],
+  ["a lower serial in a later term", { lineage: "14/0/a", serial: 4 }, true],
+  ["the same serial", { lineage: "2/0/a", serial: 5 }, false],
+  ["other volumes", { lineage: "2/0/b", serial: 4 }, false],
+  ["a later override", { lineage: "3/3/a", serial: 4 }, false],
+  ["no serial", undefined, false],
+])("a replica with %s has gone back: %j %s", (_, now, expected) => {
+  expect(hasGoneBack({ lineage: "2/0/a", serial: 5 }, now)).toBe(expected);
+  expect(hasGoneBack(undefined, now)).toBe(false);
 });

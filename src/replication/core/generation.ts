@@ -84,6 +84,20 @@ function compareHistories(own: Generation, primary: Generation): PeerConflict | 
   return primary.term < own.term || primary.syncedVersion < own.syncedVersion ? "PrimaryOutdated" : undefined;
 }
 
+type Serial = { readonly lineage: string; readonly serial: number };
+
+/**
+ * True if a replica has lost a record that it had stored, and so the writes before it: its whole server was reverted. The serial
+ * (provenance.ts) of the same volumes never falls, whatever the term, unless an override has accepted an older state.
+ */
+export function hasGoneBack(reported: Serial | undefined, now: Serial | undefined): boolean {
+  const withoutTerm = ({ lineage }: Serial): string => lineage.slice(lineage.indexOf("/") + 1);
+  if (reported === undefined || now === undefined) {
+    return false;
+  }
+  return withoutTerm(reported) === withoutTerm(now) && now.serial < reported.serial;
+}
+
 /** True if a replica that the override did not select may have data that the selected one lacks. */
 export function isRetiredBy(own: Generation | undefined, override: OverrideBasis | undefined): boolean {
   if (own === undefined || override === undefined || override.term <= own.overrideTerm) {

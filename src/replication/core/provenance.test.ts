@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { decideVerificationPolicy, deriveProvenance, hasGoneBack } from "./provenance.ts";
+import { decideVerificationPolicy, deriveProvenance } from "./provenance.ts";
 
 test.each([
   ["Compared", "Compared", "none", true],
@@ -33,10 +33,4 @@ test.each([
 test("a record of 0.3.0 proves only the replica's last role", () => {
   const proofOf = (isOwner: boolean) => deriveProvenance({ serial: 9, generation: { isOwner } }, "boot").proof;
   expect([proofOf(true), proofOf(false)]).toEqual(["LegacyPrimary", "LegacyStandby"]);
-});
-
-test("only a lower serial of the same lineage shows that a primary has gone back", () => {
-  const reported = { lineage: "a", serial: 5 };
-  const hellos = [{ lineage: "a", serial: 4 }, reported, { lineage: "b", serial: 4 }, undefined];
-  expect(hellos.map((now) => hasGoneBack(reported, now))).toEqual([true, false, false, false]);
 });

@@ -16,8 +16,8 @@ export type ContentProof = ParsedBy<typeof aContentProof>;
 export const aContentProof = anEnum(...PROOFS);
 
 /**
- * A primary's `sharedSerial`. Only serials of the same lineage can be compared: the same volumes, term and override. A standby
- * with durable commits reports the one that it would have as the primary of the next term.
+ * A replica's `sharedSerial`, which generation.ts compares. Its lineage is "TERM/OVERRIDE TERM/ID OF THE FIRST VOLUME". A standby
+ * reports the one that it would have as the primary of the next term, because release 0.4.0 also compares the term.
  */
 export type PrimarySerial = ParsedBy<typeof aPrimarySerial>;
 export const aPrimarySerial = aLenientObject({ lineage: aName, serial: aNumber });
@@ -51,10 +51,6 @@ export function deriveProvenance(record: StoredRecord | undefined, boot: string)
   const isExpired = provenance.proof === "Compared" && provenance.boot !== boot;
   return { ...provenance, boot, proof: isExpired ? "Recorded" : provenance.proof };
 }
-
-/** True if the primary has lost a record that it had stored, and so the writes before it: its whole server was reverted. */
-export const hasGoneBack = (reported: PrimarySerial | undefined, now: PrimarySerial | undefined): boolean =>
-  reported !== undefined && reported.lineage === now?.lineage && now.serial < reported.serial;
 
 export type VerificationPolicy = {
   /** `required`: the standby may be stale, so a switchover waits. `advised`: only a change record vouches for a replica. */

@@ -2,9 +2,8 @@
 import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
-import { findPeerConflict } from "../../../replication/core/generation.ts";
+import { findPeerConflict, hasGoneBack } from "../../../replication/core/generation.ts";
 import { describeUnbootable } from "../../../replication/core/override-refusal.ts";
-import { hasGoneBack } from "../../../replication/core/provenance.ts";
 import { findBootingStandby } from "../guest/copy-state.ts";
 import { type PairSide, type PairView, peerOf, viewFutureSide } from "../guest/pair-view.ts";
 import { isSideDown } from "../guest/power-view.ts";

@@ -10,8 +10,8 @@
  */
 import { requestAnnotations } from "../../../api/requests.ts";
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
-import { findPeerConflict } from "../../../replication/core/generation.ts";
-import { hasGoneBack, type PrimarySerial } from "../../../replication/core/provenance.ts";
+import { findPeerConflict, hasGoneBack } from "../../../replication/core/generation.ts";
+import type { PrimarySerial } from "../../../replication/core/provenance.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";

@@ -74,15 +74,41 @@ test.each([
   });
   const standby = create({
     side: { state: { role: "standby", tag: "holding", ...session }, generation: { ...owner, isOwner: false } },
-    volumes: { durableSince: { term: inSync.term, version: inSync.version }, readSerial: serialOf(7) },
+    volumes: { readSerial: serialOf(7) },
     links: { ...links, send: (link: string, message: Message) => formerOwner.receive(link, message) },
   });
-  for (let seconds = 0; seconds < 10; seconds += 1) {
-    standby.tick();
-  }
-  const takenOver = { ...alone, term: alone.term + 1 };
+  standby.tick();
+  const takenOver = { ...alone, term: alone.term + 3 };
   const booted = create({ side: { record: takenOver }, volumes: { readSerial: serialOf(serial) } });
   const hello = { tag: "hello", engine: "new", generation: advanceAsOwner(undefined, takenOver) } as Message;
   formerOwner.receive("link", booted.complete(hello));
   expect(sent).toMatchObject(responses);
+});
+
+test("a standby reports its serial at once in each session, and then every ten seconds if it has changed", () => {
+  const state = { role: "standby", tag: "holding", session: "2.n.1", link: "link" };
+  const stored = { serial: 1 };
+  const sent: string[] = [];
+  const standby = create({
+    side: { state, generation: { ...advanceAsOwner(undefined, inSync), isOwner: false } },
+    volumes: { readSerial: (generation: Generation) => serialOf(stored.serial)(generation) },
+    links: {
+      connection: () => ({ revision: 9 }),
+      send: (_link: string, { session, serial }: Extract<Message, { tag: "recordStored" }>) =>
+        sent.push(`${session} ${serial.lineage} ${serial.serial}`),
+    },
+  });
+  for (; stored.serial <= 12; stored.serial += 1) {
+    standby.tick();
+  }
+  state.session = "2.n.2";
+  standby.tick();
+  expect(sent).toEqual(["2.n.1 3/0 1", "2.n.1 3/0 10", "2.n.2 3/0 13"]);
+});
+
+test("a primary forgets the serial of a standby that it resyncs, which may have been reverted", () => {
+  const provenance = { primary: serialOf(7)(advanceAsOwner(undefined, inSync)) };
+  const primary = create({ volumes: { updateProvenance: (change: object) => Object.assign(provenance, change) } });
+  primary.onResyncBegun();
+  expect(provenance.primary).toBeUndefined();
 });

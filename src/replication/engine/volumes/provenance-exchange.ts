@@ -1,11 +1,10 @@
 /** Exchanges the provenance of the replicas (replication/core/provenance.ts) with the peer, and stores what follows from it. */
 import { FORCE_SOLE_USER } from "../../core/forced-store.ts";
-import type { Generation } from "../../core/generation.ts";
+import { type Generation, hasGoneBack } from "../../core/generation.ts";
 import type { Message } from "../../core/messages.ts";
 import {
   type ContentProof,
   decideVerificationPolicy,
-  hasGoneBack,
   type PrimarySerial,
   type VerificationPolicy,
 } from "../../core/provenance.ts";
@@ -43,6 +42,7 @@ export class ProvenanceExchange {
   #standbyProof: ContentProof | undefined;
   /** The session and the serial of the last report to the peer. */
   #reported: string | undefined;
+  #reportedSession: string | undefined;
   #ticks = 0;
   /** The primary's engine in the session of the last report. */
   #reporter: string | undefined;
@@ -91,6 +91,11 @@ export class ProvenanceExchange {
     }
   }
 
+  /** Call it on the primary. A standby that was reverted has a lower serial, which is no loss once it is resynced. */
+  onResyncBegun(): void {
+    this.#parts.volumes.updateProvenance({ primary: undefined });
+  }
+
   /** Call it on the primary when all disks were compared, and every difference was sent. */
   onCompared(): void {
     this.#parts.volumes.updateProvenance({ proof: "Compared" });
@@ -112,15 +117,17 @@ export class ProvenanceExchange {
     const key = [sessionOf(side), serial?.serial].join();
     if (serial !== undefined && key !== this.#reported) {
       this.#reported = key;
+      this.#reportedSession = sessionOf(side);
       this.#send((session) => ({ tag: "recordStored", session, serial }));
     }
   }
 
-  /** A standby that may boot by itself must not overwrite the former primary if its server was reverted to a snapshot before. */
+  /** Every standby in sync can become the owner, and must then not overwrite the former primary if its server is reverted. */
   #readStandbySerial(): PrimarySerial | undefined {
     const { volumes, side } = this.#parts;
-    const { generation } = side;
-    const isDue = this.#ticks % STANDBY_REPORT_TICKS === 0 && volumes.durableSince !== undefined;
+    const { generation, state } = side;
+    const isDue =
+      state.tag === "holding" && (this.#ticks % STANDBY_REPORT_TICKS === 0 || state.session !== this.#reportedSession);
     return isDue ? volumes.readSerial(generation && { ...generation, term: generation.term + 1 }) : undefined;
   }
 
