@@ -13,6 +13,13 @@ export type PairStoreData = {
   readonly message?: string;
 };
 
+/** An operator that has died cannot retract its report. */
+export const readPairStoreReport = (
+  { data = {} }: { readonly data?: PairStoreData },
+  isOperatorAlive: boolean,
+): PairStoreData =>
+  isOperatorAlive ? data : { reason: "NotReported", message: "no operator is known to monitor the pair store" };
+
 /** The addresses of each node, in the same order of links on both. The last one is its InternalIP. */
 export type PairServers = z.output<typeof pairServers>;
 const pairServers = z.record(z.string(), z.array(z.string()));

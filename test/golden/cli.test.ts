@@ -10,7 +10,8 @@ import { formatFindings } from "../../src/ui/doctor/core/findings.ts";
 import { checkGuest } from "../../src/ui/doctor/core/guest-checks.ts";
 import { formatCommandHelp, formatCliHelp } from "../../src/ui/cli/shell/help.ts";
 import { known } from "../../src/lib/known.ts";
-import { guestColumns, evaluatePowerOff, listGuestsOn } from "../../src/ui/core/node-maintenance.ts";
+import { guestColumns, summarizeMaintenance } from "../../src/ui/core/node-maintenance.ts";
+import { listGuestsOn } from "../../src/ui/core/node-guests.ts";
 import { checkNodes } from "../../src/ui/doctor/core/node-checks.ts";
 import { checkPolicies } from "../../src/ui/doctor/core/policy-checks.ts";
 import {
@@ -324,8 +325,8 @@ test("maintenance", () => {
   ];
   const mark = encodeMaintenance({ by: "root", since: "then", reason: "kernel update", wasCordoned: false });
   const node = buildNode("node-a", { annotations: { "twinrun.dev/maintenance": mark } });
-  const facts = { node, nodes: [node, buildNode("node-b")], pairs: guests };
-  expectGolden("maintenance", [...formatTable(guestColumns, listGuestsOn(facts)), evaluatePowerOff(facts).message]);
+  const facts = { node, nodes: [node, buildNode("node-b")], pairs: guests, pods: known([]) };
+  expectGolden("maintenance", [...formatTable(guestColumns, listGuestsOn(facts)), summarizeMaintenance(facts).message]);
 });
 
 test("[cli-help] help", () => {

@@ -100,9 +100,10 @@ import {
   decideMaintenanceStart,
   encodeMaintenanceStart,
   encodeMaintenanceEnd,
-  evaluatePowerOff,
-  type MaintenanceSnapshot,
+  summarizeMaintenance,
 } from "../../src/ui/core/node-maintenance.ts";
+import type { PowerOffFacts } from "../../src/ui/core/power-off.ts";
+import { known } from "../../src/lib/known.ts";
 import { diffJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import type { FaultCode, FaultComponent } from "../../src/replication/core/faults.ts";
 import { ProtectedVmReconciler } from "../../src/operator/protected-vm-reconciler.ts";
@@ -433,7 +434,7 @@ export class OperatorScenario {
         this.#startMaintenance(node);
       },
       maintained: ([node = ""]) => {
-        this.#cluster.log("person", `is told: ${evaluatePowerOff(this.#readFacts(node)).message}`);
+        this.#cluster.log("person", `is told: ${summarizeMaintenance(this.#readFacts(node)).message}`);
       },
       resume: ([node = ""]) => {
         this.#patchNode(node, encodeMaintenanceEnd(this.#readFacts(node).node));
@@ -844,9 +845,14 @@ export class OperatorScenario {
     }
   }
 
-  #readFacts(node: string): MaintenanceSnapshot {
+  #readFacts(node: string): PowerOffFacts {
     const nodes = this.#cluster.listKind("Node") as unknown as readonly Node[];
-    return { node: this.#find("Node", node) as unknown as Node, nodes, pairs: this.#cluster.listPairs() };
+    return {
+      node: this.#find("Node", node) as unknown as Node,
+      nodes,
+      pairs: this.#cluster.listPairs(),
+      pods: known([]),
+    };
   }
 
   #startMaintenance(name: string): void {

@@ -4,6 +4,7 @@ import type { Node } from "../../src/cluster/core/objects/object-views.ts";
 import type { GuestPairView, ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { readText } from "../../src/lib/json-merge.ts";
+import { known } from "../../src/lib/known.ts";
 import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
 import { offerReplacement } from "../../src/ui/core/server-plan.ts";
 import { decideReplacementStep } from "../../src/ui/core/server-replacement.ts";
@@ -68,6 +69,7 @@ function readFacts(name: string): ServerFacts {
     }),
     volumes: list("PersistentVolume"),
     agents: list("Pod").filter(({ metadata }) => metadata.namespace === SYSTEM),
+    pods: known([]),
     revocations: revoked && ((revoked as { data?: ServerFacts["revocations"] }).data ?? {}),
     systemNamespace: SYSTEM,
     nowMs: scenario.cluster.nowMs,
@@ -169,4 +171,17 @@ test("a VM that was not stopped in sync has to be started first", async () => {
   await begin();
   await run("unclean-stops; twinrun stop web; wait 20");
   expect(readRefusal("node-a")).toContain("start it first (kubectl twinrun start web -n shop)");
+});
+
+test("while the witness is down, a working server is refused, and a lost one is not", async () => {
+  const [etcd, server] = ["etcd", "control-plane"].map((role) => `node-role.kubernetes.io/${role}=true`);
+  scenario = new OperatorScenario();
+  await run(`node node-a ${etcd} ${server}; node node-b ${etcd} ${server}; node witness ${etcd}`);
+  await run("apply web nodes=node-a,node-b; wait 20");
+  bindClaims();
+  expect(readRefusal("node-a")).toBeUndefined();
+  await run("power witness off; wait 60");
+  expect(readRefusal("node-a")).toContain("the control plane needs it while witness does not work");
+  await run("power node-a off; wait 15");
+  expect(readRefusal("node-a")).toBeUndefined();
 });

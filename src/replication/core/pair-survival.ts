@@ -53,6 +53,10 @@ function describeCause({ node, peerNode, claimants, isPeerConnected, witness, pr
   return `If this lasts, check the disks, and that ${suspect} reaches the same witness as the other server.`;
 }
 
+/** Takes a message of {@link evaluateSurvival}, and returns the server that could continue alone if the other could not. */
+export const findSoleSurvivor = (message: string): string | undefined =>
+  /^The pair survives the loss of .*?, but not of (\S+)[.](?: |$)/.exec(message)?.[1];
+
 /** Takes a message of {@link evaluateSurvival}, and returns the remedy if it names the witness as the cause. */
 export function findWitnessRemedy(message: string): string | undefined {
   const node = /Cause on (\S+): /.exec(message)?.[1];

@@ -38,7 +38,10 @@ export const SIGNED_IN_PATH = "/_signed-in";
 /** From the operator's Lease, and from the chart's record of stricter defaults, by their dotted names. */
 export type OperatorState = { readonly health: OperatorHealth; readonly defaults: Json };
 
-/** An AgentPod is a pod of an agent. OperatorHealth is one object with the OperatorState of the given namespace. */
+/**
+ * An AgentPod is a pod of an agent, and a SystemPod is any pod of Twinrun. PairStore is the ConfigMap of a pair store. OperatorHealth
+ * is one object with the OperatorState of the given namespace.
+ */
 export const WATCHED_KINDS = [
   "ProtectedVM",
   "GuestPair",
@@ -48,6 +51,8 @@ export const WATCHED_KINDS = [
   "SplitSitePair",
   "DRPolicy",
   "AgentPod",
+  "SystemPod",
+  "PairStore",
   "OperatorHealth",
   "UsageHistory",
 ] as const;

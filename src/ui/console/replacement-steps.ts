@@ -13,6 +13,7 @@ import { offerReplacement, type ReplacementOffer } from "../core/server-plan.ts"
 import { decideReplacementStep } from "../core/server-replacement.ts";
 import type { ServerAction } from "../core/server-volumes.ts";
 import { removeConfirmed } from "./confirmed-deletion.ts";
+import { readQuorumFacts } from "./quorum-facts.ts";
 
 type ReplacementContext = ClusterReader & { readonly systemNamespace: string; readonly fieldManager: string };
 
@@ -45,6 +46,7 @@ async function readServerFacts(context: ReplacementContext, { name, to }: Replac
   const revocations = revoked && (revoked.data ?? {});
   return {
     ...objects,
+    ...(await readQuorumFacts(context)),
     name,
     to: to === name ? undefined : to,
     revocations,

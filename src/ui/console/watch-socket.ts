@@ -11,6 +11,7 @@ import {
   type WatchRequest,
 } from "../api/console-protocol.ts";
 import { API_VERSION } from "../../api/custom-resource.ts";
+import { PAIR_STORE_CONFIG_MAP } from "../../api/pair-store.ts";
 import type { AccessSource } from "../../platform/kube/access.ts";
 import { Cluster, type ListScope } from "../../platform/kube/cluster.ts";
 import { kindOf, type ResourceKind } from "../../platform/kube/kube-object.ts";
@@ -32,6 +33,8 @@ const KINDS: Readonly<Record<ListedKind, { readonly kind: ResourceKind; readonly
   Node: { kind: kindOf("v1", "Node"), scope: {} },
   VirtualMachine: { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), scope: {} },
   AgentPod: { kind: kindOf("v1", "Pod"), scope: { labelSelector: AGENTS } },
+  SystemPod: { kind: kindOf("v1", "Pod"), scope: { labelSelector: "app.kubernetes.io/name=twinrun" } },
+  PairStore: { kind: kindOf("v1", "ConfigMap"), scope: { fieldSelector: `metadata.name=${PAIR_STORE_CONFIG_MAP}` } },
   SplitSitePair: { kind: kindOf(API_VERSION, "SplitSitePair"), scope: {} },
   DRPolicy: { kind: kindOf(API_VERSION, "DRPolicy"), scope: {} },
   UsageHistory: { kind: kindOf(API_VERSION, "UsageHistory"), scope: {} },

@@ -11,9 +11,10 @@ import {
   decideReprotectionStep,
   encodeMaintenanceStart,
   encodeMaintenanceEnd,
-  evaluatePowerOff,
-  type MaintenanceSnapshot,
+  summarizeMaintenance,
 } from "./node-maintenance.ts";
+import type { PowerOffFacts } from "./power-off.ts";
+import { known } from "../../lib/known.ts";
 import type { GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 
 const since = "2026-01-31T08:30:00Z";
@@ -22,11 +23,11 @@ const maintained = { annotations: { "twinrun.dev/maintenance": mark } };
 
 type Cluster = { readonly marked?: string; readonly away?: string };
 
-function facts(pairs: readonly GuestPairView[], { marked, away }: Cluster = {}): MaintenanceSnapshot {
+function facts(pairs: readonly GuestPairView[], { marked, away }: Cluster = {}): PowerOffFacts {
   const nodes = ["node-a", "node-b", "node-c"].map((name) =>
     buildNode(name, { ...(name === marked ? maintained : {}), ready: name === away ? "Unknown" : "True" }),
   );
-  return { node: nodes[0] as Node, nodes, pairs };
+  return { node: nodes[0] as Node, nodes, pairs, pods: known([]) };
 }
 
 describe("maintenance may begin", () => {
@@ -95,7 +96,7 @@ describe("maintenance may begin", () => {
 describe("a node in maintenance", () => {
   const marked = { marked: "node-a" };
   const evaluate = (pair: GuestPairView, cluster: Cluster = marked): unknown =>
-    evaluatePowerOff(facts([pair], cluster));
+    summarizeMaintenance(facts([pair], cluster));
   const not = (...names: readonly string[]): unknown => ({
     mayBeSwitchedOff: false,
     message: textWith("node-a", "shop/web", names),
@@ -107,7 +108,7 @@ describe("a node in maintenance", () => {
       mayBeSwitchedOff: true,
       message: textWith("node-a", "shop/web"),
     });
-    expect(evaluatePowerOff(facts([], marked))).toEqual({ mayBeSwitchedOff: true, message: textWith("node-a") });
+    expect(summarizeMaintenance(facts([], marked))).toEqual({ mayBeSwitchedOff: true, message: textWith("node-a") });
   });
 
   test("may not while a guest runs there, may run there, or the operator has not reported", () => {

@@ -1,147 +1,27 @@
 /**
- * Node maintenance, evaluated from the Nodes and GuestPairs: preconditions, progress, and when the node can be powered
- * off. An annotation on the Node requests the evacuation, and each pair reports its completion.
+ * Node maintenance: its start, progress and end. An annotation on the Node requests the evacuation, and each pair reports its
+ * completion. power-off.ts decides whether the node can be powered off.
  */
 import type { Json } from "../../lib/json-merge.ts";
-import { isTrue } from "../../api/conditions.ts";
-import { MAINTENANCE_ANNOTATION, SETTLED_ANNOTATION } from "../../api/requests.ts";
-import { vmiAnnotations } from "../../api/vmi-contract.ts";
-import {
-  encodeMaintenance,
-  findMaintenance,
-  type Maintenance,
-  maintenanceIdOf,
-} from "../../cluster/core/objects/maintenance.ts";
-import { type PairLike, summarizePair } from "../../cluster/core/objects/pair-summary.ts";
+import { MAINTENANCE_ANNOTATION } from "../../api/requests.ts";
+import { encodeMaintenance, findMaintenance, type Maintenance } from "../../cluster/core/objects/maintenance.ts";
 import { formatAgeOf } from "../../lib/age.ts";
 import type { WaitStep } from "./requests.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import type { Palette } from "../../lib/colors.ts";
 import type { Column } from "../../lib/table.ts";
-import { describePause } from "../../cluster/core/pair/failed-switchovers.ts";
+import { type GuestOnNode, listGuestsOn, type NodeSnapshot } from "./node-guests.ts";
+import { evaluatePowerOff, type PowerOffFacts } from "./power-off.ts";
 
-export type MaintenanceSnapshot = {
-  readonly node: Node;
-  readonly nodes: readonly Node[];
-  readonly pairs: readonly PairLike[];
-};
+export type MaintenanceProgress = { readonly mayBeSwitchedOff: boolean; readonly message: string };
 
-/** A guest with a side on the node. Printed by `maintenance status -o json`; `resting` means stopped. */
-export type GuestOnNode = {
-  /** `NAMESPACE/NAME` of its ProtectedVM. */
-  readonly guest: string;
-  readonly here: "primary" | "standby" | "resting";
-  /** The primary's node; undefined if unknown or if the guest is stopped. */
-  readonly runsOn: string | undefined;
-  readonly otherNode: string;
-  readonly isInSync: boolean;
-  /** The unmet precondition for removing this node from the guest. */
-  readonly lacks: string | undefined;
-  /** The pending step; undefined if this guest does not block powering off the node. */
-  readonly awaits: string | undefined;
-};
-
-export function listGuestsOn({ node, nodes, pairs }: MaintenanceSnapshot): readonly GuestOnNode[] {
-  const { name } = node.metadata;
-  const maintenance = findMaintenance(node);
-  const readyNodes = new Set(nodes.filter(isReady).map(({ metadata }) => metadata.name));
-  const rebootedVm = pairs.map((pair) => summarizePair(pair).rebootedVm).find((vm) => vm !== undefined);
-  const pause = rebootedVm === undefined ? undefined : `a user, because ${describePause(rebootedVm)}`;
-  return pairs
-    .flatMap((pair) => {
-      const sideNodes = (pair.spec?.sides ?? []).map((side) => side.node);
-      return sideNodes.includes(name) ? [viewGuest({ name, maintenance, sideNodes, readyNodes, pause }, pair)] : [];
-    })
-    .toSorted((one, other) => (one.guest < other.guest ? -1 : 1));
-}
-
-type NodeContext = {
-  readonly name: string;
-  readonly maintenance: Maintenance | undefined;
-  readonly sideNodes: readonly string[];
-  readonly readyNodes: ReadonlySet<string>;
-  /** Set while the operator starts no switchover. */
-  readonly pause: string | undefined;
-};
-
-const isReady = ({ status }: Node): boolean => isTrue(status?.conditions, "Ready");
-
-const formatGuestName = ({ metadata }: PairLike): string =>
-  metadata.annotations?.[vmiAnnotations.protectedVm] ?? metadata.name;
-
-function viewGuest(context: NodeContext, pair: PairLike): GuestOnNode {
-  const { name, sideNodes } = context;
-  const summary = summarizePair(pair);
-  const { primary, isRedundant } = summary;
-  const isStopped = isRedundant && primary === undefined;
-  const isHere = primary === name;
-  const lacks = isHere ? (context.pause ?? summary.switchoverBlocker) : summary.failoverBlocker;
-  const otherNode = sideNodes.find((each) => each !== name) ?? "";
-  return {
-    guest: formatGuestName(pair),
-    here: isStopped ? "resting" : isHere ? "primary" : "standby",
-    runsOn: primary,
-    otherNode,
-    isInSync: isRedundant && !isStopped,
-    lacks,
-    awaits: lacks ?? findPendingStep(viewMove(context, otherNode, pair), { primary, isRedundant, isStopped }),
-  };
-}
-
-function viewMove({ name, maintenance, readyNodes }: NodeContext, otherNode: string, { metadata }: PairLike): Move {
-  const settledFor = metadata.annotations?.[SETTLED_ANNOTATION];
-  const isMoving = maintenance !== undefined && settledFor !== maintenanceIdOf(name, maintenance);
-  return { name, otherNode, isMoving, isOtherReady: readyNodes.has(otherNode) };
-}
-
-type PairState = { readonly primary: string | undefined; readonly isRedundant: boolean; readonly isStopped: boolean };
-
-type Move = {
-  readonly name: string;
-  readonly otherNode: string;
-  readonly isMoving: boolean;
-  readonly isOtherReady: boolean;
-};
-
-function findPendingStep(
-  { name, otherNode, isMoving, isOtherReady }: Move,
-  { primary, isRedundant, isStopped }: PairState,
-): string | undefined {
-  if (primary === name) {
-    return isRedundant ? `its switchover to ${otherNode}` : `its standby on ${otherNode} to be in sync`;
+/** Outside a maintenance, a VM may move to the node at any time. */
+export function summarizeMaintenance(facts: PowerOffFacts): MaintenanceProgress {
+  if (findMaintenance(facts.node) === undefined) {
+    return { mayBeSwitchedOff: false, message: formatNotBegun(facts.node.metadata.name, listGuestsOn(facts)) };
   }
-  if (primary === undefined && !isStopped) {
-    return "a primary";
-  }
-  if (!isStopped && !isOtherReady) {
-    // That node's last report may be stale, so the copy on this node may be the only one.
-    return `${otherNode} to be Ready, where it runs`;
-  }
-  const message = isStopped ? "the operator" : "the operator, which is looking for another node for its standby";
-  return isMoving ? message : undefined;
-}
-
-export type PowerOffDecision = { readonly mayBeSwitchedOff: boolean; readonly message: string };
-
-/** Decides whether the node can be powered off without an outage or data loss. */
-export function evaluatePowerOff(snapshot: MaintenanceSnapshot): PowerOffDecision {
-  const { name } = snapshot.node.metadata;
-  const guests = listGuestsOn(snapshot);
-  const waiting = guests.filter(({ awaits }) => awaits !== undefined);
-  const [first] = waiting;
-  if (findMaintenance(snapshot.node) === undefined) {
-    return { mayBeSwitchedOff: false, message: formatNotBegun(name, guests) };
-  }
-  if (first !== undefined) {
-    const others = waiting.length === 1 ? "" : `, and ${waiting.length - 1} more`;
-    return {
-      mayBeSwitchedOff: false,
-      message: `${name} must not be switched off yet: ${first.guest} is waiting for ${first.awaits ?? ""}${others}`,
-    };
-  }
-  const unprotected = guests.filter(({ here }) => here === "standby").map(({ guest }) => guest);
-  const caveat = unprotected.length === 0 ? "" : `; unprotected until it is back: ${unprotected.join(", ")}`;
-  return { mayBeSwitchedOff: true, message: `${name} may be switched off now${caveat}` };
+  const { tag, message } = evaluatePowerOff(facts, "temporary");
+  return { mayBeSwitchedOff: tag === "allowed", message };
 }
 
 function formatNotBegun(name: string, guests: readonly GuestOnNode[]): string {
@@ -154,8 +34,8 @@ export type MaintenanceStartDecision =
   | { readonly tag: "begun" }
   | { readonly tag: "possible"; readonly explains: readonly string[] };
 
-export function decideMaintenanceStart(snapshot: MaintenanceSnapshot): MaintenanceStartDecision {
-  const { node, nodes } = snapshot;
+export function decideMaintenanceStart(facts: PowerOffFacts): MaintenanceStartDecision {
+  const { node, nodes } = facts;
   const { name } = node.metadata;
   const other = nodes.find((each) => each.metadata.name !== name && findMaintenance(each) !== undefined);
   if (other !== undefined) {
@@ -164,42 +44,10 @@ export function decideMaintenanceStart(snapshot: MaintenanceSnapshot): Maintenan
   if (findMaintenance(node) !== undefined) {
     return { tag: "begun" };
   }
-  const migration = formatMigration(snapshot);
-  return migration === undefined
-    ? evaluateGuests(name, listGuestsOn(snapshot))
-    : { tag: "refused", message: migration };
-}
-
-function formatMigration({ node, pairs }: MaintenanceSnapshot): string | undefined {
-  const pair = pairs.find(
-    ({ spec }) =>
-      spec?.liveProtection !== undefined && spec.sides?.some((side) => side.node === node.metadata.name) === true,
-  );
-  const { liveProtection, sides = [] } = pair?.spec ?? {};
-  if (pair === undefined || liveProtection === undefined) {
-    return undefined;
-  }
-  const { sourceNode } = liveProtection;
-  const [guest, target] = [formatGuestName(pair), sides.find((side) => side.node !== sourceNode)];
-  return (
-    `${guest} migrates from ${sourceNode} to ${target?.node ?? ""}, to be protected without a restart: wait until it is ` +
-    `protected (${formatStatusCommand(guest)} --watch)`
-  );
-}
-
-function evaluateGuests(name: string, guests: readonly GuestOnNode[]): MaintenanceStartDecision {
-  const unsynced = guests.find(({ here, isInSync }) => here === "primary" && !isInSync);
-  const lost = guests.find(({ here, runsOn }) => here !== "resting" && runsOn === undefined);
-  if (unsynced !== undefined || lost !== undefined) {
-    return {
-      tag: "refused",
-      message: unsynced === undefined ? formatUnknownPrimary(lost?.guest ?? "") : formatOnlyCopy(name, unsynced),
-    };
-  }
-  const blocked = guests.find(({ lacks }) => lacks !== undefined);
-  return blocked === undefined
-    ? { tag: "possible", explains: explainEvacuation(name, guests) }
-    : { tag: "refused", message: formatBlocked(name, blocked) };
+  const decision = evaluatePowerOff(facts, "temporary");
+  return decision.tag === "refused"
+    ? { tag: "refused", message: decision.refusal }
+    : { tag: "possible", explains: explainEvacuation(name, listGuestsOn(facts)) };
 }
 
 function formatOtherMaintenance(name: string, other: Node): string {
@@ -209,19 +57,6 @@ function formatOtherMaintenance(name: string, other: Node): string {
     `${other.metadata.name} is in maintenance${begun}, and without both nodes VMs would be lost; end it before ${name} ` +
     `begins: kubectl twinrun maintenance ${other.metadata.name} end`
   );
-}
-
-const formatOnlyCopy = (name: string, { guest, otherNode }: GuestOnNode): string =>
-  `the only complete copy of ${guest} is on ${name}: wait until ${otherNode} has one (${formatStatusCommand(guest)} --watch), or stop the ` +
-  "VM (kubectl twinrun stop)";
-const formatBlocked = (name: string, { guest, lacks = "" }: GuestOnNode): string =>
-  `${guest} still needs ${name}: it has to wait for ${lacks}; see what is wrong: kubectl twinrun doctor`;
-const formatUnknownPrimary = (guest: string): string =>
-  `the primary of ${guest} is unknown: check it first (${formatStatusCommand(guest)})`;
-
-function formatStatusCommand(guest: string): string {
-  const [namespace = "", name = ""] = guest.split("/");
-  return `kubectl twinrun status ${name} -n ${namespace}`;
 }
 
 const LISTED_MAX = 10;
@@ -260,17 +95,18 @@ export function encodeMaintenanceEnd(node: Node): Json {
   };
 }
 
-/** Progress until the node can be powered off. */
-export function decideEvacuationStep(snapshot: MaintenanceSnapshot): WaitStep {
-  if (findMaintenance(snapshot.node) === undefined) {
+/** Progress until the node can be powered off. A user who may not read the quorum's state gets an evacuated node, and is told so. */
+export function decideEvacuationStep(facts: PowerOffFacts): WaitStep {
+  if (findMaintenance(facts.node) === undefined) {
     return { tag: "refused", message: "another user ended the maintenance" };
   }
-  const { mayBeSwitchedOff, message } = evaluatePowerOff(snapshot);
-  return { tag: mayBeSwitchedOff ? "done" : "waiting", message };
+  const decision = evaluatePowerOff(facts, "temporary");
+  const isDone = decision.tag === "allowed" || (decision.tag === "unknown" && decision.isDenied);
+  return { tag: isDone ? "done" : "waiting", message: decision.message };
 }
 
 /** Progress until every guest with a side on the node is protected again. */
-export function decideReprotectionStep(snapshot: MaintenanceSnapshot): WaitStep {
+export function decideReprotectionStep(snapshot: NodeSnapshot): WaitStep {
   const { name } = snapshot.node.metadata;
   const guests = listGuestsOn(snapshot);
   const unprotected = guests.filter(({ isInSync, here }) => !isInSync && here !== "resting");

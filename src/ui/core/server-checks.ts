@@ -10,7 +10,7 @@ import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import { needsDecision } from "../../cluster/core/objects/retired-views.ts";
 import { findMigration, type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { Json } from "../../lib/json-merge.ts";
-import { isControlPlane } from "./node-roles.ts";
+import type { QuorumFacts } from "./power-off.ts";
 import {
   findPairOf,
   formatObjectName,
@@ -22,17 +22,18 @@ import {
 } from "./server-volumes.ts";
 import { findVmState } from "./vm-state.ts";
 
-export type ServerFacts = VolumeFacts & {
-  readonly name: string;
-  /** The name of the new server, if it differs. */
-  readonly to: string | undefined;
-  readonly nodes: readonly Node[];
-  readonly agents: readonly Pod[];
-  /** Undefined without the ConfigMap. */
-  readonly revocations: Readonly<Record<string, string>> | undefined;
-  readonly systemNamespace: string;
-  readonly nowMs: number;
-};
+export type ServerFacts = VolumeFacts &
+  QuorumFacts & {
+    readonly name: string;
+    /** The name of the new server, if it differs. */
+    readonly to: string | undefined;
+    readonly nodes: readonly Node[];
+    readonly agents: readonly Pod[];
+    /** Undefined without the ConfigMap. */
+    readonly revocations: Readonly<Record<string, string>> | undefined;
+    readonly systemNamespace: string;
+    readonly nowMs: number;
+  };
 
 export type OldServer = {
   readonly node: Node | undefined;
@@ -107,16 +108,13 @@ export function findCurrentCopy(facts: ServerFacts, vm: ProtectedVmView): string
 export function findReplacementBlocker(facts: ServerFacts, server: OldServer): string | undefined {
   const vms = server.node === undefined && server.removable.length === 0 ? [] : server.vms;
   return (
-    findNodeBlocker(facts, server) ??
+    findNameBlocker(facts) ??
     vms.map((vm) => findCopyBlocker(facts, server, vm)).find((each) => each !== undefined) ??
     findRetiredBlocker(facts, server)
   );
 }
 
-function findNodeBlocker({ name, to = "", nodes, vms }: ServerFacts, { node }: OldServer): string | undefined {
-  if (node !== undefined && isControlPlane(node) && nodes.filter(isControlPlane).length === 1 && isNodeReady(node)) {
-    return `${name} has the only control plane, so nothing could continue once it is off: add another one first`;
-  }
+function findNameBlocker({ name, to = "", vms }: ServerFacts): string | undefined {
   const onBoth = vms.find(({ spec }) => [name, to].every((each) => spec?.placement?.nodes?.includes(each) === true));
   return onBoth && `--to must not be ${to}, which has the other replica of ${formatObjectName(onBoth)}`;
 }

@@ -7,6 +7,7 @@ import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import type { ReplacementBasis } from "../api/console-protocol.ts";
 import { decideMaintenanceStart } from "./node-maintenance.ts";
+import { evaluatePowerOff, type PowerOffFacts } from "./power-off.ts";
 import {
   findCurrentCopy,
   findReplacementBlocker,
@@ -44,7 +45,7 @@ export function offerReplacement(facts: ServerFacts): ReplacementOffer {
 }
 
 function findRefusal(facts: ServerFacts, server: OldServer): string | undefined {
-  const { name, nodes, pairs, revocations } = facts;
+  const { name, nodes, revocations } = facts;
   const { node, vms, removable, pending } = server;
   if (
     node === undefined &&
@@ -53,8 +54,17 @@ function findRefusal(facts: ServerFacts, server: OldServer): string | undefined 
   ) {
     return `there is no node ${name}; there are ${nodes.map(({ metadata }) => metadata.name).join(", ")}`;
   }
-  const maintenance = node && isNodeReady(node) ? decideMaintenanceStart({ node, nodes, pairs }) : undefined;
-  return findReplacementBlocker(facts, server) ?? (maintenance?.tag === "refused" ? maintenance.message : undefined);
+  const isWorking = node !== undefined && isNodeReady(node);
+  return findReplacementBlocker(facts, server) ?? (isWorking ? findPowerOffRefusal({ ...facts, node }) : undefined);
+}
+
+/** A server that is down already needs no power-off, and stays replaceable whatever else is down. */
+function findPowerOffRefusal(facts: PowerOffFacts): string | undefined {
+  const [maintenance, powerOff] = [decideMaintenanceStart(facts), evaluatePowerOff(facts, "permanent")];
+  if (maintenance.tag === "refused") {
+    return maintenance.message;
+  }
+  return powerOff.tag === "refused" ? powerOff.refusal : undefined;
 }
 
 function explainServer(facts: ServerFacts, { node, isUp, vms }: OldServer): readonly string[] {

@@ -7,11 +7,11 @@
  * also get a new certificate at once.
  */
 import { REVOKED_CONFIG_MAP } from "../../api/revoked-config-map.ts";
-import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ReplacementBasis } from "../api/console-protocol.ts";
-import { decideMaintenanceStart, encodeMaintenanceStart, evaluatePowerOff } from "./node-maintenance.ts";
+import { decideMaintenanceStart, encodeMaintenanceStart } from "./node-maintenance.ts";
+import { evaluatePowerOff } from "./power-off.ts";
 import type { WaitStep } from "./requests.ts";
 import {
   findReplacementBlocker,
@@ -57,24 +57,24 @@ export function decideReplacementStep(facts: ServerFacts, basis: ReplacementBasi
   return { ...cleanup, actions: [...actions, ...cleanup.actions] };
 }
 
-function decideEvacuation(facts: ServerFacts, { node }: OldServer, by: string): ReplacementStep {
-  const { name, nodes, pairs, nowMs } = facts;
-  const powerOff = `power ${name} off now; the replacement continues once it is down`;
-  if (node === undefined || !isNodeReady(node)) {
-    return waiting(`${name} is not Ready, but its replicas are in sync: ${powerOff}`);
+function decideEvacuation(facts: ServerFacts, server: OldServer, by: string): ReplacementStep {
+  const { name, nowMs } = facts;
+  const { node = { apiVersion: "v1", kind: "Node", metadata: { name } } } = server;
+  const { tag, message } = evaluatePowerOff({ ...facts, node }, "permanent");
+  const next = tag === "allowed" ? `power ${name} off now; the replacement continues once it is down` : message;
+  if (!isNodeReady(node)) {
+    return waiting(`${name} is not Ready, but its replicas are in sync: ${next}`);
   }
-  const snapshot = { node, nodes, pairs };
-  const decision = decideMaintenanceStart(snapshot);
+  const decision = decideMaintenanceStart({ ...facts, node });
   if (decision.tag === "refused") {
     return { ...decision, actions: [] };
   }
-  if (findMaintenance(node) === undefined) {
-    const patch = encodeMaintenanceStart(node, { by, since: new Date(nowMs).toISOString(), reason: "replacement" });
-    const done = `began the maintenance of ${name}`;
-    return waiting(`evacuating ${name}`, [{ tag: "patch", target: { kind: "node", name }, patch, done }]);
+  if (decision.tag === "begun" || tag === "refused") {
+    return waiting(next);
   }
-  const { mayBeSwitchedOff, message } = evaluatePowerOff(snapshot);
-  return waiting(mayBeSwitchedOff ? powerOff : message);
+  const patch = encodeMaintenanceStart(node, { by, since: new Date(nowMs).toISOString(), reason: "replacement" });
+  const done = `began the maintenance of ${name}`;
+  return waiting(`evacuating ${name}`, [{ tag: "patch", target: { kind: "node", name }, patch, done }]);
 }
 
 /** The Node goes last: for as long as it exists, no new server can be mistaken for the old one. */

@@ -10,8 +10,7 @@ import {
   type GuestFacts,
   type VmNamespaceFacts,
 } from "./core/facts.ts";
-import { PAIR_STORE_CONFIG_MAP, type PairStoreData } from "../../api/pair-store.ts";
-import { readOperatorHealth } from "../../cluster/informers/operator-health.ts";
+import { readPairStoreState } from "../console/quorum-facts.ts";
 import { componentOf, listFlagValues } from "../../cluster/core/objects/workloads.ts";
 import { listClaims, listNetworkNames } from "./core/guest-checks.ts";
 import { listKubeOvnInterfaces } from "./core/kube-ovn-checks.ts";
@@ -28,7 +27,7 @@ import type {
 } from "../../cluster/core/objects/object-views.ts";
 import type { Claim, Volume } from "../../cluster/core/objects/cluster-objects.ts";
 import type { PodView, Workload } from "../../cluster/core/objects/pod-views.ts";
-import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { tryLookup, findObject, kinds, listObjects } from "../../platform/kube/cluster-reader.ts";
 import { tryReadPair } from "../../cluster/informers/guest-reading.ts";
 import type { DoctorContext } from "./doctor-context.ts";
@@ -61,6 +60,7 @@ export async function readClusterFacts(
     statefulSets,
     pods,
     nodes,
+    pairs,
     storageClasses,
     drPolicies,
     certificates,
@@ -74,6 +74,7 @@ export async function readClusterFacts(
     list<Workload>(kinds.statefulSet, scope),
     list<PodView>(kinds.pod, scope),
     list<Node>(kinds.node),
+    list<GuestPairView>(kinds.guestPair, { namespace }),
     list(kinds.storageClass),
     list<DrPolicyView>(kinds.drPolicy),
     readsSecrets ? readCertificates(context) : ({ tag: "unknown", why: "not checked" } as const),
@@ -91,6 +92,7 @@ export async function readClusterFacts(
     workloads,
     pods,
     nodes,
+    pairs,
     storageClasses,
     drPolicies,
     certificates,
@@ -113,17 +115,8 @@ async function readPairStore(
   context: DoctorContext,
   workloads: readonly Workload[],
 ): Promise<ClusterFacts["pairStore"]> {
-  if (!listFlagValues(workloads, "quorum", "store").some((store) => store.startsWith("pair:"))) {
-    return undefined;
-  }
-  const { systemNamespace: namespace } = context;
-  const ref = { kind: kindOf("v1", "ConfigMap"), namespace, name: PAIR_STORE_CONFIG_MAP };
-  const [found, operator] = await Promise.all([
-    tryLookup(findObject<KubeObject & { readonly data?: PairStoreData }>(context, ref)),
-    readOperatorHealth(context, namespace),
-  ]);
-  const stale = { reason: "NotReported", message: "no operator is known to monitor the pair store" };
-  return mapKnown(found, ({ data = {} }) => (operator.tag === "alive" ? data : stale));
+  const hasPairStore = listFlagValues(workloads, "quorum", "store").some((store) => store.startsWith("pair:"));
+  return hasPairStore ? readPairStoreState(context) : undefined;
 }
 
 function mapKnown<From, To>(fact: Known<From>, map: (value: From) => To): Known<To> {

@@ -115,9 +115,11 @@ export function useFeeds<T>(names: readonly FeedName[]): readonly Feed<T>[] {
 
 export const isClusterScoped = (kind: WatchedKind): boolean => ["Node", "SplitSitePair", "DRPolicy"].includes(kind);
 
+const SYSTEM_KINDS: readonly WatchedKind[] = ["GuestPair", "AgentPod", "SystemPod", "PairStore", "OperatorHealth"];
+
 export function useFeedName(kind: WatchedKind): FeedName {
   const { cluster, clusters, namespace } = useConsole();
-  const kindNamespace = kind === "GuestPair" || kind === "AgentPod" ? clusters.systemNamespace : namespace;
+  const kindNamespace = SYSTEM_KINDS.includes(kind) ? clusters.systemNamespace : namespace;
   return { cluster, kind, namespace: isClusterScoped(kind) ? undefined : kindNamespace };
 }
 

@@ -1,10 +1,6 @@
 /** Starts and ends the maintenance of a node, as `kubectl twinrun maintenance` does. */
-import {
-  decideMaintenanceStart,
-  encodeMaintenanceStart,
-  encodeMaintenanceEnd,
-  type MaintenanceSnapshot,
-} from "../core/node-maintenance.ts";
+import { decideMaintenanceStart, encodeMaintenanceStart, encodeMaintenanceEnd } from "../core/node-maintenance.ts";
+import type { PowerOffFacts } from "../core/power-off.ts";
 import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { fetchCurrentUser } from "./current-user.ts";
@@ -21,7 +17,7 @@ const POLL_INTERVAL_MS = 100;
  */
 export async function startNodeMaintenance(
   cluster: string,
-  readSnapshot: () => MaintenanceSnapshot,
+  readSnapshot: () => PowerOffFacts,
   reason: string,
 ): Promise<void> {
   const { node } = readSnapshot();

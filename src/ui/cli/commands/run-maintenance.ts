@@ -15,11 +15,12 @@ import {
   encodeMaintenanceStart,
   encodeMaintenanceEnd,
   guestColumns,
-  evaluatePowerOff,
-  listGuestsOn,
-  type MaintenanceSnapshot,
+  summarizeMaintenance,
   formatMaintenance,
 } from "../../core/node-maintenance.ts";
+import { listGuestsOn } from "../../core/node-guests.ts";
+import type { PowerOffFacts } from "../../core/power-off.ts";
+import { readQuorumFacts } from "../../console/quorum-facts.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import type { GuestPairView } from "../../../cluster/core/objects/vm-views.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
@@ -41,18 +42,19 @@ export function runMaintenance(session: Session): Promise<number> {
   }
 }
 
-async function readSnapshot(session: Session, name: string): Promise<MaintenanceSnapshot> {
+async function readSnapshot(session: Session, name: string): Promise<PowerOffFacts> {
   const { systemNamespace } = session;
-  const [nodes, pairs] = await Promise.all([
+  const [nodes, pairs, quorum] = await Promise.all([
     listObjects<Node>(session, kinds.node),
     listObjects<GuestPairView>(session, kinds.guestPair, { namespace: systemNamespace }),
+    readQuorumFacts(session),
   ]);
   const node = nodes.find(({ metadata }) => metadata.name === name);
   if (node === undefined) {
     const names = sortObjects(nodes).map(({ metadata }) => metadata.name);
     throw new CliFailure("Failed", `there is no node ${name}; there are ${names.join(", ")}`);
   }
-  return { node, nodes, pairs };
+  return { ...quorum, node, nodes, pairs };
 }
 
 async function begin(session: Session, name: string): Promise<number> {
@@ -73,7 +75,7 @@ async function begin(session: Session, name: string): Promise<number> {
 }
 
 /** If maintenance begins on two nodes at once, neither may proceed: each checks again and removes its annotation. */
-async function annotateNode(session: Session, { node }: MaintenanceSnapshot): Promise<void> {
+async function annotateNode(session: Session, { node }: PowerOffFacts): Promise<void> {
   const reason = session.invocation.texts.get("reason") ?? "";
   const since = new Date().toISOString();
   const { name } = node.metadata;
@@ -119,11 +121,7 @@ async function end(session: Session, name: string): Promise<number> {
   return wait(session, name, decideReprotectionStep);
 }
 
-async function wait(
-  session: Session,
-  name: string,
-  decide: (snapshot: MaintenanceSnapshot) => WaitStep,
-): Promise<number> {
+async function wait(session: Session, name: string, decide: (snapshot: PowerOffFacts) => WaitStep): Promise<number> {
   const message = await waitUntil(session, {
     timeoutHint: `it continues in the background; check with: kubectl twinrun maintenance ${name} status`,
     poll: async () => decide(await readSnapshot(session, name)),
@@ -138,7 +136,7 @@ async function showStatus(session: Session, name: string): Promise<number> {
   const output = invocation.texts.get("output");
   const maintenance = findMaintenance(snapshot.node);
   const guests = listGuestsOn(snapshot);
-  const verdict = evaluatePowerOff(snapshot);
+  const verdict = summarizeMaintenance(snapshot);
   if (output === "json" || output === "yaml") {
     const { mayBeSwitchedOff, message } = verdict;
     terminal.print([

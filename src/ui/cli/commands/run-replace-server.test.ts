@@ -153,6 +153,67 @@ describe("replace-server", () => {
   });
 });
 
+describe("a power-off that would take the quorum", () => {
+  const putPod = (component: string, nodeName: string): void => {
+    const labels = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": component };
+    const metadata = { namespace: "twinrun", name: `twinrun-${component}-${nodeName}`, labels };
+    const status = { conditions: [{ type: "Ready", status: "True" }] };
+    api.put({ apiVersion: "v1", kind: "Pod", metadata, spec: { nodeName }, status } as FakeObject);
+  };
+  const readVerdict = async (): Promise<unknown> =>
+    JSON.parse((await twinrun("maintenance node-e status -o json")).text);
+
+  /** node-e has no VM, and node-c is down. */
+  beforeEach(() => {
+    const node = findSample(api, "Node", "node-b");
+    api.put({ ...node, metadata: { name: "node-e", uid: "uid-of-node-e" } });
+  });
+
+  test.each(["maintenance node-e begin --yes", "replace-server node-e --yes"])("is refused by %s", async (line) => {
+    ["node-b", "node-c", "node-e"].forEach((node) => putPod("etcd", node));
+    expect(await twinrun(line)).toEqual(failure("the quorum's etcd would have 1 of 3 members"));
+    expect(api.requests.filter(isWrite)).toEqual([]);
+    expect(await twinrun("replace-server node-c --yes")).toMatchObject({ isOk: true });
+  });
+
+  test("is no longer requested if a member fails after the evacuation", async () => {
+    ["node-b", "node-d", "node-e"].forEach((node) => putPod("etcd", node));
+    expect((await twinrun("maintenance node-e begin --yes")).text).toContain("node-e may be switched off now");
+    expect((await twinrun("replace-server node-e --yes --no-wait")).text).toContain("power node-e off now");
+    changeSample(api, "Pod", "twinrun-etcd-node-d", { status: { conditions: [] } });
+    expect(await readVerdict()).toMatchObject({ mayBeSwitchedOff: false });
+    expect(await twinrun("replace-server node-e --yes --no-wait")).toEqual(failure("no majority"));
+  });
+
+  test("follows the report on a pair store, but only while an operator maintains it", async () => {
+    ["node-b", "node-e"].forEach((node) => putPod("pair-store", node));
+    const lease = {
+      metadata: { namespace: "twinrun", name: "twinrun-operator" },
+      spec: { renewTime: new Date().toISOString() },
+    };
+    api.put({ ...lease, apiVersion: "coordination.k8s.io/v1", kind: "Lease" } as FakeObject);
+    const metadata = { namespace: "twinrun", name: "twinrun-pair-store" };
+    const data = { reason: "NotRedundant", message: "The pair survives the loss of node-b, but not of node-e." };
+    api.put({ apiVersion: "v1", kind: "ConfigMap", metadata, data } as FakeObject);
+    expect(await twinrun("maintenance node-e begin --yes")).toEqual(failure("the pair store could not decide"));
+    changeSample(api, "ConfigMap", metadata.name, { data: { reason: "Redundant" } });
+    await twinrun("maintenance node-e begin --yes --no-wait");
+    expect(await readVerdict()).toMatchObject({ mayBeSwitchedOff: true });
+    changeSample(api, "Lease", "twinrun-operator", { spec: { renewTime: null } });
+    expect(await readVerdict()).toMatchObject({
+      mayBeSwitchedOff: false,
+      says: expect.stringContaining("no operator"),
+    });
+  });
+
+  test("cannot be ruled out by a user who may not list pods, whose evacuation still ends", async () => {
+    api.forbidden.add("pods");
+    const text = expect.stringContaining("no VM needs node-e, but it is unknown whether the quorum works without it");
+    expect(await twinrun("maintenance node-e begin --yes")).toEqual({ isOk: true, text });
+    expect(await readVerdict()).toMatchObject({ mayBeSwitchedOff: false, says: text });
+  });
+});
+
 describe("stop --all", () => {
   const listVms = (): readonly FakeObject[] => api.objects.filter(({ kind }) => kind === "ProtectedVM");
   const reportStopped = (): void =>

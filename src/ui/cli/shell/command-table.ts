@@ -376,7 +376,7 @@ const commandTable = {
         "one at a time, and moves standbys to other nodes where placement allows. The command returns when " +
         "the node can be powered off without data loss. It is refused while another node is in " +
         "maintenance, while the only complete copy of a VM is on this node, while clients could not reach a VM on " +
-        "its other node, and while the quorum is unreachable.",
+        "its other node, while the quorum is unreachable, and while the quorum or a degraded control plane needs the node.",
       "end removes the annotation and uncordons the node, unless it was cordoned before. The command returns when every " +
         "VM with a replica on the node is protected again. begin and end need permission to patch nodes.",
     ],

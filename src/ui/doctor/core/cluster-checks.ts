@@ -11,6 +11,7 @@ import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
 import { checkKubeVirt } from "./kubevirt-checks.ts";
 import { checkNodes, isNotInstalled, listEligibleNodes } from "./node-checks.ts";
 import { checkPairStore } from "./pair-store-checks.ts";
+import { checkPowerOff } from "./power-off-checks.ts";
 import { isOlder } from "./versions.ts";
 import { checkWatchdog } from "./watchdog-checks.ts";
 
@@ -25,6 +26,7 @@ export function checkCluster(facts: ClusterFacts): FindingGroup {
     ...(facts.nodes.tag === "known" ? [checkControlPlane(facts.nodes.value)] : []),
     ...checkKubeVirt(facts),
     ...checkWorkloads(facts),
+    ...checkPowerOff(facts),
     ...checkWatchdog(facts),
     checkEligibleNodes(facts),
     ...checkCertificates(facts),

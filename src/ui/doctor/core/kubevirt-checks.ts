@@ -3,7 +3,7 @@ import type { KubeVirt, Node } from "../../../cluster/core/objects/object-views.
 import { readPath } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
 import type { Workload } from "../../../cluster/core/objects/pod-views.ts";
-import { isControlPlane } from "../../core/node-roles.ts";
+import { isControlPlane } from "../../core/control-plane.ts";
 import type { ClusterFacts } from "./facts.ts";
 import { listFlagValues } from "../../../cluster/core/objects/workloads.ts";
 import { unknownFinding, failure, type Finding, ok, warning } from "./findings.ts";

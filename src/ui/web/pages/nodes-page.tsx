@@ -3,11 +3,11 @@ import { summarizeAgent } from "../../core/agent-summary.ts";
 import {
   decideMaintenanceStart,
   guestColumns,
-  evaluatePowerOff,
-  listGuestsOn,
-  type MaintenanceSnapshot,
+  summarizeMaintenance,
   formatMaintenance,
 } from "../../core/node-maintenance.ts";
+import { listGuestsOn } from "../../core/node-guests.ts";
+import type { PowerOffFacts } from "../../core/power-off.ts";
 import {
   formatNodeSize,
   listDegradedHardware,
@@ -34,6 +34,7 @@ import { classOfFeeds, summaryIfLive } from "../components/page-head.tsx";
 import { ReplaceServerButton } from "../components/replace-server-button.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 import { VmLinks } from "../components/vm-links.tsx";
+import { useQuorumFacts } from "../use-quorum-facts.ts";
 import { useUrlState } from "../use-url-state.ts";
 
 export function NodesPage(): ReactNode {
@@ -107,7 +108,7 @@ function NodeRows({ summary, nodes, vms }: NodeRowsProps): ReactNode {
   const pairs = useFeed<GuestPairView>("GuestPair");
   const { node, maintenance, running, standingBy } = summary;
   const { name } = node.metadata;
-  const snapshot: MaintenanceSnapshot = { node, nodes, pairs: pairs.objects };
+  const snapshot: PowerOffFacts = { ...useQuorumFacts(), node, nodes, pairs: pairs.objects };
   const unknownReason =
     pairs.phase === "live"
       ? undefined
@@ -151,7 +152,7 @@ function NodeRows({ summary, nodes, vms }: NodeRowsProps): ReactNode {
             <>
               <p>
                 {toSentence(formatMaintenance(node, maintenance, nowMs))}
-                {unknownReason === undefined && ` ${toSentence(evaluatePowerOff(snapshot).message)}`}
+                {unknownReason === undefined && ` ${toSentence(summarizeMaintenance(snapshot).message)}`}
               </p>
               <DrainProgress snapshot={snapshot} />
             </>
@@ -203,7 +204,7 @@ function Impact({
 }
 
 /** The VMs with a replica on a node in maintenance, and what each is waiting for. */
-function DrainProgress({ snapshot }: { readonly snapshot: MaintenanceSnapshot }): ReactNode {
+function DrainProgress({ snapshot }: { readonly snapshot: PowerOffFacts }): ReactNode {
   const guests = listGuestsOn(snapshot);
   return guests.length === 0 ? null : (
     <div className="tw-node__details">
@@ -224,14 +225,14 @@ const explainEnd = (name: string): MaintenancePrompt => ({
   explains: [`VMs may use ${name} again; those without a standby get one.`],
 });
 
-function explainStart(snapshot: MaintenanceSnapshot, unknownReason: string | undefined): MaintenancePrompt {
+function explainStart(snapshot: PowerOffFacts, unknownReason: string | undefined): MaintenancePrompt {
   const decision = decideMaintenanceStart(snapshot);
   const refusal = decision.tag === "refused" ? toSentence(decision.message) : undefined;
   return { refusal: unknownReason ?? refusal, explains: decision.tag === "possible" ? decision.explains : [] };
 }
 
 type MaintenanceButtonProps = {
-  readonly snapshot: MaintenanceSnapshot;
+  readonly snapshot: PowerOffFacts;
   /** The reason why the console cannot determine whether maintenance may start. */
   readonly unknownReason: string | undefined;
   readonly isInMaintenance: boolean;
