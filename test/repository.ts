@@ -17,7 +17,7 @@ export const paths = execFileSync("git", ["ls-files", "-z", "--cached", "--other
   .filter((path) => path !== "" && existsSync(join(root, path)));
 
 export const read = (path: string): TextFile => ({ path, text: readFileSync(join(root, path), "utf8") });
-const isGenerated = (path: string): boolean => path === "package-lock.json" || path === "LICENSE";
+const isGenerated = (path: string): boolean => path.endsWith("package-lock.json") || path === "LICENSE";
 const isBinary = ({ text }: TextFile): boolean => text.includes("\0");
 
 export const texts = paths

@@ -97,10 +97,10 @@ describe("text", () => {
   test("no file names a machine-specific path or a package registry", () => {
     const place = new RegExp(`(^|[\\s"'\`=:(])/(${["wo" + "rk", "ro" + "ot", "ho" + "me"].join("|")})/`);
     const hosts = ["registry[.]np" + "mjs", "deb[.]deb" + "ian[.]org", "py" + "pi[.]org", "proxy[.]gol" + "ang[.]org"];
-    const lock = read("package-lock.json");
+    const locks = paths.filter((path) => path.endsWith("package-lock.json")).map(read);
     expectNone(listLines(texts, (line) => place.test(line)));
-    expectNone(listLines([...texts, lock], (line) => new RegExp(hosts.join("|")).test(line)));
-    expectNone(listLines([lock], (line) => line.includes('"resolved"')));
+    expectNone(listLines([...texts, ...locks], (line) => new RegExp(hosts.join("|")).test(line)));
+    expectNone(listLines(locks, (line) => line.includes('"resolved"')));
   });
 });
 

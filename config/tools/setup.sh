@@ -16,6 +16,7 @@
 #   helm           only Helm
 #   helm4          Helm 4 in addition, for the shard gitops; requires micromamba
 #   actionlint     the linter for GitHub workflows; requires micromamba
+#   stryker        the mutation tester, from config/tools/stryker/package-lock.json
 #   kvm            the disk of an emulated host that provides KVM, built from qemu10
 #   seaweedfs      an S3 server with Object Lock, for the tests of a vault's copies; requires micromamba
 #   minio          a second S3 server and its client, for the shard s3; requires micromamba
@@ -65,6 +66,7 @@ list_members() {
     modules) has_modules || echo npm nodejs ;;
     shim) echo gcc libc6-dev ;;
     pages) echo modules ;;
+    stryker) echo modules npm ;;
     busybox_guest) echo modules debian-archive-keyring cpio xz-utils ;;
     windows_guest) echo modules debian-archive-keyring cpio xz-utils openssl binutils sbsigntool mtools fdisk swtpm-tools ;;
     debian_guest | launcher | older_launcher) echo modules bootstrap ;;
@@ -287,8 +289,16 @@ setup_glibc() {
   rm -rf "$place.new"
 }
 
-hash_modules() {
-  if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi <package-lock.json | cut -d' ' -f1
+hash_file() {
+  if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi <"$1" | cut -d' ' -f1
+}
+
+hash_modules() { hash_file package-lock.json; }
+
+# Install scripts are unnecessary, because native code comes prebuilt. --loglevel=error hides the warning of an older npm that
+# the packages require Node 24, which is installed with them.
+install_locked() {
+  run_logged "$1" npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
 }
 
 has_modules() {
@@ -300,9 +310,7 @@ setup_modules() {
     return
   fi
   report "installing node_modules from package-lock.json (npm ci)"
-  # Install scripts are unnecessary, because native code comes prebuilt. --loglevel=error hides the warning of an older npm that
-  # the packages require Node 24, which is installed with them.
-  run_logged npm-ci npm ci --ignore-scripts --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
+  install_locked npm-ci
   # npm 9 (Debian 12) unpacks the package with Node 24 but makes no link to it.
   if [ ! -e "$node" ] && compgen -G "node_modules/node-linux-*/bin/node" >/dev/null; then
     (cd node_modules/.bin && ln -s ../node-linux-*/bin/node node)
@@ -314,6 +322,21 @@ setup_modules() {
     *) fail "Node is $("$node" --version): put Node 24 (24.15 or later) on the PATH, then run make again" ;;
   esac
   hash_modules >"$modules_stamp"
+}
+
+# build/stryker links to the installation, which checkouts with the same lock file share.
+setup_stryker() {
+  local place
+  place=$cache/stryker-$(hash_file config/tools/stryker/package-lock.json | cut -c1-16)
+  if [ ! -d "$place" ]; then
+    report "installing Stryker"
+    mkdir -p "$place.new"
+    cp config/tools/stryker/package*.json "$place.new"
+    (cd "$place.new" && install_locked stryker)
+    mv "$place.new" "$place"
+  fi
+  mkdir -p build
+  ln -sfn "$place" build/stryker
 }
 
 setup_shim() {
@@ -445,7 +468,7 @@ take_turns() {
 
 run_step() {
   case $1 in
-    packages | helm4 | actionlint | seaweedfs | minio | glibc | modules | shim | pages) take_turns "setup_$1" ;;
+    packages | helm4 | actionlint | stryker | seaweedfs | minio | glibc | modules | shim | pages) take_turns "setup_$1" ;;
     *) "setup_$1" ;;
   esac
 }
@@ -488,4 +511,4 @@ if is_needed modules && ! has_modules; then
   run_step modules
 fi
 run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
-run_in_parallel older_launcher kvm ovn windows_guest helm helm4 actionlint
+run_in_parallel older_launcher kvm ovn windows_guest helm helm4 actionlint stryker
