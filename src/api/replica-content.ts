@@ -53,7 +53,7 @@ export const replicaContent = struct({
   isChecked: z
     .boolean("true or false")
     .optional()
-    .describe("True if the volumes of a stopped VM were examined for the end of its protection."),
+    .describe("True if the volumes of a stopped VM were examined before the deletion of its other replica."),
   generation: generationFields
     .optional()
     .describe("How far the VM's history had come when the volumes were last written; absent if they never were."),

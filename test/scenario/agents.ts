@@ -61,6 +61,8 @@ type Side = {
   durableSeconds?: number | undefined;
   /** The last engine has checked the volumes instead of booting. */
   isChecked?: boolean;
+  /** The same as a standby, which retains its clean stop. */
+  isCheckedStandby?: boolean;
   /** A new engine reports before it has read the record of its volumes. */
   isLoading?: boolean;
   /** The power state that the agent has applied. */
@@ -116,6 +118,8 @@ export class SimulatedAgents {
   readonly unreachableQuorums = new Set<string>();
   hasQuorum = true;
   stopsCleanly = true;
+  /** False for engines of release 0.4.0. */
+  reportsStandbyCheck = true;
   /** See EngineEnvironment. */
   engines: "earlier" | "current" = "current";
   /** Nodes whose reports do not reach the API server. */
@@ -449,6 +453,7 @@ export class SimulatedAgents {
     const isRequested = pair.metadata.annotations?.[requestAnnotations.start] === "true";
     if ((isRequested || (side.power?.cycle ?? 0) !== before) && (side.ended || side.role === "ended")) {
       Object.assign(side, { ended: false, hasGuest: false, role: "starting", state: "starting", isLoading: true });
+      Object.assign(side, { isChecked: false, isCheckedStandby: false });
       this.#dropStandby(this.#records.get(pair.spec.guest));
       this.#kill(pair, node);
       this.#cluster.log(node, "does not rest any more");
@@ -950,6 +955,7 @@ export class SimulatedAgents {
       this.#claimQemu(pair, node);
       this.#attach(pair, node);
       Object.assign(side, { role: "standby", state: "waiting", hasGuest: false, wanted: undefined });
+      side.isCheckedStandby = this.reportsStandbyCheck && assign(pair, node).assignment.coldStart === "Check";
     } else {
       this.#killUsedStandby(pair, node, side);
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, wanted: "standby" });

@@ -233,14 +233,25 @@ export class SimulatedReplica {
   }
 
   /** The fields of the side's report. */
-  report(side: { isCleanStop?: boolean; isChecked?: boolean }, hasAllCommits: boolean): Json {
+  report(
+    side: { isCleanStop?: boolean; isChecked?: boolean; isCheckedStandby?: boolean },
+    hasAllCommits: boolean,
+  ): Json {
     const isKnown = this.#isChecked && !this.#environment.isEarlier();
     const proof = side.isCleanStop === true ? { isCleanStop: true } : hasAllCommits ? { hasAllCommits } : {};
     const mark = side.isChecked === true ? { isChecked: true } : this.#state === "Consistent" ? proof : {};
     const conflict =
       (this.#peerConflict?.code === "Retired" ? undefined : this.#peerConflict?.message) ?? this.#recordProblem;
     return {
-      ...(isKnown ? { content: { ...this.#encodeContent(), ...mark } } : {}),
+      ...(isKnown
+        ? {
+            content: {
+              ...this.#encodeContent(),
+              ...mark,
+              ...(side.isCheckedStandby === true ? { isChecked: true } : {}),
+            },
+          }
+        : {}),
       ...(this.isRetired ? { isRetired: true } : {}),
       ...(conflict === undefined || this.#environment.isEarlier() ? {} : { conflict }),
     };

@@ -1,13 +1,13 @@
 /** `replace-server` with the operator: what it refuses, and that VMs are protected again on a server of the same name. */
-import { expect, test } from "@jest/globals";
+import { describe, expect, test } from "@jest/globals";
 import type { Node } from "../../src/cluster/core/objects/object-views.ts";
 import type { GuestPairView, ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import { known } from "../../src/lib/known.ts";
 import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
-import { offerReplacement } from "../../src/ui/core/server-plan.ts";
-import { decideReplacementStep } from "../../src/ui/core/server-replacement.ts";
+import { offerReplacement, type ReplacementOffer } from "../../src/ui/core/server-plan.ts";
+import { decideReplacementStep, type ReplacementStep } from "../../src/ui/core/server-replacement.ts";
 import type { ServerAction } from "../../src/ui/core/server-volumes.ts";
 import { findVmState } from "../../src/ui/core/vm-state.ts";
 import { SYSTEM } from "./cluster.ts";
@@ -102,25 +102,36 @@ function readRefusal(name: string): string | undefined {
   return offer.tag === "refused" ? offer.message : undefined;
 }
 
-/** Follows the command's instructions, and adds the new server. Returns the plan that was shown. */
-async function replace(name: string): Promise<string> {
+function readOffer(name: string): Extract<ReplacementOffer, { tag: "possible" }> {
   const offer = offerReplacement(readFacts(name));
   if (offer.tag === "refused") {
     throw new Error(offer.message);
   }
+  return offer;
+}
+
+/**
+ * Follows the command's instructions, and adds the new server. Returns the plan that was shown. `isRepeated`: the command is started
+ * again for each step, as with --no-wait.
+ */
+async function replace(name: string, isRepeated = false): Promise<string> {
+  const first = readOffer(name);
+  let last = "";
   for (let seconds = 0; seconds < 120; seconds += 1) {
+    const offer = isRepeated ? readOffer(name) : first;
     const { tag, message, actions } = decideReplacementStep(readFacts(name), offer.basis, "admin");
     if (tag === "done") {
       await run(`wait 10; power ${name} on; node ${name}; wait 40`);
-      return offer.confirmation.explains.join("\n");
+      return first.confirmation.explains.join("\n");
     }
+    last = message;
     expect(scenario.cluster.isOff(name) || actions.every((action) => action.tag === "patch")).toBe(true);
     actions.forEach(perform);
     await run(
       message.startsWith(`power ${name} off`) && !scenario.cluster.isOff(name) ? `power ${name} off` : "wait 1",
     );
   }
-  throw new Error(decideReplacementStep(readFacts(name), offer.basis, "admin").message);
+  throw new Error(last);
 }
 
 test("both servers are replaced in turn, one after a power loss and one as planned, and no VM reboots", async () => {
@@ -184,4 +195,111 @@ test("while the witness is down, a working server is refused, and a lost one is 
   expect(readRefusal("node-a")).toContain("the control plane needs it while witness does not work");
   await run("power node-a off; wait 15");
   expect(readRefusal("node-a")).toBeUndefined();
+});
+
+const listClaimUids = (): readonly unknown[] => list("PersistentVolumeClaim").map(({ metadata }) => metadata.uid);
+
+/** A user's claim with data, on the local storage of a node. */
+function addClaim(name: string, node: string): string {
+  const spec = { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: "10Gi" } } };
+  const { cluster } = scenario;
+  const metadata = { namespace: "shop", name };
+  const claim = cluster.put({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata, spec });
+  cluster.bindTo(claim, node);
+  cluster.volumes.restored.add(claim.metadata.uid ?? "");
+  return claim.metadata.uid ?? "";
+}
+
+const attach = (vm: string, more = ""): string =>
+  `spec ${vm} {"hardware":{"disks":[{"name":"data","claimName":"archive"}]${more}}}; wait 50`;
+
+describe.each([
+  ["node-a", "node-b"],
+  ["node-b", "node-a"],
+])("a stopped VM, when %s is to be replaced", (node, other) => {
+  async function stop(): Promise<void> {
+    await begin();
+    await run("twinrun stop db; twinrun stop web; wait 20");
+  }
+
+  async function expectRefusal(message: string): Promise<void> {
+    const before = listClaimUids();
+    await expect(replace(node, true)).rejects.toThrow(message);
+    expect(listClaimUids()).toEqual(before);
+  }
+
+  test("keeps its last copy after the other server was replaced", async () => {
+    await stop();
+    await replace(other);
+    await expectRefusal(`shop/db is not known to have a current copy without ${node}`);
+    expect(scenario.cluster.isOff(node)).toBe(false);
+  });
+
+  test.each([true, false])("keeps it if the other server was reinstalled (new agents: %s)", async (isNew) => {
+    await stop();
+    scenario.agents.reportsStandbyCheck = isNew;
+    await run(`power ${other} off; empty-volume ${other}; wait 10; power ${other} on; wait 20`);
+    await expectRefusal(`power it on and run kubectl twinrun maintenance ${node} end`);
+    await run(`power ${node} on; resume ${node}; wait 20; twinrun start db; twinrun start web; wait 100`);
+    expect(listStates()).toEqual(["Protected", "Protected"]);
+  });
+
+  test.each([true, false])("is checked without a boot, and stays stopped (new agents: %s)", async (isNew) => {
+    await stop();
+    scenario.agents.reportsStandbyCheck = isNew;
+    const starts: string[] = [];
+    scenario.cluster.volumes.onStart = (_, how) => void starts.push(how);
+    expect(await replace(node, true)).toContain(`shop/db is stopped. Its volumes on ${other} are checked`);
+    expect([starts, list("VirtualMachineInstance"), listStates()]).toEqual([[], [], ["Stopped", "Stopped"]]);
+    expect(JSON.stringify(listVms())).not.toContain("check-volumes");
+  });
+
+  test("keeps its copy while the other one cannot be checked", async () => {
+    await stop();
+    await run("fail-starts no image");
+    await expectRefusal("checking the remaining volumes of shop/db, shop/web");
+  });
+
+  test.each([
+    ["is old", "skip 1000; wait 20"],
+    ["precedes a reboot", `power ${other} off; wait 5; power ${other} on; wait 20`],
+  ])("is checked again if the last check %s", async (_, commands) => {
+    await stop();
+    await run(`power ${node} off; wait 60`);
+    const step = (): ReplacementStep => decideReplacementStep(readFacts(node), readOffer(node).basis, "admin");
+    step().actions.forEach(perform);
+    await run("wait 30");
+    expect(step().message).toBe(`removing ${node}`);
+    await run(`empty-volume ${other}; ${commands}`);
+    await expectRefusal("start it first");
+  });
+});
+
+test("a claim that was attached to a stopped VM has no copy until the VM has been protected with it", async () => {
+  await begin();
+  addClaim("archive", "node-a");
+  await run(`twinrun stop db; wait 15; ${attach("db")}`);
+  expect(readRefusal("node-a")).toContain("claim archive, which is attached to shop/db, has no copy outside node-a");
+  await run("twinrun start db; wait 60");
+  bindClaims();
+  expect(await replace("node-a")).toMatch(/^Claim shop\/archive .* is deleted, and created again empty/m);
+  expect(listStates()).toEqual(["Protected", "Protected"]);
+});
+
+test("a claim that waits for a restart has no copy either", async () => {
+  await begin();
+  addClaim("archive", "node-a");
+  await run(attach("web"));
+  expect(readRefusal("node-a")).toContain("resize web -n shop --remove-disk data");
+});
+
+test("a claim that is attached to a template's VM is replaced like its other disks", async () => {
+  await begin();
+  const uid = addClaim("archive", "node-a");
+  await run(attach("web", `,"restartAt":"${scenario.cluster.iso()}"`));
+  bindClaims();
+  await run("power node-a off; wait 15");
+  expect(await replace("node-a")).toMatch(/^Claim shop\/archive .* is deleted, and created again empty/m);
+  expect(listClaimUids()).not.toContain(uid);
+  expect(listStates()).toEqual(["Protected", "Protected"]);
 });

@@ -80,7 +80,7 @@ import {
   type TrialPlan,
 } from "../../cluster/core/sides/successor-trial.ts";
 import type { HandBack } from "../../cluster/core/sides/deletion-step.ts";
-import { planCheckCycle } from "../../cluster/core/sides/volume-check.ts";
+import { findRequestedCheck, planCheckEnd, planCheckNote } from "../../cluster/core/sides/volume-check.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { TRIAL_LABEL } from "../../api/vmi-contract.ts";
@@ -108,10 +108,10 @@ export function planPaired(context: GuestContext, view: PairView): PartialPlan {
 /** With `handBack` the pair is kept only until the guest runs on that node, or its volumes there are checked. */
 export function planSteadyState(context: GuestContext, view: PairView, handBack?: HandBack): PartialPlan {
   const { observed } = context;
-  const { node: handBackTo, checksVolumes = false } = handBack ?? {};
+  const { node: handBackTo, check } = handBack ?? { check: findRequestedCheck(observed, view) };
   const { power, isStopping, switchoverCause, status, autoRestart, ...own } = planPower(observed, view, {
     hold: findStopHold(context, view),
-    checksVolumes,
+    checksVolumes: check !== undefined,
   });
   const resize = planResize(context, view);
   const { actions, findings, events } = planReplicas(context, view, {
@@ -121,13 +121,16 @@ export function planSteadyState(context: GuestContext, view: PairView, handBack?
     isStopping,
     switchoverCause,
     autoRestart,
-    checkCycle: checksVolumes ? planCheckCycle(observed, view, power) : undefined,
+    volumeCheck: check && planCheckNote(observed, view, power, check),
   });
   // The requests come right after the pair, because a quota may refuse a later action.
   const afterPair = actions.findIndex(({ tag }) => tag === "applyPair") + 1;
   return {
     actions: addResizeActions(
-      [...actions.toSpliced(afterPair, 0, ...own.actions), ...planVmUpkeep(observed, view, actions)],
+      [
+        ...actions.toSpliced(afterPair, 0, ...own.actions, ...planCheckEnd(observed, view)),
+        ...planVmUpkeep(observed, view, actions),
+      ],
       resize,
     ),
     findings: {
@@ -188,7 +191,7 @@ const isTrial = ({ metadata }: Vmi): boolean => metadata.labels?.[TRIAL_LABEL] !
 type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping" | "switchoverCause" | "autoRestart"> & {
   readonly handBackTo: string | undefined;
   readonly resize: ResizePlan;
-  readonly checkCycle: number | undefined;
+  readonly volumeCheck: PairView["notes"]["volumeCheck"];
 };
 
 type RoleChanges = Moves & { readonly rolePlan: RolePlan; readonly otherVolumesOn?: string | undefined };
@@ -247,7 +250,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     blockClaims: planBlockClaimsNote(context, view),
     firstStart: planFirstStartNote(context, view),
     coldStart: planColdStart(context, view, goal.power),
-    checkCycle: goal.checkCycle,
+    volumeCheck: goal.volumeCheck,
     autoRestart: goal.autoRestart.note,
   });
   const sides = retained

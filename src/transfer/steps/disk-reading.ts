@@ -34,7 +34,7 @@ import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 import { STATE_CLAIM_LABEL, hasPersistentState } from "../../cluster/core/objects/persistent-state.ts";
 import { expandSpec, hasPresets } from "../../cluster/core/objects/spec-expansion.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
-import { STATE_VOLUME } from "../../cluster/core/sides/state-claims.ts";
+import { STATE_VOLUME } from "../../cluster/core/objects/persistent-state.ts";
 import { overrideHardware } from "../../cluster/core/objects/hardware-overrides.ts";
 
 export type FoundExport = {

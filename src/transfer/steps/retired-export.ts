@@ -8,7 +8,7 @@ import {
   listRetiredWith,
 } from "../../cluster/core/objects/retired-views.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { STATE_VOLUME } from "../../cluster/core/sides/state-claims.ts";
+import { STATE_VOLUME } from "../../cluster/core/objects/persistent-state.ts";
 import { CliFailure, usageError } from "../../lib/cli-failure.ts";
 import { FIRMWARE_DISK } from "../../lib/firmware-image.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";

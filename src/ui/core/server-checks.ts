@@ -1,8 +1,7 @@
 /** The state of a server that is to be replaced, and the conditions under which it may go; see server-replacement.ts. */
 import { formatForceOwnerCommand } from "../../api/remedies.ts";
 import { formatReleaseCommand, type RetiredVolume } from "../../api/retired-volumes.ts";
-import { listProvenCopies } from "../../cluster/core/guest/only-copies.ts";
-import type { Pod } from "../../cluster/core/objects/cluster-objects.ts";
+import type { DeletionRefusal } from "../../cluster/core/objects/deletion-rule.ts";
 import { listNodesOf } from "../../cluster/core/objects/neighbours.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
@@ -12,27 +11,29 @@ import { findMigration, type GuestPairView, type ProtectedVmView } from "../../c
 import type { Json } from "../../lib/json-merge.ts";
 import type { QuorumFacts } from "./power-off.ts";
 import {
+  decideReplicaDeletion,
+  decideVolumeDeletion,
+  type EvidenceFacts,
+  findOtherNode,
+  isCheckRequested,
+} from "./server-evidence.ts";
+import {
   findPairOf,
   formatObjectName,
   listServerVolumes,
   listPendingRemovals,
   type ServerVolume,
   type PendingRemoval,
-  type VolumeFacts,
 } from "./server-volumes.ts";
 import { findVmState } from "./vm-state.ts";
 
-export type ServerFacts = VolumeFacts &
+export type ServerFacts = EvidenceFacts &
   QuorumFacts & {
-    readonly name: string;
     /** The name of the new server, if it differs. */
     readonly to: string | undefined;
-    readonly nodes: readonly Node[];
-    readonly agents: readonly Pod[];
     /** Undefined without the ConfigMap. */
     readonly revocations: Readonly<Record<string, string>> | undefined;
     readonly systemNamespace: string;
-    readonly nowMs: number;
   };
 
 export type OldServer = {
@@ -99,17 +100,22 @@ export function renamePlacement({ name, to }: ServerFacts, { spec }: ProtectedVm
   return to === undefined || Object.keys(patch).length === 0 ? undefined : patch;
 }
 
-export function findCurrentCopy(facts: ServerFacts, vm: ProtectedVmView): string | undefined {
-  const pair = findPairOf(facts, vm);
-  return pair && listProvenCopies(pair, facts, facts.nowMs).find((node) => node !== facts.name);
-}
+/** The VMs whose other replica has to be checked before their volumes on the server are deleted, or is being checked. */
+export const listUncheckedVms = (facts: ServerFacts, { vms, removable }: OldServer): readonly ProtectedVmView[] =>
+  vms.filter((vm) => {
+    const verdict = decideReplicaDeletion(facts, vm);
+    const needsCheck = isCheckRequested(facts, vm) || (verdict.tag === "refused" && verdict.code === "Uninspected");
+    return needsCheck && removable.some((each) => each.vm === vm);
+  });
 
 /** Once the Node and the claims are deleted, no VM has anything left to lose there. */
 export function findReplacementBlocker(facts: ServerFacts, server: OldServer): string | undefined {
   const vms = server.node === undefined && server.removable.length === 0 ? [] : server.vms;
   return (
     findNameBlocker(facts) ??
-    vms.map((vm) => findCopyBlocker(facts, server, vm)).find((each) => each !== undefined) ??
+    vms
+      .map((vm) => findCopyBlocker(facts, server, vm) ?? findDiskBlocker(facts, server, vm))
+      .find((each) => each !== undefined) ??
     findRetiredBlocker(facts, server)
   );
 }
@@ -119,25 +125,78 @@ function findNameBlocker({ name, to = "", vms }: ServerFacts): string | undefine
   return onBoth && `--to must not be ${to}, which has the other replica of ${formatObjectName(onBoth)}`;
 }
 
+const formatVmArguments = ({ metadata }: ProtectedVmView): string => `${metadata.name} -n ${metadata.namespace ?? ""}`;
+
 /** A standby that was in sync when the server fell silent counts only once it has taken over. */
-function findCopyBlocker(facts: ServerFacts, { isUp }: OldServer, vm: ProtectedVmView): string | undefined {
+function findCopyBlocker(facts: ServerFacts, server: OldServer, vm: ProtectedVmView): string | undefined {
   const { name } = facts;
   const pair = findPairOf(facts, vm);
-  const isOwner = pair !== undefined && summarizePair(pair).primary === name;
-  const awaitsFailover = isOwner && !isUp;
-  if (findCurrentCopy(facts, vm) !== undefined && !awaitsFailover && findMigration(vm) === undefined) {
+  const awaitsFailover = pair !== undefined && summarizePair(pair).primary === name && !server.isUp;
+  const code = findReplicaRefusal(facts, server, vm);
+  if (code === undefined && !awaitsFailover && findMigration(vm) === undefined) {
     return undefined;
   }
-  const other = listNodesOf(pair).find((node) => node !== name) ?? "NODE";
-  const names = `${vm.metadata.name} -n ${vm.metadata.namespace ?? ""}`;
-  const remedy =
-    findVmState(vm) === "Stopped"
-      ? `start it first (kubectl twinrun start ${names})`
-      : !awaitsFailover
-        ? `wait until its replica on ${other} is current (kubectl twinrun describe ${names})`
-        : `wait for its failover; or, if it stays down and ${name} is off for good, accept the loss of its last writes: ` +
-          formatForceOwnerCommand(vm.metadata, other);
-  return `${formatObjectName(vm)} is not known to have a current copy without ${name}: ${remedy}`;
+  const other = findOtherNode(facts, vm) ?? "NODE";
+  const remedy = formatCopyRemedy({ name, other, isUp: server.isUp, awaitsFailover }, vm);
+  return `${formatObjectName(vm)} is not known to have a current copy without ${name}: ${formatCause(code, other)}${remedy}`;
+}
+
+/** A check that the operator can make later is no reason to refuse. */
+function findReplicaRefusal(
+  facts: ServerFacts,
+  { removable }: OldServer,
+  vm: ProtectedVmView,
+): DeletionRefusal["code"] | undefined {
+  const verdict = decideReplicaDeletion(facts, vm);
+  const hasVolumes = removable.some((each) => each.vm === vm);
+  // The reports show no current copy while the replica's engine starts for its check.
+  if (verdict.tag === "permitted" || (hasVolumes && isCheckRequested(facts, vm))) {
+    return undefined;
+  }
+  const report = findPairOf(facts, vm)?.status?.sides?.find(({ node }) => node === findOtherNode(facts, vm));
+  const isCheckable = findVmState(vm) === "Stopped" && report?.checksVolumes === true;
+  return verdict.code === "Uninspected" && (isCheckable || !hasVolumes) ? undefined : verdict.code;
+}
+
+function formatCause(code: DeletionRefusal["code"] | undefined, other: string): string {
+  const causes: Partial<Record<DeletionRefusal["code"], string>> = {
+    OtherClaims: `the claims on ${other} are not those that it wrote to, so `,
+    Unusable: `the volumes on ${other} do not have its data, so `,
+  };
+  return (code && causes[code]) ?? "";
+}
+
+type Situation = {
+  readonly name: string;
+  readonly other: string;
+  readonly isUp: boolean;
+  readonly awaitsFailover: boolean;
+};
+
+function formatCopyRemedy({ name, other, isUp, awaitsFailover }: Situation, vm: ProtectedVmView): string {
+  if (findVmState(vm) === "Stopped") {
+    const undo = isUp
+      ? ""
+      : `; if ${name} still works, power it on and run kubectl twinrun maintenance ${name} end before that`;
+    return `start it first (kubectl twinrun start ${formatVmArguments(vm)})${undo}`;
+  }
+  return awaitsFailover
+    ? `wait for its failover; or, if it stays down and ${name} is off for good, accept the loss of its last writes: ` +
+        formatForceOwnerCommand(vm.metadata, other)
+    : `wait until its replica on ${other} is current (kubectl twinrun describe ${formatVmArguments(vm)})`;
+}
+
+function findDiskBlocker(facts: ServerFacts, { removable }: OldServer, vm: ProtectedVmView): string | undefined {
+  const { disk } =
+    removable.find((each) => {
+      const verdict = each.vm === vm ? decideVolumeDeletion(facts, each, []) : undefined;
+      return verdict?.tag === "refused" && verdict.code === "DiskNotCopied";
+    }) ?? {};
+  return (
+    disk &&
+    `claim ${disk.claim}, which is attached to ${formatObjectName(vm)}, has no copy outside ${facts.name}: start or restart the ` +
+      `VM, and wait until it is protected; or detach it (kubectl twinrun resize ${formatVmArguments(vm)} --remove-disk ${disk.name})`
+  );
 }
 
 /** While the server works, its retired volumes can still be exported. */

@@ -9,8 +9,8 @@ import type { ReplacementBasis } from "../api/console-protocol.ts";
 import { decideMaintenanceStart } from "./node-maintenance.ts";
 import { evaluatePowerOff, type PowerOffFacts } from "./power-off.ts";
 import {
-  findCurrentCopy,
   findReplacementBlocker,
+  listUncheckedVms,
   listUnreleased,
   needsSuccessor,
   type OldServer,
@@ -18,6 +18,7 @@ import {
   type ServerFacts,
   viewOldServer,
 } from "./server-checks.ts";
+import { decideReplicaDeletion, findOtherNode } from "./server-evidence.ts";
 import { formatObjectName, type ServerVolume } from "./server-volumes.ts";
 
 export type ReplacementOffer =
@@ -67,13 +68,23 @@ function findPowerOffRefusal(facts: PowerOffFacts): string | undefined {
   return powerOff.tag === "refused" ? powerOff.refusal : undefined;
 }
 
-function explainServer(facts: ServerFacts, { node, isUp, vms }: OldServer): readonly string[] {
-  const { name } = facts;
+function explainCopy(facts: ServerFacts, server: OldServer, vm: ProtectedVmView): string {
+  const other = findOtherNode(facts, vm) ?? "";
+  if (listUncheckedVms(facts, server).includes(vm)) {
+    return `is stopped. Its volumes on ${other} are checked once ${facts.name} is off, before anything is deleted`;
+  }
+  if (decideReplicaDeletion(facts, vm).tag === "permitted") {
+    return `has a current copy on ${other}`;
+  }
+  return `has no volume on ${facts.name}, so its copy on ${other} is not checked`;
+}
+
+function explainServer(facts: ServerFacts, server: OldServer): readonly string[] {
+  const [{ name }, { node, isUp, vms }] = [facts, server];
   const explainVm = (vm: ProtectedVmView): string => {
-    const copy = findCurrentCopy(facts, vm);
     const manual =
       vm.spec?.failover?.reprotect === "Manual" ? " Set its failover.reprotect to Automatic afterwards." : "";
-    return `${formatObjectName(vm)} has ${copy === undefined ? "no known current copy" : `a current copy on ${copy}`}.${manual}`;
+    return `${formatObjectName(vm)} ${explainCopy(facts, server, vm)}.${manual}`;
   };
   return [
     isUp

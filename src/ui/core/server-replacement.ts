@@ -1,12 +1,13 @@
 /**
  * Replacement of a server, for the CLI and the console. Each step follows from what the cluster shows, so it can be repeated.
  *
- *   up --maintenance, power-off--> down --revoke, delete the claims, then the Node--> gone --delete the volumes--> done
+ *   up --maintenance, power-off--> down --check stopped VMs, revoke, delete the claims and the Node--> gone --delete the volumes--> done
  *
  * Nothing is deleted while the server is up, or while a VM lacks a current copy on a working node. A server that still ran would
  * also get a new certificate at once.
  */
 import { REVOKED_CONFIG_MAP } from "../../api/revoked-config-map.ts";
+import { CHECK_VOLUMES_ANNOTATION } from "../../api/volume-check-request.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ReplacementBasis } from "../api/console-protocol.ts";
@@ -15,6 +16,7 @@ import { evaluatePowerOff } from "./power-off.ts";
 import type { WaitStep } from "./requests.ts";
 import {
   findReplacementBlocker,
+  listUncheckedVms,
   listUnreleased,
   needsSuccessor,
   type OldServer,
@@ -22,6 +24,7 @@ import {
   type ServerFacts,
   viewOldServer,
 } from "./server-checks.ts";
+import { buildCheckRequest, decideVolumeDeletion, findOtherNode, isCheckRequested } from "./server-evidence.ts";
 import { formatObjectName, planClaimRemoval, planVolumeRemoval, type ServerAction } from "./server-volumes.ts";
 
 export type ReplacementStep = WaitStep & { readonly actions: readonly ServerAction[] };
@@ -49,7 +52,38 @@ export function decideReplacementStep(facts: ServerFacts, basis: ReplacementBasi
   if (server.isUp) {
     return decideEvacuation(facts, server, by);
   }
-  const actions = planRemoval(facts, server, basis);
+  return decideChecks(facts, server) ?? decideRemoval(facts, server, basis);
+}
+
+/** The checks follow the power-off: they are recent then, and an owner that is up would give up the standby that is checked. */
+function decideChecks(facts: ServerFacts, server: OldServer): ReplacementStep | undefined {
+  const vms = listUncheckedVms(facts, server);
+  const requests = vms
+    .filter((vm) => !isCheckRequested(facts, vm))
+    .map((vm): ServerAction => {
+      const { namespace, name, uid } = vm.metadata;
+      const request = JSON.stringify(buildCheckRequest(facts, findOtherNode(facts, vm) ?? ""));
+      const patch = { metadata: { uid, annotations: { [CHECK_VOLUMES_ANNOTATION]: request } } };
+      return { tag: "patch", target: { kind: "protectedVm", namespace, name }, patch };
+    });
+  const names = vms.map(formatObjectName).join(", ");
+  return vms.length === 0
+    ? undefined
+    : waiting(`checking the remaining volumes of ${names}; if that does not end, start the VM`, requests);
+}
+
+function decideRemoval(facts: ServerFacts, server: OldServer, basis: ReplacementBasis): ReplacementStep {
+  const claims: ServerAction[] = [];
+  for (const each of server.removable) {
+    const verdict = decideVolumeDeletion(facts, each, basis.retiredUids);
+    if (verdict.tag === "refused") {
+      return waiting(`volume ${each.volume.metadata.name} may have data that no other has (${verdict.code})`);
+    }
+    claims.push(
+      ...planClaimRemoval(each, { node: facts.name, nodeUid: basis.nodeUid }, needsSuccessor(facts, each), verdict),
+    );
+  }
+  const actions = planRemoval(facts, server, basis, claims);
   if (server.node !== undefined || server.removable.length > 0) {
     return waiting(`removing ${facts.name}`, actions);
   }
@@ -78,16 +112,18 @@ function decideEvacuation(facts: ServerFacts, server: OldServer, by: string): Re
 }
 
 /** The Node goes last: for as long as it exists, no new server can be mistaken for the old one. */
-function planRemoval(facts: ServerFacts, server: OldServer, basis: ReplacementBasis): readonly ServerAction[] {
+function planRemoval(
+  facts: ServerFacts,
+  { node }: OldServer,
+  basis: ReplacementBasis,
+  claims: readonly ServerAction[],
+): readonly ServerAction[] {
   const { name } = facts;
-  const { node, removable } = server;
   const removal = { tag: "remove", target: { kind: "node", name }, uid: basis.nodeUid } as const;
   return [
     ...planRevocation(facts, node === undefined ? Date.parse(basis.at) : facts.nowMs),
     ...facts.vms.flatMap((vm) => planPlacement(facts, vm)),
-    ...removable.flatMap((each) =>
-      planClaimRemoval(each, { node: name, nodeUid: basis.nodeUid }, needsSuccessor(facts, each)),
-    ),
+    ...claims,
     ...(node === undefined ? [] : [{ ...removal, done: `deleted Node ${name}` }]),
   ];
 }

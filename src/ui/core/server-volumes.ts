@@ -3,14 +3,15 @@ import type { RetiredVolume } from "../../api/retired-volumes.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { hasSideSuffix, parseSideSuffix } from "../../api/guest-names.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
-import { claimNameOf, listWritableVolumes } from "../../cluster/core/guest/guest-source.ts";
+import { listVmDisks, type VmDisk } from "../../cluster/core/guest/vm-disks.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
+import { type DeletionPermit, formatDeletionProof } from "../../cluster/core/objects/deletion-rule.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { STATE_CLAIM_LABEL } from "../../cluster/core/objects/persistent-state.ts";
 import { listRetired } from "../../cluster/core/objects/retired-views.ts";
 import { readStringList } from "../../cluster/core/objects/selectors.ts";
 import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
-import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
+import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
 import { readVolumeRemoval, REMOVAL_ANNOTATION, type VolumeRemoval } from "../api/volume-removal.ts";
 
 export type VolumeFacts = {
@@ -39,6 +40,8 @@ export type ServerVolume = {
   readonly claim: ClusterObject | undefined;
   readonly vm?: ProtectedVmView;
   readonly retired?: RetiredVolume | undefined;
+  /** Set if the VM's spec names the claim. */
+  readonly disk?: VmDisk | undefined;
   /** `userClaim`: a disk that neither Twinrun nor KubeVirt creates. `foreign`: no replica replaces its data, so it stays. */
   readonly use: "generated" | "userClaim" | "released" | "foreign";
 };
@@ -78,26 +81,34 @@ export function listServerVolumes(facts: VolumeFacts, name: string, node: Node |
     });
 }
 
-function classifyClaim(facts: VolumeFacts, claim: ClusterObject): Pick<ServerVolume, "vm" | "retired" | "use"> {
+export const listDisksOf = (facts: VolumeFacts, protectedVm: ProtectedVmView): readonly VmDisk[] =>
+  listVmDisks({
+    protectedVm,
+    pair: findPairOf(facts, protectedVm),
+    findVirtualMachine: (metadata) =>
+      facts.machines.find((each) => formatObjectName(each) === formatObjectName({ metadata })),
+  });
+
+function classifyClaim(facts: VolumeFacts, claim: ClusterObject): Omit<ServerVolume, "volume" | "claim"> {
+  const { name, namespace, uid } = claim.metadata;
   const uses = facts.vms.flatMap((vm) => {
-    const retired = listRetired(vm).find(({ uid }) => uid === claim.metadata.uid);
-    const use = findUse(facts, vm, claim) ?? (retired && "generated");
-    return use === undefined ? [] : [{ vm, retired, use }];
+    const retired = listRetired(vm).find((each) => each.uid === uid);
+    const disks = namespace === vm.metadata.namespace ? listDisksOf(facts, vm) : [];
+    const disk = disks.find((each) => each.claim === name);
+    const use = isReplicaClaim(facts, vm, claim) ? "generated" : (findDiskUse(disk) ?? (retired && "generated"));
+    return use === undefined ? [] : [{ vm, retired, disk, use } as const];
   });
   return uses[0] ?? { use: "foreign" };
 }
 
 /** A replica's own claims have the suffix of its VMI. The guest's label alone is no proof, because a clone has it too. */
-function findUse(facts: VolumeFacts, vm: ProtectedVmView, claim: ClusterObject): "generated" | "userClaim" | undefined {
+function isReplicaClaim(facts: VolumeFacts, vm: ProtectedVmView, claim: ClusterObject): boolean {
   const { name, namespace, labels = {} } = claim.metadata;
   const sides = findPairOf(facts, vm)?.spec?.sides ?? [];
   const vmis = sides.flatMap(({ vmi }) => (vmi.namespace === namespace ? [vmi.name] : []));
   const suffixes = vmis.flatMap((vmi) => (vmi === virtualMachineNameOf(vm) ? [] : (parseSideSuffix(vmi) ?? [])));
   const isOwn = mayBeCreatedFor(vm, claim) && suffixes.some((suffix) => hasSideSuffix(name, suffix));
-  if (isOwn || vmis.some((vmi) => vmi === labels[STATE_CLAIM_LABEL])) {
-    return "generated";
-  }
-  return namespace === vm.metadata.namespace ? findUseInSpec(readMachineSpec(facts, vm), name) : undefined;
+  return isOwn || vmis.some((vmi) => vmi === labels[STATE_CLAIM_LABEL]);
 }
 
 function mayBeCreatedFor({ status }: ProtectedVmView, claim: ClusterObject): boolean {
@@ -105,20 +116,12 @@ function mayBeCreatedFor({ status }: ProtectedVmView, claim: ClusterObject): boo
   return guest === undefined ? findDataVolumeUid(claim) !== undefined : guest === status?.guest;
 }
 
-function readMachineSpec({ machines }: VolumeFacts, vm: ProtectedVmView): Json {
-  const name = `${vm.metadata.namespace ?? ""}/${virtualMachineNameOf(vm) ?? ""}`;
-  const machine = machines.find((each) => formatObjectName(each) === name);
-  return machine?.spec ?? readObject(vm.spec, "virtualMachineTemplate", "spec");
-}
-
 /** A user's CD or read-only disk may have no copy on the other node. */
-function findUseInSpec(machineSpec: Json, claim: string): "generated" | "userClaim" | undefined {
-  if (readObjects(machineSpec, "dataVolumeTemplates").some((each) => readText(each, "metadata", "name") === claim)) {
+function findDiskUse(disk: VmDisk | undefined): "generated" | "userClaim" | undefined {
+  if (disk?.isGenerated === true) {
     return "generated";
   }
-  const spec = readObject(machineSpec, "template", "spec");
-  const source = { spec, labels: {}, annotations: {}, dataVolumeTemplates: [], virtualMachine: undefined };
-  return listWritableVolumes(source).some((volume) => claimNameOf(volume) === claim) ? "userClaim" : undefined;
+  return disk?.isWritable === true ? "userClaim" : undefined;
 }
 
 const findDataVolumeUid = ({ metadata }: ClusterObject): string | undefined =>
@@ -147,6 +150,7 @@ export function planClaimRemoval(
   { volume, claim }: ServerVolume,
   server: Pick<VolumeRemoval, "node" | "nodeUid">,
   needsSuccessor: boolean,
+  permit: DeletionPermit,
 ): readonly ServerAction[] {
   const { namespace = "", name = "", uid = "" } = claim?.metadata ?? {};
   const removal: VolumeRemoval = {
@@ -163,11 +167,12 @@ export function planClaimRemoval(
     return [mark];
   }
   const ownerUid = findDataVolumeUid(claim);
+  const done = `deleted claim ${namespace}/${name}: ${formatDeletionProof(permit)}`;
   const owner: ServerAction = { tag: "remove", target: { kind: "dataVolume", namespace, name }, uid: ownerUid };
   return [
     mark,
     ...(ownerUid === undefined ? [] : [owner]),
-    { tag: "remove", target: { kind: "claim", namespace, name }, uid, done: `deleted claim ${namespace}/${name}` },
+    { tag: "remove", target: { kind: "claim", namespace, name }, uid, done },
   ];
 }
 

@@ -1267,7 +1267,8 @@ spec:
                               it is in sync. It boots the VM by itself after a blackout.
                             type: boolean
                           isChecked:
-                            description: True if the volumes of a stopped VM were examined for the end of its protection.
+                            description: True if the volumes of a stopped VM were examined before the deletion of its other
+                              replica.
                             type: boolean
                           generation:
                             description: How far the VM's history had come when the volumes were last written; absent if they

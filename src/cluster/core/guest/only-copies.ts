@@ -28,6 +28,10 @@ export function listOnlyCopies(pair: PairLike, facts: NodeFacts, nowMs: number):
 export const listProvenCopies = (pair: PairLike, facts: NodeFacts, nowMs: number): readonly string[] =>
   listProven(pair, readEvidence(pair, nowMs), facts);
 
+/** True if a recent report shows that the VM runs, so that an engine has the volumes of each proven copy open. */
+export const isCopyInUse = (pair: PairLike, nowMs: number): boolean =>
+  ["inSync", "alone"].includes(readEvidence(pair, nowMs).run);
+
 const listProven = (pair: PairLike, evidence: CopyEvidence, facts: NodeFacts): readonly string[] =>
   listNodesOf(pair).filter((node) => evaluateCopy(node, evidence) === "current" && isUp(node, facts));
 

@@ -168,6 +168,13 @@ function findStandby(sides: readonly PairSide[], primary: PairSide, isInSync: bo
 /** True if the side has no running guest and boots it from disk. */
 export const isCold = ({ report }: PairSide): boolean => report !== undefined && isColdState(report.state);
 
+/** An engine can examine a side's volumes only through its QEMU. Until then it reports those that its node had before. */
+export const hasExaminedVolumes = ({ vmi, report }: PairSide): boolean =>
+  vmi?.status?.phase === "Running" &&
+  report !== undefined &&
+  report.wantedShape === undefined &&
+  Date.parse(report.reportedAt) >= Date.parse(vmi.metadata.creationTimestamp ?? "");
+
 /** True if this side's engine is handing the guest over to its peer. */
 export const isHandingOver = ({ report }: PairSide): boolean => report?.state === "handingOver";
 

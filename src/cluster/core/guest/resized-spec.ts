@@ -43,8 +43,16 @@ export function readTemplateSpec(observed: Observed): Json | undefined {
   return applied === undefined ? template : buildResizedSpec(observed, applied);
 }
 
+type SpecOwner = {
+  readonly protectedVm: {
+    readonly metadata: { readonly name: string };
+    readonly spec: Pick<Observed["protectedVm"]["spec"], "virtualMachineTemplate">;
+  };
+  readonly virtualMachine: VirtualMachine | undefined;
+};
+
 /** The spec as its owner wrote it, with these overrides only. */
-export function buildResizedSpec({ protectedVm, virtualMachine }: Observed, overrides: HardwareSpec = {}): Json {
+export function buildResizedSpec({ protectedVm, virtualMachine }: SpecOwner, overrides: HardwareSpec = {}): Json {
   const template = protectedVm.spec.virtualMachineTemplate?.spec;
   if (template !== undefined || virtualMachine === undefined) {
     return overrideHardware(template ?? {}, overrides, { name: protectedVm.metadata.name, isTemplate: true });

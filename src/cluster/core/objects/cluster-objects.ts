@@ -196,3 +196,8 @@ export type PairReport = NonNullable<NonNullable<GuestPair["status"]>["sides"]>[
 /** On the pods of a DaemonSet: the revision of its template. */
 export const REVISION_LABEL = "controller-revision-hash";
 export const VERSION_LABEL = "app.kubernetes.io/version";
+
+/** False for a claim that is being deleted, or has lost its volume. */
+export const isIntactClaim = (
+  claim: ClusterObject & { readonly status?: { readonly phase?: unknown } | undefined },
+): boolean => !isTerminating(claim) && claim.status?.phase !== "Lost";

@@ -4,6 +4,9 @@ import { type Json, readObject, readPath } from "../../../lib/json-merge.ts";
 /** KubeVirt uses any claim of the namespace that has this label with the VMI's name, and otherwise creates one. */
 export const STATE_CLAIM_LABEL = "persistent-state-for";
 
+/** A volume's name has no dot, so no disk's claim has this name. */
+export const STATE_VOLUME = "firmware.state";
+
 /** Up to 1.8, KubeVirt cannot live-migrate a VM unless the name of its claim has this prefix. */
 export const restoredStateClaimOf = (vm: string): string => `${STATE_CLAIM_LABEL}-${vm}-restored`;
 

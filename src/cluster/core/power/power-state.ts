@@ -40,7 +40,7 @@ export type PowerInput = {
   readonly hold?: string | undefined;
   /** Why the operator could not create the VM's replicas. */
   readonly startBlocker?: string | undefined;
-  /** The owner's volumes are to be checked; see volume-check.ts. */
+  /** A replica's volumes are to be checked; see volume-check.ts. */
   readonly checksVolumes?: boolean | undefined;
   /** A requested restart has to wait, because the VM could not start again where it runs. */
   readonly isDeferred: boolean;
@@ -135,7 +135,7 @@ function decideState(input: PowerInput, isHeld: boolean): PairPower["state"] {
 
 /** A missing primary proves nothing: its engine may be restarting, or the standby taking over. */
 const hasNoGuest = (view: PairView): boolean =>
-  view.isNew || view.hasShutDown || isAboutToBoot(view) || !view.sides.some(hasLiveInstance);
+  view.isNew || view.hasShutDown || isCheckingVolumes(view) || isAboutToBoot(view) || !view.sides.some(hasLiveInstance);
 
 /** False while the owner still gives a standby the time to take over with the VM's memory. */
 function isAboutToBoot(view: PairView): boolean {

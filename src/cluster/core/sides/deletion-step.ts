@@ -1,4 +1,5 @@
 /** The next step in the deletion of a ProtectedVM. */
+import type { VolumeCheckRequest } from "../../../api/volume-check-request.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
 import type { Action, PlannedEvent } from "../guest/plan-types.ts";
 
@@ -7,7 +8,7 @@ export type HandBack = {
   readonly tag: "handBack";
   readonly node: string;
   readonly message: string;
-  readonly checksVolumes?: boolean;
+  readonly check?: VolumeCheckRequest | undefined;
 };
 
 export type DeletionStep =

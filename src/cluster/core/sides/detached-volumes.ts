@@ -17,7 +17,7 @@ import { readHardware, readItemName } from "../objects/vm-hardware.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findUnfilledDisk } from "./unfilled-disk.ts";
 import { areDisksAccepted } from "./owner-volumes.ts";
-import { STATE_VOLUME } from "./state-claims.ts";
+import { STATE_VOLUME } from "../objects/persistent-state.ts";
 import {
   findNotedSide,
   findNotedVolume,

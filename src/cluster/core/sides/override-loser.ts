@@ -5,14 +5,13 @@
 import { DISCARD_DISKS_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
 import { isRetiredBy } from "../../../replication/core/generation.ts";
-import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
+import { hasExaminedVolumes, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
 import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listWritableClaims } from "./owner-volumes.ts";
-import { hasExaminedVolumes } from "./replica-choice.ts";
 
 export const findLastOverride = ({ sides }: PairView): PairReport["override"] =>
   sides.flatMap(({ report }) => report?.override ?? []).toSorted((left, right) => right.term - left.term)[0];

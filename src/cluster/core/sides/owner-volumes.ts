@@ -4,14 +4,15 @@
  * deleted volumes, so the claims' UIDs are stored in the pair's notes.
  */
 import { FORCE_SOLE_USER } from "../../../replication/core/forced-store.ts";
-import { isTerminating } from "../objects/cluster-objects.ts";
+import { isIntactClaim } from "../objects/cluster-objects.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import { isCold, isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
-import { listSideState, STATE_VOLUME } from "./state-claims.ts";
+import { STATE_VOLUME } from "../objects/persistent-state.ts";
+import { listSideState } from "./state-claims.ts";
 
 /** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
 type WritableClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
@@ -25,7 +26,7 @@ export function listWritableClaims(context: GuestContext, side: PairSide): reado
     .map(({ volume, claim: name }) => ({ volume, name, claim: observed.findClaim(name) }));
   const state = listSideState(context, side).map((each) => ({ volume: STATE_VOLUME, ...each }));
   return [...disks, ...state].map(({ volume, name, claim }) => {
-    const exists = claim !== undefined && !isTerminating(claim) && claim.status?.phase !== "Lost";
+    const exists = claim !== undefined && isIntactClaim(claim);
     return { volume, name: `${name.namespace}/${name.name}`, uid: exists ? claim.metadata.uid : undefined };
   });
 }

@@ -65,7 +65,7 @@ import {
   isStoppedBySpec,
 } from "../guest/power-view.ts";
 import { isUsingDisks } from "../guest/snapshot-needs.ts";
-import { awaitsVolumeCheck, hasUncheckedVolumes } from "./volume-check.ts";
+import { awaitsVolumeCheck, buildFinalCheck, canCheckVolumes, findCheckResult } from "./volume-check.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
 import { addStoppedHandover, findHandoverWait } from "./claim-handover.ts";
 import { mayBeJointDeletion, planMoveWithdrawal } from "./joint-deletion.ts";
@@ -135,7 +135,8 @@ function planUnprotect(
     guardStaleOrigin(observed, view, context) ??
     addStoppedHandover(planHandBack(observed, guest, view), view, context);
   const guarded = guardEnd(observed, view, step, findDoubt(observed, view, context));
-  const isInDoubt = context !== undefined && view.hasShutDown && hasSecondCopy(view) && hasUncheckedVolumes(view);
+  const isInDoubt =
+    context !== undefined && view.hasShutDown && hasSecondCopy(view) && hasUncheckedVolumes(observed, view);
   return isInDoubt && mayLoseData(observed, view, guarded) ? planVolumeCheck(observed, view) : guarded;
 }
 
@@ -145,8 +146,12 @@ function planVolumeCheck(observed: Observed, view: PairView): HandBack {
   const message =
     `checking that the disks on ${node}, which are retained, still have the stopped VM's data; to skip that, annotate the ` +
     `ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true`;
-  return { tag: "handBack", node, message, checksVolumes: hasUncheckedVolumes(view) && !mayDiscard(observed) };
+  const isNeeded = hasUncheckedVolumes(observed, view) && !mayDiscard(observed);
+  return { tag: "handBack", node, message, check: isNeeded ? buildFinalCheck(observed, view) : undefined };
 }
+
+const hasUncheckedVolumes = (observed: Observed, view: PairView): boolean =>
+  canCheckVolumes(findOwnerSide(view)) && findCheckResult(view, buildFinalCheck(observed, view)) === undefined;
 
 const findDoubt = (observed: Observed, view: PairView, context: GuestContext | undefined): string | undefined =>
   findUnreleased(observed, view) ??

@@ -5,7 +5,7 @@ import { isSameJson } from "../../../lib/json-merge.ts";
 import { findPeerConflict, hasGoneBack } from "../../../replication/core/generation.ts";
 import { describeUnbootable } from "../../../replication/core/override-refusal.ts";
 import { findBootingStandby } from "../guest/copy-state.ts";
-import { type PairSide, type PairView, peerOf, viewFutureSide } from "../guest/pair-view.ts";
+import { hasExaminedVolumes, type PairSide, type PairView, peerOf, viewFutureSide } from "../guest/pair-view.ts";
 import { isSideDown } from "../guest/power-view.ts";
 import { isConflictOnBothSides } from "../guest/replica-conflict.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
@@ -34,13 +34,6 @@ export function hasOtherClaims(context: GuestContext, { notes }: PairView, side:
     listWritableClaims(context, side).some(({ volume, uid }) => !isSameJson(recorded[volume] ?? uid, uid))
   );
 }
-
-/** An engine can examine a side's volumes only through its QEMU. Until then it reports those that its node had before. */
-export const hasExaminedVolumes = ({ vmi, report }: PairSide): boolean =>
-  vmi?.status?.phase === "Running" &&
-  report !== undefined &&
-  report.wantedShape === undefined &&
-  Date.parse(report.reportedAt) >= Date.parse(vmi.metadata.creationTimestamp ?? "");
 
 /** The operator has created the side's volumes empty, and has never seen them in sync. */
 const isUnfilled = ({ notes }: PairView, { node, isOrigin }: PairSide): boolean =>

@@ -11,7 +11,8 @@ import { findRunningSide } from "../guest/power-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { isRequestedDisk, listDetachedVolumes } from "./detached-volumes.ts";
 import { findReleaseBlocker } from "./retired-list.ts";
-import { listSideState, STATE_VOLUME } from "./state-claims.ts";
+import { STATE_VOLUME } from "../objects/persistent-state.ts";
+import { listSideState } from "./state-claims.ts";
 import {
   findNotedVolume,
   findStoredVolume,

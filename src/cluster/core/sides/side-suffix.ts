@@ -4,7 +4,7 @@ import type { PairView } from "../guest/pair-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listClaimVolumes } from "../guest/guest-source.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
-import { STATE_VOLUME } from "./state-claims.ts";
+import { STATE_VOLUME } from "../objects/persistent-state.ts";
 import { findRetiredNote, findStoredVolume, listManagedVolumes } from "./stored-volumes.ts";
 import { mayDestroy } from "./volume-disposal.ts";
 import { isSuffixTaken } from "../guest/claim-names.ts";

@@ -12,7 +12,7 @@ import type { Observed } from "../guest/plan-types.ts";
 import { encodeGuestMetadata } from "../guest/replica-template.ts";
 import { type Claim, type ClusterObject, isTerminating, type ObjectName } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
-import { hasPersistentState, STATE_CLAIM_LABEL } from "../objects/persistent-state.ts";
+import { hasPersistentState, STATE_CLAIM_LABEL, STATE_VOLUME } from "../objects/persistent-state.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
@@ -20,9 +20,6 @@ import type { VolumeInput, VolumePlan } from "./volumes.ts";
 
 /** The state needs 1 MiB, but XFS needs 300. */
 const CLAIM_SIZE = "512Mi";
-
-/** A volume's name has no dot, so no disk's claim has this name. */
-export const STATE_VOLUME = "firmware.state";
 
 const stateClaimNameOf = ({ vmiName, suffix }: PairSide): ObjectName => ({
   namespace: vmiName.namespace,

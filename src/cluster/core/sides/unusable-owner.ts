@@ -1,8 +1,8 @@
 /** An owner whose engine refuses to boot the VM, because its volumes are Empty or Inconsistent. */
 import type { ReplicaContent } from "../../../api/replica-content.ts";
-import { isCold, type PairSide, type PairView } from "../guest/pair-view.ts";
+import { hasExaminedVolumes, isCold, type PairSide, type PairView } from "../guest/pair-view.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
-import { adviseOverride, hasExaminedVolumes } from "./replica-choice.ts";
+import { adviseOverride } from "./replica-choice.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
 import { isStartingOnPeer } from "./cold-start-plan.ts";
 
