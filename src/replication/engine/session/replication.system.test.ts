@@ -1,7 +1,11 @@
-import { expect, test } from "@jest/globals";
+import { describe, expect, test } from "@jest/globals";
 import { type PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
+import { createFlushBatch } from "../../core/disk-records.ts";
+import { FrameDecoder } from "../../core/frame-decoder.ts";
+import type { FrameParts } from "../../core/frames.ts";
+import { FLUSH_REVISION } from "../../core/revision.ts";
 import { CheckpointMeter } from "./checkpoint-stats.ts";
 import { Replication } from "./replication.ts";
 
@@ -125,4 +129,51 @@ test("a packet counts as waiting before its checkpoint, and until that is acknow
   replication.release(1);
   expect(replication.outputWaitsSinceMs).toBeUndefined();
   replication.end(1);
+});
+
+describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session after %s", (start) => {
+  /** Returns the flushes that the standby receives if the VM flushes the second of its two disks. */
+  function flushSecondDisk(durableCommits: boolean, hasTap: boolean): unknown[] {
+    const sent: FrameParts[] = [];
+    const gate = { mode: "held", onOutput: nothing, position: () => 0, countNewPackets: () => 0 };
+    const replication = new Replication({
+      session: "1",
+      guest: {
+        hasTap,
+        checkpointer: { capture: () => new Promise(nothing), collect: nothing, endEncoding: nothing },
+        shim: { gate, setQuiet: nothing },
+        isBusy: () => false,
+        memory: { pageCount: PAGES, scan: nothing },
+      },
+      disks: { seesFlushes: true, sizes: [4096, 4096], setEpoch: nothing, acknowledge: nothing, endSession: nothing },
+      connection: {
+        revision: FLUSH_REVISION,
+        backlogBytes: 0,
+        send: (parts: FrameParts) => sent.push(parts),
+        cork: nothing,
+      },
+      contract: { minIntervalMs: 5, maxIntervalMs: 1_000, maxAddedLatencyMs: 50, durableCommits },
+      missingPages: new PageSet(PAGES),
+      stats: new CheckpointMeter(undefined),
+      events: { onCaptured: nothing },
+      log: silentLog,
+    } as unknown as ConstructorParameters<typeof Replication>[0]);
+    replication[start](1);
+    replication.sendDiskBatch(createFlushBatch([1]));
+    const frames = new FrameDecoder().push(Buffer.concat(sent.flat()));
+    replication.end(0);
+    return frames.flatMap((frame) => (frame.tag === "diskBatch" ? frame.records : []));
+  }
+
+  test("[flushes-awaited] delay the standby's acknowledgement with durable commits, and begin with one of every disk", () => {
+    expect(flushSecondDisk(true, true)).toMatchObject([0, 1, 1].map((disk) => ({ disk, isAwaited: true })));
+  });
+
+  test("[flushes-only-ordered] are only repeated without durable commits", () => {
+    expect(flushSecondDisk(false, true)).toMatchObject([{ disk: 1, isAwaited: false }]);
+  });
+
+  test("[flushes-without-nic] are only repeated for a VM without a NIC", () => {
+    expect(flushSecondDisk(true, false)).toMatchObject([{ disk: 1, isAwaited: false }]);
+  });
 });
