@@ -62,7 +62,7 @@ function buildComponents(): readonly FakeObject[] {
   const running = { status: { phase: "Running" } };
   const pods = [
     ...NODES.map((node, index) => buildPod("agent", node, "True", index === 3 ? oldKernelReport : {})),
-    buildPod("quorum", "node-d"),
+    ...["node-b", "node-d"].map((node) => buildPod("quorum", node)),
     withPatch(buildPod("watchdog", "node-d"), running),
   ];
   return [
