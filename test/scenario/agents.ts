@@ -204,6 +204,18 @@ export class SimulatedAgents {
     return replica;
   }
 
+  get isQuorumUp(): boolean {
+    return this.hasQuorum && this.#cluster.servers.hasMajority;
+  }
+
+  /** A new server has the node's name, and none of what the old one stored. */
+  reinstall(node: string): void {
+    for (const stored of [this.#sides, this.#replicas, this.#lastOfGuest]) {
+      [...stored.keys()].filter((key) => key.split(" ")[1] === node).forEach((key) => stored.delete(key));
+    }
+    [this.#attached, this.#stopped, this.mute].forEach((each) => each.delete(node));
+  }
+
   isStopped = (node: string): boolean => this.#stopped.has(node);
 
   /** True if the VM in this VMI is paused, or its output is held. */
@@ -343,7 +355,7 @@ export class SimulatedAgents {
   }
 
   #reaches(node: string, seat: QuorumName): boolean {
-    return this.hasQuorum && !this.#cluster.isOff(node) && !this.unreachableQuorums.has(`${node} ${seat}`);
+    return this.isQuorumUp && !this.#cluster.isOff(node) && !this.unreachableQuorums.has(`${node} ${seat}`);
   }
 
   /** Any side that reaches both quorums moves the record. */

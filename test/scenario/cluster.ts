@@ -71,6 +71,7 @@ import type { Vmi as LabVmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import { SimulatedDomainStarts } from "./domain-starts.ts";
 import { SimulatedPresets } from "./presets.ts";
 import { SimulatedScheduler } from "./scheduler.ts";
+import { SimulatedServers } from "./servers.ts";
 import { findRequestError, SimulatedStorage } from "./storage.ts";
 import { SimulatedVolumes } from "./volumes.ts";
 
@@ -101,6 +102,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly recoverySite = new SimulatedRecoverySite(this);
   readonly domainStarts = new SimulatedDomainStarts(this);
   readonly scheduler = new SimulatedScheduler(this);
+  readonly servers = new SimulatedServers(this, SYSTEM);
   readonly presets = new SimulatedPresets();
   #counter = 0;
   readonly #protectedVmNames: string[] = [];

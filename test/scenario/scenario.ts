@@ -851,7 +851,7 @@ export class OperatorScenario {
       node: this.#find("Node", node) as unknown as Node,
       nodes,
       pairs: this.#cluster.listPairs(),
-      pods: known([]),
+      pods: known(this.#cluster.servers.listQuorumPods()),
     };
   }
 

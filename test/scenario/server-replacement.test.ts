@@ -1,26 +1,12 @@
 /** `replace-server` with the operator: what it refuses, and that VMs are protected again on a server of the same name. */
 import { describe, expect, test } from "@jest/globals";
-import type { Node } from "../../src/cluster/core/objects/object-views.ts";
-import type { GuestPairView, ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
-import { present } from "../../src/lib/assert.ts";
-import { readText } from "../../src/lib/json-merge.ts";
-import { known } from "../../src/lib/known.ts";
+import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
 import { offerReplacement, type ReplacementOffer } from "../../src/ui/core/server-plan.ts";
 import { decideReplacementStep, type ReplacementStep } from "../../src/ui/core/server-replacement.ts";
 import type { ServerAction } from "../../src/ui/core/server-volumes.ts";
 import { findVmState } from "../../src/ui/core/vm-state.ts";
-import { SYSTEM } from "./cluster.ts";
 import { OperatorScenario } from "./scenario.ts";
-
-const KINDS = {
-  node: "Node",
-  protectedVm: "ProtectedVM",
-  configMap: "ConfigMap",
-  claim: "PersistentVolumeClaim",
-  dataVolume: "DataVolume",
-  volume: "PersistentVolume",
-};
 
 let scenario: OperatorScenario;
 
@@ -31,16 +17,9 @@ const listStates = (): readonly string[] => listVms().map(findVmState);
 const listRunning = (): readonly unknown[] =>
   scenario.cluster.volumes.listRunning().map(({ metadata }) => metadata.uid);
 
-/** Gives each claim that a VMI uses a volume on that VMI's node. */
-function bindClaims(): void {
-  const { cluster } = scenario;
-  for (const vmi of list("VirtualMachineInstance")) {
-    for (const { uid } of cluster.volumes.listOf(vmi)) {
-      const claim = list("PersistentVolumeClaim").find(({ metadata }) => metadata.uid === uid);
-      cluster.bindTo(present(claim, "its claim"), readText(vmi.status, "nodeName") ?? "");
-    }
-  }
-}
+const bindClaims = (): void => scenario.cluster.servers.provision();
+const readFacts = (name: string): ServerFacts => scenario.cluster.servers.readFacts(name);
+const perform = (action: ServerAction): void => scenario.cluster.servers.perform(action);
 
 /** The adopted VM db has the user's claim on node-a, and web has a template. Both run on node-a. */
 async function begin(): Promise<void> {
@@ -50,51 +29,6 @@ async function begin(): Promise<void> {
   );
   expect(listStates()).toEqual(["Protected", "Protected"]);
   bindClaims();
-}
-
-function readFacts(name: string): ServerFacts {
-  const revoked = list("ConfigMap").find(({ metadata }) => metadata.name === "twinrun-revoked");
-  return {
-    name,
-    to: undefined,
-    nodes: list("Node") as readonly Node[],
-    vms: listVms(),
-    pairs: list("GuestPair") as readonly GuestPairView[],
-    machines: list("VirtualMachine"),
-    // CDI's owner reference, which the simulation omits.
-    claims: list("PersistentVolumeClaim").map((claim) => {
-      const { name: owner, uid = "" } = scenario.cluster.get("DataVolume", claim.metadata)?.metadata ?? {};
-      const ownerReferences = owner === undefined ? [] : [{ apiVersion: "v1", kind: "DataVolume", name: owner, uid }];
-      return { ...claim, metadata: { ...claim.metadata, ownerReferences } };
-    }),
-    volumes: list("PersistentVolume"),
-    agents: list("Pod").filter(({ metadata }) => metadata.namespace === SYSTEM),
-    pods: known([]),
-    revocations: revoked && ((revoked as { data?: ServerFacts["revocations"] }).data ?? {}),
-    systemNamespace: SYSTEM,
-    nowMs: scenario.cluster.nowMs,
-  };
-}
-
-function perform(action: ServerAction): void {
-  const { cluster } = scenario;
-  if (action.tag === "create") {
-    cluster.put(action.object);
-    return;
-  }
-  const { kind, namespace = "", name } = action.target;
-  if (action.tag === "patch") {
-    cluster.patch(KINDS[kind], { namespace, name }, action.patch);
-    return;
-  }
-  cluster.erase(KINDS[kind], { namespace, name });
-  if (kind === "node") {
-    // As the garbage collectors of Kubernetes and KubeVirt do.
-    cluster.erase("Pod", { namespace: SYSTEM, name: `agent-${name}` });
-    list("VirtualMachineInstance")
-      .filter(({ status }) => status?.["nodeName"] === name)
-      .forEach(({ metadata }) => cluster.erase("VirtualMachineInstance", metadata));
-  }
 }
 
 function readRefusal(name: string): string | undefined {
@@ -121,6 +55,7 @@ async function replace(name: string, isRepeated = false): Promise<string> {
     const offer = isRepeated ? readOffer(name) : first;
     const { tag, message, actions } = decideReplacementStep(readFacts(name), offer.basis, "admin");
     if (tag === "done") {
+      scenario.agents.reinstall(name);
       await run(`wait 10; power ${name} on; node ${name}; wait 40`);
       return first.confirmation.explains.join("\n");
     }

@@ -103,6 +103,15 @@ export class SimulatedVolumes {
     });
   }
 
+  /** Gives a claim that no VMI has had the data of a user. */
+  fill({ metadata: { uid = "", namespace = "", name } }: ClusterObject, disk: string): Volume {
+    this.#writesCount += 1;
+    const content = { write: { number: this.#writesCount, parent: undefined, label: "user" } };
+    const volume = { uid, claim: `${namespace}/${name}`, disk, content };
+    this.#volumes.set(uid, volume);
+    return volume;
+  }
+
   #listStateClaims(vmi: ClusterObject): readonly { readonly disk: string; readonly name: string }[] {
     const claims = hasPersistentState(vmi.spec ?? {}) ? this.#cluster.listKind("PersistentVolumeClaim") : [];
     const name = findStateClaim(vmi as unknown as LabVmi, claims as unknown as readonly Pick<LabVmi, "metadata">[]);

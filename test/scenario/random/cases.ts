@@ -11,6 +11,10 @@ export type Setup = {
   readonly hasAddedDisk?: boolean;
   /** Each replica has a claim for the firmware state. */
   readonly hasTpm?: boolean;
+  /** Each claim is bound to the node of its first VMI, and is lost with that server. */
+  readonly hasLocalVolumes?: boolean;
+  /** The quorum's etcd has its members on node-a, node-b and the node witness. Otherwise it is external. */
+  readonly hasWitness?: boolean;
   /** The operator dies after every action. */
   readonly operatorDies?: boolean;
   /** An earlier release has created the standby in the shared namespace. */
@@ -96,10 +100,35 @@ function listSteps(
   };
 }
 
-/** Every fifth seed is online, and every third has a TPM. Every fourth that is not online restores a backup of its objects. */
+/** Work on servers, from states that are legal but not fresh. */
+function listServerSteps(pick: Pick, { hasWitness }: Setup): Choices {
+  const node = (): string => pick("P", "S");
+  const work = (): string => pick(`replace ${node()}`, `replace ${node()}`, `service ${node()}`);
+  const between = (): string => `${pick("replace-members", "replace-members", "wait 0")}; wait ${pick(0, 9, 40)}`;
+  const attach = (): string => `${pick("attach", "attach now")}; wait ${pick(1, 4, 30)}`;
+  const stop = (): string => `twinrun stop db; wait ${pick(2, 15, 15)}`;
+  const withoutQuorum = hasWitness === true ? "power witness off" : "quorum off";
+  return [
+    work,
+    () => pick(`replace P; ${between()}; replace S`, `replace S; ${between()}; replace P`),
+    () => `${stop()}; ${pick(`replace P; ${between()}; replace S`, `replace S; ${between()}; replace P`)}`,
+    () => `${stop()}; ${pick(attach(), `empty-volume ${node()}`, "wait 0")}; ${work()}`,
+    () => `${attach()}; ${pick(work(), "wait 0")}`,
+    () => pick(stop(), "twinrun start db", 'twinrun resize db {"removeDisks":["archive"],"restartAt":"NOW"}'),
+    () => pick("power P off; wait 15; replace P", "power S off; wait 15; replace S"),
+    () => `${withoutQuorum}; ${work()}`,
+    () => pick(withoutQuorum, "heal", "heal"),
+  ];
+}
+
+/**
+ * Every fifth seed is online, and every third has a TPM. Of those that are not online, every fourth restores a backup of its
+ * objects, and every second works on servers.
+ */
 export function generateCase(seed: number): TestCase {
   const random = new Random(seed);
   const pick: Pick = (...items) => items[random.below(items.length)] ?? items[0];
+  const hasServerWork = seed % 2 === 1 && seed % 5 !== 0;
   const setup: Setup = {
     source: pick("template", "template", "claim", "adopted", "adopted", "live"),
     mode: pick(...MODES),
@@ -111,6 +140,8 @@ export function generateCase(seed: number): TestCase {
     graceSeconds: pick(0, 0, 6),
     hasTpm: seed % 3 === 0,
     isOnline: seed % 5 === 0,
+    hasLocalVolumes: hasServerWork,
+    hasWitness: hasServerWork && random.chance(0.6),
   };
   const { online, offline, obstacles, faults } = listSteps(pick, setup);
   const steps = Array.from({ length: 3 + random.below(7) }, () => {
@@ -118,7 +149,8 @@ export function generateCase(seed: number): TestCase {
       setup.isOnline === true
         ? pick(online, online, obstacles)
         : pick(online, online, offline, offline, obstacles, faults, faults);
-    return `${pick(...choices)()}; wait ${pick(0, 1, 1, 2, 3, 4, 6, 9, 14, 25, 25, 80)}`;
+    const step = pick(...(hasServerWork && random.chance(0.4) ? listServerSteps(pick, setup) : choices))();
+    return `${step}; wait ${pick(0, 1, 1, 2, 3, 4, 6, 9, 14, 25, 25, 80)}`;
   });
   if (seed % 4 !== 0 || setup.isOnline === true) {
     return { setup, steps };

@@ -129,4 +129,28 @@ export const KNOWN_CASES = {
     setup: { source: "template" },
     steps: ["quorum off; wait 20; twinrun restart db; wait 10"],
   },
+  "both servers of a stopped VM are replaced in turn": {
+    setup: { source: "template", hasLocalVolumes: true },
+    steps: ["twinrun stop db; wait 15; replace P; wait 40; replace S", "twinrun start db"],
+  },
+  "a server is replaced after the stopped VM's other disk was emptied": {
+    setup: { source: "template", hasLocalVolumes: true },
+    steps: ["twinrun stop db; wait 15; empty-volume P; replace S", "heal; twinrun start db"],
+  },
+  "a server is replaced after a claim there was attached to a stopped VM": {
+    setup: { source: "adopted", hasLocalVolumes: true },
+    steps: ["twinrun stop db; wait 15; attach; wait 30; replace P", "twinrun start db"],
+  },
+  "the server of a claim that is attached to a template's VM is lost": {
+    setup: { source: "template", hasLocalVolumes: true },
+    steps: ["attach now; wait 30; power P off; wait 15; replace P"],
+  },
+  "a server is to be replaced while the witness is down": {
+    setup: { source: "template", hasLocalVolumes: true, hasWitness: true },
+    steps: ["power witness off; replace P"],
+  },
+  "a server is to be serviced while the etcd member of the replaced one is missing": {
+    setup: { source: "template", hasLocalVolumes: true, hasWitness: true },
+    steps: ["replace S; wait 40; service P"],
+  },
 } satisfies Readonly<Record<string, TestCase>>;

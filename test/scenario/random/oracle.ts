@@ -5,6 +5,7 @@
  * - content disappears only if the running primary continues it, or a person has released it;
  * - a released VirtualMachine has the last writes;
  * - at most one VM runs;
+ * - a power-off that the plugin has allowed neither hits the VM nor pauses it;
  * - Ready is True only while the standby could take over.
  */
 import type { ProtectedVmStatus } from "../../../src/api/protected-vm.ts";
@@ -17,6 +18,9 @@ export type Violation = { readonly kind: string; readonly message: string };
 
 /** A node is NotReady after 5 s, a cache lags by up to 5 s, and the operator limits the rate of its status writes. */
 const READY_DELAY_SECONDS = 15;
+
+/** A primary needs the quorum within this time after it has lost its standby. */
+const POWER_OFF_SECONDS = 5;
 
 export class Oracle {
   readonly violations: Violation[] = [];
@@ -36,6 +40,8 @@ export class Oracle {
   #overrideTerm = 0;
   #acceptsOutdated = false;
   #falseReadySeconds = 0;
+  /** The last power-off that the plugin has allowed, and the VMI that has to run on until then. */
+  #powerOff: { readonly node: string; readonly uid: string | undefined; readonly untilSeconds: number } | undefined;
 
   constructor(scenario: OperatorScenario) {
     this.#scenario = scenario;
@@ -66,6 +72,23 @@ export class Oracle {
     this.#acceptsOutdated = true;
   }
 
+  /** A user's claim has the data with which this disk begins. */
+  addDisk({ disk, content: { write } }: Volume): void {
+    if (write !== undefined) {
+      this.#heads.set(disk, write);
+    }
+    this.acceptVolumes();
+  }
+
+  /** To be called just before a person switches a node off because the plugin has allowed it. */
+  watchPowerOff(node: string): void {
+    if (readText(this.running, "status", "nodeName") === node) {
+      this.report("power-off under the VM", `${node} may be switched off, although the VM runs there`);
+    }
+    const untilSeconds = this.#scenario.cluster.seconds + POWER_OFF_SECONDS;
+    this.#powerOff = { node, uid: this.running?.metadata.uid, untilSeconds };
+  }
+
   release(uids: readonly string[]): void {
     for (const { uid, disk, content } of this.#before.filter((each) => uids.includes(each.uid))) {
       this.#released.set(uid, content.write);
@@ -84,6 +107,7 @@ export class Oracle {
     }
     this.running = running[0];
     this.#checkDestruction();
+    this.#checkPowerOff();
     this.#checkReady(mayReport);
   }
 
@@ -151,6 +175,18 @@ export class Oracle {
     this.acceptVolumes();
   }
 
+  #checkPowerOff(): void {
+    const { cluster, agents } = this.#scenario;
+    const { node = "", uid, untilSeconds = 0 } = this.#powerOff ?? {};
+    const vmi =
+      cluster.seconds > untilSeconds
+        ? undefined
+        : cluster.volumes.listRunning().find(({ metadata }) => metadata.uid === uid);
+    if (vmi !== undefined && agents.isHeld(vmi)) {
+      this.report("frozen by a power-off", `${vmi.metadata.name} is paused since ${node} was switched off as advised`);
+    }
+  }
+
   #checkReady(mayReport: boolean): void {
     const status = this.#scenario.listProtectedVms()[0] as { readonly status?: ProtectedVmStatus } | undefined;
     const ready = status?.status?.conditions?.find(({ type }) => type === "Ready");
@@ -181,7 +217,7 @@ export class Oracle {
     const missing = cluster.volumes
       .listOf(this.running)
       .find(({ content }) => !copies.some((copy) => copy.content === content));
-    return agents.hasQuorum ? missing && `the standby has no copy of ${missing.claim}` : "the quorum is down";
+    return agents.isQuorumUp ? missing && `the standby has no copy of ${missing.claim}` : "the quorum is down";
   }
 
   #readRecord(): ReturnType<OperatorScenario["agents"]["recordOf"]> {

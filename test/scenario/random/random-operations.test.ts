@@ -3,6 +3,7 @@ import { expect, test } from "@jest/globals";
 import { generateCase, type TestCase } from "./cases.ts";
 import { KNOWN_CASES } from "./known-cases.ts";
 import { runCase } from "./run-case.ts";
+import { World } from "./world.ts";
 
 const SEEDS_COUNT = 16;
 
@@ -39,4 +40,22 @@ test("the oracle finds the deletion of a detached disk", async () => {
   }
   await world.play("wait 1");
   expect(world.oracle.violations).toMatchObject([{ kind: "data deleted" }]);
+});
+
+test.each([
+  ["frozen by a power-off", "power witness off", "node-b"],
+  ["power-off under the VM", "wait 0", "node-a"],
+])("the oracle finds wrong advice: %s", async (kind, step, node) => {
+  const world = await World.create({ source: "template", hasWitness: true });
+  await world.play(step);
+  world.oracle.watchPowerOff(node);
+  await world.play(`power ${node} off; wait 5`);
+  expect(world.oracle.violations).toMatchObject([{ kind }]);
+});
+
+test("both servers of a running VM are really replaced, and it keeps its memory", async () => {
+  const setup = { source: "adopted", hasLocalVolumes: true, hasWitness: true, isOnline: true } as const;
+  const { oracle, scenario } = await runCase({ setup, steps: ["replace P; replace-members; wait 40; replace S"] });
+  expect(oracle.violations).toEqual([]);
+  expect(scenario.lines.filter((line) => line.includes("deleted Node"))).toHaveLength(2);
 });

@@ -6,6 +6,10 @@
  *   release                   a person releases all retired volumes
  *   delete-instance NODE      somebody deletes that replica's VMI
  *   move NODE                 a person names a spare node in the placement instead of this one
+ *   attach [now]              a person attaches a claim that has data, with a restart or without
+ *   service NODE              a person begins a maintenance, and switches the node off if the plugin allows it
+ *   replace NODE              a person follows replace-server, and adds a new server of that name
+ *   replace-members           a person replaces the etcd members of replaced servers
  *   backup, restore           of the API server's objects, see ../object-backup.ts
  *   upgrade                   the operator is that of the current release
  *   quota                     no new pod is admitted
@@ -20,6 +24,7 @@ import { ObjectBackup } from "../object-backup.ts";
 import { OperatorScenario } from "../scenario.ts";
 import type { Setup } from "./cases.ts";
 import { Oracle } from "./oracle.ts";
+import { ARCHIVE, attachClaim, replaceServer, serviceServer } from "./server-work.ts";
 
 const SOURCES = {
   template: "apply db select=pool=x",
@@ -67,6 +72,10 @@ export class World {
     const { source, mode = "FaultTolerant", hasVault = false, graceSeconds = 0 } = setup;
     world.scenario.cluster.release = setup.isUpgraded === true ? "earlier" : "current";
     await world.#runAll(`grace ${graceSeconds}; ${world.nodes.map((node) => `node ${node} pool=x`).join(";")}`);
+    if (setup.hasWitness === true) {
+      await world.#runAll("node witness");
+      world.scenario.cluster.servers.members = ["node-a", "node-b", "witness"];
+    }
     await world.#runAll(hasVault ? "policy far objective=20; credentials far usable" : "");
     const definition = SOURCES[source].replace(/^\w+ db/, setup.hasTpm === true ? "$& tpm" : "$&");
     await world.#runAll(`${definition} mode=${mode}${hasVault ? " policy=far" : ""}`);
@@ -130,6 +139,9 @@ export class World {
     if (verb === "power") {
       return cluster.isOff(node) === (state === "on");
     }
+    if (["service", "replace", "attach"].includes(verb)) {
+      return !this.isDeleted;
+    }
     if (verb === "shutdown") {
       return readText(this.oracle.running, "status", "nodeName") === node && this.vm !== undefined;
     }
@@ -154,6 +166,14 @@ export class World {
         return this.#release();
       case "move":
         return this.#move(argument);
+      case "attach":
+        return attachClaim(this, argument === "now");
+      case "service":
+        return serviceServer(this, argument);
+      case "replace":
+        return replaceServer(this, argument);
+      case "replace-members":
+        return cluster.servers.lostMembers.clear();
       case "backup":
         this.#backup = { objects: new ObjectBackup(cluster), requestsStop: this.#requestsStop() };
         return;
@@ -190,7 +210,8 @@ export class World {
       this.oracle.acceptOutdatedBoot();
     } else if (verb === "delete") {
       // The disks that Twinrun has created for a template go with their ProtectedVM.
-      this.oracle.isDiscarded = (disk) => source === "template" || (source === "claim" && disk !== "system");
+      this.oracle.isDiscarded = (disk) =>
+        disk !== ARCHIVE && (source === "template" || (source === "claim" && disk !== "system"));
     } else if (verb === "crash-agent") {
       // The simulated engines of a dead agent stand still, so it must not stay away.
       await this.#runAll(`wait 3; agent ${argument} on`);
@@ -220,6 +241,9 @@ export class World {
     const { cluster, agents } = this.scenario;
     const wasRunning = this.oracle.running !== undefined;
     await this.scenario.run("wait 1");
+    if (this.setup.hasLocalVolumes === true) {
+      cluster.servers.provision();
+    }
     this.oracle.check(this.#hasOperator);
     // The operator cannot foresee these, or find out whether they still hold.
     const isUnforeseeable =
@@ -361,6 +385,8 @@ export class World {
       ...this.#listForeign().map((volume) => [true, `empty-volume ${volume}`] as const),
       [!this.#hasOperator, "operator on"],
       [!agents.hasQuorum, "quorum on"],
+      [cluster.isOff("witness"), "power witness on"],
+      [true, "replace-members"],
       [agents.vault.state !== "on", "vault on"],
       [this.findCondition("Stalled")?.reason === "Isolated", "annotate db twinrun.dev/clear-faults all"],
     ];
