@@ -13,6 +13,7 @@ import {
   aName,
   anEnum,
   aNumber,
+  aStringOf,
   optional,
   type ParsedBy,
   refined,
@@ -23,6 +24,10 @@ import { aProvenance } from "./provenance.ts";
 /** The hash of a block that the VM has not written since. Firmware state has no fixed offsets, so there it is 0. */
 export type VolumeSample = ParsedBy<typeof aSample>;
 const aSample = aLenientObject({ offset: aNumber, hash: aName });
+
+/** The hashes of versions of a sector that the VM has durably overwritten, without separators. */
+export type OverwrittenSector = ParsedBy<typeof aSector>;
+const aSector = aLenientObject({ offset: aNumber, hashes: aStringOf(4_096) });
 
 export type VolumeEntry = ParsedBy<typeof aVolume>;
 const aVolume = aLenientObject({
@@ -35,6 +40,8 @@ const aVolume = aLenientObject({
   samples: aList(aSample),
   /** Samples of blocks that were written, oldest first. The VM's image and older snapshots lack the last of them. */
   written: optional(aList(aSample)),
+  /** A volume that has one of these versions is older than the record. */
+  overwritten: optional(aList(aSector)),
   /** Samples of restored content, also of zeros. All of them have to match, so they are dropped before anything is written. */
   restored: optional(aList(aSample)),
   /** The identifier of a block device, if it has one. */

@@ -24,6 +24,8 @@ export type VolumeEvidence = {
   readonly samples: "match" | "differ" | "erased";
   /** For each of the entry's samples of written blocks, whether the volume has it. */
   readonly written: readonly boolean[];
+  /** A sector has a version that the VM has overwritten since. */
+  readonly hasOverwrittenVersion?: boolean;
   /** One of the entry's samples of restored content does not match. */
   readonly differsFromRestored?: boolean;
   /** The record beside an image is older than the node's. */
@@ -92,7 +94,9 @@ function isForeignDevice(entry: VolumeEntry, { device, samples, written }: Volum
 }
 
 const isOutdated = (entry: VolumeEntry, evidence: VolumeEvidence): boolean =>
-  evidence.isBehindNode || isMissingLastWrites(evidence.written, isOtherVolume(entry, evidence) ? 1 : DECISIVE_SAMPLES);
+  evidence.isBehindNode ||
+  evidence.hasOverwrittenVersion === true ||
+  isMissingLastWrites(evidence.written, isOtherVolume(entry, evidence) ? 1 : DECISIVE_SAMPLES);
 
 /**
  * True if, from some sample on, more than three in four are missing, and at least `countMin`. An older state may have a few of

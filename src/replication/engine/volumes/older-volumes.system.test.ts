@@ -75,7 +75,7 @@ async function boot(start: Start = {}) {
   /** Writes to that MiB of the disk. */
   const write = (mib: number, data = randomBytes(MIB)): void => {
     overwrite(data, mib * MIB, start.guest);
-    volumes.recordWrite("data", mib * MIB, data.length, true);
+    volumes.recordWrite("data", mib * MIB, data.length, data);
   };
   /** The same, and then ten seconds pass. */
   const work = async (mib: number, data?: Buffer<ArrayBuffer>): Promise<void> => {
@@ -193,6 +193,88 @@ describe.each([
     await work(3, randomBytes(4096));
     overwrite(IMAGE);
     expect(await findRefusal()).toEqual(OLDER);
+  });
+
+  describe("whose VM rewrites the same blocks every second", () => {
+    const STRIDE = 8192;
+    const BLOCKS = [1, 2, 3, 4].map((index) => (index * STRIDE) / MIB);
+
+    /** Returns the content of the disk after each second. */
+    async function rewrite({ volumes, write }: Awaited<ReturnType<typeof boot>>, versions: readonly number[]) {
+      const states: Buffer[] = [];
+      for (const version of versions) {
+        const data = Buffer.alloc(4096, `version ${version} `);
+        BLOCKS.forEach((mib) => write(mib, data));
+        await volumes.tick();
+        states.push(readHead());
+      }
+      return states;
+    }
+    function readHead(): Buffer {
+      const [file, head] = [fs.openSync(pathOf(), "r"), Buffer.alloc(5 * STRIDE)];
+      fs.readSync(file, head);
+      fs.closeSync(file);
+      return head;
+    }
+    const count = (length: number): number[] => Array.from({ length }, (_, index) => index);
+
+    test("does not boot if it is reverted, but does if it lacks the writes since its last sync or has later ones", async () => {
+      const booted = await boot();
+      const states = await rewrite(booted, count(20));
+      await booted.volumes.close("unknown");
+      const refusals = [];
+      for (const state of [0, 7, 14, 15, 19].map((version) => states[version] ?? IMAGE)) {
+        overwrite(state);
+        refusals.push(await findRefusal());
+      }
+      // The last sync followed version 15.
+      expect(refusals).toEqual([OLDER, OLDER, OLDER, undefined, undefined]);
+      BLOCKS.forEach((mib) => overwrite(randomBytes(4096), mib * MIB));
+      expect(await findRefusal()).toBeUndefined();
+    });
+
+    test("boots after the VM has written an earlier version again, which has to wait only once", async () => {
+      const booted = await boot();
+      await rewrite(booted, count(10));
+      for (const isFirst of [true, false]) {
+        BLOCKS.forEach((mib) => booted.write(mib, Buffer.alloc(4096, "version 2 ")));
+        expect(booted.volumes.requiredWrite !== undefined).toBe(isFirst);
+        await booted.volumes.requiredWrite;
+        await booted.volumes.close("unknown");
+        expect(await findRefusal()).toBeUndefined();
+        await rewrite(booted, count(10));
+      }
+    });
+
+    test("boots after the VM has done that without an engine", async () => {
+      const booted = await boot();
+      const [, state = IMAGE] = await rewrite(booted, count(10));
+      await booted.volumes.close("running");
+      overwrite(state);
+      expect(await findRefusal()).toBeUndefined();
+    });
+
+    test("is not taken for a snapshot from before the last boot", async () => {
+      const first = await boot();
+      const [, state = IMAGE] = await rewrite(first, count(10));
+      await first.volumes.close("unknown");
+      const second = await boot();
+      await rewrite(second, count(20).slice(10));
+      await second.volumes.close("unknown");
+      overwrite(state);
+      expect(await findRefusal()).toEqual(OLDER);
+    });
+
+    test("boots again once an override has accepted an older state", async () => {
+      const first = await boot();
+      const [, state = IMAGE] = await rewrite(first, count(10));
+      await first.volumes.close("unknown");
+      overwrite(state);
+      const override = { term: 9, who: "admin", why: "restore", at: "2026-01-01T00:00:00Z" };
+      const record = { ...quorumRecord, term: 9, override };
+      await boot({ record });
+      expect(await findRefusal({ record })).toBeUndefined();
+    });
   });
 
   test("from a backup boots once an override has selected it", async () => {

@@ -306,14 +306,14 @@ export class ReplicaVolumes {
     }
   }
 
-  /** Call for every write to a disk. `hasData` is false for zeros and trims. */
-  recordWrite(name: string, offset: number, bytes: number, hasData = false): void {
+  /** Call for every write to a disk. `data` is undefined for zeros and trims. */
+  recordWrite(name: string, offset: number, bytes: number, data?: Uint8Array): void {
     const tracker = this.#trackers?.get(name);
     if (tracker === undefined) {
       return;
     }
     const needBefore = tracker.written.storeNeed;
-    tracker.recordWrite(offset, bytes, hasData);
+    tracker.recordWrite(offset, bytes, data);
     this.#hasUnstoredWrites ||= bytes > 0;
     if (tracker.written.storeNeed !== needBefore) {
       this.#store().catch(() => undefined); // `problem` reports it, and a later tick repeats it.
@@ -352,7 +352,7 @@ export class ReplicaVolumes {
     if (this.#trackers === undefined || this.#record === undefined) {
       return;
     }
-    this.#trackers.forEach(({ written }) => written.tick());
+    this.#trackers.forEach((tracker) => tracker.tick());
     const isCurrent = this.#record.state === "Consistent" && hasCurrentData(this.#options.side());
     if (isCurrent) {
       this.#record = { ...this.#record, time: encodeTime(Date.now()) };
@@ -368,7 +368,7 @@ export class ReplicaVolumes {
   async #maintain(trackers: readonly VolumeTracker[], isCurrent: boolean): Promise<void> {
     const isRefreshed = this.#ticks % REFRESH_TICKS === 0 || trackers.some(({ lacksSamples }) => lacksSamples);
     await (isRefreshed ? this.#refresh() : undefined);
-    const hasProgressed = this.#hasUnstoredWrites || trackers.some(({ written }) => written.isRefreshDue);
+    const hasProgressed = this.#hasUnstoredWrites || trackers.some(({ isRefreshDue }) => isRefreshDue);
     const isProgressDue = hasProgressed && this.#ticks - this.#progressAtTick >= PROGRESS_TICKS;
     if (isProgressDue) {
       this.#progressAtTick = this.#ticks;
@@ -413,7 +413,7 @@ export class ReplicaVolumes {
         samples: [],
         template: isUnused && volume.kind === "variables" ? hashFirmware(volume) : undefined,
       };
-      return new VolumeTracker(this.#options.replica, volume, entry);
+      return new VolumeTracker(this.#options.replica, volume, entry, this.#inspection?.volumes.length ?? 1);
     };
     this.#trackers ??= new Map(this.#inspection?.volumes.map((volume) => [volume.name, createTracker(volume)]));
     const time = state === "Inconsistent" && this.#record?.state === state ? this.#record.time : encodeTime(Date.now());

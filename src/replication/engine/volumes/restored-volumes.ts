@@ -63,7 +63,7 @@ async function createEntry(
 ): Promise<VolumeEntry> {
   const { template, claim, written = [], restored = [] } = before ?? {};
   const blank = { name: volume.name, id: randomUUID(), isTagged: false, isWritten: false, samples: [] };
-  const tracker = new VolumeTracker(replica, volume, { ...blank, template, claim });
+  const tracker = new VolumeTracker(replica, volume, { ...blank, template, claim }, 1);
   await tracker.tag();
   await tracker.refresh();
   const { entry } = tracker;

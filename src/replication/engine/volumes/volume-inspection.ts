@@ -18,6 +18,7 @@ import {
   type VolumeLoss,
 } from "../../core/volume-loss.ts";
 import type { RecordFiles } from "./record-files.ts";
+import { hasOverwrittenVersion } from "./sector-history.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
 import {
   compareSamples,
@@ -47,6 +48,8 @@ export type InspectionInput = {
   readonly claims?: Readonly<Record<string, string>> | undefined;
 };
 
+type ReadEvidence = Pick<VolumeEvidence, "tag" | "written" | "hasOverwrittenVersion" | "device">;
+
 export async function inspectVolumes({
   replica,
   files,
@@ -64,9 +67,10 @@ export async function inspectVolumes({
   const found = await Promise.all(
     volumes.map(async (volume) => {
       const [entry, copy] = [findEntry(record, volume.name), copies[images.indexOf(volume)]];
-      const read = async (disk: OpenedDisk): Promise<Pick<VolumeEvidence, "tag" | "written" | "device">> => ({
+      const read = async (disk: OpenedDisk): Promise<ReadEvidence> => ({
         tag: await readTag(disk),
         written: await matchWrittenSamples(disk, entry?.written ?? []),
+        hasOverwrittenVersion: await hasOverwrittenVersion(disk, entry?.overwritten ?? []),
         device: disk.isDevice ? await inspectDevice(disk, files, record, claims?.[volume.name]) : undefined,
       });
       const evidence: VolumeEvidence = {

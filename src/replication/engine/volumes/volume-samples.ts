@@ -63,17 +63,20 @@ export async function readSamples({ file, bytes }: OpenedDisk, offsets: Iterable
   return samples;
 }
 
-/** Samples a block that was written, which need not be distinctive. Undefined for zeros, and beyond the end of the disk. */
-export async function readWrittenSample(
-  { file, bytes }: OpenedDisk,
-  offset: number,
-): Promise<VolumeSample | undefined> {
+/** Undefined beyond the end of the disk. */
+export async function readBlock({ file, bytes }: OpenedDisk, offset: number): Promise<Buffer | undefined> {
   if (offset + SAMPLE_BYTES > bytes) {
     return undefined;
   }
   const block = allocateAligned(SAMPLE_BYTES);
   await readFully(file, block, offset);
-  return block[0] !== 0 || isDistinctive(block) ? { offset, hash: hashOf(block) } : undefined;
+  return block;
+}
+
+/** Samples a block that was written, which need not be distinctive. Undefined for zeros, and beyond the end of the disk. */
+export async function readWrittenSample(disk: OpenedDisk, offset: number): Promise<VolumeSample | undefined> {
+  const block = await readBlock(disk, offset);
+  return block !== undefined && (block[0] !== 0 || isDistinctive(block)) ? { offset, hash: hashOf(block) } : undefined;
 }
 
 /** Returns for each sample whether the disk has it. */

@@ -2,6 +2,7 @@
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
 import type { ReplicaName, VolumeEntry, VolumeSample } from "../../core/replica-record.ts";
 import { encodeTag } from "../../core/volume-loss.ts";
+import { SectorHistory } from "./sector-history.ts";
 import type { ReplicaVolume } from "./volume-list.ts";
 import {
   alignToSample,
@@ -22,6 +23,7 @@ const EARLY_REFRESHES_MAX = 20;
 export class VolumeTracker {
   readonly volume: ReplicaVolume;
   readonly written: WrittenSamples;
+  readonly #history: SectorHistory;
   readonly #tag: string;
   #entry: VolumeEntry;
   /** The offsets that are sampled or being read, and have not been written since. */
@@ -35,24 +37,31 @@ export class VolumeTracker {
   #refreshedAt: number | undefined;
   #refreshesCount = 0;
 
-  constructor(replica: ReplicaName, volume: ReplicaVolume, entry: VolumeEntry) {
+  constructor(replica: ReplicaName, volume: ReplicaVolume, entry: VolumeEntry, volumesCount: number) {
     this.volume = volume;
     this.#tag = encodeTag(replica, entry.id);
     this.written = new WrittenSamples(entry.written ?? []);
+    this.#history = new SectorHistory(entry.overwritten ?? [], volumesCount);
     this.#entry = { ...entry, restored: undefined };
     this.#stored = entry;
     this.#untouched = new Set(entry.samples.map(({ offset }) => offset));
   }
 
   get entry(): VolumeEntry {
-    return { ...this.#entry, samples: this.#listValid(this.#entry), written: this.written.samples };
+    const { overwritten } = this.#history;
+    return { ...this.#entry, samples: this.#listValid(this.#entry), written: this.written.samples, overwritten };
+  }
+
+  get isRefreshDue(): boolean {
+    return this.written.isRefreshDue || this.#history.isRefreshDue;
   }
 
   /** True if the volume would not be recognized by its stored entry, or its loss not be noticed. */
   get isStoreRequired(): boolean {
     const { samples, isWritten } = this.#stored;
     const isUnrecognizable = samples.length > 0 && !samples.some(this.#isValid);
-    return isUnrecognizable || this.written.storeNeed === "required" || (this.#entry.isWritten && !isWritten);
+    const looksOlder = this.written.storeNeed === "required" || this.#history.isStoreRequired;
+    return isUnrecognizable || looksOlder || (this.#entry.isWritten && !isWritten);
   }
 
   /** True if half of the stored samples are withdrawn. Storing the entry now spares a later write the wait. */
@@ -73,10 +82,18 @@ export class VolumeTracker {
   onStored(entry: VolumeEntry): void {
     this.#stored = entry;
     this.written.onStored(entry.written ?? []);
+    this.#history.onStored(entry.overwritten ?? []);
   }
 
-  recordWrite(offset: number, bytes: number, hasData: boolean): void {
-    this.written.recordWrite(offset, bytes, hasData);
+  /** Call this once a second. */
+  tick(): void {
+    this.written.tick();
+    this.#history.tick();
+  }
+
+  recordWrite(offset: number, bytes: number, data: Uint8Array | undefined): void {
+    this.written.recordWrite(offset, bytes, data !== undefined);
+    this.#history.recordWrite(offset, bytes, data);
     for (const sampled of this.#untouched) {
       if (sampled < offset + bytes && offset < sampled + SAMPLE_BYTES) {
         this.#untouched.delete(sampled);
@@ -111,6 +128,7 @@ export class VolumeTracker {
       await this.#withOwnDisk((disk) => this.#refreshDisk(disk));
       this.#refreshedAt = writesCount;
       this.written.doubtAll();
+      this.#history.doubtAll();
     }
     await this.refreshWritten();
   }
@@ -120,12 +138,16 @@ export class VolumeTracker {
     if (this.written.isRefreshDue) {
       await this.#withOwnDisk((disk) => this.written.refresh(disk));
     }
+    if (this.#history.isRefreshDue) {
+      await this.#withOwnDisk((disk) => this.#history.refresh(disk));
+    }
   }
 
   /** Prepares the entry for the time without an engine. Rejects if the volume cannot be reached. */
   async close(isVmRunning: boolean): Promise<void> {
     if (isVmRunning) {
       this.written.retainOldest();
+      this.#history.clear();
     } else if (this.volume.kind === "disk") {
       this.written.onVmStopped();
       await this.#withOwnDisk((disk) => this.written.refresh(disk));
