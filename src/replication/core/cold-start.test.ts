@@ -1,8 +1,8 @@
 import { describe, expect, test } from "@jest/globals";
 import { holding } from "../../../test/fixtures/replication/protocol-side.ts";
-import { hasAllCommits } from "./cold-start.ts";
+import { defersColdStart, hasAllCommits, isStandbyAhead, planStandbyQueryMs } from "./cold-start.ts";
 import { advanceAsOwner } from "./generation.ts";
-import { type Message, PROTOCOL_VERSION } from "./messages.ts";
+import { type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
 import type { QuorumRecord } from "./quorum-record.ts";
 import { startSide, step } from "./side.ts";
 import type { ColdStartRequest, Effect, Side, SideEvent } from "./side-state.ts";
@@ -53,6 +53,39 @@ describe("a standby", () => {
     expect(run("b", events).requests).toEqual(requests);
   });
 
+  test.each<[string, readonly SideEvent[], string]>([
+    ["a clean stop", [{ tag: "guestReady", shape, holds: null }], "its volumes do not hold the end of a clean stop"],
+    ["the last session", [ready, read({ version: 5 })], "a may have run the VM since it stopped"],
+    [
+      "a generation",
+      [{ tag: "volumesChecked", isUnbootable: false, isLost: true }, ready],
+      "a may have run the VM since it stopped",
+    ],
+  ])("explains why it cannot start the VM without %s", (_, events, cause) => {
+    const message = `b cannot start the VM, because ${cause}: start it on a`;
+    const { effects } = run("b", [claim, ...events, read()]);
+    expect(effects).toContainEqual({ tag: "reportRefusal", code: "NotStandby", message });
+  });
+
+  test("does not claim the VM while the owner is connected", () => {
+    expect(run("b", [claim, ready, { tag: "linkUp", link: "l" }, read()]).requests).toEqual([]);
+  });
+
+  test("claims nothing without a record", () => {
+    const { side } = run("b", [claim, ready, read()]);
+    const next = step({ ...side, record: null, generation: undefined }, { tag: "recordRead", record: null });
+    expect(next.effects).toEqual([{ tag: "startTimer", timer: "look" }]);
+  });
+
+  test("has one request at a time, and repeats one that may have been granted even after the claim is withdrawn", () => {
+    const lost: SideEvent = { tag: "quorumAnswered", requestId: "n:3:takeOver", outcome: { tag: "unknown" } };
+    const pending = [claim, ready, read(), read()];
+    expect(run("b", pending).requests).toEqual(["takeOver"]);
+    const repeated = run("b", [...pending, lost, { tag: "coldStartAsked" }, read(), read()]);
+    expect(repeated.requests).toEqual(["takeOver", "takeOver"]);
+    expect(repeated.side.ask).toMatchObject({ inFlight: true, mayBeDelivered: true });
+  });
+
   test("accepts no session while its request may still be granted", () => {
     const lost: SideEvent = { tag: "quorumAnswered", requestId: "n:3:takeOver", outcome: { tag: "unknown" } };
     const hello: Message = { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 1, shape };
@@ -83,6 +116,12 @@ describe("a standby with all commits", () => {
     expect(run("b", [ready, ...events]).requests).toEqual(requests);
   });
 
+  test("waits once, however often it reads the record, and only while it may boot", () => {
+    const { effects } = run("b", [ready, read(), read(), read({ version: 4, peerState: "Stale" })]);
+    const changes = effects.filter((effect) => "timer" in effect && effect.timer === "bootGrace");
+    expect(changes.map(({ tag }) => tag)).toEqual(["startTimer", "stopTimer"]);
+  });
+
   test.each<[string, readonly SideEvent[]]>([
     ["a link was up", [linkUp, { tag: "linkDown", link: "l", by: "closed" }]],
     ["the quorum was down", [{ tag: "recordUnread" }]],
@@ -107,6 +146,8 @@ describe("a standby is known to have all commits", () => {
 
   test.each<[string, Side, boolean, boolean]>([
     ["in a session, also without the quorum", inSession, false, true],
+    ["in a session, before it has read any record", { ...inSession, record: null }, false, true],
+    ["not in a session of another declaration", { ...inSession, record: { ...stopped, term: 2 } }, true, false],
     ["while the quorum confirms its declaration", waiting, true, true],
     ["not before it has read the record", { ...waiting, record: null }, true, false],
     ["not once the quorum has stopped responding", waiting, false, false],
@@ -172,6 +213,32 @@ test("an owner that has to wait keeps the record in sync, until the wait or the 
     read(),
   ];
   expect(run("a", waiting).requests).toEqual([]);
+  expect(defersColdStart({ ...run("a", waiting).side, record: null })).toBe(false);
   expect(run("a", [...waiting, { tag: "coldStartAsked" }, qemuReady]).requests).toEqual(["runAlone"]);
   expect(run("a", [...waiting, read({ version: 4, peerState: "Stale" })]).requests).toEqual(["runAlone"]);
+});
+
+describe("before it boots, an owner", () => {
+  const { side } = run("a", []);
+  const stale = { ...stopped, peerState: "Stale" } as const;
+
+  test.each<[string, Partial<Side>, number | undefined, number | undefined]>([
+    ["waits for a standby in sync", {}, undefined, 8_000],
+    ["waits only briefly if the VM has not run since its stop", {}, 1, 1_000],
+    ["waits if the stop was in another term", { record: { ...stopped, term: 3 } }, 1, 8_000],
+    ["waits if the stop was in another session", { record: { ...stopped, version: 5 } }, 1, 8_000],
+    ["waits if it has lost its generation", { generation: undefined }, 1, 8_000],
+    ["waits less for a stale standby", { record: stale }, 1, 3_000],
+    ["does not query before the VM's first boot", { record: stale, generation: undefined }, undefined, undefined],
+    ["does not query a new standby", { peer: "c" }, undefined, undefined],
+    ["does not query without a record", { record: null }, undefined, undefined],
+  ])("%s", (_, change, stoppedTerm, expected) => {
+    expect(planStandbyQueryMs({ ...side, ...change }, stoppedTerm)).toBe(expected);
+  });
+
+  test("yields only to a standby that has writes that it lacks", () => {
+    const codes: RefusalCode[] = ["PrimaryOutdated", "Diverged", "Retired", "TakeoverPending", "MachineMismatch"];
+    const refusals = codes.map((code): Message => ({ tag: "refuse", code, message: "", term: 1 }));
+    expect([...refusals, undefined].map(isStandbyAhead)).toEqual([true, true, false, false, false, false]);
+  });
 });

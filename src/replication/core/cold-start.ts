@@ -9,10 +9,12 @@
  * stands, clients have seen no commit that is not on its storage. It needs no request for this, but waits until any output lease has
  * expired, and an owner that is alive or has returned too could ask first.
  *
- * The owner checks its volumes before `runAlone`, so that one that cannot boot leaves this choice open.
+ * The owner checks its volumes before `runAlone`, so that one that cannot boot leaves this choice open. A server that was reverted to
+ * a snapshot has no trace of its later writes, so that check includes a query of the standby. Only a silent one is given up.
  *
  * The standby then owns the VM but has only its disks, and its next engine boots them.
  */
+import type { Message } from "./messages.ts";
 import type { QuorumRecord } from "./quorum-record.ts";
 import type { Declaration } from "./replica-record.ts";
 import type { Side, StandbyState } from "./side-state.ts";
@@ -100,3 +102,31 @@ export const claimAfterBlackout = (draft: Draft, state: Waiting): Draft =>
 /** An owner that waits leaves the choice open. Once the record is Stale there is none. */
 export const defersColdStart = ({ coldStart, record }: Side): boolean =>
   coldStart === "Wait" && record?.peerState === "InSync";
+
+/** After a blackout the standby's QEMU may start later than the owner's. Its `bootGrace` is longer than these. */
+const STANDBY_QUERY_MS = { inSync: 8_000, stale: 3_000, stopped: 1_000 };
+
+/**
+ * Returns how long an owner waits for its peer's response before it boots, or undefined if that cannot be ahead. A stale peer is
+ * ahead if this server took over from it, and was reverted afterwards.
+ *
+ * `stoppedTerm`: the owner's volumes hold the end of a clean stop in that term. If the record is still that of the stop, the peer
+ * is ahead only if the quorum was reverted too, and then it listens without a QEMU.
+ */
+export function planStandbyQueryMs(
+  { record, peer, generation }: Pick<Side, "record" | "peer" | "generation">,
+  stoppedTerm: number | undefined,
+): number | undefined {
+  if (record?.peer !== peer) {
+    return undefined;
+  }
+  if (record.peerState === "Stale") {
+    return generation === undefined ? undefined : STANDBY_QUERY_MS.stale;
+  }
+  const isStillStopped = stoppedTerm === record.term && generation?.syncedVersion === record.version;
+  return isStillStopped ? STANDBY_QUERY_MS.stopped : STANDBY_QUERY_MS.inSync;
+}
+
+/** True if the response to a hello shows that the standby has writes that the owner lacks. It checks that before anything else. */
+export const isStandbyAhead = (response: Message | undefined): response is Extract<Message, { tag: "refuse" }> =>
+  response?.tag === "refuse" && (response.code === "PrimaryOutdated" || response.code === "Diverged");

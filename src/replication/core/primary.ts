@@ -44,6 +44,7 @@ import type {
   PrimarySide,
   LastReceived,
   PrimaryState,
+  Side,
   SideEvent,
 } from "./side-state.ts";
 import { Draft } from "./step.ts";
@@ -149,9 +150,15 @@ function sendHelloOnAllLinks(draft: Draft): Draft {
 }
 
 function sendHello(draft: Draft, link: string): Draft {
-  const { guest, node, record, shape } = draft.side;
+  const hello = createHello(draft.side);
+  return hello === undefined ? draft.add({ tag: "closeLink", link }) : draft.send(link, hello);
+}
+
+/** Undefined without a QEMU or a record. */
+export function createHello(side: Side): Message | undefined {
+  const { guest, node, record, shape } = side;
   if (shape === null || record === null) {
-    return draft.add({ tag: "closeLink", link });
+    return undefined;
   }
   const hello = {
     tag: "hello",
@@ -161,10 +168,10 @@ function sendHello(draft: Draft, link: string): Draft {
     term: record.term,
     shape,
     checksLoad: true,
-    engine: draft.side.nonce,
+    engine: side.nonce,
   } as const;
-  const generation = record.owner === node ? advanceAsOwner(draft.side.generation, record) : draft.side.generation;
-  return draft.send(link, generation === undefined ? hello : { ...hello, generation });
+  const generation = record.owner === node ? advanceAsOwner(side.generation, record) : side.generation;
+  return generation === undefined ? hello : { ...hello, generation };
 }
 
 function onRefused(draft: Draft, link: string, message: Extract<Message, { tag: "refuse" }>): Draft {

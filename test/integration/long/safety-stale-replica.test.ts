@@ -7,7 +7,7 @@ import { present } from "../../../src/lib/assert.ts";
 import { createCluster } from "../../lab/cluster.ts";
 import { withLab } from "../../lab/hosts.ts";
 import { type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
-import { forceOwnerOnHost } from "../../lab/quorum-store.ts";
+import { forceOwnerOnHost, volumesRetired } from "../../lab/quorum-store.ts";
 import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
 import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
 import { buildEarlierRelease, installOnHosts } from "../installed-release.ts";
@@ -24,6 +24,11 @@ const hasWrites = (hosts: Scenario, host: PairHost): boolean =>
   readFileSync(diskOf(hosts, host))
     .subarray(MIB, MIB + WRITTEN.length)
     .equals(WRITTEN);
+
+const OWN_SERIAL = /"serial":(\d+)/;
+const PEER_SERIAL = /"primary":{[^}]*"serial":(\d+)/;
+const readSerial = (hosts: Scenario, host: PairHost, pattern: RegExp): number =>
+  Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);
 
 /** A multiboot header, then cli and hlt in a loop. The tests write through the VM's disk device, so they need not wait for an OS. */
 function createHaltingImage(directory: string) {
@@ -151,28 +156,61 @@ test.each(["a switchover", "a power loss"])(
   TIMEOUT_MS,
 );
 
+/** Both hosts lose power, and the owner's server is reverted to a snapshot from before the VM's writes. */
+async function revertOwner(hosts: Scenario): Promise<void> {
+  const { lab, cluster, guest } = hosts;
+  await waitForActivityLog(cluster, guest, "a");
+  const snapshot = await lab.storageOf("a").snapshot();
+  const serial = readSerial(hosts, "a", OWN_SERIAL);
+  await write(hosts);
+  const isReported = (): boolean => readSerial(hosts, "b", PEER_SERIAL) > serial;
+  await cluster.waitFor("the standby has stored the primary's serial", isReported, waitTimeoutMs);
+  lab.storageOf("b").sync();
+  await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
+  await lab.storageOf("a").revert(snapshot);
+}
+
 test(
-  "an owner whose server is reverted to a snapshot does not overwrite its standby",
+  "an owner whose server is reverted leaves the VM to a standby that has all commits",
   () =>
-    // With durable commits, the standby would need no override.
+    withHosts({}, async (hosts) => {
+      await revertOwner(hosts);
+      pairHosts.forEach((host) => hosts.cluster.powerOn(host));
+      await waitUntilOn(hosts, "b");
+      expect(pairHosts.map((host) => hasWrites(hosts, host))).toEqual([true, true]);
+    }),
+  TIMEOUT_MS,
+);
+
+test.each(pairHosts)(
+  "without durable commits, an owner whose server is reverted waits until an override selects %s",
+  (host) =>
     withHosts({ durableCommits: false }, async (hosts) => {
-      const { lab, cluster, guest } = hosts;
-      const readSerial = (host: PairHost, pattern: RegExp): number =>
-        Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);
-      await waitForActivityLog(cluster, guest, "a");
-      const snapshot = await lab.storageOf("a").snapshot();
-      const serial = readSerial("a", /"serial":(\d+)/);
-      await write(hosts);
-      const isReported = (): boolean => readSerial("b", /"primary":{[^}]*"serial":(\d+)/) > serial;
-      await cluster.waitFor("the standby has stored the primary's serial", isReported, waitTimeoutMs);
-      lab.storageOf("b").sync();
-      await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
-      await lab.storageOf("a").revert(snapshot);
-      pairHosts.forEach((host) => cluster.powerOn(host));
+      const { cluster, guest } = hosts;
+      await revertOwner(hosts);
+      pairHosts.forEach((each) => cluster.powerOn(each));
       await waitForProblem(hosts, "a", "reverted", "force-owner", "host-b");
-      await forceOwnerOnHost(cluster, "b", guest.name, waitTimeoutMs);
-      await cluster.waitFor("B runs the VM", ([view]) => view?.sides.b?.report?.state === "alone", waitTimeoutMs);
+      expect((await cluster.readGuest(guest.name)).sides.a?.report?.state).toBe("coldWaiting");
+      await forceOwnerOnHost(cluster, host, guest.name, waitTimeoutMs);
+      await cluster.waitForProblem(host, guest.name, volumesRetired, waitTimeoutMs);
+      expect((await cluster.readGuest(guest.name)).sides[host]?.report?.state).toBe("alone");
       expect(hasWrites(hosts, "b")).toBe(true);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "a standby of 0.4.0 keeps a reverted owner from booting",
+  () =>
+    withHosts({ release: "0.4.0", durableCommits: false }, async (hosts) => {
+      const { lab, cluster, guest } = hosts;
+      await revertOwner(hosts);
+      cluster.powerOn("b");
+      await cluster.waitFor("B waits", ([view]) => view?.sides.b?.report?.state === "waiting", waitTimeoutMs);
+      installOnHosts(lab, "current");
+      cluster.powerOn("a");
+      await waitForProblem(hosts, "a", "reverted", "force-owner", "host-b");
+      expect((await cluster.readGuest(guest.name)).sides.a?.report?.state).toBe("coldWaiting");
     }),
   TIMEOUT_MS,
 );
@@ -182,17 +220,15 @@ test(
   () =>
     withHosts({}, async (hosts) => {
       const { lab, cluster } = hosts;
-      const readNumber = (host: PairHost, pattern: RegExp): number =>
-        Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);
       await cluster.waitFor(
         "the standby has all commits",
         ([view]) => view?.sides.b?.report?.content?.hasAllCommits === true,
         waitTimeoutMs,
       );
       const snapshot = await lab.storageOf("b").snapshot();
-      const serial = readNumber("b", /"serial":(\d+)/);
+      const serial = readSerial(hosts, "b", OWN_SERIAL);
       await write(hosts);
-      const isReported = (): boolean => readNumber("a", /"primary":{[^}]*"serial":(\d+)/) > serial;
+      const isReported = (): boolean => readSerial(hosts, "a", PEER_SERIAL) > serial;
       await cluster.waitFor("the primary has stored the standby's serial", isReported, waitTimeoutMs);
       lab.storageOf("a").sync();
       await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
@@ -200,6 +236,27 @@ test(
       cluster.powerOn("b");
       await cluster.waitFor("B runs the VM", ([view]) => view?.sides.b?.report?.state === "alone", waitTimeoutMs);
       cluster.powerOn("a");
+      await waitForProblem(hosts, "b", "reverted", "force-owner", "host-a");
+      expect([hasWrites(hosts, "a"), hasWrites(hosts, "b")]).toEqual([true, false]);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
+  "without durable commits, a standby that takes over and is then reverted does not overwrite the former owner",
+  () =>
+    withHosts({ durableCommits: false }, async (hosts) => {
+      const { lab, cluster } = hosts;
+      const snapshot = await lab.storageOf("b").snapshot();
+      const serial = readSerial(hosts, "b", OWN_SERIAL);
+      await write(hosts);
+      const isReported = (): boolean => readSerial(hosts, "a", PEER_SERIAL) > serial;
+      await cluster.waitFor("the primary has stored the standby's serial", isReported, waitTimeoutMs);
+      lab.storageOf("a").sync();
+      await powerOff(hosts, "a");
+      await cluster.powerOff("b");
+      await lab.storageOf("b").revert(snapshot);
+      pairHosts.forEach((host) => cluster.powerOn(host));
       await waitForProblem(hosts, "b", "reverted", "force-owner", "host-a");
       expect([hasWrites(hosts, "a"), hasWrites(hosts, "b")]).toEqual([true, false]);
     }),
