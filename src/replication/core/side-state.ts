@@ -177,7 +177,7 @@ export type Side = {
   /** Standby: its QEMU was given the final state of a switchover. It can run that state, but never receive another. */
   readonly hasLoaded?: boolean | undefined;
   readonly coldStart?: ColdStartRequest | undefined;
-  /** Owner: its volumes are Empty or Inconsistent (replica-record.ts), or behind the standby's. It waits until the peer owns the VM. */
+  /** Owner: its volumes are Empty or Inconsistent (replica-record.ts), or behind the peer's. It does not boot them. */
   readonly isUnbootable?: boolean | undefined;
   readonly ask: PendingQuorumRequest | null;
   /** Links with a connection, in the order they came up. */

@@ -94,6 +94,14 @@ async function switchOver(hosts: Scenario, from: PairHost, to: PairHost): Promis
 const waitForProblem = ({ cluster, guest }: Scenario, host: PairHost, ...names: string[]): Promise<unknown> =>
   cluster.waitForProblem(host, guest.name, { type: "InSync", names }, waitTimeoutMs);
 
+/** A standby listens once it has its QEMU. */
+const waitForLinks = ({ cluster }: Scenario, host: PairHost): Promise<unknown> =>
+  cluster.waitFor(
+    "the standby waits for its primary",
+    ([view]) => view?.sides[host]?.report?.state === "waiting" && view.sides[host].report.outputMode === "held",
+    waitTimeoutMs,
+  );
+
 async function waitForVerification({ cluster }: Scenario) {
   const [view] = await cluster.waitFor(
     "a verification",
@@ -200,13 +208,28 @@ test.each(pairHosts)(
 );
 
 test(
+  "a reverted owner boots while its standby is down, but does not overwrite it",
+  () =>
+    withHosts({}, async (hosts) => {
+      const { cluster } = hosts;
+      await revertOwner(hosts);
+      cluster.powerOn("a");
+      await cluster.waitFor("A runs the VM", ([view]) => view?.sides.a?.report?.state === "alone", waitTimeoutMs);
+      cluster.powerOn("b");
+      await waitForProblem(hosts, "a", "reverted", "force-owner", "host-b");
+      expect([hasWrites(hosts, "a"), hasWrites(hosts, "b")]).toEqual([false, true]);
+    }),
+  TIMEOUT_MS,
+);
+
+test(
   "a standby of 0.4.0 keeps a reverted owner from booting",
   () =>
     withHosts({ release: "0.4.0", durableCommits: false }, async (hosts) => {
       const { lab, cluster, guest } = hosts;
       await revertOwner(hosts);
       cluster.powerOn("b");
-      await cluster.waitFor("B waits", ([view]) => view?.sides.b?.report?.state === "waiting", waitTimeoutMs);
+      await waitForLinks(hosts, "b");
       installOnHosts(lab, "current");
       cluster.powerOn("a");
       await waitForProblem(hosts, "a", "reverted", "force-owner", "host-b");
@@ -256,8 +279,10 @@ test(
       await powerOff(hosts, "a");
       await cluster.powerOff("b");
       await lab.storageOf("b").revert(snapshot);
-      pairHosts.forEach((host) => cluster.powerOn(host));
-      await waitForProblem(hosts, "b", "reverted", "force-owner", "host-a");
+      cluster.powerOn("a");
+      await waitForLinks(hosts, "a");
+      cluster.powerOn("b");
+      await waitForProblem(hosts, "b", "reverted", "does not boot", "force-owner", "host-a");
       expect([hasWrites(hosts, "a"), hasWrites(hosts, "b")]).toEqual([true, false]);
     }),
   TIMEOUT_MS,
