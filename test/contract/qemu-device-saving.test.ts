@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { openShim } from "../../src/platform/memory/shim.ts";
 import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
+import { encodeCacheRecord, findCacheRecordSpace } from "../../src/platform/qemu/cache-record.ts";
 import { allocateState, Checkpointer } from "../../src/platform/qemu/device-state.ts";
 import { ShimCheckpointer } from "../../src/platform/qemu/shim-checkpointer.ts";
 import { SHIM_PATH } from "../fixtures/replication/fake-guest.ts";
@@ -152,6 +153,7 @@ describe.each(builds)("$name", (build) => {
       await writeRegisters(qemu, writes);
       const { stateBytes, isByShim } = await checkpointer.capture(() => undefined, state);
       const expected = await save(qemu);
+      findCacheRecordSpace(expected)?.set(encodeCacheRecord([]));
       expect([isByShim, stateBytes]).toEqual([true, expected.length]);
       expect(expected.includes("GAP!")).toBe(writes === NIC_WRITES[0] || writes === NIC_WRITES[1]);
       // The devices with clocks come earlier.

@@ -12,6 +12,7 @@ import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-cl
 import type { DiskBatch } from "../../src/replication/core/disk-records.ts";
 import { type DiskStream, PrimaryDisks } from "../../src/replication/engine/disks/primary-disks.ts";
 import { until } from "../fixtures/replication/agent-host.ts";
+import { DISK_DRIVERS } from "../fixtures/replication/disk-drivers.ts";
 import { SHIM_PATH } from "../fixtures/replication/fake-guest.ts";
 import { provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 
@@ -69,10 +70,10 @@ let disks: PrimaryDisks;
 let stream: Stream;
 const pathOf = (name: string): string => join(directory, `${name}.raw`);
 
-async function start(binary: string, options: string): Promise<void> {
+async function start(binary: string, options: string, machine = ["-machine", "none"]): Promise<void> {
   const [monitor, mirror] = [join(directory, "monitor.sock"), join(directory, "mirror.sock")];
   const args = [
-    ...["-machine", "none", "-nodefaults", "-display", "none", "-qmp", `unix:${monitor},server=on,wait=off`],
+    ...[...machine, "-nodefaults", "-display", "none", "-qmp", `unix:${monitor},server=on,wait=off`],
     ...NAMES.flatMap((name) => ["-drive", `if=none,id=${name},format=raw,file=${pathOf(name)},${options}`]),
   ];
   qemu = spawn(binary, args, { env: { ...process.env, LD_PRELOAD: SHIM_PATH }, stdio: "inherit" });
@@ -175,6 +176,34 @@ describe.each(builds)("$name", ({ binary }) => {
     await request("a", write(0), write(1));
     expect(stream.log).toEqual(["ring a0", "flush a", "ring a1", "flush a"]);
   });
+
+  test.each(Object.entries(DISK_DRIVERS))(
+    "the flushes follow the guest's setting of a %s disk",
+    async (bus, driver) => {
+      writeFileSync(join(directory, "bios"), Buffer.alloc(2 ** 16, 0xf4));
+      await start(binary, "cache=none,aio=native", [
+        ...["-machine", "q35", "-m", "16", "-bios", join(directory, "bios"), ...driver.listDevices("a")],
+        ...["-qtest", `unix:${directory}/qtest,server=on,wait=off`, "-qtest-log", "none"],
+      ]);
+      const logWrites = async (): Promise<string[]> => {
+        await request("a", write(0), "write -q -z 64k 64k");
+        disks.drainRing();
+        return stream.log.splice(0).filter((entry, index) => index > 0 || entry !== "flush a");
+      };
+      const [cached, flushed] = [
+        ["ring a0", "zeros a1"],
+        ["ring a0", "flush a", "zeros a1", "flush a"],
+      ];
+      await driver.start({ directory });
+      expect(await logWrites()).toEqual(cached);
+      await driver.setCache({ directory }, false);
+      expect(await logWrites()).toEqual(flushed);
+      await driver.start({ directory }); // The reset turns only the cache of virtio on again.
+      expect((await logWrites()).at(-1)).toBe(bus === "virtio" ? "zeros a1" : "flush a");
+      await driver.setCache({ directory }, false);
+      expect(await logWrites()).toEqual(flushed);
+    },
+  );
 
   test("a disk that ignores flushes gets no ring", async () => {
     await start(binary, "cache=unsafe");

@@ -126,7 +126,7 @@ export class MigrationScenario {
   }
 }
 
-export type MigrationScenarioOptions = Pick<GuestRequest, "firmware"> & {
+export type MigrationScenarioOptions = Partial<Pick<GuestRequest, "firmware" | "image" | "disksCount">> & {
   /** `vhost` applies only to the ordinary QEMU. */
   readonly options?: Partial<GuestOptions>;
   /** Pods use the host's QEMU instead of the newest available build. */

@@ -26,6 +26,7 @@ import { compareMachineInventories, listMachineInventory } from "../../platform/
 import { parseDisks } from "../../platform/qemu/machine.ts";
 import type { QmpEvent } from "../../platform/qemu/qmp-client.ts";
 import { QmpFailure } from "../../platform/qemu/qmp-failure.ts";
+import { readWriteThroughDisks } from "../../platform/qemu/write-cache.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 import { CatchUp } from "./catch-up.ts";
@@ -365,9 +366,15 @@ export class OutgoingCopy {
   async #switch(mirrors: DiskMirrors): Promise<void> {
     const { context, monitor, onUpdate } = this.#options;
     await context.failPoint("preSwitchover");
+    const writeThrough = await readWriteThroughDisks(monitor);
+    const isPeerOlder = this.#link?.isPeerOlder === true;
+    if (isPeerOlder && writeThrough.length > 0) {
+      const remedy = `upgrade the agent on ${context.config.peerNode}`;
+      throw this.#abort("MigrationBlocked", `the other node would turn on a write cache that is off: ${remedy}`);
+    }
     await this.#unlessAborted(mirrors.complete());
     const stoppedMs = Math.max(0, Math.round(Date.now() - (this.stoppedAtMs ?? Date.now())));
-    this.sendToTarget({ tag: "switching", stoppedMs });
+    this.sendToTarget({ tag: "switching", stoppedMs, ...(isPeerOlder ? {} : { writeThrough }) });
     await monitor.execute("migrate-continue", { state: "pre-switchover" });
     onUpdate({ phase: "Switch", percent: 100, leftBytes: 0, secondsLeft: 0 });
   }

@@ -50,19 +50,22 @@ export class TargetDialer {
     }
   }
 
-  async connect(channel: keyof typeof MIGRATION_CHANNELS): Promise<TLSSocket> {
+  async connect(channel: "control" | "disks" | "memory"): Promise<TLSSocket> {
     const { config, credentials } = this.#context;
-    const protocol = MIGRATION_CHANNELS[channel];
+    const protocols = [
+      MIGRATION_CHANNELS[channel],
+      ...(channel === "control" ? [MIGRATION_CHANNELS.olderControl] : []),
+    ];
     const { socket } = await connectSecurely({
       target: { host: this.#route?.peerHost ?? "", port: config.port },
       localHost: this.#route?.localHost,
       credentials,
       expected: { service: "node", name: config.peerNode },
-      protocols: [protocol],
+      protocols,
       timeoutMs: CONNECT_MS,
       signal: this.#signal,
     });
-    if (socket.alpnProtocol !== protocol) {
+    if (!protocols.some((protocol) => protocol === socket.alpnProtocol)) {
       socket.destroy();
       throw new Error(`the agent of ${config.peerNode} does not support live protection; upgrade it`);
     }

@@ -33,7 +33,7 @@ export class TargetMigrator {
   /** The link of the source whose offer was accepted. */
   #link: ControlLink | undefined;
   #memory: IncomingMemory | undefined;
-  readonly #switching = Promise.withResolvers<number>();
+  readonly #switching = Promise.withResolvers<Extract<LinkMessage, { tag: "switching" }>>();
   #error: string | undefined;
 
   constructor(context: MigratorContext) {
@@ -148,7 +148,8 @@ export class TargetMigrator {
   #accept(socket: TLSSocket, qemu: TargetQemu): void {
     const { alpnProtocol } = socket;
     const isReceiving = this.#link !== undefined && this.#target.phase === "receiving";
-    if (alpnProtocol === MIGRATION_CHANNELS.control && this.#link === undefined) {
+    const isControl = alpnProtocol === MIGRATION_CHANNELS.control || alpnProtocol === MIGRATION_CHANNELS.olderControl;
+    if (isControl && this.#link === undefined) {
       const link: ControlLink = new ControlLink(socket, (message) => this.#onMessage(message, link, qemu));
     } else if (isReceiving && alpnProtocol === MIGRATION_CHANNELS.disks) {
       joinSockets(socket, qemu.connect("disks"));
@@ -175,7 +176,7 @@ export class TargetMigrator {
       await this.#memory?.drain(message.bytes);
       this.#link?.send({ tag: "drained" });
     } else if (message.tag === "switching") {
-      this.#switching.resolve(message.stoppedMs);
+      this.#switching.resolve(message);
     } else if (message.tag === "granted") {
       this.#post({ tag: "granted" });
     }
@@ -200,8 +201,10 @@ export class TargetMigrator {
     }
     link.send({ tag: "ready" });
     context.report({ phase: "Disks" });
-    await qemu.startSwitch(await this.#switching.promise);
+    const { stoppedMs, writeThrough } = await this.#switching.promise;
+    await qemu.startSwitch(stoppedMs);
     await loaded;
+    await qemu.restoreCaches(writeThrough, context.log);
     await qemu.storeFirmware();
     this.#post({ tag: "loaded" });
   }

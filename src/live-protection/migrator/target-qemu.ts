@@ -3,7 +3,7 @@ import { statSync, truncateSync } from "node:fs";
 import type { Socket } from "node:net";
 import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
 import { findSpaceShortage } from "../../platform/linux/image-space.ts";
-import { resolveDisks, type ResolvedDisk } from "../../replication/engine/disks/resolved-disks.ts";
+import { findSizeLimit, resolveDisks, type ResolvedDisk } from "../../replication/engine/disks/resolved-disks.ts";
 import { QemuFiles } from "../../replication/engine/disks/qemu-files.ts";
 import { convertDisksToRaw } from "../../replication/engine/disks/raw-disks.ts";
 import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
@@ -17,8 +17,11 @@ import { findFirmwareFiles, type FirmwareFiles, syncFirmwareFiles } from "../../
 import { compareMachineInventories, listMachineInventory } from "../../platform/qemu/machine-comparison.ts";
 import { type Machine, readMachine } from "../../platform/qemu/machine.ts";
 import { QmpClient } from "../../platform/qemu/qmp-client.ts";
-import { announceGuest, type ResizedNode, notifyResizedDisks } from "../../platform/qemu/standby.ts";
+import { announceGuest, type ResizedNode, notifyResizedDisks, resetMachine } from "../../platform/qemu/standby.ts";
+import { hashDeviceName } from "../../platform/qemu/cache-record.ts";
+import { restoreWriteCaches } from "../../platform/qemu/write-cache.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
+import type { Log } from "../../platform/telemetry/log.ts";
 
 type Offer = { readonly facts: readonly string[]; readonly disks: readonly OfferedDisk[] };
 
@@ -103,6 +106,12 @@ export class TargetQemu {
       const node = disk.isReadOnly ? await this.#addWriter(id, disk, machine) : disk.device;
       await qmp.execute("block-export-add", { type: "nbd", id, "node-name": node, name: disk.id, writable: true });
     }
+    // The exports have made QEMU measure its images again, but a SCSI disk adopts a larger size only in a reset.
+    const hasOutgrownLimit = (disk: ResolvedDisk): boolean =>
+      this.#resized.some(({ node, bytes }) => node === disk.device && bytes > findSizeLimit(machine, disk));
+    if (disks.some(hasOutgrownLimit)) {
+      await resetMachine(qmp);
+    }
     await qmp.execute("migrate-set-capabilities", { capabilities: [{ capability: "events", state: true }] });
     await qmp.execute("migrate-incoming", { uri: `unix:${forMemory.inQemu}` });
   }
@@ -147,6 +156,14 @@ export class TargetQemu {
     await this.#qmp.execute("nbd-server-stop", {});
     for (const node of this.#writers) {
       await this.#qmp.execute("blockdev-del", { "node-name": node });
+    }
+  }
+
+  /** Call after the load. `writeThrough` is undefined if the source has not reported its disks. */
+  async restoreCaches(writeThrough: readonly string[] | undefined, log: Log): Promise<void> {
+    const failure = await restoreWriteCaches(this.#qmp, { writeThrough: writeThrough?.map(hashDeviceName) }, log);
+    if (failure !== undefined) {
+      throw failure;
     }
   }
 

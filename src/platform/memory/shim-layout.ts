@@ -48,6 +48,10 @@ export const PACKETS_SENT_OFFSET = 96;
 export const STATE_TAKEN_AT_OFFSET = 144;
 export const LEASE_ENDS_AT_OFFSET = 152;
 
+/** See ../qemu/cache-record.ts. */
+export const CACHE_RECORD_OFFSET = 964;
+export const CACHE_RECORD_BYTES = 60;
+
 /** Clock compensation across checkpoints: active ("kept") or unavailable ("loses"). An older shim leaves "unknown". */
 export const CLOCKS = ["unknown", "kept", "loses"] as const;
 export type ClockCompensation = (typeof CLOCKS)[number];

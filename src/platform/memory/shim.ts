@@ -62,6 +62,8 @@ export interface Shim {
   readonly hasTpm: boolean;
   /** Identifies the command that the TPM is running, if any. */
   readonly tpmCommand: number | undefined;
+  /** The disks' write cache settings at the last checkpoint (../qemu/cache-record.ts). An older shim leaves zeros. */
+  readonly cacheRecord: Uint8Array;
   /** The number of suppressed events. */
   readonly quietedEvents: number;
   /** Leaves the mode and the buffered packets unchanged. */
@@ -209,6 +211,10 @@ class OpenShim implements Shim {
   get tpmCommand(): number | undefined {
     const command = Atomics.load(this.#words, WORD.tpmCommand);
     return command === 0 ? undefined : command;
+  }
+
+  get cacheRecord(): Uint8Array {
+    return new Uint8Array(this.#words.buffer, layout.CACHE_RECORD_OFFSET, layout.CACHE_RECORD_BYTES).slice();
   }
 
   get quietedEvents(): number {

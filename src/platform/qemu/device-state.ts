@@ -31,8 +31,10 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../lib/assert.ts";
 import { Failure, messageOf } from "../../lib/failure.ts";
+import type { Shim } from "../memory/shim.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import { firstWithin } from "../telemetry/sleep.ts";
+import { findCacheRecordSpace } from "./cache-record.ts";
 import { GuestSleep } from "./guest-sleep.ts";
 import { BlockingPipe, BlockingPipeFailure } from "./blocking-pipe.ts";
 import { countOwnStop } from "./own-stops.ts";
@@ -136,6 +138,7 @@ export class Checkpointer {
   readonly #qmp: QmpClient;
   readonly #pipe: BlockingPipe;
   readonly #sleep: GuestSleep;
+  readonly #shim: Pick<Shim, "cacheRecord"> | undefined;
   readonly #saveArgs: QmpCommands["xen-save-devices-state"]["args"];
   #primed: PrimedCommand<unknown>;
   readonly #discarded = Buffer.alloc(0);
@@ -152,12 +155,17 @@ export class Checkpointer {
 
   private constructor(
     qmp: QmpClient,
-    parts: { readonly pipe: BlockingPipe; readonly sleep: GuestSleep },
+    parts: {
+      readonly pipe: BlockingPipe;
+      readonly sleep: GuestSleep;
+      readonly shim: Pick<Shim, "cacheRecord"> | undefined;
+    },
     pathInQemu: string,
   ) {
     this.#qmp = qmp;
     this.#pipe = parts.pipe;
     this.#sleep = parts.sleep;
+    this.#shim = parts.shim;
     this.#saveArgs = { filename: pathInQemu, live: false };
     this.#primed = qmp.prime("xen-save-devices-state", this.#saveArgs);
     process.on("exit", this.#onExit);
@@ -174,12 +182,14 @@ export class Checkpointer {
     options: {
       readonly mode?: number;
       readonly pathInQemu?: string;
+      /** Supplies the cache record of each state. The shim updates it only if the FIFO is named state.fifo. */
+      readonly shim?: Pick<Shim, "cacheRecord"> | undefined;
     } = {},
   ): Promise<Checkpointer> {
     await qmp.assertCommands(["xen-save-devices-state"]);
     const sleep = await GuestSleep.watch(qmp);
     const pipe = await BlockingPipe.create(fifoPath, options.mode ?? 0o600);
-    return new Checkpointer(qmp, { pipe, sleep }, options.pathInQemu ?? fifoPath);
+    return new Checkpointer(qmp, { pipe, sleep, shim: options.shim }, options.pathInQemu ?? fifoPath);
   }
 
   /** True during a capture, which then accounts for STOP and RESUME events. */
@@ -262,6 +272,7 @@ export class Checkpointer {
     const stateBytes = await this.#readState(request.state, timeoutMs);
     attempt.isDrained = true;
     const savedAtMs = monotonicMs();
+    this.#addCacheRecord(request.state.subarray(0, stateBytes));
     if (copyFailure === undefined && request.onSaved !== undefined && this.#isLikeLastState(request, stateBytes)) {
       await setImmediate(); // Lets the events arrive that QEMU has sent before the stop.
       if (!this.#sleep.patchesState) {
@@ -275,6 +286,12 @@ export class Checkpointer {
     this.#validateState(request, stateBytes);
     this.#lastState = { bytes: stateBytes, section: readLastSection(request.state, stateBytes) };
     return { stateBytes, phases: measurePhases({ sentAtMs: request.sentAtMs, stoppedAtMs, copiedAtMs, savedAtMs }) };
+  }
+
+  #addCacheRecord(state: Buffer): void {
+    if (this.#shim !== undefined) {
+      findCacheRecordSpace(state)?.set(this.#shim.cacheRecord);
+    }
   }
 
   #isLikeLastState({ state, capacityBytes }: CaptureRequest, stateBytes: number): boolean {

@@ -5,7 +5,8 @@
  * prepare, any time before: QEMU listens on a unix socket for the device state. It may wait there for as long as it has
  * to; the disks stay inactive (not locked, nothing cached) and memory is not touched.
  * load, optionally: the first half of activate, which needs no grant, because the VM stays paused.
- * activate, once: connect, write the state, wait for the load, `cont`, announce. 5 to 10 ms with 80 to 320 KB of state.
+ * activate, once: connect, write the state, wait for the load, restore the disks' write caches, `cont`, announce. 5 to 10 ms with
+ * 80 to 320 KB of state.
  *
  * Contract:
  * - The standby has the same arguments as the primary. QEMU exits when the state does not fit: activate then fails
@@ -25,9 +26,12 @@ import { performance } from "node:perf_hooks";
 import { Failure } from "../../lib/failure.ts";
 import { connectPinned, readPinned, removeEntry } from "../linux/pinned-files.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
+import type { Log } from "../telemetry/log.ts";
+import { readCacheRecord } from "./cache-record.ts";
 import type { QmpClient } from "./qmp-client.ts";
 import type { QmpCommander } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
+import { restoreWriteCaches, type WriteCacheFailure } from "./write-cache.ts";
 
 export type StandbyFailureDetail =
   | { readonly code: "NotIncoming"; readonly runState: string }
@@ -45,8 +49,10 @@ export type Activation = {
 export type ActivateOptions = {
   readonly machineType?: string;
   readonly timeoutMs?: number;
+  readonly log?: Log;
 };
 type LoadTimes = Omit<Activation, "startMs">;
+type Restored = LoadTimes & { readonly cacheFailure: WriteCacheFailure | undefined };
 /** A shared file's path in this process (`own`) and in QEMU. */
 export type StateFile = { readonly own: string; readonly inQemu: string };
 export type ResizedNode = { readonly node: string; readonly bytes: number };
@@ -69,7 +75,7 @@ export function isBootBlock({ bytes }: { readonly bytes: number }): boolean {
 export class Standby {
   readonly #qmp: QmpClient;
   readonly #incomingPath: string;
-  #loaded: Promise<LoadTimes> | undefined;
+  #loaded: Promise<Restored> | undefined;
 
   private constructor(qmp: QmpClient, incomingPath: string) {
     this.#qmp = qmp;
@@ -103,14 +109,26 @@ export class Standby {
 
   /** Loads the state, unless {@link load} has, and lets the guest run. Call it only with the quorum's grant. */
   async activate(state: Buffer, options: ActivateOptions = {}): Promise<Activation> {
-    this.#loaded ??= this.#load(state, options);
-    return this.#start(await this.#loaded);
+    this.#loaded ??= this.#restore(state, options);
+    const { cacheFailure, ...loaded } = await this.#loaded;
+    if (cacheFailure !== undefined) {
+      const remedy = "in the guest OS, turn that cache on and off again, or restart the VM";
+      options.log?.error({ error: cacheFailure }, `a power loss can lose the VM's commits: ${remedy}`);
+    }
+    return this.#start(loaded);
   }
 
-  /** Loads the state without starting the VM. `stop` cancels an earlier `cont`, which QEMU would carry out after the load. */
-  async load(state: Buffer): Promise<void> {
-    this.#loaded ??= this.#qmp.execute("stop", {}).then(() => this.#load(state, {}));
-    await this.#loaded;
+  /**
+   * Loads the state without starting the VM. `stop` cancels an earlier `cont`, which QEMU would carry out after the load.
+   *
+   * Unlike a failover, a planned move has an alternative. So this fails if a write cache cannot be turned off.
+   */
+  async load(state: Buffer, options: ActivateOptions = {}): Promise<void> {
+    this.#loaded ??= this.#qmp.execute("stop", {}).then(() => this.#restore(state, options));
+    const { cacheFailure } = await this.#loaded;
+    if (cacheFailure !== undefined) {
+      throw cacheFailure;
+    }
   }
 
   /**
@@ -126,16 +144,21 @@ export class Standby {
     const state = readPinned(file.own, BOOT_STATE_BYTES_MAX);
     removeEntry(file.own);
     const loaded = await this.#load(state, options);
-    const reset = waitForReset(this.#qmp);
-    try {
-      await this.#qmp.execute("system_reset", {});
-      await reset.done;
-    } catch (error) {
+    await resetMachine(this.#qmp).catch((error: unknown) => {
       throw loadFailed(error);
-    } finally {
-      reset.cancel();
-    }
+    });
     return this.#start(loaded);
+  }
+
+  async #restore(state: Buffer, options: ActivateOptions): Promise<Restored> {
+    const { connectMs, loadMs } = await this.#load(state, options);
+    const startedAtMs = performance.now();
+    const cacheFailure = await restoreWriteCaches(
+      this.#qmp,
+      { writeThrough: readCacheRecord(state), state },
+      options.log,
+    );
+    return { connectMs, loadMs: loadMs + performance.now() - startedAtMs, cacheFailure };
   }
 
   async #load(state: Buffer, options: ActivateOptions): Promise<LoadTimes> {
@@ -178,6 +201,17 @@ export class Standby {
 export async function notifyResizedDisks(qmp: QmpClient, resized: readonly ResizedNode[]): Promise<void> {
   for (const { node, bytes } of resized) {
     await qmp.execute("block_resize", { "node-name": node, size: bytes });
+  }
+}
+
+/** Resolves when the devices have been reset. A QEMU that waits for a state continues to wait. */
+export async function resetMachine(qmp: QmpClient): Promise<void> {
+  const reset = waitForReset(qmp);
+  try {
+    await qmp.execute("system_reset", {});
+    await reset.done;
+  } finally {
+    reset.cancel();
   }
 }
 

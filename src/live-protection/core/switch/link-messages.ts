@@ -19,13 +19,16 @@ import {
   aString,
   aStringOf,
   aVariant,
+  optional,
   type ParsedBy,
   parseJsonText,
 } from "../../../lib/message-parsers.ts";
 
 /** The names of the connections' kinds in ALPN. */
 export const MIGRATION_CHANNELS = {
-  control: "twinrun-migration/2",
+  control: "twinrun-migration/3",
+  /** A peer that has only this version neither sends nor accepts `writeThrough`. */
+  olderControl: "twinrun-migration/2",
   disks: "twinrun-migration-disks/1",
   memory: "twinrun-migration-memory/1",
 } as const;
@@ -49,8 +52,12 @@ const aMessage = aVariant({
   refused: { message: aStringOf(LINK_TEXT_MAX) },
   drain: { bytes: aNumber },
   drained: {},
-  /** `stoppedMs` is how long the guest has been paused so far. */
-  switching: { stoppedMs: aNumber },
+  switching: {
+    /** How long the guest has been paused so far. */
+    stoppedMs: aNumber,
+    /** The devices of the disks whose write cache is off (platform/qemu/write-cache.ts). */
+    writeThrough: optional(aList(aString, FACTS_MAX)),
+  },
   loaded: {},
   granted: {},
   runs: {},

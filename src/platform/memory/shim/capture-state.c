@@ -65,7 +65,14 @@ uint32_t save_devices(void) {
   }
   known_paddings_count = paddings_count;
   state_bytes = paddings_count = 0;
-  return save_device_state(file) && state_bytes <= STATE_BYTES_MAX ? (uint32_t)state_bytes : 0;
+  if (!save_device_state(file) || state_bytes > STATE_BYTES_MAX) {
+    return 0;
+  }
+  size_t record_at = find_cache_record_space(capture->state, state_bytes);
+  if (record_at != 0) {
+    merge((const uint8_t *)shared->cache_record, record_at, record_at + sizeof shared->cache_record);
+  }
+  return (uint32_t)state_bytes;
 }
 
 bool encode_state(bool has_base) {

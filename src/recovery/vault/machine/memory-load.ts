@@ -66,7 +66,7 @@ export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
     const incoming = join(launch.directory, "incoming.sock");
     const standby = await shareSocket(load.sandbox, incoming, () => Standby.prepare(qmp, incoming));
     advanceClocks(shim, load.ageMs());
-    await standby.load(load.deviceState);
+    await standby.load(load.deviceState, { log: load.log });
     const release = (): void => {
       open.close();
     };
