@@ -155,7 +155,7 @@ function sendHello(draft: Draft, link: string): Draft {
 }
 
 /** Undefined without a QEMU or a record. */
-export function createHello(side: Side): Message | undefined {
+export function createHello(side: Side): Extract<Message, { tag: "hello" }> | undefined {
   const { guest, node, record, shape } = side;
   if (shape === null || record === null) {
     return undefined;

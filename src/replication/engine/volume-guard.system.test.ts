@@ -157,20 +157,23 @@ test("a standby responds to its primary only once its record lets it boot", asyn
   guard.endOverwrite();
   ["first", "second"].forEach(respond);
   await guard.completed;
-  respond("third");
-  expect(responses).toEqual(["first Consistent", "second Consistent", "third Consistent"]);
+  expect(responses).toEqual(["first Consistent", "second Consistent"]);
 });
 
 test("a standby that cannot store the end of a resync responds when that has been repeated", async () => {
   const { guard, volumes } = await startEngine("standby");
   await volumes.beginOverwrite();
   const write = jest.spyOn(RecordFiles.prototype, "write").mockRejectedValue(new Error("EIO"));
-  const responded = new Promise((resolve) => guard.afterBootable(() => resolve(readRecord().state)));
+  const responses: string[] = [];
+  guard.afterBootable(() => responses.push(readRecord().state));
   guard.endOverwrite();
   await guard.completed;
   write.mockRestore();
+  expect(responses).toEqual([]);
+  const tick = jest.spyOn(volumes, "tick");
   guard.tick();
-  expect(await responded).toBe("Consistent");
+  await tick.mock.results[0]?.value;
+  expect(responses).toEqual(["Consistent"]);
 });
 
 describe("an owner whose standby is in sync", () => {

@@ -1,6 +1,6 @@
 /** The guard's decisions, with volumes that only log what is done to them. volume-guard.system.test.ts has real ones. */
 import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globals";
-import { holding, record } from "../../../test/fixtures/replication/protocol-side.ts";
+import { buildSide, holding, record } from "../../../test/fixtures/replication/protocol-side.ts";
 import type { EngineContent } from "../core/engine-content.ts";
 import type { SideEvent } from "../core/side-state.ts";
 import type { AppliedStep } from "./side-machine.ts";
@@ -132,6 +132,17 @@ describe("the check", () => {
   });
 
   test.each([
+    ["that is new", "c", buildSide("a", holding, [], 0).shape],
+    ["without a layout for its hello", "b", null],
+  ])("of an owner boots without a query of a peer %s", async (_, peer, shape) => {
+    const side = { peer, record, state: { tag: "booting" } };
+    const { guard, calls, events } = createGuard({}, { side, attached: { layout: () => shape } });
+    await guard.check("primary");
+    guard.tick();
+    expect([calls, events]).toMatchObject([["prepareBoot"], [{ isUnbootable: false }]]);
+  });
+
+  test.each([
     ["pod", "Inconsistent", "Stale", true],
     ["pod", undefined, undefined, true],
     ["pod", "Empty", "InSync", true],
@@ -152,7 +163,7 @@ describe("the check", () => {
 describe("a resync", () => {
   test("writes no firmware before Inconsistent is stored, and records each write to a disk", () => {
     const marked = never();
-    const disk = { id: "disk", waitFor: jest.fn(), onWrite: (_offset: number, _bytes: number): void => undefined };
+    const disk = { id: "disk", waitFor: jest.fn(), onWrite: jest.fn<(offset: number, bytes: number) => void>() };
     const standbyFirmware = { waitFor: jest.fn() };
     const attached = { standbyDisks: [disk], standbyFirmware };
     const { guard, calls } = createGuard({ beginOverwrite: () => marked }, { attached });
@@ -162,6 +173,13 @@ describe("a resync", () => {
       true,
       ["recordWrite disk 4096 512"],
     ]);
+  });
+
+  test("that cannot be recorded does not crash the engine of a VM without disks", () => {
+    const marked = never();
+    const ignoreError = jest.spyOn(marked, "catch");
+    createGuard({ beginOverwrite: () => marked }).guard.beginOverwrite();
+    expect(ignoreError).toHaveBeenCalled();
   });
 
   test.each(["disk", "firmware"])("does not end before its %s is durable", async (slow) => {
@@ -284,7 +302,7 @@ describe("every second", () => {
   });
 
   test("no inspection begins while one is stalled", async () => {
-    const inspect = jest.fn((_volumes: unknown) => never());
+    const inspect = jest.fn<(volumes: unknown) => Promise<void>>(never);
     await tick(createGuard({ content: contentOf("Empty"), inspect }, unbootable).guard, 15);
     expect(inspect.mock.calls).toEqual([[[]]]);
   });
