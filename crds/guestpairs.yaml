@@ -1266,6 +1266,10 @@ spec:
                             description: True for a standby with durable commits while its primary or the quorum confirms that
                               it is in sync. It boots the VM by itself after a blackout.
                             type: boolean
+                          isDisputed:
+                            description: True if the disks differ from the other replica's, and nothing shows which one is
+                              damaged.
+                            type: boolean
                           isChecked:
                             description: True if the volumes of a stopped VM were examined before the deletion of its other
                               replica.
@@ -1390,11 +1394,11 @@ spec:
                               differingBytes:
                                 type: integer
                                 minimum: 0
-                                description: How many bytes differed at the standby. They were copied again.
+                                description: How many bytes differed at the standby.
                               leftBytes:
                                 type: integer
                                 minimum: 0
-                                description: How many of these bytes still differed after they were copied again.
+                                description: How many of these bytes still differ. Memory is copied again, but disk data is not.
                               unknownBytes:
                                 type: integer
                                 minimum: 0

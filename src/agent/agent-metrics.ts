@@ -226,6 +226,7 @@ class GuestGauges {
     );
     gauge("twinrun_guest_held_packets", "Packets waiting for an acknowledgement.");
     gauge("twinrun_guest_condition", "1 for the status a condition has, 0 for the others.", "type", "status");
+    gauge("twinrun_disks_disputed", "1 while the replicas' disks differ, and nothing shows which one is damaged.");
     gauge("twinrun_guest_tracker", "1, with the method that finds dirty pages.", "method");
     gauge("twinrun_sync_ratio", "Fraction of the VM that is copied to the standby, 0 to 1.");
     gauge("twinrun_disk_sync_ratio", "Fraction of the disk that is copied to the standby, 0 to 1.", "disk");
@@ -297,6 +298,7 @@ class GuestGauges {
       this.#gauge("twinrun_link_share_used_up").set(report.linkShare.isHeldTo ? 1 : 0, { guest });
     }
     this.#gauge("twinrun_guest_slowdown_ratio").set((report.slowdownPercent ?? 0) / 100, { guest });
+    this.#gauge("twinrun_disks_disputed").set(report.content?.isDisputed === true ? 1 : 0, { guest });
     this.#setVerification(guest, report.verification);
     if (report.lagMs !== null) {
       this.#gauge("twinrun_replication_lag_seconds").set(report.lagMs / 1000, { guest });

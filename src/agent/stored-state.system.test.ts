@@ -102,7 +102,7 @@ test(
   "a VM that was shut down stays off, with its assignment and its last verification",
   async () => {
     const runDirectory = join(unpack(stored.runDirectories.shutDown, host.runDirectory), "web");
-    const provenance = { policy: { need: "none" } };
+    const provenance = { verificationNeed: "none" };
     const options = { runDirectory, stateDirectory: host.directory, guest: "web", node: "host-b", provenance };
     const { report } = new VerificationWatch(options as VerificationWatchOptions);
     expect(report?.last).toMatchObject({ epoch: 42, comparedBytes: 270_995_456, differingBytes: 0 });

@@ -252,6 +252,8 @@ export const PROTECTED_VM_REASONS = {
     "Healthy",
     /** A disk or its mirror failed. */
     "DiskFailed",
+    /** The replicas' disks differ, and nothing shows which one is damaged. */
+    "DisksDiffer",
     /** A volume has no free space. */
     "VolumeFull",
     /** Requests take far longer than is usual for that disk. */

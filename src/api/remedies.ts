@@ -39,3 +39,13 @@ export const formatForceOwnerCommand = (vm: NamedVm, node: string, { retired, ma
 /** The override on hosts without Kubernetes. */
 export const formatForceOwnerRequest = (guest: string, replica: string): string =>
   `POST /guests/${guest}/force-owner?reason=TEXT to the agent of ${replica}`;
+
+/** The ways to end a dispute between the replicas' disks. Only the resync overwrites anything. */
+export const formatDisputeCommands = (vm: NamedVm): string =>
+  `to keep the primary's data, run ${formatPluginCommand("resync", vm)}; ` +
+  `to keep the standby's, run ${formatPluginCommand("switchover", vm)} before that`;
+
+/** The same on hosts without Kubernetes. */
+export const formatDisputeRequests = (guest: string): string =>
+  "to keep the primary's data, request a full resync by changing fullResync in its assignment file; " +
+  `to keep the standby's, switch over before that with POST /guests/${guest}/switchover to the primary's agent`;

@@ -50,6 +50,10 @@ export const replicaContent = struct({
       "True for a standby with durable commits while its primary or the quorum confirms that it is in sync. It boots " +
         "the VM by itself after a blackout.",
     ),
+  isDisputed: z
+    .boolean("true or false")
+    .optional()
+    .describe("True if the disks differ from the other replica's, and nothing shows which one is damaged."),
   isChecked: z
     .boolean("true or false")
     .optional()

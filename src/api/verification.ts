@@ -25,8 +25,10 @@ export const verification = struct({
     comparedBytes: counter().describe(
       "How many bytes of memory and disks were compared; of the disks alone if the standby has no memory of the VM.",
     ),
-    differingBytes: counter().describe("How many bytes differed at the standby. They were copied again."),
-    leftBytes: counter().describe("How many of these bytes still differed after they were copied again."),
+    differingBytes: counter().describe("How many bytes differed at the standby."),
+    leftBytes: counter().describe(
+      "How many of these bytes still differ. Memory is copied again, but disk data is not.",
+    ),
     unknownBytes: counter().describe("How many bytes could not be compared, because the VM wrote there all the time."),
     isLoadChecked: z
       .boolean()

@@ -271,6 +271,18 @@ const ofOne: readonly OneAlert[] = [
     summary: "A disk of VM guest-3 on node-b failed.",
   },
   {
+    alert: "TwinrunDisksDiffer",
+    series: {
+      [condition("node-b", guest, "DisksHealthy", "False")]: begins,
+      [ofAgent("node-b", "twinrun_disks_disputed", { guest })]: begins,
+      [ofAgent("node-b", "twinrun_verification_differing_bytes", { guest })]: begins,
+    },
+    labels: { guest },
+    summary:
+      "The replicas of VM guest-3 differ, and both are kept. To keep the primary's data, run kubectl twinrun resync NAME. " +
+      "To keep the standby's, run kubectl twinrun switchover NAME before that.",
+  },
+  {
     alert: "TwinrunStandbyDiffered",
     series: {
       [ofAgent("node-a", "twinrun_verification_differing_bytes", { guest })]: "0x9 4096x50",

@@ -1,6 +1,6 @@
 /**
  * Verification of a standby under load. It is identical to the primary, and external changes to its memory and disk are
- * detected exactly, recorded and repaired.
+ * detected exactly. Memory is repaired, and a disk stays as it is.
  */
 import { expect, test } from "@jest/globals";
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync, writeSync } from "node:fs";
@@ -25,7 +25,7 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
   { mode: "FaultTolerant", hasMemory: true },
   { mode: "HighAvailability", hasMemory: false },
 ])(
-  "a standby of $mode is equal, and is repaired where it was changed",
+  "a standby of $mode is equal, and only its memory is repaired where it was changed",
   async ({ mode, hasMemory }) => {
     await withPair(
       (scenario) =>
@@ -39,8 +39,6 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
           expect(first.isLoadChecked ?? false).toBe(hasMemory);
           expect(first.comparedBytes).toBeGreaterThan((hasMemory ? 250 : 120) * 2 ** 20);
 
-          const disk = present(specs[standby].disks[0], "a disk");
-          changeByte(disk.path, 100 * 2 ** 20 + 5);
           if (hasMemory) {
             const pages = await findIdlePages(scenario, 3);
             const memory = await findMemory(scenario, standby);
@@ -49,15 +47,31 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
             });
           }
           expect(await verify(scenario, `second-${mode}`)).toMatchObject({
-            differingBytes: GRANULE_BYTES + (hasMemory ? 3 * PAGE_BYTES : 0),
+            differingBytes: hasMemory ? 3 * PAGE_BYTES : 0,
             leftBytes: 0,
             unknownBytes: 0,
           });
-          expect(readFaults(scenario, sinceMs)).toEqual([
-            `disk/${disk.id} of ${nodeName(standby)} InService`,
-            ...(hasMemory ? [`memory of ${nodeName(standby)} InService`] : []),
-          ]);
+
+          const { cluster, guest, primary } = scenario;
+          const disk = present(specs[standby].disks[0], "a disk");
+          changeByte(disk.path, 100 * 2 ** 20 + 5);
+          expect(await verify(scenario, `damaged-${mode}`)).toMatchObject({
+            differingBytes: GRANULE_BYTES,
+            leftBytes: GRANULE_BYTES,
+          });
+          const names = [`${GRANULE_BYTES / 1024} KiB of disk ${disk.id} from byte ${100 * 2 ** 20}`];
+          await cluster.waitForProblem(
+            primary,
+            guest.name,
+            { type: "DisksHealthy", reason: "DisksDiffer", names },
+            waitTimeoutMs,
+          );
+          expect(readFaults(scenario, sinceMs)).toEqual(hasMemory ? [`memory of ${nodeName(standby)} InService`] : []);
+
+          // This restores the byte only if the verification has left it alone.
+          changeByte(disk.path, 100 * 2 ** 20 + 5);
           expect(await verify(scenario, `third-${mode}`)).toMatchObject(equal);
+          expect((await cluster.readGuest(guest.name)).report?.content?.isDisputed).toBeUndefined();
         }),
       { mode },
     );

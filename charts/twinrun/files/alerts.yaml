@@ -92,15 +92,23 @@
   severity: warning
   summary: "Probe {{ $labels.probe }} of {{ $labels.namespace }}/{{ $labels.name }} has a warning, so clients may fail."
 - alert: TwinrunDiskFailed
-  expr: max by (guest, node) (twinrun_guest_condition{type="DisksHealthy",status="False"}) == 1
+  expr: >-
+    max by (guest, node) (twinrun_guest_condition{type="DisksHealthy",status="False"}) == 1
+    unless on (guest, node) twinrun_disks_disputed == 1
   for: 1m
   severity: critical
   summary: "A disk of VM {{ $labels.guest }} on {{ $labels.node }} failed."
+- alert: TwinrunDisksDiffer
+  expr: max by (guest) (twinrun_disks_disputed) == 1
+  for: 0m
+  severity: critical
+  summary: "The replicas of VM {{ $labels.guest }} differ, and both are kept. To keep the primary's data, run kubectl twinrun resync NAME. To keep the standby's, run kubectl twinrun switchover NAME before that."
 - alert: TwinrunStandbyDiffered
   expr: >-
-    max by (guest, node) (twinrun_faults_total{code="StandbyDiffers"})
+    (max by (guest, node) (twinrun_faults_total{code="StandbyDiffers"})
     and on (guest) twinrun_verification_differing_bytes > 0
-    or max by (guest) (twinrun_verification_differing_bytes) > 0 unless on (guest) twinrun_faults_total{code="StandbyDiffers"}
+    or max by (guest) (twinrun_verification_differing_bytes) > 0 unless on (guest) twinrun_faults_total{code="StandbyDiffers"})
+    unless on (guest) twinrun_disks_disputed == 1
   for: 0m
   severity: critical
   summary: "The standby of VM {{ $labels.guest }}{{ with $labels.node }} on {{ . }}{{ end }} differed from the primary and was repaired."

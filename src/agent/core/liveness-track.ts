@@ -38,7 +38,9 @@ const SLOWDOWN_PERCENT_MIN = 10;
 export function findUndisturbedState(report: EngineReport): string | undefined {
   const { role, state, guestState, isPausedByEngine, slowdownPercent = 0, outputMode, conditions } = report;
   const hasOutput = state === "alone" ? outputMode === "open" : ["syncing", "protected"].includes(state);
-  const hasDiskFault = conditions.some(({ type, status }) => type === "DisksHealthy" && status === "False");
+  const hasDiskFault = conditions.some(
+    ({ type, status, reason }) => type === "DisksHealthy" && status === "False" && reason !== "DisksDiffer",
+  );
   const isSlowed = (guestState ?? isPausedByEngine) !== undefined || slowdownPercent >= SLOWDOWN_PERCENT_MIN;
   return role === "primary" && hasOutput && !isSlowed && !hasDiskFault ? state : undefined;
 }

@@ -6,7 +6,7 @@ import { isTrue, type ReadyReason } from "../../api/conditions.ts";
 import { type PairSide, type PairView, peerOf } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
-import { findQuorumFailure, findUplinkFault } from "../../cluster/core/objects/switchover-preconditions.ts";
+import { findQuorumFailure, findUplinkFault, hasDispute } from "../../cluster/core/objects/switchover-preconditions.ts";
 
 /** Returns the condition Ready if a failover would not work, and otherwise undefined. */
 export function findFailoverProblem(view: PairView, primary: PairSide): Verdict<ReadyReason> | undefined {
@@ -27,6 +27,9 @@ function explainLoss(primary: PairSide, { vmi, report }: PairSide): string | und
   }
   if (report === undefined) {
     return "has not reported yet";
+  }
+  if (hasDispute(primary.report, report)) {
+    return "differs from the primary, and either may be damaged; see the condition DisksHealthy";
   }
   const isNewer = Date.parse(report.reportedAt) > Date.parse(primary.report?.reportedAt ?? "");
   return isNewer && !isTrue(report.conditions, "InSync") ? "reports that it is not in sync" : undefined;

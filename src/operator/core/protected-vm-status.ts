@@ -1,4 +1,5 @@
 /** The status of a ProtectedVM: all conditions, and the metrics of its primary. */
+import { ANY_VM, formatDisputeCommands } from "../../api/remedies.ts";
 import {
   type Condition,
   GUEST_CONDITION_TYPES,
@@ -194,11 +195,14 @@ function listGuestVerdicts(view: PairView | undefined, observed: Observed): Gues
     return [type, { status: verdict.status, reason: verdict.reason, message: verdict.message }];
   });
   const verdicts = Object.fromEntries(entries) as GuestVerdicts;
+  const disks = addPeerFailure("DisksHealthy", verdicts.DisksHealthy, view);
+  // An engine does not know the ProtectedVM's name.
+  const commands = formatDisputeCommands(observed.protectedVm.metadata);
   return {
     ...verdicts,
     InSync: { ...verdicts.InSync, message: formatSyncMessage(verdicts.InSync.message) },
     QuorumReachable: addPeerFailure("QuorumReachable", verdicts.QuorumReachable, view),
-    DisksHealthy: addPeerFailure("DisksHealthy", verdicts.DisksHealthy, view),
+    DisksHealthy: { ...disks, message: disks.message.replace(formatDisputeCommands(ANY_VM), commands) },
     LinksHealthy: evaluateRoundTrip(verdicts.LinksHealthy, report, observed),
   };
 }

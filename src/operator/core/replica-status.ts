@@ -30,8 +30,8 @@ function contentOf(view: PairView, side: PairSide): ReplicaContent | undefined {
   if (content === undefined || !isCurrent) {
     return content;
   }
-  const { state, message, hasAllCommits, generation, volumes } = content;
-  return { state, ...omitUndefined({ message, hasAllCommits, generation }), volumes };
+  const { state, message, hasAllCommits, isDisputed, generation, volumes } = content;
+  return { state, ...omitUndefined({ message, hasAllCommits, isDisputed, generation }), volumes };
 }
 
 /** A standby's last report does not show the commits that the VM has made without it, or may have made while its node is down. */

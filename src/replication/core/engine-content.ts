@@ -10,6 +10,7 @@ export type EngineContent = {
   readonly message?: string | undefined;
   readonly isCleanStop?: boolean | undefined;
   readonly hasAllCommits?: boolean | undefined;
+  readonly isDisputed?: boolean | undefined;
   readonly isChecked?: boolean | undefined;
   readonly generation?: Generation | undefined;
   readonly serial?: PrimarySerial | undefined;

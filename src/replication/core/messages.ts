@@ -31,7 +31,9 @@
  */
 import { aChangePosition, CHANGED_RUNS_MAX } from "./change-position.ts";
 import { aComparisonReason } from "./comparison-reason.ts";
+import { aDisputedRanges } from "./dispute.ts";
 import { aGeneration } from "./generation.ts";
+import { aStandbyEvidence } from "./overwrite-permit.ts";
 import { aContentProof, aPrimarySerial } from "./provenance.ts";
 import {
   aBoolean,
@@ -145,6 +147,10 @@ export const aMessage = aVariant({
     disksKnown: aBoolean,
     /** See provenance.ts. Peers of an older revision send none. */
     proof: optional(aContentProof),
+    /** See overwrite-permit.ts. Peers of an older revision send none. */
+    evidence: optional(aStandbyEvidence),
+    /** Set if the standby has stored a dispute. */
+    disputed: optional(aDisputedRanges),
   },
   refuse: { code: aRefusalCode, message: aString, term: aNumber },
   /**
@@ -182,12 +188,14 @@ export const aMessage = aVariant({
   diskCapacity: { session: aName, disk: aName, bytes: aNumber },
   /** Requests the standby's own changes since a position that it has in common with these; see change-position.ts. */
   changesWanted: { session: aName, positions: aList(aChangePosition) },
-  /** `runs` has pairs of a first granule and a count. */
+  /** `runs` has pairs of a first granule and a count. They are also sent for a disk that has to be compared. */
   changedRuns: { session: aName, disk: aNumber, runs: aList(aNumber, 2 * CHANGED_RUNS_MAX) },
   /** All changes of `knownDisks` were sent. The other disks have to be compared, and `doubts` has the reason at each one's index. */
   changesEnd: { session: aName, knownDisks: aList(aNumber), doubts: optional(aList(orNull(aComparisonReason))) },
   /** All disks were compared, and every difference is on its way. */
   disksCompared: { session: aName },
+  /** The replicas differ in `ranges` without an explanation; see dispute.ts. Without `ranges`, the dispute has ended. */
+  disksDisputed: { session: aName, ranges: optional(aDisputedRanges) },
   /** The sender has durably stored a replica record with this serial; see provenance.ts. */
   recordStored: { session: aName, serial: aPrimarySerial },
   /** The standby has synced its disks up to the end of `epoch`, and has stored that position. */

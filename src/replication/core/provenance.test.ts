@@ -1,22 +1,23 @@
 import { expect, test } from "@jest/globals";
-import { decideVerificationPolicy, deriveProvenance } from "./provenance.ts";
+import { decideVerificationNeed, isLegacyStandby, deriveProvenance } from "./provenance.ts";
 
 test.each([
-  ["Compared", "Compared", "none", true],
-  ["Compared", "Recorded", "advised", true],
+  ["Compared", "Compared", "none", false],
+  ["Compared", "Recorded", "advised", false],
   ["Recorded", "Compared", "advised", false],
-  ["Recorded", "Recorded", "advised", true],
+  ["Recorded", "Recorded", "advised", false],
+  ["Recorded", "LegacyPrimary", "required", true],
   ["LegacyPrimary", "LegacyStandby", "required", true],
-  ["LegacyPrimary", "LegacyPrimary", "required", true],
+  ["LegacyPrimary", "LegacyPrimary", "required", false],
   ["LegacyStandby", "LegacyPrimary", "advised", false],
-  ["Disputed", "Recorded", "none", false],
-  ["Recorded", "Disputed", "required", true],
-  ["LegacyPrimary", undefined, "none", true],
-  ["LegacyStandby", undefined, "none", false],
+  ["Disputed", "Recorded", "advised", false],
+  ["Disputed", "LegacyStandby", "advised", false],
+  ["Recorded", "Disputed", "advised", false],
+  ["LegacyPrimary", undefined, "none", false],
 ] as const)(
   "a primary that is %s with a standby that is %s: need %s, repair %s",
-  (primary, standby, need, mayRepairDisks) => {
-    expect(decideVerificationPolicy(primary, standby)).toEqual({ need, mayRepairDisks });
+  (primary, standby, need, isRepaired) => {
+    expect([decideVerificationNeed(primary, standby), isLegacyStandby(primary, standby)]).toEqual([need, isRepaired]);
   },
 );
 

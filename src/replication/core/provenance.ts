@@ -5,9 +5,10 @@
  *   Recorded --all disks are compared, in a resync or a verification--> Compared --the node reboots--> Recorded
  *
  * Release 0.3.0 stored none, and could leave a standby stale without notice. Until they are compared, its replicas count for less
- * than those, and its standby for less than its primary. A primary that differs from a better proven standby is Disputed.
+ * than those, and its standby for less than its primary. Replicas that differ without an explanation are both Disputed (dispute.ts).
  */
 import { aLenientObject, aName, anEnum, aNumber, optional, type ParsedBy } from "../../lib/message-parsers.ts";
+import { aDisputedRanges } from "./dispute.ts";
 
 /** From the weakest to the strongest. */
 const PROOFS = ["Disputed", "LegacyStandby", "LegacyPrimary", "Recorded", "Compared"] as const;
@@ -25,6 +26,8 @@ export const aPrimarySerial = aLenientObject({ lineage: aName, serial: aNumber }
 export type Provenance = ParsedBy<typeof aProvenance>;
 export const aProvenance = aLenientObject({
   proof: aContentProof,
+  /** Where a Disputed replica differs from its peer. Release 0.4.0 stored none. */
+  disputed: optional(aDisputedRanges),
   /** The boot of the node in which the record was stored. */
   boot: aName,
   /** The serial of the last record that followed writes which the peer has too. Running alone does not raise it. */
@@ -52,28 +55,22 @@ export function deriveProvenance(record: StoredRecord | undefined, boot: string)
   return { ...provenance, boot, proof: isExpired ? "Recorded" : provenance.proof };
 }
 
-export type VerificationPolicy = {
-  /** `required`: the standby may be stale, so a switchover waits. `advised`: only a change record vouches for a replica. */
-  readonly need: "required" | "advised" | "none";
-  /** False if a difference between the disks is more likely the primary's fault. */
-  readonly mayRepairDisks: boolean;
-};
+/** `required`: the standby may be stale, so a switchover waits. `advised`: no comparison vouches for a replica. */
+export type VerificationNeed = "required" | "advised" | "none";
 
 const isWeaker = (proof: ContentProof, than: ContentProof): boolean => PROOFS.indexOf(proof) < PROOFS.indexOf(than);
 
-/** A standby of an earlier release reports no proof, and could not store a result. It may have been that release's primary. */
-export function decideVerificationPolicy(primary: ContentProof, standby: ContentProof | undefined): VerificationPolicy {
-  const mayRepairDisks = !isWeaker(primary, standby ?? "LegacyPrimary");
-  if (standby === undefined || (primary === "Compared" && standby === "Compared")) {
-    return { need: "none", mayRepairDisks };
-  }
-  if (mayRepairDisks && isWeaker(standby, "Recorded")) {
-    return { need: "required", mayRepairDisks };
-  }
-  return { need: primary === "Disputed" ? "none" : "advised", mayRepairDisks };
-}
+const isLegacy = (proof: ContentProof | undefined): proof is ContentProof =>
+  proof === "LegacyStandby" || proof === "LegacyPrimary";
 
-/** The problem of a Disputed replica, with the fix. */
-export const describeDispute = (peerNode: string): string =>
-  `this replica's disks differ from those on ${peerNode}, which are better proven, so they are not copied there: ` +
-  `switch over to use the disks on ${peerNode}, or request a full resync to keep these`;
+/** True if release 0.3.0 may have left the standby stale, and the primary is better proven. A tie proves nothing. */
+export const isLegacyStandby = (primary: ContentProof, standby: ContentProof | undefined): boolean =>
+  isLegacy(standby) && isWeaker(standby, primary);
+
+/** A standby of an earlier release reports no proof, and could not store a result. */
+export function decideVerificationNeed(primary: ContentProof, standby: ContentProof | undefined): VerificationNeed {
+  if (standby === undefined || (primary === "Compared" && standby === "Compared")) {
+    return "none";
+  }
+  return isLegacy(standby) && !isWeaker(primary, standby) ? "required" : "advised";
+}

@@ -50,7 +50,7 @@ export const DECISIVE_SAMPLES = 4;
 export const encodeTag = ({ guest, node }: ReplicaName, id: string): string => `${guest}@${node}/${id}`;
 
 export function findVolumeLoss(
-  replica: ReplicaName & Pick<ReplicaRecord, "state">,
+  replica: ReplicaName,
   entry: VolumeEntry,
   evidence: VolumeEvidence,
 ): VolumeLoss | undefined {
@@ -59,8 +59,7 @@ export function findVolumeLoss(
     return identity.startsWith(encodeTag(replica, "")) ? "Replaced" : "Foreign";
   }
   const loss = evaluateContent(entry, evidence);
-  // The samples of a resync that lost power may all have been overwritten.
-  const isSuspect = isOtherVolume(entry, evidence) || (loss !== undefined && !isHalfCopied(replica, entry));
+  const isSuspect = isOtherVolume(entry, evidence) || loss !== undefined;
   if (isSuspect && isForeignDevice(entry, evidence)) {
     return "Foreign";
   }
@@ -69,9 +68,6 @@ export function findVolumeLoss(
 
 const evaluateContent = (entry: VolumeEntry, evidence: VolumeEvidence): VolumeLoss | undefined =>
   evaluateSamples(entry, evidence) ?? evaluateRestored(evidence);
-
-const isHalfCopied = ({ state }: Pick<ReplicaRecord, "state">, { device }: VolumeEntry): boolean =>
-  state === "Inconsistent" && device !== undefined;
 
 const hasChanged = (recorded: string | undefined, found: string | undefined): boolean =>
   recorded !== undefined && found !== undefined && recorded !== found;

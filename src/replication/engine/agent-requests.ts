@@ -233,6 +233,9 @@ export class AgentRequests {
    * may cost the guest its standby for a moment, and a healthy guest would pause if the quorum could not let it run alone.
    */
   applyPendingChanges(): void {
+    if (roleOf(this.#parts.side) === "standby") {
+      this.#parts.resync.dropRequest();
+    }
     if (this.#parts.machine.isOver || !this.#canQuorumDecide) {
       return;
     }
@@ -309,7 +312,7 @@ export class AgentRequests {
       return "a switchover needs the quorum, which has lost the VM's record: see the condition QuorumReachable";
     }
     // A VM that its clients cannot reach here moves at once, as it would in a failover.
-    if (this.#parts.provenance.policy.need === "required" && !this.#isNodeImpaired) {
+    if (this.#parts.provenance.verificationNeed === "required" && !this.#isNodeImpaired) {
       return "the standby's disks may be stale: try again once their verification has ended";
     }
     const { problem } = this.#parts.quorums;

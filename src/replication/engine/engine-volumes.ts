@@ -46,6 +46,7 @@ export function createChangeTracking(parts: VolumeParts): ChangeTracking {
     side: () => parts.side,
     reception: () => parts.sessions.reception,
     isVolumeLost: (disk) => parts.volumes.wasFoundLost(disk),
+    readVolumeId: (disk) => parts.volumes.content?.volumes.find(({ name }) => name === disk)?.id,
     log: parts.log,
   });
 }

@@ -124,6 +124,22 @@ test("a replica is stored as Inconsistent before a resync's first write, and the
   await expectRefusal("Inconsistent");
 });
 
+test("a resync overwrites the last sampled block only after the record has given it up", async () => {
+  const { guard, disk } = await startStandby();
+  guard.beginOverwrite();
+  await disk.settle();
+  expect(readRecord().volumes?.[0]?.samples).not.toEqual([]);
+  const { write } = RecordFiles.prototype;
+  const wasIntact: boolean[] = [];
+  jest.spyOn(RecordFiles.prototype, "write").mockImplementation(async function (this: RecordFiles, ...parameters) {
+    await write.apply(this, parameters);
+    wasIntact.push(readFileSync(imagePath()).equals(DATA));
+  });
+  disk.write(0, randomBytes(DATA.length));
+  await disk.settle();
+  expect([wasIntact, readRecord().volumes?.[0]?.samples]).toEqual([[true], []]);
+});
+
 test("a resync writes nothing if Inconsistent cannot be stored", async () => {
   const { guard, disk } = await startStandby();
   jest.spyOn(RecordFiles.prototype, "write").mockRejectedValue(new Error("EIO"));

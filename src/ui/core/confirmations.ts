@@ -11,7 +11,7 @@ import { findVmCondition, isAdopted, type ProtectedVmView } from "../../cluster/
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
 import { explainVmState, findVmState } from "./vm-state.ts";
 import { listRetired, needsDecision } from "../../cluster/core/objects/retired-views.ts";
-import { explainContents } from "./content-text.ts";
+import { explainContents, isInDispute } from "./content-text.ts";
 import { explainRetired } from "./retired-table.ts";
 import { mayBeRunning, willConvert, willRestart } from "./unprotect-request.ts";
 import type { FaultStatus } from "../../api/fault.ts";
@@ -29,9 +29,16 @@ export const encodeResync = ({ metadata }: ProtectedVmView, at: string): Json =>
   metadata: { uid: metadata.uid, annotations: { [FULL_RESYNC_ANNOTATION]: at } },
 });
 
-export const buildResyncConfirmation = ({ metadata }: ProtectedVmView): ConfirmationPrompt => ({
-  explains: ["The VM keeps running, but is unprotected until the resync is complete."],
-  asks: `Run a full resync of ${metadata.name}?`,
+export const buildResyncConfirmation = (vm: ProtectedVmView): ConfirmationPrompt => ({
+  explains: [
+    "The VM keeps running, but is unprotected until the resync is complete.",
+    ...(isInDispute(vm)
+      ? [
+          `The replicas differ. The data on ${vm.status?.primary?.node ?? "the primary"} is kept, and the standby's is overwritten for good.`,
+        ]
+      : []),
+  ],
+  asks: `Run a full resync of ${vm.metadata.name}?`,
 });
 
 const refuse = (message: string): ActionOffer => ({ tag: "refused", message });
@@ -57,6 +64,9 @@ export function offerSwitchover(vm: ProtectedVmView): ActionOffer {
       explains: [
         `${name} resumes there, usually within a second. Open connections stay open.`,
         ...(from === undefined ? [] : [`${from} is the standby from then on.`]),
+        ...(isInDispute(vm)
+          ? [`The replicas differ, so the VM then reads the data on ${to}. Both versions are kept.`]
+          : []),
       ],
       asks: `Switch ${name} over to ${to}?`,
     },

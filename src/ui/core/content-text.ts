@@ -5,7 +5,7 @@ import { listNodes, type ProtectedVmView } from "../../cluster/core/objects/vm-v
 import type { Column } from "../../lib/table.ts";
 import type { DescribedField } from "./described-fields.ts";
 
-export type ContentView = Pick<ReplicaContent, "state" | "time" | "message" | "hasAllCommits">;
+export type ContentView = Pick<ReplicaContent, "state" | "time" | "message" | "hasAllCommits" | "isDisputed">;
 
 /** `content` is undefined while it is unknown. */
 export type ReplicaView = { readonly node: string; readonly content?: ContentView | undefined };
@@ -19,11 +19,22 @@ export function listReplicaViews(vm: ProtectedVmView): readonly ReplicaView[] {
 export const isUnbootable = (content: ContentView | undefined): boolean =>
   content !== undefined && content.state !== "Consistent";
 
+/** True while the replicas' disks differ, and either may be the only good copy. */
+export const isInDispute = (vm: ProtectedVmView): boolean =>
+  vm.status?.replicas?.some(({ content }) => content?.isDisputed === true) === true;
+
+function formatRemark({ isDisputed, hasAllCommits }: ContentView): string | undefined {
+  if (isDisputed === true) {
+    return "differs from the other replica";
+  }
+  return hasAllCommits === true ? "has all commits" : undefined;
+}
+
 export function formatContent(content: ContentView | undefined): string {
   if (content === undefined) {
     return "Unknown";
   }
-  const { state, time, message = content.hasAllCommits === true ? "has all commits" : undefined } = content;
+  const { state, time, message = formatRemark(content) } = content;
   const when =
     time === undefined ? "" : ` ${state === "Consistent" ? "as of" : "since"} ${time.replace(/[.]\d+Z$/, "Z")}`;
   return `${state}${when}${message === undefined ? "" : ` (${message})`}`;

@@ -21,7 +21,9 @@ export function formatVerifyOutcome({
     return `equal: ${compared}${unknown}${load}`;
   }
   const left =
-    leftBytes === 0 ? "copied again and equal since" : `copied again, and ${formatSize(leftBytes)} still differ`;
+    leftBytes === 0
+      ? "copied again and equal since"
+      : `${formatSize(leftBytes)} still differ: see the condition DisksHealthy`;
   return `DIFFERED: ${formatSize(differingBytes)} of ${compared}; ${left}${unknown}${load}`;
 }
 

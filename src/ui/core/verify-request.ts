@@ -16,7 +16,7 @@ export const buildVerifyConfirmation = ({ metadata, spec }: ProtectedVmView): Co
     spec?.mode === "HighAvailability"
       ? toSentence(ONLY_DISKS_COMPARED)
       : "Hashes of all memory and disks are compared between both replicas.",
-    "The VM keeps running and stays protected. Differences are recopied, unless the standby is better proven.",
+    "The VM keeps running and stays protected. Memory that differs is recopied. Disks that differ stay as they are.",
   ],
   asks: `Compare the standby of ${metadata.name} with the primary?`,
 });

@@ -1,95 +1,20 @@
 /** A volume or server that comes back refilled, reverted or renamed is not trusted for its records, and overwrites no good copy. */
 import { randomBytes } from "node:crypto";
-import { closeSync, fsyncSync, openSync, readFileSync, writeFileSync, writeSync } from "node:fs";
-import { join } from "node:path";
+import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
-import { present } from "../../../src/lib/assert.ts";
-import { createCluster } from "../../lab/cluster.ts";
-import { withLab } from "../../lab/hosts.ts";
-import { type PairHost, pairHosts, placeGuest } from "../../lab/placement.ts";
+import { type PairHost, pairHosts } from "../../lab/placement.ts";
 import { forceOwnerOnHost, volumesRetired } from "../../lab/quorum-store.ts";
 import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
-import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
-import { buildEarlierRelease, installOnHosts } from "../installed-release.ts";
+import { type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+import { diskOf, hasWrites, IMAGE, powerOff, switchOver, withHosts, write, WRITTEN } from "../halted-pair.ts";
+import { installOnHosts } from "../installed-release.ts";
 
-const MIB = 2 ** 20;
-/** The image from which the VM's second disk was created. */
-const IMAGE = randomBytes(32 * MIB);
-const WRITTEN = Buffer.alloc(2 * MIB, 7);
 const TIMEOUT_MS = 3 * waitTimeoutMs;
-
-const diskOf = ({ guest }: Pick<Scenario, "guest">, host: PairHost): string =>
-  present(guest.specs[host].disks[1], "a disk").path;
-const hasWrites = (hosts: Scenario, host: PairHost): boolean =>
-  readFileSync(diskOf(hosts, host))
-    .subarray(MIB, MIB + WRITTEN.length)
-    .equals(WRITTEN);
 
 const OWN_SERIAL = /"serial":(\d+)/;
 const PEER_SERIAL = /"primary":{[^}]*"serial":(\d+)/;
 const readSerial = (hosts: Scenario, host: PairHost, pattern: RegExp): number =>
   Number(pattern.exec(readFileSync(`${diskOf(hosts, host)}.replica`, "utf8"))?.[1]);
-
-/** A multiboot header, then cli and hlt in a loop. The tests write through the VM's disk device, so they need not wait for an OS. */
-function createHaltingImage(directory: string) {
-  const words = Uint32Array.of(0x1badb002, 0x10000, -0x1baeb002, MIB, MIB, 0, 0, MIB + 32, 0xfdebf4fa);
-  const kernel = join(directory, "halt");
-  writeFileSync(kernel, Buffer.concat([Buffer.from(words.buffer)], 8192));
-  return { kernel, initrd: kernel };
-}
-
-function withHosts(
-  { isBlock = false, release = "", durableCommits = true },
-  body: (hosts: Scenario) => Promise<void>,
-): Promise<void> {
-  return withLab({ volatileCaches: true }, async (lab) => {
-    if (release !== "") {
-      buildEarlierRelease(lab, release);
-    }
-    const sourceTree = installOnHosts(lab, release === "" ? "current" : "earlier");
-    const image = createHaltingImage(lab.diskDirectory("q"));
-    const request = { name: "guest", kind: "busybox", image, index: 0, disksCount: 2 } as const;
-    const guest = placeGuest(lab, { ...request, options: { secondMonitor: true, memoryMiB: 32 } }, "a");
-    for (const host of pairHosts) {
-      writeFileSync(diskOf({ guest }, host), host === "a" ? IMAGE : Buffer.alloc(IMAGE.length));
-      if (isBlock) {
-        lab.storageOf(host).addDevice(diskOf({ guest }, host));
-      }
-    }
-    const cluster = await createCluster(lab, {
-      guests: [guest],
-      firstPrimary: "a",
-      sourceTree,
-      checkpoint: { durableCommits },
-    });
-    cluster.start();
-    await cluster.waitUntilProtected(waitTimeoutMs);
-    await body({ lab, cluster, guest });
-  });
-}
-
-/** The VM on A writes. Resolves when the standby has stored a position after that, so that no record lists the writes as missing. */
-async function write(hosts: Scenario): Promise<void> {
-  const { cluster, guest, lab } = hosts;
-  for (const request of [`write -P 7 ${MIB} ${WRITTEN.length}`, "flush"]) {
-    expect(await runHmp(hosts, "a", `qemu-io -d disk1-device/virtio-backend "${request}"`)).not.toMatch(/fail|error/i);
-  }
-  const readRecord = (): string =>
-    readFileSync(join(lab.diskDirectory("b"), guest.name, "guest@host-b.changes"), "utf8");
-  const readEpoch = (): string | undefined => /"epoch":\d+/.exec(readRecord())?.[0];
-  const before = readEpoch();
-  await cluster.waitFor("the standby's position", () => readEpoch() !== before && hasWrites(hosts, "b"), waitTimeoutMs);
-}
-
-async function powerOff({ cluster }: Scenario, host: PairHost): Promise<void> {
-  await cluster.powerOff(host);
-  await cluster.waitFor("the other host is alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
-}
-
-async function switchOver(hosts: Scenario, from: PairHost, to: PairHost): Promise<void> {
-  expect(await hosts.cluster.switchOver(from, hosts.guest.name)).toMatchObject({ accepted: true });
-  await waitUntilOn(hosts, to);
-}
 
 const waitForProblem = ({ cluster, guest }: Scenario, host: PairHost, ...names: string[]): Promise<unknown> =>
   cluster.waitForProblem(host, guest.name, { type: "InSync", names }, waitTimeoutMs);
@@ -284,34 +209,6 @@ test(
       cluster.powerOn("b");
       await waitForProblem(hosts, "b", "reverted", "does not boot", "force-owner", "host-a");
       expect([hasWrites(hosts, "a"), hasWrites(hosts, "b")]).toEqual([true, false]);
-    }),
-  TIMEOUT_MS,
-);
-
-test(
-  "a verification does not repair from a replica that was not compared since its reboot, but repairs that one",
-  () =>
-    withHosts({}, async (hosts) => {
-      const { cluster, guest } = hosts;
-      const checkpoint = { verifyOnSchedule: false };
-      cluster.reassign(guest.name, { checkpoint });
-      await write(hosts);
-      await powerOff(hosts, "b");
-      cluster.powerOn("b");
-      await waitUntilOn(hosts, "a");
-      // As if the disk's cache had lost flushed writes.
-      const file = openSync(diskOf(hosts, "b"), "r+");
-      writeSync(file, IMAGE, MIB, WRITTEN.length, MIB);
-      fsyncSync(file);
-      closeSync(file);
-      await switchOver(hosts, "a", "b");
-      cluster.reassign(guest.name, { checkpoint, verify: "now" });
-      await cluster.waitFor("a result", ([view]) => view?.report?.verification?.percent === null, waitTimeoutMs);
-      expect(hasWrites(hosts, "a")).toBe(true);
-      await cluster.waitForProblem("b", guest.name, { type: "DisksHealthy", names: ["switch over"] }, waitTimeoutMs);
-      await switchOver(hosts, "b", "a");
-      expect(await waitForVerification(hosts)).toMatchObject({ differingBytes: WRITTEN.length, leftBytes: 0 });
-      expect(pairHosts.map((host) => hasWrites(hosts, host))).toEqual([true, true]);
     }),
   TIMEOUT_MS,
 );

@@ -1,4 +1,4 @@
-/** `checkpoint.verifyEvery`: an external change to a standby's disk is repaired automatically. */
+/** `checkpoint.verifyEvery`: an external change to a standby's disk is found without a request. */
 import { expect, test } from "@jest/globals";
 import { open } from "node:fs/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -8,7 +8,7 @@ import { waitTimeoutMs, runWithClients } from "../guest-scenario.ts";
 const changedAt = 100 * 2 ** 20;
 
 test(
-  "a scheduled verification repairs the differences",
+  "a scheduled verification finds a difference, and keeps both versions",
   async () => {
     await runWithClients({}, async ({ cluster, guest }) => {
       await using disk = await open(present(guest.specs.b.disks[0], "a disk").path, "r+");
@@ -19,9 +19,9 @@ test(
         ([now]) => now?.report?.verification?.last !== undefined,
         waitTimeoutMs,
       );
-      expect(view?.report?.verification?.last).toMatchObject({ differingBytes: 64 * 1024, leftBytes: 0 });
+      expect(view?.report?.verification?.last).toMatchObject({ differingBytes: 64 * 1024, leftBytes: 64 * 1024 });
       const { buffer } = await disk.read(Buffer.alloc(5), 0, 5, changedAt);
-      expect(buffer).toEqual(Buffer.alloc(5));
+      expect(buffer).toEqual(Buffer.from("wrong"));
     });
   },
   2 * waitTimeoutMs,

@@ -20,8 +20,22 @@ export const findUnmetFailoverCondition = (report: PairReport | undefined): stri
 export const findUnmetVerification = (primary: PairReport | undefined): string | undefined =>
   primary?.verification?.isRequired === true ? "the verification of its standby" : undefined;
 
+/** True if the replicas' disks differ, and either may be the only good copy (replication/core/dispute.ts). */
+export const hasDispute = (...reports: readonly (PairReport | undefined)[]): boolean =>
+  reports.some((report) => report?.content?.isDisputed === true);
+
+/** For a switchover that Twinrun begins by itself. It must not move a running VM to disks that may be damaged. */
+export const findUnmetSwitchoverCondition = (
+  primary: PairReport | undefined,
+  standby: PairReport | undefined,
+): string | undefined =>
+  findUnmetRequestCondition(primary, standby) ??
+  (hasDispute(primary, standby)
+    ? "your decision on its disks, which differ (see the condition DisksHealthy)"
+    : undefined);
+
 /** Also checks that the other node reaches the quorum, that its disks are proven, and that clients can reach the guest there. */
-export function findUnmetSwitchoverCondition(
+export function findUnmetRequestCondition(
   primary: PairReport | undefined,
   standby: PairReport | undefined,
 ): string | undefined {

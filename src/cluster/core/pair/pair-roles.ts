@@ -17,7 +17,7 @@ import {
   requestAnnotations,
 } from "../../../api/requests.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
-import { findUnmetFailoverCondition } from "../objects/switchover-preconditions.ts";
+import { findUnmetFailoverCondition, findUnmetRequestCondition } from "../objects/switchover-preconditions.ts";
 import {
   findSwitchoverBlocker,
   isCold,
@@ -308,7 +308,7 @@ function validateSwitchover(view: PairView, target: string): string | undefined 
 }
 
 function findStandbyBlocker(view: PairView, standby: string): string | undefined {
-  const unmet = findSwitchoverBlocker(view);
+  const unmet = findUnmetRequestCondition(view.primary?.report, view.standby?.report);
   if (!view.isRedundant) {
     return `the VMI on ${standby} is terminating; wait until its replacement is in sync`;
   }

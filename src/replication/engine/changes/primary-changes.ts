@@ -168,11 +168,7 @@ export class PrimaryChanges {
     const known = isFirst ? this.#findEarlier(tracked, hasRun) : undefined;
     if (known !== undefined) {
       this.#doubts = known.doubts;
-      const changed = disks.sizes.flatMap(({ id, bytes }, index) => {
-        const map = known.changed.get(id);
-        return map?.diskBytes === bytes ? [[index, map] as const] : [];
-      });
-      disks.changes.restore(known.positions, new Map(changed));
+      disks.changes.restore(known.positions, indexByDisk(disks, known.changed), indexByDisk(disks, known.unverified));
     }
     if (isFirst && hasRun) {
       void this.#options.record.discard();
@@ -294,6 +290,11 @@ export class PrimaryChanges {
     this.#query = { session, changed, resolve };
     send({ tag: "changesWanted", session, positions: disks.changes.positions });
     const knownDisks = await promise;
+    for (const [disk, map] of changed) {
+      if (!knownDisks.includes(disk) && map.dirtyCount > 0) {
+        disks.changes.addPeerChanges(disk, map);
+      }
+    }
     return new Map([...changed].filter(([disk]) => knownDisks.includes(disk)));
   }
 
@@ -334,6 +335,15 @@ export class PrimaryChanges {
     }
   }
 }
+
+/** Omits the map of a disk that has changed its size since. */
+const indexByDisk = (disks: PrimaryDisks, maps: KnownChanges["unverified"]): ReadonlyMap<number, DirtyMap> =>
+  new Map(
+    disks.sizes.flatMap(({ id, bytes }, index) => {
+      const map = maps?.get(id);
+      return map?.diskBytes === bytes ? [[index, map] as const] : [];
+    }),
+  );
 
 /** A discarded granule has zeros on the standby, but may have anything here. Only this engine knows to expect that. */
 function listStored(disks: PrimaryDisks, stampOf: (disk: number) => VolumeStamp | undefined): StoredDiskChanges[] {

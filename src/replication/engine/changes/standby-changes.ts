@@ -58,8 +58,39 @@ function withGrowth(changed: DirtyMap, bytes: number): DirtyMap {
   return grown;
 }
 
-const findChanges = (known: KnownChanges | undefined, id: string): DirtyMap | ComparisonReason =>
-  known?.changed.get(id) ?? known?.doubts?.get(id) ?? "NoRecord";
+/** `changed` is undefined if the disk's own changes are unknown, and `doubt` is null if the disk need not be compared. */
+type DiskChanges = {
+  readonly id: string;
+  readonly changed: DirtyMap | undefined;
+  readonly doubt: ComparisonReason | null;
+};
+
+function hasTooManyRuns(changed: DirtyMap): boolean {
+  const runs = changed.listRuns();
+  let count = 0;
+  while (count <= DISK_RUNS_MAX && runs.next().done !== true) {
+    count += 1;
+  }
+  return count > DISK_RUNS_MAX;
+}
+
+/** `bytes` is the size of the guest's disk. */
+function findChanges(known: KnownChanges | undefined, { id, failure }: StandbyDisk, bytes: number): DiskChanges {
+  const verified = known?.changed.get(id);
+  const changed = verified ?? known?.unverified?.get(id);
+  const doubt = verified === undefined ? (known?.doubts?.get(id) ?? "NoRecord") : null;
+  if (failure !== undefined) {
+    return { id, changed: undefined, doubt: "Distrusted" };
+  }
+  if (changed === undefined) {
+    return { id, changed, doubt };
+  }
+  if (changed.diskBytes > bytes) {
+    return { id, changed: undefined, doubt: "Modified" };
+  }
+  const grown = withGrowth(changed, bytes);
+  return hasTooManyRuns(grown) ? { id, changed: undefined, doubt: "TooManyChanges" } : { id, changed: grown, doubt };
+}
 
 export class StandbyChanges {
   readonly #options: StandbyChangesOptions;
@@ -84,12 +115,30 @@ export class StandbyChanges {
     this.#known = undefined;
   }
 
-  beginSession(id: string, disks: readonly StandbyDisk[]): ReceptionProgress {
+  /** What is known of the disks now, including what the last session has brought. */
+  get #current(): KnownChanges | undefined {
     const last = this.#session;
-    if (last?.hasBegun === true) {
-      const changed = new Map(last.disks.map((disk, index) => [disk.id, new DirtyMap(last.sizes[index] ?? 0)]));
-      this.#known = { positions: [{ session: last.id, epoch: last.epoch, isWriter: false }], changed };
+    if (last?.hasBegun !== true) {
+      return this.#known;
     }
+    const changed = new Map(last.disks.map((disk, index) => [disk.id, new DirtyMap(last.sizes[index] ?? 0)]));
+    return { positions: [{ session: last.id, epoch: last.epoch, isWriter: false }], changed };
+  }
+
+  /** Returns what a session that began now would be told about these disks. */
+  describe(
+    disks: readonly StandbyDisk[],
+  ): Pick<KnownChanges, "positions"> & { readonly disks: readonly DiskChanges[] } {
+    const known = this.#current;
+    const sizes = sizesOf(disks);
+    return {
+      positions: known?.positions ?? [],
+      disks: disks.map((disk, index) => findChanges(known, disk, sizes[index] ?? 0)),
+    };
+  }
+
+  beginSession(id: string, disks: readonly StandbyDisk[]): ReceptionProgress {
+    this.#known = this.#current;
     const session: Session = {
       id,
       disks,
@@ -137,33 +186,22 @@ export class StandbyChanges {
   respond({ session: id, positions }: Extract<Message, { tag: "changesWanted" }>): void {
     const session = this.#session?.id === id ? this.#session : undefined;
     const isCommon = haveCommonPosition(positions, session?.before?.positions ?? []);
-    const doubts = (session?.disks ?? []).map(({ id: diskId, failure }, disk): ComparisonReason | null => {
-      const changed = failure === undefined ? findChanges(session?.before, diskId) : "Distrusted";
-      const bytes = session?.sizes[disk] ?? 0;
-      if (typeof changed === "string") {
-        return changed;
+    const doubts = (session?.disks ?? []).map((each, disk): ComparisonReason | null => {
+      const { changed, doubt } = findChanges(session?.before, each, session?.sizes[disk] ?? 0);
+      if (changed !== undefined && isCommon) {
+        this.#sendChanges(id, disk, changed);
       }
-      return isCommon ? this.#sendChanges(id, disk, changed, bytes) : "NoCommonPosition";
+      return doubt ?? (isCommon ? null : "NoCommonPosition");
     });
     const knownDisks = doubts.flatMap((doubt, disk) => (doubt === null ? [disk] : []));
     this.#options.send({ tag: "changesEnd", session: id, knownDisks, doubts });
   }
 
-  /** Returns null, or why nothing was sent. */
-  #sendChanges(session: string, disk: number, changed: DirtyMap, bytes: number): ComparisonReason | null {
-    if (changed.diskBytes > bytes) {
-      return "Modified";
-    }
-    const runs: number[] = [];
-    for (const { start, count } of withGrowth(changed, bytes).listRuns()) {
-      if (runs.push(start, count) > 2 * DISK_RUNS_MAX) {
-        return "TooManyChanges";
-      }
-    }
+  #sendChanges(session: string, disk: number, changed: DirtyMap): void {
+    const runs = [...changed.listRuns()].flatMap(({ start, count }) => [start, count]);
     for (let at = 0; at < runs.length; at += 2 * CHANGED_RUNS_MAX) {
       this.#options.send({ tag: "changedRuns", session, disk, runs: runs.slice(at, at + 2 * CHANGED_RUNS_MAX) });
     }
-    return null;
   }
 
   #beforeWrite(session: Session): void {

@@ -32,6 +32,8 @@ export type KnownChanges = {
   readonly changed: ReadonlyMap<string, DirtyMap>;
   /** Why the changes of other disks are not known. */
   readonly doubts?: ReadonlyMap<string, ComparisonReason>;
+  /** The VM's changes on those of the other disks that are still the recorded volumes. They explain what a comparison finds. */
+  readonly unverified?: ReadonlyMap<string, DirtyMap>;
 };
 
 type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "stateDirectory">;
@@ -44,14 +46,20 @@ function pathOf({ guest, node, disks, stateDirectory }: Replica): string {
 /** Copying sends everything over the link, so beyond this share of a disk a comparison is the cheaper way. */
 const LOGGED_SHARE_MAX = 0.25;
 
+type StoredVolume = {
+  readonly stamp: VolumeStamp;
+  readonly changed: DirtyMap | undefined;
+  readonly isTooLarge?: boolean;
+};
+
 /** Returns the volume's part of a record, with what its activity log adds. */
 function findStored(
   { disks, loggedDisks = [] }: StoredChanges,
   { id, path }: RecordedVolume,
-): { readonly stamp: VolumeStamp; readonly changed: DirtyMap | ComparisonReason } | undefined {
+): StoredVolume | undefined {
   const stored = disks.find((disk) => disk.id === id);
   if (stored === undefined || !loggedDisks.includes(id)) {
-    return stored && { stamp: stored.stamp, changed: stored.changed ?? "NoRecord" };
+    return stored;
   }
   const logged = readActivityFile(path, stored.bytes);
   if (logged === undefined || stored.changed === undefined) {
@@ -59,27 +67,50 @@ function findStored(
   }
   const { marked, deadlineMs } = logged;
   const stamp = { ...stored.stamp, latestMs: Math.max(stored.stamp.latestMs, deadlineMs) };
-  if (marked.dirtyCount > marked.granuleCount * LOGGED_SHARE_MAX) {
-    return { stamp, changed: "TooManyChanges" };
-  }
+  const isTooLarge = marked.dirtyCount > marked.granuleCount * LOGGED_SHARE_MAX;
   marked.union(stored.changed);
-  return { stamp, changed: marked };
+  return { stamp, changed: marked, isTooLarge };
 }
 
-/** Returns the volume's changes since the record's positions, or why it has to be compared. */
-function findChanges(record: StoredChanges, volume: RecordedVolume): DirtyMap | ComparisonReason {
-  const stored = findStored(record, volume);
+/** Returns why the volume has to be compared; undefined if its recorded changes are enough. */
+function findDoubt(
+  stored: StoredVolume | undefined,
+  volume: RecordedVolume,
+  isVmOff: boolean,
+): ComparisonReason | undefined {
   if (stored === undefined) {
     return "NoRecord";
   }
-  if (volume.isLost === true) {
+  if (volume.isLost === true || isSameVolume(stored.stamp, volume) === false) {
     return "Replaced";
   }
-  if (!matchesStamp(volume, stored.stamp) || (volume.isDevice && record.isVmOff)) {
+  if (!matchesStamp(volume, stored.stamp) || (volume.isDevice && isVmOff)) {
     return volume.isDevice ? "BlockDevice" : "Modified";
   }
-  return stored.changed;
+  if (stored.changed === undefined) {
+    return "NoRecord";
+  }
+  return stored.isTooLarge === true ? "TooManyChanges" : undefined;
 }
+
+/** Undefined if either has no ID. */
+function isSameVolume({ volumeId }: VolumeStamp, volume: RecordedVolume): boolean | undefined {
+  const id = volume.readVolumeId?.();
+  return volumeId === undefined || id === undefined ? undefined : volumeId === id;
+}
+
+/** An image that was written while the VM was off has changes that a user has made on purpose, and that no record lists. */
+function findUnverified(
+  stored: StoredVolume | undefined,
+  volume: RecordedVolume,
+  { doubt, isVmOff }: { readonly doubt: ComparisonReason; readonly isVmOff: boolean },
+): DirtyMap | undefined {
+  const isEdited = doubt === "Replaced" || (doubt === "Modified" && isVmOff);
+  return stored !== undefined && !isEdited && isSameVolume(stored.stamp, volume) === true ? stored.changed : undefined;
+}
+
+const isAltered = (doubt: ComparisonReason, { isDisposable }: RecordedVolume): boolean =>
+  (doubt === "Replaced" || doubt === "Modified") && !isDisposable;
 
 export class VolumeChangeRecord {
   readonly #file: ChangeFile;
@@ -116,18 +147,21 @@ export class VolumeChangeRecord {
     }
     const changed = new Map<string, DirtyMap>();
     const doubts = new Map<string, ComparisonReason>();
+    const unverified = new Map<string, DirtyMap>();
+    const { isVmOff, positions } = found;
     for (const volume of volumes) {
-      const result = findChanges(found, volume);
-      if (typeof result === "string") {
-        doubts.set(volume.id, result);
-      } else {
-        changed.set(volume.id, result);
+      const stored = findStored(found, volume);
+      const doubt = findDoubt(stored, volume, isVmOff);
+      const map = doubt === undefined ? stored?.changed : findUnverified(stored, volume, { doubt, isVmOff });
+      if (map !== undefined) {
+        (doubt === undefined ? changed : unverified).set(volume.id, map);
       }
-      if ((result === "Replaced" || result === "Modified") && !volume.isDisposable) {
-        this.#cleanStop = undefined;
+      if (doubt !== undefined) {
+        doubts.set(volume.id, doubt);
+        this.#cleanStop = isAltered(doubt, volume) ? undefined : this.#cleanStop;
       }
     }
-    return { positions: found.positions, changed, doubts };
+    return { positions, changed, doubts, unverified };
   }
 
   /** Stores the previous engine's record and the log's position for the present generation, because they are still true. */

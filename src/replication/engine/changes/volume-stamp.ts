@@ -8,13 +8,21 @@ import { open } from "node:fs/promises";
 import { stampImage } from "../../../platform/linux/file-stamp.ts";
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
 
-/** The last write was made between these two times. */
-export type VolumeStamp = { readonly identity: string; readonly earliestMs: number; readonly latestMs: number };
+export type VolumeStamp = {
+  readonly identity: string;
+  /** The last write was made between these two times. */
+  readonly earliestMs: number;
+  readonly latestMs: number;
+  /** The volume's ID in the replica record. Release 0.4.0 stored none. */
+  readonly volumeId?: string | undefined;
+};
 
 export type StampedVolume = Pick<OpenedDisk, "file" | "isDevice"> & {
   readonly isInPod: boolean;
   /** Identifies the QEMU that has a block device open. Before that, the device may have been refilled or exchanged unnoticed. */
   readonly deviceIdentity: string | undefined;
+  /** Returns the volume's ID in the replica record, which a restore and the refill of a lost volume change. */
+  readonly readVolumeId?: () => string | undefined;
 };
 
 function stampOf({ isDevice, isInPod, deviceIdentity }: StampedVolume, stats: Stats): VolumeStamp {
@@ -34,7 +42,7 @@ export async function syncAndStamp(volume: StampedVolume): Promise<VolumeStamp> 
   try {
     const stats = await file.stat();
     await file.sync();
-    return stampOf(volume, stats);
+    return { ...stampOf(volume, stats), volumeId: volume.readVolumeId?.() };
   } finally {
     await file.close();
   }

@@ -14,6 +14,8 @@ type RecordedDisk = {
   newer: DirtyMap;
   /** `compared`: a session compares the whole disk, and its changes are known once the standby confirms an epoch. */
   state: "known" | "compared" | "unknown";
+  /** The marks include every change that the VM has made since the positions, even if the disk has to be compared. */
+  isComplete: boolean;
 };
 
 /** Each interrupted resync adds a position, and the standby has one of the last. */
@@ -32,6 +34,7 @@ export class DiskChangeRecord {
       older: new DirtyMap(bytes),
       newer: new DirtyMap(bytes),
       state: "unknown",
+      isComplete: false,
     }));
   }
 
@@ -49,26 +52,46 @@ export class DiskChangeRecord {
     return this.#disks[disk]?.state === "known";
   }
 
+  /** True if a difference between the replicas that has no mark is not the VM's doing. */
+  isComplete(disk: number): boolean {
+    return this.#disks[disk]?.isComplete === true;
+  }
+
+  isMarked(disk: number, granule: number): boolean {
+    const { older, newer } = present(this.#disks[disk], "a recorded disk");
+    return older.has(granule) || newer.has(granule);
+  }
+
   /** Returns a copy of a disk's changes since the positions; undefined if they are not known. */
   read(disk: number): DirtyMap | undefined {
-    const recorded = this.#disks[disk];
-    if (recorded?.state !== "known") {
-      return undefined;
-    }
-    const changed = new DirtyMap(recorded.newer.diskBytes);
-    changed.union(recorded.older);
-    changed.union(recorded.newer);
+    return this.isKnown(disk) ? this.readMarks(disk) : undefined;
+  }
+
+  /** Returns a copy of a disk's marks, whether or not they are complete. */
+  readMarks(disk: number): DirtyMap {
+    const { older, newer } = present(this.#disks[disk], "a recorded disk");
+    const changed = new DirtyMap(newer.diskBytes);
+    changed.union(older);
+    changed.union(newer);
     return changed;
   }
 
-  /** Continues an earlier record, which has the known disks in `changed`. Call it before the first session. */
-  restore(positions: readonly ChangePosition[], changed: ReadonlyMap<number, DirtyMap>): void {
+  /**
+   * Continues an earlier record, which has the known disks in `changed`. The disks in `unverified` have to be compared, although
+   * the VM's changes are known. Call it before the first session.
+   */
+  restore(
+    positions: readonly ChangePosition[],
+    changed: ReadonlyMap<number, DirtyMap>,
+    unverified?: ReadonlyMap<number, DirtyMap>,
+  ): void {
     this.#positions = positions;
     for (const [index, disk] of this.#disks.entries()) {
-      const map = changed.get(index);
+      const map = changed.get(index) ?? unverified?.get(index);
       if (map !== undefined) {
         disk.newer.union(map);
-        disk.state = "known";
+        disk.state = changed.has(index) ? "known" : "unknown";
+        disk.isComplete = true;
       }
     }
   }
@@ -76,14 +99,23 @@ export class DiskChangeRecord {
   /** Makes the next session compare all disks, because they may have changes that were not marked. */
   distrust(): void {
     this.#positions = [];
-    for (const disk of this.#disks) {
-      disk.state = "unknown";
-    }
+    this.#disks.forEach((_, disk) => this.distrustDisk(disk));
   }
 
   /** Makes the first session compare one disk. Call it before that session: later, a position may already vouch for the disk. */
   distrustDisk(disk: number): void {
     present(this.#disks[disk], "a recorded disk").state = "unknown";
+    this.markIncomplete(disk);
+  }
+
+  /** Records that the replicas may differ anywhere on a disk, until the standby confirms the end of its comparison. */
+  markIncomplete(disk: number): void {
+    present(this.#disks[disk], "a recorded disk").isComplete = false;
+  }
+
+  /** Adds the standby's own changes on a disk that has to be compared. */
+  addPeerChanges(disk: number, changed: DirtyMap): void {
+    this.#disks[disk]?.newer.union(changed);
   }
 
   mark(disk: number, offset: number, bytes: number): void {
@@ -123,9 +155,12 @@ export class DiskChangeRecord {
       const peer = peerChanges.get(index);
       if (peer === undefined || disk.state !== "known") {
         disk.state = "compared";
-      } else {
+      }
+      if (peer !== undefined) {
         disk.newer.union(peer);
-        differences.set(index, this.read(index) ?? peer);
+      }
+      if (disk.state === "known") {
+        differences.set(index, this.readMarks(index));
       }
     }
     this.continueIn(session);
@@ -142,6 +177,7 @@ export class DiskChangeRecord {
     const hasOlder = hasAll || epoch >= this.#newerSinceEpoch;
     for (const disk of this.#disks) {
       disk.state = disk.state === "unknown" ? "unknown" : "known";
+      disk.isComplete = disk.state === "known";
       if (hasOlder) {
         [disk.older, disk.newer] = [disk.newer, disk.older];
         disk.newer.clearAll();

@@ -60,6 +60,7 @@ async function beginCopy(ram: "full" | "firmware", revision = PROTOCOL_REVISION)
       acknowledge: nothing,
       endSession: nothing,
     },
+    overwrites: { beginResync: () => [], report: nothing },
     firmware,
     connection: connect(revision, (frame) => reception.receive(frame)),
     contract: {},

@@ -1,6 +1,6 @@
 /** Disk hash sender of a standby: hashes its disks at a limited rate, so that the primary copies only the granules that differ. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { encodeDiskHashes, encodeDiskHashesEnd, type Frame } from "../../core/frames.ts";
+import { DISK_HASH_BYTES, encodeDiskHashes, encodeDiskHashesEnd, type Frame } from "../../core/frames.ts";
 import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
@@ -17,6 +17,18 @@ type DiskHashSenderOptions = {
   readonly resyncMiBPerSecond: () => number | undefined;
   readonly hasEnded: () => boolean;
 };
+
+/** A volume may be larger than the VM's disk. The granule in which that disk ends is hashed only up to there, as on the primary. */
+async function hashAsGuestDisk(disk: StandbyDisk, run: Parameters<typeof hashGranules>[1]): Promise<Buffer> {
+  const hashes = await hashGranules(disk, run);
+  const { file, isDevice, bytes, guestBytes = bytes } = disk;
+  const last = Math.floor(guestBytes / GRANULE_BYTES);
+  if (guestBytes < bytes && last >= run.first && last < run.first + run.count) {
+    const hash = await hashGranules({ file, isDevice, bytes: guestBytes }, { ...run, first: last, count: 1 });
+    hashes.set(hash, (last - run.first) * DISK_HASH_BYTES);
+  }
+  return hashes;
+}
 
 export class DiskHashSender {
   readonly #options: DiskHashSenderOptions;
@@ -42,7 +54,7 @@ export class DiskHashSender {
     const throttleRead = (bytes: number): Promise<void> => this.#throttleRead(bytes);
     for (let first = 0; first < count && !this.#options.hasEnded(); first += HASH_FRAME_GRANULES) {
       const run = { first, count: Math.min(HASH_FRAME_GRANULES, count - first), throttleRead };
-      connection.send(encodeDiskHashes(disk, first, await hashGranules(target, run)));
+      connection.send(encodeDiskHashes(disk, first, await hashAsGuestDisk(target, run)));
       await connection.drained();
     }
     connection.send(encodeDiskHashesEnd(disk));

@@ -30,6 +30,7 @@ import { isBootBlock } from "../../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { type DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
+import type { DiskPermit, OverwritePermits } from "../disks/disk-permits.ts";
 import type { DiskCopies, DiskStream, PrimaryDisks } from "../disks/primary-disks.ts";
 import type { Guest } from "../guest/guest.ts";
 import { slowdownMaxOf } from "./convergence.ts";
@@ -54,7 +55,7 @@ type Comparisons = {
   readonly explain: (disk: number, id: string) => string;
   /** Gets the reason for each disk that is being compared, by its ID. */
   readonly report: (reasons: Readonly<Record<string, string>>) => void;
-  /** No disk was exempted because of a record, and all differences are sent. */
+  /** No disk was exempted because of a record, and all differences that have a permit are sent. */
   readonly onAllCompared: () => void;
 };
 
@@ -72,6 +73,7 @@ export type FirstCopyOptions = {
   /** Called before the standby is notified that its disks are complete. Undefined if its release takes no such notification. */
   readonly onDisksCopied?: (() => void) | undefined;
   readonly comparisons?: Comparisons | undefined;
+  readonly overwrites: OverwritePermits;
   readonly contract: () => CheckpointLimits;
   readonly throttle: CopiedGuest;
   readonly stats: CheckpointMeter;
@@ -97,6 +99,7 @@ export class FirstCopy implements PageStream, DiskCopies {
   #hasGuestWritten = false;
   #copiedBytes = 0;
   #reasons: Readonly<Record<string, string>> = {};
+  #permits: readonly DiskPermit[] = [];
   #ended = false;
 
   constructor(options: FirstCopyOptions) {
@@ -108,6 +111,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     const { session, stream, log, onCopied } = this.#options;
     const startedAtMs = monotonicMs();
     const basis = disks.tag === "delta" && !this.#options.disks.isKnown ? "hashes" : disks.tag;
+    this.#permits = this.#options.overwrites.beginResync(basis === "full");
     const mustCompare = this.#options.disks.beginSession(stream, basis);
     if (ram.tag === "firmware") {
       this.#options.guest.memory.stopTracking();
@@ -206,8 +210,9 @@ export class FirstCopy implements PageStream, DiskCopies {
   receive(frame: Frame): void {
     if (frame.tag === "diskHashes") {
       const { disk, firstGranule, hashes } = frame;
+      const isExact = this.#permits[disk]?.proof === undefined; // A needless mark would become a dispute.
       this.#comparing = this.#comparing.then(() =>
-        this.#ended ? undefined : this.#options.disks.compare(disk, firstGranule, hashes),
+        this.#ended ? undefined : this.#options.disks.compare(disk, firstGranule, hashes, isExact),
       );
       this.#comparing.catch(() => undefined); // `#copyDisks` awaits the comparison and gets the error.
     } else if (frame.tag === "diskHashesEnd") {
@@ -318,9 +323,31 @@ export class FirstCopy implements PageStream, DiskCopies {
     const compared = this.#planComparisons(basis, mustCompare, peerChanges ?? new Map());
     await Promise.all(compared.map(({ disk }) => this.#compareDisk(disk)));
     await this.#comparing;
+    await this.#applyPermits(compared.map(({ id }) => id));
     await disks.copyDirty(stream);
     this.#endComparisons(basis === "full" || compared.length === disks.sizes.length);
     return compared.map(({ id }) => id);
+  }
+
+  /** Leaves only those granules to be copied that may be overwritten, and reports the others. */
+  async #applyPermits(comparedIds: readonly string[]): Promise<void> {
+    const { session, disks, overwrites, log } = this.#options;
+    const withheld = await Promise.all(
+      this.#permits.map(async (permit, disk) =>
+        permit.proof === undefined && !this.#ended ? disks.withhold(disk, permit, comparedIds.includes(permit.id)) : [],
+      ),
+    );
+    if (!this.#ended) {
+      const proofs = this.#permits.map(
+        ({ id, proof }) =>
+          [id, (comparedIds.includes(id) || proof === "Requested" ? proof : undefined) ?? "Recorded"] as const,
+      );
+      log.info(
+        { session, proofs: Object.fromEntries(proofs) },
+        "overwriting the standby's disks where this is permitted",
+      );
+      overwrites.report(withheld.flat(), comparedIds);
+    }
   }
 
   /** Exempts the disks whose changes both replicas know, and returns those that have to be compared. */
@@ -341,6 +368,11 @@ export class FirstCopy implements PageStream, DiskCopies {
       known = disks.changes.merge(session, peerChanges);
     }
     known.forEach((differences, disk) => disks.skipComparison(disk, differences));
+    for (const [disk, { proof }] of this.#permits.entries()) {
+      if (basis !== "delta" && !known.has(disk) && proof !== undefined) {
+        disks.changes.markIncomplete(disk); // If this session is interrupted, the next one has to finish its work.
+      }
+    }
     if (known.size > 0) {
       onCounted();
     }

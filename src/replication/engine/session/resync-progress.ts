@@ -46,6 +46,12 @@ export class ResyncWatch {
     return !isStandby;
   }
 
+  /** Call on a standby. A request that came before its role was known must not overwrite the peer after a later takeover. */
+  dropRequest(): void {
+    this.#isFullRequested = false;
+    this.#mustRestart = false;
+  }
+
   /** Call when a copy is scheduled. */
   resetPercent(): void {
     this.#percent = 0;

@@ -20,6 +20,7 @@ const differ = (unit: number, change: Partial<Difference> = {}): Difference => (
   offset: unit * WIRE_PAGE_BYTES,
   isCertain: true,
   isDiscarded: false,
+  mayCopy: true,
   ...change,
 });
 
@@ -154,20 +155,30 @@ test("a standby that differs everywhere is repaired in small batches", () => {
   expect(state.findings[0]).toEqual({ differingBytes: pages * page, leftBytes: 0, unknownBytes: 0 });
 });
 
-test("the differences of a read-only area are counted once, and never copied", () => {
+test("differences without a permit are counted once, and never copied", () => {
   const differences = [
-    differ(0, { isCertain: false }),
-    differ(1),
-    differ(2, { isDiscarded: true }),
-    differ(3, { isCertain: false }),
+    differ(0, { isCertain: false, mayCopy: false }),
+    differ(1, { mayCopy: false }),
+    differ(2, { isDiscarded: true, mayCopy: false }),
+    differ(3, { isCertain: false, mayCopy: false }),
   ];
-  const start = startVerification([{ ...memory, isReadOnly: true }]);
   const { state, copied } = runComparisons(
-    start,
+    startVerification([memory]),
     Array.from({ length: 20 }, () => differences),
   );
   expect(copied.flat()).toEqual([]);
-  expect(state.findings).toEqual([
-    { differingBytes: WIRE_PAGE_BYTES, leftBytes: WIRE_PAGE_BYTES, unknownBytes: 3 * WIRE_PAGE_BYTES },
-  ]);
+  const bytes = 2 * WIRE_PAGE_BYTES;
+  expect(state.findings).toEqual([{ differingBytes: bytes, leftBytes: bytes, unknownBytes: bytes }]);
+});
+
+test("a difference is disputed only after two conclusive comparisons in a row", () => {
+  let state = startVerification([memory]);
+  const disputed = [false, true, false, true, true].map((isCertain) => {
+    const part = { area: memory.area, offset: 0, bytes: memory.bytes };
+    const differences = [differ(1, { isCertain, mayCopy: false })];
+    const result = recordComparison(state, { part, comparedBytes: part.bytes, differences });
+    state = result.state;
+    return result.disputed;
+  });
+  expect(disputed).toEqual([[], [], [], [], [WIRE_PAGE_BYTES]]);
 });

@@ -11,7 +11,7 @@
  * difference is inconclusive and the unit is compared again. If that keeps happening, it is copied again as well: a unit that is
  * equal only after the copy was a fault, and one that is never equal counts as unknown.
  *
- * Nothing is copied to an area whose standby is better proven than the primary. Its differences are only counted.
+ * That applies to the units that may be overwritten. Any other difference is only counted, and is disputed once it was seen twice.
  */
 import { type VerifiedPart, verifiedUnitBytes } from "../../core/frames.ts";
 
@@ -21,8 +21,6 @@ export type VerifiedArea = {
   /** The area's name in faults. */
   readonly component: "memory" | `disk/${string}`;
   readonly bytes: number;
-  /** True if the standby's data must not be overwritten. */
-  readonly isReadOnly?: boolean;
 };
 
 export type AreaFindings = {
@@ -35,8 +33,11 @@ export type AreaFindings = {
 };
 
 type Suspect = {
-  /** `copiedUncertain`: it differed in every comparison, but the guest wrote to it each time. */
-  readonly stage: "suspect" | "copiedAgain" | "copiedUncertain";
+  /**
+   * `copiedUncertain`: it differed in every comparison, but the guest wrote to it each time. `certain`: it may not be copied,
+   * and the guest did not write to it during the last comparison.
+   */
+  readonly stage: "suspect" | "certain" | "copiedAgain" | "copiedUncertain";
   readonly attemptsCount: number;
 };
 
@@ -56,6 +57,8 @@ export type Difference = {
   /** False if the guest wrote to the unit meanwhile, which may explain the difference. */
   readonly isCertain: boolean;
   readonly isDiscarded: boolean;
+  /** False if the standby's data must not be overwritten. */
+  readonly mayCopy: boolean;
 };
 
 export type PartComparison = {
@@ -103,14 +106,14 @@ export function planPart(state: VerificationState, bytesMax: number): VerifiedPa
   return { area, offset, bytes: Math.min(bytesMax, end - offset) };
 }
 
-/** `copyAgain`: the offsets of units that the standby is to get once more. */
+/** `copyAgain`: the offsets of units that the standby is to get once more. `disputed`: of those that differ, and stay so. */
 export function recordComparison(
   state: VerificationState,
   { part, comparedBytes, differences }: PartComparison,
-): { readonly state: VerificationState; readonly copyAgain: readonly number[] } {
+): { readonly state: VerificationState; readonly copyAgain: readonly number[]; readonly disputed: readonly number[] } {
   const current = state.areas[state.index];
   if (current === undefined) {
-    return { state, copyAgain: [] };
+    return { state, copyAgain: [], disputed: [] };
   }
   const unitBytes = verifiedUnitBytes(part.area);
   const end = part.offset + comparedBytes;
@@ -122,21 +125,22 @@ export function recordComparison(
     }
   }
   for (const difference of differences) {
-    if (current.isReadOnly === true) {
-      evaluation.countDifference(difference);
-    } else {
+    if (difference.mayCopy) {
       evaluation.recordDifference(difference);
+    } else {
+      evaluation.countDifference(difference);
     }
   }
   const findings = state.findings.map((each, index) => (index === state.index ? evaluation.findings : each));
   const after = { ...state, findings, suspects: evaluation.suspects, offset: Math.max(state.offset, end) };
-  return { state: skipFinished(after), copyAgain: evaluation.copyAgain };
+  return { state: skipFinished(after), copyAgain: evaluation.copyAgain, disputed: evaluation.disputed };
 }
 
 /** Collects the changes of one comparison. It is mutable, but never leaves `recordComparison`. */
 class UnitEvaluation {
   readonly suspects: Map<number, Suspect>;
   readonly copyAgain: number[] = [];
+  readonly disputed: number[] = [];
   findings: AreaFindings;
   readonly #unitBytes: number;
   readonly #areaBytes: number;
@@ -177,20 +181,21 @@ class UnitEvaluation {
   }
 
   /** A part that begins at a suspect may include units that were already counted, which are those before the verified offset. */
-  countDifference({ offset, isCertain, isDiscarded }: Difference): void {
+  countDifference({ offset, isCertain }: Difference): void {
     const suspect = this.suspects.get(offset);
     if (suspect === undefined && offset < this.#verifiedOffset) {
       return;
     }
     const attemptsCount = (suspect?.attemptsCount ?? 0) + 1;
     this.suspects.delete(offset);
-    if (isDiscarded || attemptsCount >= ATTEMPTS_MAX) {
-      this.#add("unknownBytes", offset);
-    } else if (isCertain && attemptsCount > 1) {
+    if (isCertain && suspect?.stage === "certain") {
+      this.disputed.push(offset);
       this.#add("differingBytes", offset);
       this.#add("leftBytes", offset);
+    } else if (attemptsCount >= 2 * ATTEMPTS_MAX) {
+      this.#add("unknownBytes", offset);
     } else {
-      this.suspects.set(offset, { stage: "suspect", attemptsCount });
+      this.suspects.set(offset, { stage: isCertain ? "certain" : "suspect", attemptsCount });
     }
   }
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import type { EngineMessage } from "../../core/assignment.ts";
-import { type ContentProof, decideVerificationPolicy } from "../../core/provenance.ts";
+import { type ContentProof, decideVerificationNeed } from "../../core/provenance.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { FaultReporter } from "../guest/fault-reporter.ts";
 import type { Replication } from "./replication.ts";
@@ -22,18 +22,22 @@ const found = (area: Partial<typeof equal> = {}): Verified => ({
   comparedBytes: 8192,
   isLoadChecked: false,
   areas: [{ ...equal, ...area }],
+  disputed: [],
+  proofs: {},
 });
 
 let runDirectory = "";
 let stateDirectory = "";
 let proofs: [primary: ContentProof, standby: ContentProof];
 let watches: VerificationWatch[] = [];
+let disputeReports: unknown[] = [];
 let reported: EngineMessage[] = [];
 
 beforeEach(() => {
   runDirectory = mkdtempSync(join(tmpdir(), "twinrun-watch-"));
   stateDirectory = mkdtempSync(join(tmpdir(), "twinrun-state-"));
   reported = [];
+  disputeReports = [];
   proofs = ["Compared", "Compared"];
   watches = [];
 });
@@ -55,12 +59,12 @@ function startWatch(requested?: string): VerificationWatch {
     initialRequest: requested,
     log,
     provenance: {
-      get policy() {
-        return decideVerificationPolicy(...proofs);
+      get verificationNeed() {
+        return decideVerificationNeed(...proofs);
       },
       onCompared: () => (proofs = ["Compared", "Compared"]),
-      onDisputed: () => (proofs[0] = "Disputed"),
     },
+    overwrites: { beginVerification: () => [], report: (...report) => disputeReports.push(report) },
     onDiskFailed: silence,
     onChanged: silence,
     faultReporter: new FaultReporter((message) => reported.push(message)),
@@ -283,11 +287,15 @@ describe("replicas that are not proven to be equal", () => {
     expect([ends.length, watch.report?.isRequired]).toEqual([1, undefined]);
   });
 
-  test("do not blame a better proven standby for a difference", async () => {
-    const { watch, ends, wait } = start("Recorded", "Compared");
+  test("are in dispute if they differ without a permit, and neither is blamed", async () => {
+    const { watch, ends, wait } = start("Recorded", "Recorded");
+    const disputed = [{ disk: disk.component.slice("disk/".length), offset: 0, bytes: 8192 }];
+    const busy = { ...equal, component: "disk/busy", unknownBytes: 8192 } as const;
     wait(60, "7d");
-    ends[0]?.({ ...found(), areas: [{ ...disk, leftBytes: 8192, isReadOnly: true }] });
+    ends[0]?.({ ...found(), areas: [{ ...disk, differingBytes: 8192, leftBytes: 8192 }, busy], disputed });
     await settle();
-    expect([reported, watch.report?.refusal?.message]).toEqual([[], expect.stringContaining("switch over")]);
+    expect(reported).toMatchObject([{ tag: "repaired", component: "disk/busy" }]);
+    expect(watch.report?.last).toMatchObject({ differingBytes: 8192, leftBytes: 8192 });
+    expect([disputeReports, proofs]).toEqual([[[disputed, [disputed[0]?.disk]]], ["Recorded", "Recorded"]]);
   });
 });

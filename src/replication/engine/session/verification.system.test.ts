@@ -87,7 +87,8 @@ class FakePair {
   }
 
   /** Runs until everything is compared. */
-  async verify(): Promise<Verified> {
+  async verify(mayRepairDisk = true): Promise<Verified> {
+    const proof = mayRepairDisk ? "LegacyStandby" : undefined;
     const disks = {
       sizes: [{ id: "system", bytes: DISK_BYTES }],
       readRange: async (_disk: number, offset: number, target: Buffer): Promise<boolean> => {
@@ -106,6 +107,7 @@ class FakePair {
     const verification = new Verification({
       memory: this.#hasCheckpoints ? this.guest : undefined,
       disks,
+      permits: [{ id: "system", proof, permit: () => proof }],
       mibPerSecond: () => undefined,
       sleep: () => sleep(1), // On a busy host the real pauses would be long.
       session: {
@@ -336,3 +338,16 @@ describe("in HighAvailability", () => {
     expect(differingOf(await pair.verify())).toEqual([["disk/system", 0, 0, 0]]);
   });
 });
+
+test.each([true, false])(
+  "without a permit, a changed bit is disputed and stays (checkpoints: %s)",
+  async (hasCheckpoints) => {
+    const pair = await createFakePair(hasCheckpoints);
+    expect(await pair.verify(false)).toMatchObject({ disputed: [] });
+    await standbyDisk.settle();
+    await damageDisk(DISK_BYTES - 1);
+    const found = { disputed: [{ disk: "system", offset: DISK_BYTES - 512, bytes: 512 }], proofs: {} };
+    expect([await pair.verify(false), await pair.verify(false)]).toMatchObject([found, found]);
+    expect((await pair.verify()).proofs).toEqual({ system: "LegacyStandby" });
+  },
+);

@@ -315,6 +315,17 @@ describe("a device that has taken the name of the replica's", () => {
     expect(await mayOverwrite({ claim: "second" })).toBe(true);
   });
 
+  test("is not overwritten if the node lost power in a resync, unless that had withdrawn every sample", async () => {
+    provideDevice(IMAGE);
+    const { volumes, write } = await boot();
+    await volumes.beginOverwrite();
+    overwrite(randomBytes(IMAGE.length));
+    expect(await mayOverwrite()).toBe(false);
+    write(0, randomBytes(IMAGE.length));
+    await volumes.requiredResyncWrite;
+    expect(await mayOverwrite()).toBe(true);
+  });
+
   test("is not overwritten if it belongs to another VM from the same image", async () => {
     for (const guest of ["web", "db"]) {
       provideDevice(IMAGE, guest);

@@ -4,9 +4,10 @@ import { type Generation, hasGoneBack } from "../../core/generation.ts";
 import type { Message } from "../../core/messages.ts";
 import {
   type ContentProof,
-  decideVerificationPolicy,
+  decideVerificationNeed,
+  isLegacyStandby,
   type PrimarySerial,
-  type VerificationPolicy,
+  type VerificationNeed,
 } from "../../core/provenance.ts";
 import { PROVENANCE_REVISION } from "../../core/revision.ts";
 import type { Side } from "../../core/side-state.ts";
@@ -51,9 +52,14 @@ export class ProvenanceExchange {
     this.#parts = parts;
   }
 
-  get policy(): VerificationPolicy {
-    const policy = decideVerificationPolicy(this.#parts.volumes.provenance.proof, this.#standbyProof);
-    return this.#parts.side.state.tag === "protected" ? policy : { ...policy, need: "none" };
+  get verificationNeed(): VerificationNeed {
+    const { volumes, side } = this.#parts;
+    const need = decideVerificationNeed(volumes.provenance.proof, this.#standbyProof);
+    return side.state.tag === "protected" ? need : "none";
+  }
+
+  get isStandbyLegacy(): boolean {
+    return isLegacyStandby(this.#parts.volumes.provenance.proof, this.#standbyProof);
   }
 
   /** Adds this replica's part to a message of the handshake. */
@@ -96,17 +102,15 @@ export class ProvenanceExchange {
     this.#parts.volumes.updateProvenance({ primary: undefined });
   }
 
-  /** Call it on the primary when all disks were compared, and every difference was sent. */
+  /** Call it on the primary when all disks were compared, and every difference with a permit was sent. */
   onCompared(): void {
+    if (this.#parts.volumes.provenance.proof === "Disputed") {
+      return;
+    }
     this.#parts.volumes.updateProvenance({ proof: "Compared" });
     if (this.#send((session) => ({ tag: "disksCompared", session }))) {
       this.#standbyProof = "Compared";
     }
-  }
-
-  /** Call it on the primary when its disks differ from those of a better proven standby. */
-  onDisputed(): void {
-    this.#parts.volumes.updateProvenance({ proof: "Disputed" });
   }
 
   /** Call this once a second. */

@@ -50,6 +50,8 @@ const TIME_TICKS = 60;
 const PROGRESS_TICKS = 5;
 /** Neither a write nor a boot waits longer for storage that stalls. */
 const STORE_TIMEOUT_MS = 1_000;
+/** If the writes of a resync stay queued for longer, a refresh takes no new samples. */
+const QUEUED_WRITES_MS = 5_000;
 const NO_LOSSES: ReadonlyMap<string, VolumeLoss> = new Map();
 
 export class ReplicaVolumes {
@@ -69,7 +71,8 @@ export class ReplicaVolumes {
   #refreshes: Promise<unknown> = Promise.resolve();
   #nextWrite: Promise<void> | undefined;
   #requiredWrite: Promise<void> | undefined;
-  #isStoringRequired = false;
+  #requiredStore: Promise<void> | undefined;
+  #awaitResyncWrites: (() => Promise<unknown>) | undefined;
   #isMaintaining = false;
   #overwritesCount = 0;
   #ticks = 0;
@@ -276,8 +279,12 @@ export class ReplicaVolumes {
     }
   }
 
-  /** Resolves when Inconsistent is durable. Nothing may be written to the volumes before. */
-  async beginOverwrite(): Promise<void> {
+  /**
+   * Resolves when Inconsistent is durable. Nothing may be written to the volumes before. `awaitWrites` resolves when the writes that
+   * are queued by then are on the disks.
+   */
+  async beginOverwrite(awaitWrites?: () => Promise<unknown>): Promise<void> {
+    this.#awaitResyncWrites = awaitWrites;
     this.#overwritesCount += 1;
     const isNew = this.#trackers === undefined;
     this.#track("Inconsistent");
@@ -318,10 +325,9 @@ export class ReplicaVolumes {
     if (tracker.written.storeNeed !== needBefore) {
       this.#store().catch(() => undefined); // `problem` reports it, and a later tick repeats it.
     }
-    if (tracker.isStoreRequired && !this.#isStoringRequired && this.#problem === undefined) {
-      this.#isStoringRequired = true;
+    if (tracker.isStoreRequired && this.#requiredStore === undefined && this.#problem === undefined) {
       const stored = this.#store().catch(() => undefined);
-      void stored.then(() => (this.#isStoringRequired = false));
+      this.#requiredStore = stored.then(() => (this.#requiredStore = undefined));
       this.#requiredWrite = firstWithin(STORE_TIMEOUT_MS, [stored]).then(() => (this.#requiredWrite = undefined));
     }
   }
@@ -329,6 +335,11 @@ export class ReplicaVolumes {
   /** Set while the VM's writes have to be held back, because the stored record would not recognize their volume. */
   get requiredWrite(): Promise<void> | undefined {
     return this.#requiredWrite;
+  }
+
+  /** The same for the writes of a resync. They wait as long as it takes, because no client waits for them. */
+  get requiredResyncWrite(): Promise<void> | undefined {
+    return this.#record?.state === "Inconsistent" ? this.#requiredStore : undefined;
   }
 
   /** Stores the record for the next engine. `vm` is what becomes of the VM on these volumes. Never rejects. */
@@ -430,8 +441,13 @@ export class ReplicaVolumes {
     await Promise.all([...(this.#trackers?.values() ?? [])].map((tracker) => tracker.tag()));
   }
 
+  readonly #awaitWrites = async (): Promise<boolean> => {
+    const written = this.#record?.state === "Inconsistent" ? this.#awaitResyncWrites?.() : undefined;
+    return written === undefined || (await firstWithin(QUEUED_WRITES_MS, [written.then(() => true)])) === true;
+  };
+
   /** Errors are ignored, because the samples that remain are still valid. */
-  #refresh(refresh = (tracker: VolumeTracker): Promise<void> => tracker.refresh()): Promise<unknown> {
+  #refresh(refresh = (tracker: VolumeTracker): Promise<void> => tracker.refresh(this.#awaitWrites)): Promise<unknown> {
     const trackers = [...(this.#trackers?.values() ?? [])];
     this.#refreshes = this.#refreshes.then(() => Promise.allSettled(trackers.map(refresh)));
     return this.#refreshes;

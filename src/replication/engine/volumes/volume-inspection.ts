@@ -87,7 +87,7 @@ export async function inspectVolumes({
   );
   const recorded = found.flatMap(({ name, evidence }) => {
     const entry = findEntry(record, name);
-    const loss = record && entry && findVolumeLoss({ ...replica, state: record.state }, entry, evidence);
+    const loss = record && entry && findVolumeLoss(replica, entry, evidence);
     return loss === undefined ? [] : [[name, loss] as const];
   });
   const disks = new Map(found.filter(({ kind }) => kind === "disk").map(({ name, evidence }) => [name, evidence]));

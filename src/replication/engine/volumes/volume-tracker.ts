@@ -114,8 +114,11 @@ export class VolumeTracker {
     this.#entry = { ...this.#entry, isTagged, device };
   }
 
-  /** Replaces the samples that were withdrawn or have changed. Reads nothing from a disk that was not written since the last call. */
-  async refresh(): Promise<void> {
+  /**
+   * Replaces the samples that were withdrawn or have changed. Reads nothing from a disk that was not written since the last call.
+   * `awaitWrites` resolves with true when the recorded writes are on the disk. Before that, a new sample could be of older data.
+   */
+  async refresh(awaitWrites?: () => Promise<boolean>): Promise<void> {
     if (this.volume.kind !== "disk") {
       this.#refreshesCount += 1;
       const samples = sampleFirmware(this.volume, this.#entry.template);
@@ -125,7 +128,7 @@ export class VolumeTracker {
     } else if (this.#refreshedAt !== this.#writesCount) {
       const writesCount = this.#writesCount;
       this.#refreshesCount += 1;
-      await this.#withOwnDisk((disk) => this.#refreshDisk(disk));
+      await this.#withOwnDisk((disk) => this.#refreshDisk(disk, awaitWrites));
       this.#refreshedAt = writesCount;
       this.written.doubtAll();
       this.#history.doubtAll();
@@ -163,7 +166,7 @@ export class VolumeTracker {
     });
   }
 
-  async #refreshDisk(disk: OpenedDisk): Promise<void> {
+  async #refreshDisk(disk: OpenedDisk, awaitWrites?: () => Promise<boolean>): Promise<void> {
     const probes = this.entry.samples.length < VOLUME_SAMPLES_MAX ? await listProbes(disk) : [];
     const before = this.entry.samples;
     // A stored sample that was withdrawn must not become valid again at the same offset.
@@ -172,7 +175,8 @@ export class VolumeTracker {
     const offsets = [...before.map(({ offset }) => offset), ...candidates];
     this.#entry = { ...this.#entry, samples: before };
     candidates.forEach((offset) => this.#untouched.add(offset));
-    const samples = await readSamples(disk, offsets);
+    const areWritten = (await awaitWrites?.()) !== false;
+    const samples = await readSamples(disk, areWritten ? offsets : offsets.slice(0, before.length));
     if (samples.some(({ hash }, index) => hash !== before[index]?.hash)) {
       await disk.file.datasync(); // A sample of data that a power loss takes back would not match.
     }

@@ -340,7 +340,7 @@ const commandTable = {
     details: [
       "A normal resync copies the changes that both replicas have tracked, and compares the rest by hash. This " +
         "command copies every block and page instead. The VM keeps running, but is unprotected until the resync ends; " +
-        "spec.checkpoint.resyncMiBPerSecond limits the rate.",
+        "spec.checkpoint.resyncMiBPerSecond limits the rate. If the replicas' disks differ, it keeps the primary's data.",
     ],
     examples: [{ line: "resync web", summary: "explain the consequences and ask for confirmation" }],
   },
@@ -355,8 +355,8 @@ const commandTable = {
       "Compares hashes of both replicas' memory and disks, taken at the same checkpoints. In " +
         "HighAvailability the standby has no copy of the memory, so only the disks are compared. It uses a fifth of " +
         "a CPU at most, and the VM stays protected.",
-      "Differences give exit status 1. They are recopied, compared again, and recorded as a fault of the standby's node. " +
-        "If the standby's disks are better proven than the primary's, they stay as they are, and DisksHealthy tells you " +
+      "Differences give exit status 1. Memory is recopied, compared again, and recorded as a fault of the standby's node. " +
+        "Disks that differ stay as they are, because either may be damaged, and DisksHealthy tells you " +
         "how to choose. The comparison also runs every 7 days; see spec.checkpoint.verifyEvery.",
     ],
     examples: [

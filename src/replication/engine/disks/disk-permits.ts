@@ -1,0 +1,20 @@
+/** How a resync and a verification ask whether they may overwrite the standby's data (replication/core/overwrite-permit.ts). */
+import type { DisputedRange } from "../../core/dispute.ts";
+import type { OverwriteProof } from "../../core/overwrite-permit.ts";
+
+export type DiskPermit = {
+  readonly id: string;
+  /** Set if every part of the disk may be overwritten. */
+  readonly proof: OverwriteProof | undefined;
+  /** Decides for the granule at `offset`. `isRecorded`: the VM is known to have written or trimmed it. */
+  readonly permit: (offset: number, isRecorded: boolean) => OverwriteProof | undefined;
+};
+
+/** The permits are in the order of the primary's disks. */
+export interface OverwritePermits {
+  /** Call it before anything is copied. Throws if the resync must not begin. */
+  beginResync(isRequested: boolean): readonly DiskPermit[];
+  beginVerification(): readonly DiskPermit[];
+  /** Reports the differences that had no permit. The disks in `comparedIds` have no others. */
+  report(found: readonly DisputedRange[], comparedIds: readonly string[]): void;
+}

@@ -1,0 +1,150 @@
+/** Two guards that exchange their messages, with real change records. */
+import { expect, test } from "@jest/globals";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
+import { present } from "../../../lib/assert.ts";
+import { silentLog } from "../../../platform/telemetry/log.ts";
+import { encodeMessageText, parseMessageText } from "../../core/message-codec.ts";
+import type { Message } from "../../core/messages.ts";
+import type { Provenance } from "../../core/provenance.ts";
+import { downgradeMessage, PROTOCOL_REVISION } from "../../core/revision.ts";
+import { DiskChangeRecord } from "../disks/change-record.ts";
+import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
+import { withholdGranules } from "../disks/withheld-granules.ts";
+import { OverwriteGuard } from "./overwrite-guard.ts";
+
+const DISK_BYTES = 2 * 2 ** 40;
+const IDS = ["system", "data"];
+const rangeAt = (granule: number) => ({ disk: "data", offset: granule * GRANULE_BYTES, bytes: GRANULE_BYTES });
+
+function createReplica(revision = PROTOCOL_REVISION) {
+  const changes = new DiskChangeRecord(IDS.map(() => DISK_BYTES));
+  const position = { session: "1.a.1", epoch: 9 };
+  changes.restore([{ ...position, isWriter: true }], new Map(IDS.map((_, disk) => [disk, new DirtyMap(DISK_BYTES)])));
+  const own = new DirtyMap(DISK_BYTES);
+  const sent: Message[] = [];
+  const closed: string[] = [];
+  const volumes = {
+    content: { volumes: IDS.map((name) => ({ name, state: "Consistent" })) },
+    provenance: { proof: "Compared" } as Provenance,
+    updateProvenance: (change: Partial<Provenance>) => (volumes.provenance = { ...volumes.provenance, ...change }),
+  };
+  const describe = () => ({
+    positions: [{ ...position, isWriter: false }],
+    disks: IDS.map((id) => ({ id, changed: own, doubt: "BlockDevice" })),
+  });
+  const parts = {
+    side: { state: { tag: "alone" } as object },
+    volumes,
+    attached: { primaryDisks: { sizes: IDS.map((id) => ({ id })), changes }, standbyDisks: [] },
+    changes: { standby: { describe } },
+    provenance: { isStandbyLegacy: false },
+    resync: { isFullRequested: false },
+    links: {
+      connection: () => ({ revision }),
+      send: (_link: string, message: Message) => sent.push(message),
+      closeLink: (link: string) => closed.push(link),
+    },
+    problems: { recordRefusal: () => undefined },
+    log: silentLog,
+  };
+  const guard = new OverwriteGuard(parts as unknown as ConstructorParameters<typeof OverwriteGuard>[0]);
+  return { guard, parts, volumes, changes, own, sent, closed };
+}
+
+type Replica = ReturnType<typeof createReplica>;
+const transmit = (message: Message, revision = PROTOCOL_REVISION): Message =>
+  parseMessageText(encodeMessageText(downgradeMessage(message, revision)));
+
+/** Returns true if a session has begun. */
+function connect(primary: Replica, standby: Replica, revision?: number): boolean {
+  const welcome = { tag: "welcome", version: 4, node: "b", term: 1, holds: null, disksKnown: false } as const;
+  primary.parts.side.state = { tag: "alone" };
+  if (primary.guard.receive("link", transmit(standby.guard.complete(welcome), revision))) {
+    return false;
+  }
+  primary.parts.side.state = standby.parts.side.state = { tag: "syncing", session: "1.a.2", link: "link" };
+  return true;
+}
+
+function deliver(primary: Replica, standby: Replica): void {
+  primary.sent.splice(0).forEach((message) => standby.guard.receive("link", transmit(message)));
+}
+
+function createDispute(): [Replica, Replica] {
+  const [primary, standby] = [createReplica(), createReplica()];
+  connect(primary, standby);
+  primary.guard.report([rangeAt(5)], IDS);
+  deliver(primary, standby);
+  return [primary, standby];
+}
+
+test("a comparison copies what the VM has written, also if that is recorded late, and withholds the rest", async () => {
+  const [primary, standby] = [createReplica(), createReplica()];
+  connect(primary, standby);
+  const permit = present(primary.guard.beginResync(false)[1], "a permit");
+  const dirty = new DirtyMap(DISK_BYTES);
+  dirty.mark(0, 4 * GRANULE_BYTES);
+  primary.changes.mark(1, 0, 512);
+  const isRecorded = (granule: number) => primary.changes.isMarked(1, granule);
+  const withheld = withholdGranules({ dirty: () => dirty, permit, isRecorded, hasEnded: () => false });
+  primary.changes.mark(1, 3 * GRANULE_BYTES, 512);
+  expect(await withheld).toEqual([{ ...rangeAt(1), bytes: 2 * GRANULE_BYTES }]);
+  expect([0, 1, 2, 3].map((granule) => dirty.has(granule))).toEqual([true, false, false, true]);
+});
+
+test("both replicas store a dispute, and only a comparison of that disk ends it", () => {
+  const [primary, standby] = createDispute();
+  expect(standby.volumes.provenance).toEqual({ proof: "Disputed", disputed: [rangeAt(5)] });
+  primary.guard.report([], ["system"]);
+  expect([primary.guard.disputed, primary.sent]).toEqual([[rangeAt(5)], []]);
+  primary.guard.report([], ["data"]);
+  deliver(primary, standby);
+  expect([primary.guard.disputed, standby.guard.disputed]).toEqual([undefined, undefined]);
+});
+
+test("a primary learns of a dispute from its standby, and stores it", () => {
+  const [, standby] = createDispute();
+  const primary = createReplica();
+  expect(connect(primary, standby)).toBe(true);
+  expect(primary.guard.beginResync(false)[1]?.permit(5 * GRANULE_BYTES, true)).toBeUndefined();
+  expect(primary.volumes.provenance).toEqual(standby.volumes.provenance);
+});
+
+test.each<[string, (primary: Replica, standby: Replica) => void]>([
+  ["the VM has written into the range", ({ changes }) => changes.mark(1, 6 * GRANULE_BYTES - 512, 512)],
+  ["the standby has", (_, { own }) => own.mark(5 * GRANULE_BYTES, 512)],
+  ["the VM's writes are unknown", ({ changes }) => changes.distrust()],
+])("no session begins in a dispute if %s, until a person requests a full resync", (_what, change) => {
+  const [primary, standby] = createDispute();
+  primary.changes.mark(1, 6 * GRANULE_BYTES, 512);
+  primary.changes.mark(0, 5 * GRANULE_BYTES, 512);
+  expect(connect(primary, standby)).toBe(true);
+  change(primary, standby);
+  expect([connect(primary, standby), primary.closed]).toEqual([false, ["link"]]);
+  expect(() => primary.guard.beginResync(false)).toThrow(failureWith("DisksDisputed"));
+
+  primary.parts.resync.isFullRequested = true;
+  expect(connect(primary, standby)).toBe(true);
+  expect(primary.guard.beginResync(true).map(({ proof }) => proof)).toEqual(["Requested", "Requested"]);
+  deliver(primary, standby);
+  expect([primary.guard.disputed, standby.guard.disputed]).toEqual([undefined, undefined]);
+});
+
+test("a dispute that release 0.4.0 has stored lasts until every disk was compared", () => {
+  const [primary, standby] = [createReplica(), createReplica()];
+  primary.volumes.updateProvenance({ proof: "Disputed" });
+  expect(connect(primary, standby, 9)).toBe(true);
+  expect(primary.guard.beginResync(false).map(({ proof }) => proof)).toEqual([undefined, undefined]);
+  primary.guard.report([], ["data"]);
+  expect(primary.guard.disputed).toEqual([]);
+  primary.guard.report([], IDS);
+  expect(primary.guard.disputed).toBeUndefined();
+});
+
+test("a standby in dispute refuses a primary of release 0.4.0", () => {
+  const standby = createReplica(9);
+  const hello = { tag: "hello", term: 1 } as Message;
+  expect(standby.guard.receive("link", hello)).toBe(false);
+  standby.volumes.updateProvenance({ proof: "Disputed", disputed: [rangeAt(5)] });
+  expect([standby.guard.receive("link", hello), standby.sent]).toMatchObject([true, [{ tag: "refuse" }]]);
+});

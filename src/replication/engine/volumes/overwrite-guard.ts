@@ -1,0 +1,246 @@
+/**
+ * Applies the rule for overwriting a standby (replication/core/overwrite-permit.ts) in an engine: exchanges the evidence with the
+ * peer, refuses a resync that would destroy disputed data, and stores disputes on both replicas.
+ */
+import { Failure } from "../../../lib/failure.ts";
+import { isSameJson } from "../../../lib/json-merge.ts";
+import type { Log } from "../../../platform/telemetry/log.ts";
+import { type DisputedRange, describeDispute, isInRanges, mergeRanges } from "../../core/dispute.ts";
+import type { Message } from "../../core/messages.ts";
+import {
+  ANY_PLACE,
+  type DiskEvidence,
+  mayResync,
+  type OverwriteProof,
+  permitOverwrite,
+  type ResyncEvidence,
+} from "../../core/overwrite-permit.ts";
+import { DISPUTE_REVISION } from "../../core/revision.ts";
+import type { Side } from "../../core/side-state.ts";
+import type { StandbyChanges } from "../changes/standby-changes.ts";
+import type { DiskChangeRecord } from "../disks/change-record.ts";
+import { type DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
+import type { DiskPermit, OverwritePermits } from "../disks/disk-permits.ts";
+import type { PrimaryDisks } from "../disks/primary-disks.ts";
+import type { StandbyDisk } from "../disks/standby-disk.ts";
+import type { Problems } from "../guest/problems.ts";
+import { linkOf, sessionOf } from "../guest/side-predicates.ts";
+import type { ReplicaVolumes } from "./replica-volumes.ts";
+
+type GuardParts = {
+  readonly side: Side;
+  readonly volumes: Pick<ReplicaVolumes, "content" | "provenance" | "updateProvenance">;
+  readonly attached: {
+    readonly primaryDisks: Pick<PrimaryDisks, "sizes" | "changes"> | undefined;
+    readonly standbyDisks: readonly StandbyDisk[];
+  };
+  readonly changes: { readonly standby: Pick<StandbyChanges, "describe"> };
+  readonly provenance: { readonly isStandbyLegacy: boolean };
+  readonly resync: { readonly isFullRequested: boolean };
+  readonly links: {
+    connection(link: string): { readonly revision: number } | undefined;
+    send(link: string, message: Message): void;
+    closeLink(link: string): void;
+  };
+  readonly problems: Pick<Problems, "recordRefusal">;
+  readonly log: Log;
+};
+
+type Welcome = Extract<Message, { tag: "welcome" }>;
+
+const REFUSAL =
+  "the replicas differ, and a resync would overwrite the standby's version of that data: see the condition DisksHealthy";
+
+class ResyncRefused extends Failure<{ readonly code: "DisksDisputed" }> {}
+
+function touches(changed: DirtyMap | undefined, ranges: readonly DisputedRange[], id: string): boolean {
+  return ranges.some(({ disk, offset, bytes }) => {
+    const next = disk === id ? (changed?.next(Math.floor(offset / GRANULE_BYTES)) ?? -1) : -1;
+    return next >= 0 && next * GRANULE_BYTES < offset + bytes;
+  });
+}
+
+export class OverwriteGuard implements OverwritePermits {
+  readonly #parts: GuardParts;
+  /** The evidence of the welcome that began the session. */
+  #standby: Welcome["evidence"];
+  /** A dispute that only the standby has stored so far. */
+  #reported: readonly DisputedRange[] | undefined;
+
+  constructor(parts: GuardParts) {
+    this.#parts = parts;
+  }
+
+  /** Undefined without a dispute. Empty if its places are unknown. */
+  get disputed(): readonly DisputedRange[] | undefined {
+    const { proof, disputed = [] } = this.#parts.volumes.provenance;
+    if (this.#reported !== undefined) {
+      return mergeRanges([...disputed, ...this.#reported]);
+    }
+    return proof === "Disputed" ? disputed : undefined;
+  }
+
+  /** Adds the standby's evidence to a welcome. */
+  complete(message: Message): Message {
+    if (message.tag !== "welcome") {
+      return message;
+    }
+    const { volumes, attached, changes, side } = this.#parts;
+    const { disputed } = this;
+    const recorded = (volumes.content?.volumes ?? []).filter(({ state }) => state !== "Empty");
+    const { positions, disks } = changes.standby.describe(attached.standbyDisks);
+    const evidence = {
+      isConsistent: recorded.every(({ state }) => state === "Consistent"),
+      syncedVersion: side.generation?.syncedVersion ?? 0,
+      positions,
+      disks: disks.map(({ id, changed, doubt }) => ({
+        id,
+        hasCopy: recorded.some(({ name }) => name === id),
+        isRecorded: changed !== undefined,
+        doubt,
+        touchesDispute: touches(changed, disputed ?? [], id),
+      })),
+    };
+    return { ...message, evidence, disputed };
+  }
+
+  /** Returns true if the message must not reach the state machine. */
+  receive(link: string, message: Message): boolean {
+    const session = sessionOf(this.#parts.side);
+    switch (message.tag) {
+      case "hello":
+        return this.#refuseEarlierPrimary(link, message.term);
+      case "welcome":
+        // A welcome on another link may be older than what this session has written.
+        return session === undefined && this.#refuseResync(link, message);
+      case "disksDisputed":
+        if (message.session === session) {
+          this.#store(message.ranges);
+        }
+        return true;
+      default:
+        return false;
+    }
+  }
+
+  /** Such a primary would take the dispute for a reason to repair this replica. */
+  #refuseEarlierPrimary(link: string, term: number): boolean {
+    const { links, problems } = this.#parts;
+    if ((this.disputed ?? []).length === 0 || this.#isSupportedOn(link)) {
+      return false;
+    }
+    const message = "the replicas differ, and the primary's release would overwrite the standby: upgrade its agent";
+    problems.recordRefusal("NotStandby", message);
+    links.send(link, { tag: "refuse", code: "NotStandby", message, term });
+    links.closeLink(link);
+    return true;
+  }
+
+  /** This comes before the session, so that the standby stays Consistent and can still be selected. */
+  #refuseResync(link: string, welcome: Welcome): boolean {
+    const { links, problems, resync } = this.#parts;
+    this.#standby = welcome.evidence;
+    this.#reported = welcome.disputed ?? (welcome.proof === "Disputed" ? [] : undefined);
+    if (this.#mayResync(resync.isFullRequested)) {
+      return false;
+    }
+    problems.recordRefusal("NotStandby", REFUSAL);
+    links.closeLink(link);
+    return true;
+  }
+
+  #mayResync(isRequested: boolean): boolean {
+    const ranges = this.disputed ?? [];
+    return this.#listDisks().every(({ id, index, changes }) => {
+      const resync = this.#readResync(id, changes.isComplete(index), isRequested);
+      return mayResync({ ...this.#readDisk(id), resync }, touches(changes.readMarks(index), ranges, id));
+    });
+  }
+
+  beginResync(isRequested: boolean): readonly DiskPermit[] {
+    if (!this.#mayResync(isRequested)) {
+      // The VM has written to a disputed range since the welcome.
+      throw new ResyncRefused({ code: "DisksDisputed" }, REFUSAL);
+    }
+    const permits = this.#listDisks().map(({ id, index, changes }) =>
+      this.#createPermit(id, this.#readResync(id, changes.isComplete(index), isRequested)),
+    );
+    const { disputed } = this;
+    if (disputed !== undefined) {
+      const isOpen = (disk: string): boolean => permits.some(({ id, proof }) => id === disk && proof === undefined);
+      const ranges = disputed.filter(({ disk }) => isOpen(disk));
+      const remains = disputed.length === 0 ? permits.some(({ id }) => isOpen(id)) : ranges.length > 0;
+      this.#publish(remains ? ranges : undefined);
+    }
+    return permits;
+  }
+
+  beginVerification(): readonly DiskPermit[] {
+    return this.#listDisks().map(({ id }) => this.#createPermit(id, undefined));
+  }
+
+  report(found: readonly DisputedRange[], comparedIds: readonly string[]): void {
+    const before = this.disputed;
+    const ranges = mergeRanges([...(before ?? []).filter(({ disk }) => !comparedIds.includes(disk)), ...found]);
+    const areAllCompared = this.#listDisks().every(({ id }) => comparedIds.includes(id));
+    const isOpen = ranges.length > 0 || (before?.length === 0 && !areAllCompared);
+    if (!isSameJson(isOpen ? ranges : undefined, before)) {
+      this.#publish(isOpen ? ranges : undefined);
+    }
+  }
+
+  #createPermit(id: string, resync: ResyncEvidence | undefined): DiskPermit {
+    const evidence = { ...this.#readDisk(id), resync };
+    const ranges = this.disputed ?? [];
+    const permit = (offset: number, isRecorded: boolean): OverwriteProof | undefined =>
+      permitOverwrite(evidence, { isRecorded, isDisputed: isInRanges(ranges, id, offset) });
+    return { id, proof: permitOverwrite(evidence, ANY_PLACE), permit };
+  }
+
+  #readDisk(id: string): Omit<DiskEvidence, "resync"> {
+    const { disputed } = this;
+    const isDisputed = disputed !== undefined && (disputed.length === 0 || disputed.some(({ disk }) => disk === id));
+    return { isDisputed, isStandbyLegacy: this.#parts.provenance.isStandbyLegacy };
+  }
+
+  #readResync(id: string, isRecorded: boolean, isRequested: boolean): ResyncEvidence {
+    const { attached, side } = this.#parts;
+    const positions = attached.primaryDisks?.changes.positions ?? [];
+    return {
+      isRequested,
+      primary: { isRecorded, positions, syncedVersion: side.generation?.syncedVersion ?? 0 },
+      standby: this.#standby && { ...this.#standby, disk: this.#standby.disks.find((disk) => disk.id === id) },
+    };
+  }
+
+  #listDisks(): readonly { readonly id: string; readonly index: number; readonly changes: DiskChangeRecord }[] {
+    const disks = this.#parts.attached.primaryDisks;
+    return disks?.sizes.map(({ id }, index) => ({ id, index, changes: disks.changes })) ?? [];
+  }
+
+  /** Stores the dispute, or its end, on both replicas. */
+  #publish(ranges: readonly DisputedRange[] | undefined): void {
+    const { side, links } = this.#parts;
+    const [session, link] = [sessionOf(side), linkOf(side) ?? ""];
+    this.#store(ranges);
+    if (session !== undefined && this.#isSupportedOn(link)) {
+      links.send(link, { tag: "disksDisputed", session, ranges });
+    }
+  }
+
+  #store(ranges: readonly DisputedRange[] | undefined): void {
+    const { volumes, log } = this.#parts;
+    this.#reported = undefined;
+    if (ranges !== undefined) {
+      log.error({ ranges }, describeDispute(ranges));
+      volumes.updateProvenance({ proof: "Disputed", disputed: ranges });
+    } else if (volumes.provenance.proof === "Disputed") {
+      log.info({}, "the dispute between the replicas' disks has ended");
+      volumes.updateProvenance({ proof: "Recorded", disputed: undefined });
+    }
+  }
+
+  #isSupportedOn(link: string): boolean {
+    return (this.#parts.links.connection(link)?.revision ?? 0) >= DISPUTE_REVISION;
+  }
+}
