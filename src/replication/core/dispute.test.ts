@@ -44,3 +44,9 @@ test("the description names the disks and places", () => {
   );
   expect(describeDispute([])).toContain("the replicas differ, and");
 });
+
+test("ranges on different disks are never joined, and the description stays short", () => {
+  const ranges = Array.from({ length: 66 }, (_, index) => at(0, 512, `disk${index}`));
+  expect(mergeRanges(ranges)).toEqual(ranges);
+  expect(describeDispute(ranges).match(/of disk/g)).toHaveLength(4);
+});

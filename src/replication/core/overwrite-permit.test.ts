@@ -1,6 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import {
   ANY_PLACE,
+  aStandbyEvidence,
   mayResync,
   permitOverwrite,
   type ResyncEvidence,
@@ -125,4 +126,14 @@ test("a verification repairs only a trimmed place, or a standby of 0.3.0", () =>
   expect(permitOverwrite(evidence, ANY_PLACE)).toBeUndefined();
   expect(permitOverwrite(evidence, recorded)).toBe("Recorded");
   expect(permitOverwrite({ ...evidence, isStandbyLegacy: true }, ANY_PLACE)).toBe("LegacyStandby");
+});
+
+test("a place about which nothing is known is neither recorded nor disputed", () => {
+  expect(ANY_PLACE).toEqual({ isRecorded: false, isDisputed: false });
+});
+
+test("a standby's evidence is parsed whole", () => {
+  const disk = { id: "data", hasCopy: true, isRecorded: false, doubt: null, touchesDispute: false };
+  const evidence = { isConsistent: true, syncedVersion: 4, positions: [position(9, false)], disks: [disk] };
+  expect(aStandbyEvidence(evidence, "evidence")).toEqual(evidence);
 });

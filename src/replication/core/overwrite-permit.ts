@@ -108,7 +108,7 @@ const hasNoCopy = ({ standby }: ResyncEvidence): boolean =>
   standby !== undefined && (standby.disk === undefined || (!standby.disk.hasCopy && standby.disk.doubt !== null));
 
 function findUnrecordedEvent(resync: ResyncEvidence): OverwriteProof | undefined {
-  const doubt = resync.standby?.disk?.doubt;
+  const { doubt } = resync.standby?.disk ?? {};
   return doubt === "Modified" || doubt === "Replaced" || doubt === "Distrusted"
     ? "StandbyAltered"
     : findRecordGap(resync);
@@ -151,5 +151,6 @@ export function mayResync(disk: DiskEvidence & { readonly resync: ResyncEvidence
   const { resync } = disk;
   const gap = findRecordGap(resync);
   const isKnown = gap === undefined || gap === "EarlierRelease";
-  return isKnown && !touchesDispute && resync.standby?.disk?.touchesDispute !== true;
+  const { touchesDispute: hasStandbyTouched = false } = resync.standby?.disk ?? {};
+  return isKnown && !touchesDispute && !hasStandbyTouched;
 }

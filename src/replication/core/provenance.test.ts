@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { decideVerificationNeed, isLegacyStandby, deriveProvenance } from "./provenance.ts";
+import { aProvenance, decideVerificationNeed, isLegacyStandby, deriveProvenance } from "./provenance.ts";
 
 test.each([
   ["Compared", "Compared", "none", false],
@@ -34,4 +34,15 @@ test.each([
 test("a record of 0.3.0 proves only the replica's last role", () => {
   const proofOf = (isOwner: boolean) => deriveProvenance({ serial: 9, generation: { isOwner } }, "boot").proof;
   expect([proofOf(true), proofOf(false)]).toEqual(["LegacyPrimary", "LegacyStandby"]);
+});
+
+test("volumes without a record are not Compared, and a record without a generation was no primary's", () => {
+  expect(deriveProvenance(undefined, "boot")).toEqual({ proof: "Recorded", boot: "boot", sharedSerial: 0 });
+  expect(deriveProvenance({ serial: 9 }, "boot").proof).toBe("LegacyStandby");
+});
+
+test("a stored provenance is read with its dispute and the peer's serial", () => {
+  const disputed = [{ disk: "data", offset: 65_536, bytes: 512 }];
+  const stored = { proof: "Disputed", disputed, boot: "boot", sharedSerial: 5, primary: { lineage: "a", serial: 3 } };
+  expect(aProvenance({ ...stored, ofLaterRelease: true }, "provenance")).toEqual(stored);
 });
