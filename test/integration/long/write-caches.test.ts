@@ -21,7 +21,7 @@ test(
       runMigrationScenario(async (scenario) => {
         const { lab, guest } = scenario.cluster;
         await turnCachesOff({ lab, guest });
-        guest.specs.b.disks.slice(1).forEach(({ path }) => truncateSync(path, statSync(path).size - 2 ** 20));
+        guest.specs.b.disks.slice(2).forEach(({ path }) => truncateSync(path, statSync(path).size - 2 ** 20));
         const readEnd = "dd if=/dev/sdb of=/dev/null skip=$(($(cat /sys/block/sdb/size) - 1)) iflag=direct";
         const loop = `while :; do ${readEnd} || touch /tmp/failed; done >/dev/null 2>&1 </dev/null & echo done`;
         await queryGuest(lab, guest, loop, waitTimeoutMs);
