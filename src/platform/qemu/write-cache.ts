@@ -31,6 +31,11 @@ export type CacheEvidence = {
 
 /** With `virtio`, the shim applies the disk's loaded configuration. `unknown` is applied as `off`. */
 type CacheSetting = "on" | "off" | "virtio" | "unknown";
+type DiskResult = {
+  readonly qdev: string;
+  readonly setting: CacheSetting;
+  readonly outcome: "unchanged" | "set" | "leftOn";
+};
 
 /** The state of a SATA disk has a u32 that is 1, and then the 512 bytes of its response to IDENTIFY DEVICE. */
 const IDENTIFY = { start: Buffer.from([0, 0, 0, 1, 0x40, 0]), serialAt: 24, cacheAt: 4 + 2 * 85, cacheBit: 0x20 };
@@ -75,15 +80,17 @@ export async function restoreWriteCaches(
       return { qdev, setting, outcome: await applySetting(qmp, qdev, setting, alreadyOff.includes(qdev)) };
     }),
   );
-  for (const { qdev, setting, outcome } of results) {
-    if (outcome === "set" && setting === "unknown") {
-      log?.warn({ disk: qdev }, ASSUMED_OFF);
-    } else if (outcome === "leftOn" && setting !== "off" && listed === undefined) {
-      log?.warn({ disk: qdev }, UNVERIFIED);
-    }
-  }
+  results.forEach((result) => warnOfMissingEvidence(result, listed !== undefined, log));
   const lost = results.filter(({ setting, outcome }) => setting === "off" && outcome === "leftOn");
   return lost.length === 0 ? undefined : writeCacheOn(lost.map(({ qdev }) => qdev));
+}
+
+function warnOfMissingEvidence({ qdev, setting, outcome }: DiskResult, hasList: boolean, log: Log | undefined): void {
+  if (outcome === "set" && setting === "unknown") {
+    log?.warn({ disk: qdev }, ASSUMED_OFF);
+  } else if (outcome === "leftOn" && setting !== "off" && !hasList) {
+    log?.warn({ disk: qdev }, UNVERIFIED);
+  }
 }
 
 async function chooseSetting(
@@ -128,7 +135,7 @@ async function applySetting(
   qdev: string,
   setting: CacheSetting,
   isOff: boolean,
-): Promise<"unchanged" | "set" | "leftOn"> {
+): Promise<DiskResult["outcome"]> {
   const wanted = setting === "unknown" ? "off" : setting;
   if (wanted === (isOff ? "off" : "on")) {
     return "unchanged";
