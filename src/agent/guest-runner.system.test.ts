@@ -3,7 +3,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
+import { nodeRecordPathOf, volumeSetOf } from "../replication/engine/volumes/record-reader.ts";
 import { fileURLToPath } from "node:url";
 import { type ReceivedMessage, until } from "../../test/fixtures/replication/agent-host.ts";
 import { buildReport } from "../../test/fixtures/replication/engine-report.ts";
@@ -59,6 +60,18 @@ test("no engine starts while it is unknown whether the guest runs: it would have
   await started;
   expect(runner.readStatus().enginePid).not.toBeNull();
   await runner.stop(1_000);
+});
+
+test("without an engine, the status shows whether this node has a record of the replica", () => {
+  const runner = createRunner({});
+  expect(runner.readStatus().hasReplicaRecord).toBe(false);
+  const path = nodeRecordPathOf(
+    { guest: "web", node: "host-a", stateDirectory: directory },
+    volumeSetOf(buildAssignment()),
+  );
+  mkdirSync(dirname(path));
+  writeFileSync(path, "");
+  expect(runner.readStatus().hasReplicaRecord).toBe(true);
 });
 
 const pathOf = (file: string): string => join(directory, "web", file);

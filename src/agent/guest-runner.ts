@@ -7,7 +7,9 @@
  *   started with, however the assignment has changed since. A QEMU that is started later gets those of its engine.
  * - No engine is given a QEMU while a failback is still copying its disks.
  */
+import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { nodeRecordPathOf, volumeSetOf } from "../replication/engine/volumes/record-reader.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import { hasShareChanged } from "./core/link-shares.ts";
 import type { PeerRoleReport } from "./core/rejoin.ts";
@@ -389,10 +391,16 @@ export class GuestRunner {
       wantedShape: this.#supply.awaitedShape ?? null,
       trouble: this.#gate.refusal ?? this.#supervisor.lastError ?? null,
       report: this.#supervisor.report ?? null,
+      hasReplicaRecord: this.#supervisor.report === undefined ? this.#hasReplicaRecord() : undefined,
       migration: this.#migration.readReport(this.#assignment.migration),
       trial: this.#trial.result,
       livenessFailure: this.#liveness.failure,
     };
+  }
+
+  #hasReplicaRecord(): boolean {
+    const { node, stateDirectory } = this.#options.settings;
+    return existsSync(nodeRecordPathOf({ guest: this.#guest, node, stateDirectory }, volumeSetOf(this.#assignment)));
   }
 
   get #guest(): string {

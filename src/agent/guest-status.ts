@@ -34,6 +34,8 @@ export type GuestStatus = {
   readonly trouble: string | null;
   /** Null while no engine runs, rather than stale. */
   readonly report: EngineReport | null;
+  /** Whether this node has stored a record of the replica's volumes. Only set while no engine reports. */
+  readonly hasReplicaRecord?: boolean | undefined;
   /** Set while the quorum is a pair store that responds. The agent adds it. */
   readonly pairStore?: PairSurvival | undefined;
   /** Set while the assignment requests a migration. */

@@ -35,6 +35,19 @@ test("term and primary that were known stay known while a new engine has not rea
   });
 });
 
+test.each([
+  ["Consistent", true, "Consistent"],
+  ["Consistent", false, undefined],
+  ["Empty", false, "Empty"],
+] as const)(
+  "without an engine, %s on a node that has its record (%s) is repeated as %s",
+  (state, hasRecord, repeated) => {
+    const before = plan({ report: buildReport({ content: { state, volumes: [] } }) });
+    const side = plan({ report: null, supervision: "ended", hasReplicaRecord: hasRecord }, before);
+    expect(side.content?.state).toBe(repeated);
+  },
+);
+
 test("the engines' protocol version is reported, and a change is written at once", () => {
   const side = plan();
   expect(side.protocol).toBe(PROTOCOL_VERSION);

@@ -31,6 +31,8 @@ export type SideView = {
   readonly links: readonly string[];
   /** Null while no engine reports. */
   readonly report: EngineReport | null;
+  /** Whether this node has stored a record of the replica's volumes. Only set while no engine reports. */
+  readonly hasReplicaRecord?: boolean | undefined;
   /** The fault that changed last comes first. */
   readonly faults: readonly FaultRecord[];
   readonly hardwareFaults?: readonly HardwareFault[] | undefined;
@@ -161,9 +163,16 @@ function planOverride(
   return omitUndefined({ override, isRetired: report?.isRetired, conflict: report?.conflict?.slice(0, TEXT_MAX) });
 }
 
-/** The volumes of a stopped VM keep the content that its last engine reported. */
-function planContent({ report }: SideView, before: SideStatus | undefined): Pick<SideStatus, "content"> {
-  return omitUndefined({ content: report === null ? before?.content : report.content });
+/**
+ * The volumes of a stopped VM keep the content that its last engine reported. A new or reinstalled server finds the report of its
+ * predecessor, so Consistent is repeated only by a node that has the replica's record.
+ */
+function planContent(
+  { report, hasReplicaRecord }: SideView,
+  before: SideStatus | undefined,
+): Pick<SideStatus, "content"> {
+  const repeated = hasReplicaRecord === true || before?.content?.state !== "Consistent" ? before?.content : undefined;
+  return omitUndefined({ content: report === null ? repeated : report.content });
 }
 
 /** The last result is kept while no engine reports. */
