@@ -49,7 +49,7 @@ import { allowMasquerade } from "./pod-network.ts";
 import { connectionsStatus } from "./connection-survival.ts";
 import { cpuStatus } from "./cpu-status.ts";
 import { hardwareSpec, hardwareStatus } from "./hardware-spec.ts";
-import { convertsTo } from "./unprotect-options.ts";
+import { claimHandover, convertsTo } from "./unprotect-options.ts";
 import { stall } from "./stall.ts";
 import { switchoverFailure } from "./switchover-failure.ts";
 
@@ -361,6 +361,7 @@ const status = struct({
     .optional()
     .describe("True once the operator has begun to delete the VM's objects, its GuestPair among them."),
   convertsTo: convertsTo.optional(),
+  claimHandover: claimHandover.optional(),
   history: atomicList(historyEntry, { max: HISTORY_LENGTH_MAX })
     .optional()
     .describe("The history of the VM's nodes and protection state, the latest change first."),

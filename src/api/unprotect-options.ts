@@ -1,6 +1,6 @@
 /** What the deletion of a ProtectedVM leaves behind. The annotations are persistent, and have no effect before the deletion. */
 import { z } from "zod";
-import { objectName } from "./fields.ts";
+import { atomicList, objectName, shortName, struct, text } from "./fields.ts";
 
 /** On a ProtectedVM with a template: "true" turns the VM into a VirtualMachine with its disks. A running VM is restarted. */
 export const CONVERT_ANNOTATION = "twinrun.dev/keep-vm";
@@ -26,3 +26,16 @@ export const conversionRecord = z.object({
 });
 
 export type ConversionRecord = z.output<typeof conversionRecord>;
+
+export const claimHandover = struct({
+  node: shortName().describe("The node of the new claims. The VM switches over to it if it runs on the other one."),
+  claims: atomicList(
+    struct({
+      from: text(253).describe("The claim that the VirtualMachine names, which lacks all writes since the VM left it."),
+      to: text(253).describe("The claim that it gets instead."),
+    }),
+    { max: 256 },
+  ).describe("One item for each disk."),
+}).describe(
+  "The claims that an adopted VirtualMachine would get if the protection ended now. Present only if the VM has left that VirtualMachine's own.",
+);

@@ -8,6 +8,7 @@
  * A ProtectedVM that cannot be parsed or planned is reported as stalled, and nothing is changed. Its deletion is planned
  * from the reduced object instead, with all checks that protect the VM's data.
  */
+import { formatDeletionProof } from "../cluster/core/objects/deletion-rule.ts";
 import type { ProtectedVm, ProtectedVmStatus } from "../api/protected-vm.ts";
 import type { Action, Observed, Plan, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
 import { planProtectedVm } from "./core/protected-vm.ts";
@@ -270,7 +271,7 @@ const findWebhookOutage = (error: unknown): string | undefined =>
     ? explainWebhookOutage(error.detail.says)
     : undefined;
 
-type Description = { readonly action: string; readonly object?: string };
+type Description = { readonly action: string; readonly object?: string; readonly proof?: string | undefined };
 
 /** Summarizes an action for the log. */
 export function describe(action: Action): Description {
@@ -280,7 +281,11 @@ export function describe(action: Action): Description {
     case "patchObject":
       return { action: "patch", object: `${action.kind} ${formatName(action.name)}` };
     case "deleteObject":
-      return { action: "delete", object: `${action.kind} ${formatName(action.name)} (${action.reason})` };
+      return {
+        action: "delete",
+        object: `${action.kind} ${formatName(action.name)} (${action.reason})`,
+        proof: action.permit && formatDeletionProof(action.permit),
+      };
     case "thawInstance":
       return { action: "thaw", object: `VirtualMachineInstance ${formatName(action.name)}` };
     case "commandInstance":

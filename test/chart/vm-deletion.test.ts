@@ -8,6 +8,9 @@ import { join } from "node:path";
 import { stringify } from "yaml";
 import { ALLOW_DELETE_LABEL } from "../../src/api/unprotect-options.ts";
 import { encodeInvitationSecret } from "../../src/cluster/certificates/invitation-secret.ts";
+import { listVmDisks } from "../../src/cluster/core/guest/vm-disks.ts";
+import { NOTES_ANNOTATION } from "../../src/cluster/core/objects/guest-notes.ts";
+import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts";
 import { type Json, mergeJson, readPath } from "../../src/lib/json-merge.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
@@ -185,6 +188,40 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager", "helm"], impo
       await Promise.all([templated, dataVolume].map(create));
       await waitForDenial(dataVolume);
       expect(await isDenied(await create(edit(claim, { metadata })))).toBe(false);
+    },
+    TIMEOUT_MS,
+  );
+
+  test.each([
+    ["a template", [templated]],
+    ["a VirtualMachine", [adopting, virtualMachine]],
+  ])(
+    "of a claim is denied exactly if it is in the list of the disks of a VM from %s",
+    async (_, [protection = templated, machine]) => {
+      const disks = [
+        { name: "data", claimName: "attached" },
+        { name: "tools", claimName: "cd", cdrom: true },
+        { name: "old", claimName: "detached", state: "Absent" },
+        { name: "leaving", claimName: "leaving", state: "Absent" },
+      ];
+      const protectedVm = edit(protection, { spec: { hardware: { disks } } });
+      const names = ["system", "attached", "cd", "detached", "leaving", "other"];
+      const claims = await Promise.all(names.map((name) => create(edit(claim, { metadata: { name } }))));
+      await Promise.all([protectedVm, ...(machine === undefined ? [] : [machine])].map(create));
+      const hardware = { phase: "RestartRequired", cpus: 1, disks: [{ name: "system" }, { name: "leaving" }] };
+      const patch = { body: { status: { hardware } }, type: "application/merge-patch+json" };
+      expect((await plane.admin.send("PATCH", `${pathOfObject(refOf(protectedVm))}/status`, patch)).status).toBe(200);
+
+      const resize = { applied: { disks: [{ name: "leaving", claimName: "leaving" }] } };
+      const annotations = { [NOTES_ANNOTATION]: JSON.stringify({ first: "node-a", resize }) };
+      const listed = listVmDisks({
+        protectedVm: protectedVm as ProtectedVmView,
+        pair: { metadata: { name: "web", annotations } },
+        findVirtualMachine: () => machine,
+      }).map((disk) => disk.claim);
+      expect(listed.toSorted()).toEqual(["attached", "cd", "leaving", "logs", "system"]);
+      await Promise.all(claims.filter(({ metadata }) => listed.includes(metadata.name)).map(waitForDenial));
+      expect(await Promise.all(claims.map(isDenied))).toEqual(names.map((name) => listed.includes(name)));
     },
     TIMEOUT_MS,
   );

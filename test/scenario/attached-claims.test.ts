@@ -184,6 +184,38 @@ test.each([1, 4, 7, 10, 13])(
   },
 );
 
+describe.each(Object.entries(SOURCES))("a disk of a VM (%s)", (_, source) => {
+  async function attachToOther(request: string): Promise<Json> {
+    const site = await Site.start(source);
+    await site.play(`${ATTACH}; wait 40; apply db select=zone=red; wait 20; twinrun resize db ${request}; wait 40`);
+    const ref = { namespace: "shop", name: "db" };
+    return readObject(site.cluster.get("ProtectedVM", ref), "status", "hardware");
+  }
+
+  test.each(['"attachDisks":{"data":"mine"}', '"cds":{"data":"mine"}', '"attachDisks":{"data":"iso"}'])(
+    "is refused for another VM with %s",
+    async (disk) => {
+      expect(await attachToOther(`{${disk},"restartAt":"NOW"}`)).toMatchObject({
+        phase: "Refused",
+        message: expect.stringContaining("is a disk of VM web; detach it there first"),
+      });
+    },
+  );
+
+  test("can be a CD of both", async () => {
+    expect(await attachToOther('{"cds":{"tools":"iso"},"restartAt":"NOW"}')).toMatchObject({ phase: "Applied" });
+  });
+});
+
+test("the disk of a VirtualMachine that is not protected is refused", async () => {
+  const site = await Site.start(TEMPLATE);
+  await site.play("vm db stopped lan");
+  const claim = present(site.cluster.get("PersistentVolumeClaim", { namespace: "shop", name: "db-disk" }), "its claim");
+  site.cluster.bindTo(claim, "node-a");
+  await site.play('twinrun resize web {"attachDisks":{"data":"db-disk"},"restartAt":"NOW"}; wait 20');
+  expect([site.hardware.message, site.stopsCount]).toEqual([expect.stringContaining("is a disk of VM db"), 0]);
+});
+
 test("a VM that has left its first node gets claims on either of its nodes", async () => {
   for (const [holder, other] of [
     ["node-b", "node-c"],

@@ -59,6 +59,29 @@ describe.each([
     expect([countClaims(scenario), countBoots(scenario)]).toEqual([2, 1]);
   });
 
+  test("does not rely on the result of an earlier check", async () => {
+    const scenario = await stop();
+    await scenario.play('annotate web twinrun.dev/check-volumes {"node":"node-a","at":"2026-11-27"}; wait 20');
+    expect(scenario.cluster.lines.join()).toContain("its disks are being checked");
+    await scenario.play("empty-volume node-a; delete web; wait 60");
+    expect([countClaims(scenario), countBoots(scenario)]).toEqual([2, 1]);
+  });
+
+  test("keeps the other replica if the owner's server was reverted to an earlier stop", async () => {
+    const scenario = await stop();
+    const { generation } = scenario.agents.replicaOf(scenario.cluster.listPairs()[0]?.spec.guest ?? "", "node-a");
+    Object.assign(generation ?? {}, { syncedVersion: 1 });
+    await scenario.play("wait 2; delete web; wait 60");
+    expect([countClaims(scenario), countBoots(scenario)]).toEqual([2, 1]);
+  });
+
+  test("waits for a start if the owner's agent cannot check its disks", async () => {
+    const scenario = await stop();
+    await scenario.play("engines earlier; wait 5; empty-volume node-a; delete web; wait 60");
+    expect(scenario.readCondition("Ready")?.["message"]).toContain("not proven to have the VM's data: run kubectl");
+    expect([countClaims(scenario), countBoots(scenario)]).toEqual([2, 1]);
+  });
+
   test("can skip a check whose pod does not start", async () => {
     const scenario = await stop();
     await scenario.play("fail-starts no image; delete web; wait 20");

@@ -1,8 +1,10 @@
 /** Either replica moves to another node or storage class without a restart, and the end of the protection keeps the current disks. */
 import { describe, expect, test } from "@jest/globals";
 import { claimNameOf } from "../../src/cluster/core/guest/guest-source.ts";
+import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
-import { type Json, readObjects, readText } from "../../src/lib/json-merge.ts";
+import { type Json, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
+import { buildUnprotectConfirmation, decideUnprotectStep } from "../../src/ui/core/confirmations.ts";
 import type { Setup } from "./random/cases.ts";
 import { World } from "./random/world.ts";
 
@@ -84,6 +86,21 @@ test.each([
   expect(readPlacement(world)).toMatchObject({ status: "False", message: expect.stringContaining("excludes node-a") });
   await move(world, "wait 0");
   expect(listNodes(world)).toEqual(["node-b", "node-c"]);
+});
+
+test("unprotect names the claims that a moved VM gets, and warns of the old manifest", async () => {
+  const world = await start({ source: "adopted" });
+  const explain = (): string => buildUnprotectConfirmation(world.vm as ProtectedVmView).explains.join("\n");
+  expect(explain()).not.toContain("manifest");
+  await move(world, place("node-c", "node-b"));
+  const [before, prompt] = [structuredClone(world.vm) as ProtectedVmView, explain()];
+  await world.play("delete db; wait 60");
+  const [claim = ""] = listClaimNames(readObject(listKind(world, "VirtualMachine")[0], "spec", "template", "spec"));
+  const node = readText(listKind(world, "VirtualMachineInstance")[0], "status", "nodeName") ?? "";
+  expect(prompt).toContain(`claim ${claim} instead of db-disk`);
+  expect(prompt).toContain(`switches over to ${node}`);
+  expect(prompt).toContain("Applying the old one would boot STALE disks");
+  expect(decideUnprotectStep(undefined, before).message).toContain("has new claims instead of the stale db-disk");
 });
 
 test("one edit replaces both nodes and the class", async () => {

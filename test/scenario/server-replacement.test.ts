@@ -1,6 +1,7 @@
 /** `replace-server` with the operator: what it refuses, and that VMs are protected again on a server of the same name. */
 import { describe, expect, test } from "@jest/globals";
 import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
+import { readObject, readObjects } from "../../src/lib/json-merge.ts";
 import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
 import { offerReplacement, type ReplacementOffer } from "../../src/ui/core/server-plan.ts";
 import { decideReplacementStep, type ReplacementStep } from "../../src/ui/core/server-replacement.ts";
@@ -189,6 +190,14 @@ describe.each([
     expect(JSON.stringify(listVms())).not.toContain("check-volumes");
   });
 
+  test("keeps it if the other server was reverted to an earlier stop", async () => {
+    await stop();
+    const { generation } = scenario.agents.replicaOf(listVms()[0]?.status?.guest ?? "", other);
+    Object.assign(generation ?? {}, { syncedVersion: 1 });
+    await run("wait 2");
+    await expectRefusal(`shop/db is not known to have a current copy without ${node}`);
+  });
+
   test("keeps its copy while the other one cannot be checked", async () => {
     await stop();
     await run("fail-starts no image");
@@ -225,7 +234,7 @@ test("a claim that waits for a restart has no copy either", async () => {
   await begin();
   addClaim("archive", "node-a");
   await run(attach("web"));
-  expect(readRefusal("node-a")).toContain("resize web -n shop --remove-disk data");
+  expect(readRefusal("node-a")).toContain("take disk data out again (kubectl twinrun resize web -n shop");
 });
 
 test("a claim that is attached to a template's VM is replaced like its other disks", async () => {
@@ -237,4 +246,42 @@ test("a claim that is attached to a template's VM is replaced like its other dis
   expect(await replace("node-a")).toMatch(/^Claim shop\/archive .* is deleted, and created again empty/m);
   expect(listClaimUids()).not.toContain(uid);
   expect(listStates()).toEqual(["Protected", "Protected"]);
+});
+
+test.each(["system", "data"])("a claim that an edit gives a stopped VM as its disk %s has no copy", async (name) => {
+  await begin();
+  addClaim("archive", "node-a");
+  await run("twinrun stop db; wait 15");
+  const ref = { namespace: "shop", name: "db" };
+  const instance = readObject(scenario.cluster.get("VirtualMachine", ref), "spec", "template", "spec");
+  const others = (...path: string[]) => readObjects(instance, ...path).filter((each) => each["name"] !== name);
+  const volumes = [...others("volumes"), { name, persistentVolumeClaim: { claimName: "archive" } }];
+  const disks = [...others("domain", "devices", "disks"), { name, disk: { bus: "virtio" } }];
+  scenario.cluster.patch("VirtualMachine", ref, {
+    spec: { template: { spec: { volumes, domain: { devices: { disks } } } } },
+  });
+  await run("wait 10");
+  expect(readRefusal("node-a")).toContain("claim archive, which is attached to shop/db, has no copy");
+});
+
+test("a claim that one VM has retired and another is about to get has no copy", async () => {
+  await begin();
+  addClaim("archive", "node-a");
+  await run(attach("db", `,"restartAt":"${scenario.cluster.iso()}"`));
+  await run('twinrun resize db {"removeDisks":["data"],"restartAt":"NOW"}; wait 50');
+  await run(`${attach("web")}; power node-a off; wait 15`);
+  expect(readRefusal("node-a")).toContain("claim archive, which is attached to shop/web, has no copy");
+});
+
+test("a server that is cut off from the API server is not removed while it replicates", async () => {
+  await begin();
+  await run("annotate db twinrun.dev/switchover-to node-b; annotate web twinrun.dev/switchover-to node-b; wait 20");
+  const facts = readFacts("node-a");
+  const notReady = { status: { conditions: [{ type: "Ready", status: "Unknown" }] } };
+  const nodes = facts.nodes.map((node) => (node.metadata.name === "node-a" ? { ...node, ...notReady } : node));
+  expect(decideReplacementStep({ ...facts, nodes }, readOffer("node-a").basis, "admin")).toEqual({
+    tag: "waiting",
+    message: expect.stringContaining("node-a is not Ready, but its replicas are in sync"),
+    actions: [],
+  });
 });

@@ -64,13 +64,18 @@ spec:
         'Terminating'
     - name: spec
       expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
+    - name: isAttached
+      expression: variables.vm.spec.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') ==
+        variables.target.name && (each.?state.orValue('') != 'Absent' ||
+        variables.vm.?status.?hardware.?disks.orValue([]).exists(disk, disk.name == each.name)))
     - name: risksData
       expression: request.resource.resource == 'namespaces' || !has(variables.target.ownerReferences) &&
         !variables.target.?labels[?'twinrun.dev/guest'].hasValue() &&
         !variables.spec.?dataVolumeTemplates.orValue([]).exists(each, each.metadata.name ==
-        variables.target.name) && variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
+        variables.target.name) && (variables.isAttached ||
+        variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
         each.?persistentVolumeClaim.?claimName.orValue(each.?dataVolume.?name.orValue('')) ==
-        variables.target.name)
+        variables.target.name))
   validations:
     - expression: "!variables.isProtected || variables.hasConsent || !variables.risksData"
       messageExpression: "'VM ' + string(variables.vm.metadata.name) + ' is protected, and this deletion could lead
@@ -144,13 +149,18 @@ spec:
         'Terminating'
     - name: spec
       expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
+    - name: isAttached
+      expression: variables.vm.spec.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') ==
+        variables.target.name && (each.?state.orValue('') != 'Absent' ||
+        variables.vm.?status.?hardware.?disks.orValue([]).exists(disk, disk.name == each.name)))
     - name: risksData
       expression: request.resource.resource == 'namespaces' || !has(variables.target.ownerReferences) &&
         !variables.target.?labels[?'twinrun.dev/guest'].hasValue() &&
         !variables.spec.?dataVolumeTemplates.orValue([]).exists(each, each.metadata.name ==
-        variables.target.name) && variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
+        variables.target.name) && (variables.isAttached ||
+        variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
         each.?persistentVolumeClaim.?claimName.orValue(each.?dataVolume.?name.orValue('')) ==
-        variables.target.name)
+        variables.target.name))
   validations:
     - expression: "!variables.isProtected || variables.hasConsent || !variables.risksData"
       messageExpression: "'VM ' + string(variables.vm.metadata.name) + ' is protected, and this deletion could lead

@@ -33,7 +33,7 @@ import {
   patchAnyVersion,
   planVmRestore,
 } from "../../cluster/core/sides/adoption.ts";
-import { planObjectCleanup } from "../../cluster/core/sides/object-cleanup.ts";
+import { planUnusedCleanup } from "../../cluster/core/sides/object-cleanup.ts";
 import { planUnstartedTeardown } from "../../cluster/core/sides/rebound-volume.ts";
 import { readRunStrategy, restartsAutomatically } from "../../cluster/core/guest/run-strategy.ts";
 import { readObject } from "../../lib/json-merge.ts";
@@ -187,7 +187,7 @@ function planTeardown(
 
 function planRelease(context: GuestContext, virtualMachine: VirtualMachine): readonly Action[] {
   const { observed, identity } = context;
-  const cleanup = planObjectCleanup(observed, "the VM did not start under protection")?.actions ?? [];
+  const cleanup = planUnusedCleanup(observed, "the VM did not start under protection")?.actions ?? [];
   if (virtualMachine.metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined) {
     return cleanup;
   }

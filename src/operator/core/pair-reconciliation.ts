@@ -457,11 +457,12 @@ function planRecreation(
 
 /** Removes objects of sides that the pair does not have any more. Volumes are removed last, when both sides are in sync. */
 function planGarbageCollection(
-  { observed, source, identity }: GuestContext,
+  context: GuestContext,
   view: PairView,
   desired: DesiredPair,
   { move: { successor }, trial }: Pick<Moves, "move" | "trial">,
 ): readonly Action[] {
+  const { observed, source, identity } = context;
   if (findUnlistedPrimary(observed, view) !== undefined) {
     return [];
   }
@@ -481,7 +482,7 @@ function planGarbageCollection(
     ...instances
       .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
       .map((vmi) => deleteInstance(vmi, isTrial(vmi) ? TRIAL_OVER : "its node has no replica of the VM any more")),
-    ...(isComplete ? planVolumeGarbage(observed, view, successors) : []),
+    ...(isComplete ? planVolumeGarbage(context, view, successors) : []),
   ];
 }
 

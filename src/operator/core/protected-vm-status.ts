@@ -37,6 +37,7 @@ import { encodeStall } from "../../cluster/core/guest/recorded-state.ts";
 import { explainStaleReport } from "../../cluster/core/guest/stale-report.ts";
 import type { Findings } from "./plan-findings.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
+import { describeHandover } from "../../cluster/core/sides/claim-handover.ts";
 import { nameConvertedVm } from "../../cluster/core/sides/converted-vm.ts";
 import { omitUndefined } from "../../lib/omit-undefined.ts";
 import { listResizeEvents } from "../../cluster/core/resize/resize-plan.ts";
@@ -140,11 +141,12 @@ const findOriginNode = ({ notes }: PairView): string => notes.origin ?? "";
 const encodeRecordedState = (
   observed: Observed,
   { stalled, deleting, view }: Findings,
-): Pick<ProtectedVmStatus, "stall" | "deleting" | "convertsTo"> =>
+): Pick<ProtectedVmStatus, "stall" | "deleting" | "convertsTo" | "claimHandover"> =>
   omitUndefined({
     stall: encodeStall(stalled),
     deleting: deleting !== undefined || undefined,
     convertsTo: nameConvertedVm(observed, view),
+    claimHandover: view && describeHandover(observed, view),
   });
 
 /** A refusal does not hide a stall that puts data at risk. An operator of 0.2.0 also reads those from the condition. */

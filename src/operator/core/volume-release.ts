@@ -134,7 +134,9 @@ function advance(observed: Observed, view: PairView | undefined, retired: readon
   const actions = remaining
     .flatMap(({ namespace, claim }) => findStoredVolume(observed, { namespace, name: claim }) ?? [])
     .filter(({ isManaged }) => isManaged && blocker === undefined)
-    .flatMap((volume) => planVolumeDeletion(volume, "a user has released it"));
+    .flatMap((volume) =>
+      planVolumeDeletion(volume, { isGivenUp: release.uids.includes(volume.uid) }, "a user has released it"),
+    );
   const message = blocker === undefined ? `releasing ${formatClaims(remaining)}` : `waiting for ${blocker}`;
   return { release: { ...release, message }, actions };
 }

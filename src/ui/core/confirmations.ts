@@ -1,6 +1,7 @@
 /**
  * User actions on a protected VM: preconditions, confirmation prompts and request patches. Shared by the CLI and the console.
  */
+import type { ProtectedVmStatus } from "../../api/protected-vm.ts";
 import { FULL_RESYNC_ANNOTATION, DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { formatReleasedRestart, formatUnprotectCommand } from "../../api/remedies.ts";
@@ -218,14 +219,27 @@ const RESTART_EFFECT = "It is shut down and booted again, so its clients lose th
 function explainRelease(vm: ProtectedVmView): readonly string[] {
   const subject = `VirtualMachine ${virtualMachineNameOf(vm) ?? vm.metadata.name}`;
   const deleted = "Its copy on the other node is deleted, with the volumes that were created for it.";
+  const handover = vm.status?.claimHandover;
+  const settings = `gets its original settings back${handover === undefined ? "" : ", but has new claims"}`;
+  const move = `If it runs on its other replica, it first switches over to ${handover?.node ?? "the node of its own claims"}.`;
+  const claims =
+    handover === undefined ? [] : [`The VM has moved, so it gets ${formatHandover(handover)}.`, OLD_MANIFEST];
   return willRestart(vm)
-    ? [`${subject} gets its original settings back.`, deleted, ...(mayBeRunning(vm) ? [RESTART_EFFECT] : [])]
+    ? [`${subject} ${settings}.`, ...claims, deleted, ...(mayBeRunning(vm) ? [RESTART_EFFECT] : [])]
     : [
-        `${subject} keeps running where it is, unprotected, and gets its original settings back.`,
+        `${subject} ${mayBeRunning(vm) ? "keeps running" : "stays stopped"}, unprotected, and ${settings}.`,
+        ...(mayBeRunning(vm) ? [move] : []),
+        ...claims,
         deleted,
         "Protecting it again requires a restart of the VM. Until that restart it cannot be live-migrated.",
       ];
 }
+
+const OLD_MANIFEST =
+  "Name the new claims in your manifest. Applying the old one would boot STALE disks, without the writes since the move.";
+
+const formatHandover = ({ claims }: NonNullable<ProtectedVmStatus["claimHandover"]>): string =>
+  claims.map(({ from, to }) => `claim ${to} instead of ${from}`).join(", ");
 
 const explainConversion = (vm: ProtectedVmView): readonly string[] => [
   `VM ${vm.metadata.name} becomes an ordinary VirtualMachine, with the disks of one replica. The other replica is deleted.`,
@@ -250,7 +264,13 @@ const describeTemplateEnd = (vm: ProtectedVmView): string =>
 function describeReleased(vm: ProtectedVmView): string {
   const { name, namespace = "default" } = vm.metadata;
   const vmName = virtualMachineNameOf(vm) ?? name;
-  const returned = `VirtualMachine ${vmName} has its original spec again`;
+  // The VM may have moved again since, so the new claims are not named.
+  const former = vm.status?.claimHandover?.claims.map(({ from }) => from).join(", ");
+  const returned =
+    former === undefined
+      ? `VirtualMachine ${vmName} has its original spec again`
+      : `VirtualMachine ${vmName} has new claims instead of the stale ${former}. Copy its volumes into your manifest before ` +
+        `you apply that again (kubectl get vm ${vmName} -n ${namespace} -o yaml)`;
   return vm.status?.term === undefined || willRestart(vm)
     ? returned
     : `${returned}. If it is running, it needs a restart to apply that spec and to be live-migrated: ${formatReleasedRestart({ name: vmName, namespace })}`;

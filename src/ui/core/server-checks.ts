@@ -58,7 +58,7 @@ export function viewOldServer(facts: ServerFacts, nodeUid?: string): OldServer {
   if (node !== undefined && node.metadata.uid !== oldUid) {
     return { node: undefined, hasSuccessor: true, isUp: false, vms: [], removable: [], foreign: [], pending };
   }
-  const local = listServerVolumes(facts, name, node).filter(
+  const local = listServerVolumes(facts, name, facts.nodes).filter(
     ({ volume }) => !pending.some((each) => each.volume === volume),
   );
   const removable = local.filter(({ use }) => use !== "foreign");
@@ -195,7 +195,7 @@ function findDiskBlocker(facts: ServerFacts, { removable }: OldServer, vm: Prote
   return (
     disk &&
     `claim ${disk.claim}, which is attached to ${formatObjectName(vm)}, has no copy outside ${facts.name}: start or restart the ` +
-      `VM, and wait until it is protected; or detach it (kubectl twinrun resize ${formatVmArguments(vm)} --remove-disk ${disk.name})`
+      `VM, and wait until it is protected; or take disk ${disk.name} out again (kubectl twinrun resize ${formatVmArguments(vm)} with --cancel or --remove-disk)`
   );
 }
 

@@ -5,6 +5,7 @@ import {
   type VolumeCheckRequest,
 } from "../../api/volume-check-request.ts";
 import { isCopyInUse, listProvenCopies } from "../../cluster/core/guest/only-copies.ts";
+import { isBehindPeer, isContested } from "../../cluster/core/guest/replica-conflict.ts";
 import { isIntactClaim, type Pod } from "../../cluster/core/objects/cluster-objects.ts";
 import { decideDeletion, type DeletionVerdict, type Survivor } from "../../cluster/core/objects/deletion-rule.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
@@ -25,25 +26,30 @@ export type EvidenceFacts = VolumeFacts & {
 /** Long enough for the checks of all VMs, and for a command that is repeated by hand. */
 const CHECK_AGE_MAX_MS = 900_000;
 
-export const findOtherNode = (facts: EvidenceFacts, vm: ProtectedVmView): string | undefined =>
-  listNodesOf(findPairOf(facts, vm)).find((node) => node !== facts.name);
+/** The node of the replica that stays. If the server has only former volumes of the VM, that is the owner's. */
+export function findOtherNode(facts: EvidenceFacts, vm: ProtectedVmView): string | undefined {
+  const pair = findPairOf(facts, vm);
+  const others = listNodesOf(pair).filter((node) => node !== facts.name);
+  return others.find((node) => node === (pair && parseNotes(pair))?.owner?.node) ?? others[0];
+}
 
 function readSurvivor(facts: EvidenceFacts, vm: ProtectedVmView): Survivor | undefined {
-  const pair = findPairOf(facts, vm);
-  const proven = pair && listProvenCopies(pair, facts, facts.nowMs).find((node) => node !== facts.name);
-  if (pair === undefined || proven === undefined) {
+  const [pair, node] = [findPairOf(facts, vm), findOtherNode(facts, vm)];
+  if (pair === undefined || node === undefined) {
     return undefined;
   }
-  const writtenUids = parseNotes(pair)?.claims?.[proven];
-  const disks = listDisksOf(facts, vm).filter(({ isWritable, stage }) => isWritable && stage === "used");
+  const writtenUids = parseNotes(pair)?.claims?.[node];
+  // The pair has only the writable disks, and none of an edit that waits for a restart.
+  const disks = listDisksOf(facts, vm).filter(({ name, isNew }) => !isNew && pair.spec?.disks?.includes(name) === true);
+  const isInUse = isCopyInUse(pair, facts.nowMs);
+  const isInDoubt = isContested(pair) || (!isInUse && isBehindPeer(pair, node));
   return {
-    node: proven,
-    hadLastWrites: true,
-    isInUse: isCopyInUse(pair, facts.nowMs),
+    hadLastWrites: listProvenCopies(pair, facts, facts.nowMs).includes(node) && !isInDoubt,
+    isInUse,
     disks: [...disks.map(({ name }) => name), ...(writtenUids?.[STATE_VOLUME] === undefined ? [] : [STATE_VOLUME])],
     writtenUids,
     intactUids: facts.claims.filter(isIntactClaim).flatMap(({ metadata }) => metadata.uid ?? []),
-    inspection: readInspection(facts, pair, proven),
+    inspection: readInspection(facts, pair, node),
   };
 }
 
@@ -78,13 +84,17 @@ export const decideReplicaDeletion = (facts: EvidenceFacts, vm: ProtectedVmView)
 /** `confirmedUids`: the retired volumes whose loss the user has accepted. */
 export function decideVolumeDeletion(
   facts: EvidenceFacts,
-  { vm, use, disk, retired }: ServerVolume,
+  { vm, use, claim, disk, retired }: ServerVolume,
   confirmedUids: readonly string[],
 ): DeletionVerdict {
   const needsConsent = retired !== undefined && retired.reason !== "Replaced";
+  const pair = vm && findPairOf(facts, vm);
+  const writtenUids = pair && parseNotes(pair)?.claims?.[facts.name];
   return decideDeletion({
-    disk: disk?.isWritable === true ? disk.name : undefined,
-    isUnwritten: disk?.stage === "added" && retired === undefined,
+    named:
+      disk?.isWritable === true
+        ? { disk: disk.name, uid: claim?.metadata.uid, writtenUid: writtenUids?.[disk.name] }
+        : undefined,
     isGivenUp: use === "released" || (needsConsent && confirmedUids.includes(retired.uid)),
     survivor: vm === undefined || needsConsent ? undefined : readSurvivor(facts, vm),
   });

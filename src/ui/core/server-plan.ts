@@ -19,7 +19,7 @@ import {
   viewOldServer,
 } from "./server-checks.ts";
 import { decideReplicaDeletion, findOtherNode } from "./server-evidence.ts";
-import { formatObjectName, type ServerVolume } from "./server-volumes.ts";
+import { formatObjectName, isDeletedWithNode, type ServerVolume } from "./server-volumes.ts";
 
 export type ReplacementOffer =
   | { readonly tag: "refused"; readonly message: string }
@@ -95,7 +95,7 @@ function explainServer(facts: ServerFacts, server: OldServer): readonly string[]
   ];
 }
 
-function explainVolumes(facts: ServerFacts, { removable, foreign }: OldServer): readonly string[] {
+function explainVolumes(facts: ServerFacts, { node, removable, foreign }: OldServer): readonly string[] {
   const nameOf = ({ claim, volume }: ServerVolume): string =>
     claim === undefined
       ? `Volume ${volume.metadata.name}`
@@ -108,7 +108,11 @@ function explainVolumes(facts: ServerFacts, { removable, foreign }: OldServer): 
   return [
     ...removable.map(explainRemoval),
     ...foreign.map(
-      (each) => `${nameOf(each)} is not replicated by Twinrun. It is not deleted, and its data does not move.`,
+      (each) =>
+        `${nameOf(each)} is not replicated by Twinrun. ` +
+        (isDeletedWithNode(each, node)
+          ? "TopoLVM DELETES it with the Node, so copy what you need first."
+          : "It is not deleted, and its data does not move."),
     ),
   ];
 }

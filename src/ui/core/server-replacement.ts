@@ -7,7 +7,9 @@
  * also get a new certificate at once.
  */
 import { REVOKED_CONFIG_MAP } from "../../api/revoked-config-map.ts";
+import { ALLOW_DELETE_LABEL } from "../../api/unprotect-options.ts";
 import { CHECK_VOLUMES_ANNOTATION } from "../../api/volume-check-request.ts";
+import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ReplacementBasis } from "../api/console-protocol.ts";
@@ -25,7 +27,13 @@ import {
   viewOldServer,
 } from "./server-checks.ts";
 import { buildCheckRequest, decideVolumeDeletion, findOtherNode, isCheckRequested } from "./server-evidence.ts";
-import { formatObjectName, planClaimRemoval, planVolumeRemoval, type ServerAction } from "./server-volumes.ts";
+import {
+  formatObjectName,
+  isDeletedWithNode,
+  planClaimRemoval,
+  planVolumeRemoval,
+  type ServerAction,
+} from "./server-volumes.ts";
 
 export type ReplacementStep = WaitStep & { readonly actions: readonly ServerAction[] };
 
@@ -85,7 +93,7 @@ function decideRemoval(facts: ServerFacts, server: OldServer, basis: Replacement
   }
   const actions = planRemoval(facts, server, basis, claims);
   if (server.node !== undefined || server.removable.length > 0) {
-    return waiting(`removing ${facts.name}`, actions);
+    return waiting(`removing ${facts.name}${formatNodeWait(server)}`, actions);
   }
   const cleanup = decideCleanup(facts, server);
   return { ...cleanup, actions: [...actions, ...cleanup.actions] };
@@ -109,6 +117,16 @@ function decideEvacuation(facts: ServerFacts, server: OldServer, by: string): Re
   const patch = encodeMaintenanceStart(node, { by, since: new Date(nowMs).toISOString(), reason: "replacement" });
   const done = `began the maintenance of ${name}`;
   return waiting(`evacuating ${name}`, [{ tag: "patch", target: { kind: "node", name }, patch, done }]);
+}
+
+/** The chart's deletion protection also denies TopoLVM the deletion of a VM's CD. */
+function formatNodeWait({ node, foreign }: OldServer): string {
+  const claims = foreign
+    .filter((each) => node !== undefined && isTerminating(node) && isDeletedWithNode(each, node))
+    .flatMap(({ claim }) => (claim === undefined || isTerminating(claim) ? [] : [formatObjectName(claim)]));
+  return claims.length === 0
+    ? ""
+    : `: TopoLVM retains its Node until it can delete ${claims.join(", ")}; to allow that, label each claim ${ALLOW_DELETE_LABEL}=true`;
 }
 
 /** The Node goes last: for as long as it exists, no new server can be mistaken for the old one. */

@@ -11,6 +11,7 @@ import { STATE_CLAIM_LABEL } from "../../cluster/core/objects/persistent-state.t
 import { listRetired } from "../../cluster/core/objects/retired-views.ts";
 import { readStringList } from "../../cluster/core/objects/selectors.ts";
 import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
+import { SELECTED_NODE_ANNOTATION } from "../../cluster/core/pair/volume-affinity.ts";
 import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
 import { readVolumeRemoval, REMOVAL_ANNOTATION, type VolumeRemoval } from "../api/volume-removal.ts";
 
@@ -52,25 +53,53 @@ export const formatObjectName = ({ metadata }: Pick<ClusterObject, "metadata">):
 export const findPairOf = ({ pairs }: Pick<VolumeFacts, "pairs">, vm: ProtectedVmView): GuestPairView | undefined =>
   pairs.find(({ metadata }) => metadata.name === vm.status?.guest);
 
-/** Provisioners name a node under labels of their own. A zone's volume is not local, even if the zone has no other node. */
-function isPinnedTo({ spec }: ClusterObject, names: readonly string[]): boolean {
-  const terms = readObjects(spec, "nodeAffinity", "required", "nodeSelectorTerms");
+/** OpenEBS lets an administrator choose the value of such a label. */
+const isNodeIdLabel = (key: string): boolean => key.endsWith("/nodeid");
+
+const readSelectedNode = (claim: ClusterObject | undefined): string | undefined =>
+  claim?.metadata.annotations?.[SELECTED_NODE_ANNOTATION];
+
+/**
+ * Provisioners name a node under labels of their own. A zone's volume is not local, even if the zone has no other node. Nor is one
+ * that another node matches, as after its disks and its ID were moved there.
+ */
+function isLocalTo(
+  name: string,
+  nodes: readonly Node[],
+  { volume, claim }: Pick<ServerVolume, "volume" | "claim">,
+): boolean {
+  const labels = nodes.find(({ metadata }) => metadata.name === name)?.metadata.labels;
+  const isOwn = (key: string, value: string): boolean =>
+    [name, labels?.["kubernetes.io/hostname"]].includes(value) ||
+    // The claim shows the node of an ID after the Node is deleted.
+    (isNodeIdLabel(key) && (labels === undefined ? readSelectedNode(claim) === name : labels[key] === value));
   const isPin = (requirement: Json): boolean => {
-    const [value = "", ...others] = readStringList(requirement, "values");
-    return requirement["operator"] === "In" && others.length === 0 && names.includes(value);
+    const [key, [value = "", ...others]] = [readText(requirement, "key") ?? "", readStringList(requirement, "values")];
+    const isShared = nodes.some(({ metadata }) => metadata.name !== name && metadata.labels?.[key] === value);
+    return requirement["operator"] === "In" && others.length === 0 && isOwn(key, value) && !isShared;
   };
+  const terms = readObjects(volume.spec, "nodeAffinity", "required", "nodeSelectorTerms");
   return (
     terms.length > 0 &&
     terms.every((term) => [...readObjects(term, "matchExpressions"), ...readObjects(term, "matchFields")].some(isPin))
   );
 }
 
-export function listServerVolumes(facts: VolumeFacts, name: string, node: Node | undefined): readonly ServerVolume[] {
-  const names = [name, node?.metadata.labels?.["kubernetes.io/hostname"] ?? name];
+/** TopoLVM's finalizer deletes the driver's claims on a Node that is deleted, and retains the Node until it has done so. */
+export function isDeletedWithNode({ volume, claim }: ServerVolume, node: Node | undefined): boolean {
+  const driver = readText(volume.spec, "csi", "driver") ?? "";
+  const hasFinalizer = driver.startsWith("topolvm.") && node?.metadata.finalizers?.includes(`${driver}/node`) === true;
+  return hasFinalizer && readSelectedNode(claim) === node.metadata.name;
+}
+
+export function listServerVolumes(facts: VolumeFacts, name: string, nodes: readonly Node[]): readonly ServerVolume[] {
   return facts.volumes
-    .filter((volume) => isPinnedTo(volume, names))
-    .map((volume) => {
-      const claim = facts.claims.find(({ spec }) => spec?.["volumeName"] === volume.metadata.name);
+    .map((volume) => ({
+      volume,
+      claim: facts.claims.find(({ spec }) => spec?.["volumeName"] === volume.metadata.name),
+    }))
+    .filter((each) => isLocalTo(name, nodes, each))
+    .map(({ volume, claim }) => {
       if (claim !== undefined) {
         return { volume, claim, ...classifyClaim(facts, claim) };
       }
@@ -98,7 +127,8 @@ function classifyClaim(facts: VolumeFacts, claim: ClusterObject): Omit<ServerVol
     const use = isReplicaClaim(facts, vm, claim) ? "generated" : (findDiskUse(disk) ?? (retired && "generated"));
     return use === undefined ? [] : [{ vm, retired, disk, use } as const];
   });
-  return uses[0] ?? { use: "foreign" };
+  // A claim that one VM has retired may be a disk of another.
+  return uses.find(({ disk }) => disk !== undefined) ?? uses[0] ?? { use: "foreign" };
 }
 
 /** A replica's own claims have the suffix of its VMI. The guest's label alone is no proof, because a clone has it too. */

@@ -1811,6 +1811,41 @@ spec:
                   pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                   description: The VirtualMachine that takes over the VM's disks when the ProtectedVM is deleted.
                     Present only with the annotation twinrun.dev/keep-vm.
+                claimHandover:
+                  type: object
+                  properties:
+                    node:
+                      type: string
+                      minLength: 1
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      description: The node of the new claims. The VM switches over to it if it runs on the other one.
+                    claims:
+                      maxItems: 256
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          from:
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            description: The claim that the VirtualMachine names, which lacks all writes since the VM left it.
+                          to:
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            description: The claim that it gets instead.
+                        required:
+                          - from
+                          - to
+                      x-kubernetes-list-type: atomic
+                      description: One item for each disk.
+                  required:
+                    - node
+                    - claims
+                  description: The claims that an adopted VirtualMachine would get if the protection ended now.
+                    Present only if the VM has left that VirtualMachine's own.
                 history:
                   description: The history of the VM's nodes and protection state, the latest change first.
                   maxItems: 32

@@ -6,10 +6,11 @@ disks, but no revert takes a deletion back, so these policies deny it and the VM
 that removes Twinrun together with the VMs would succeed at its next attempt.
 
   twinrun-vm-deletion                the ProtectedVM and its VirtualMachine
-  twinrun-vm-data-deletion           its namespace, and the user's claims in its template; evaluated for each ProtectedVM
+  twinrun-vm-data-deletion           its namespace, and the user's claims in its template or spec.hardware; evaluated for each ProtectedVM
   twinrun-adopted-vm-data-deletion   the user's claims in its VirtualMachine; evaluated for each VirtualMachine
 
-A ProtectedVM that adopts a VirtualMachine is included, because the next attempt would delete the released VirtualMachine.
+The claims are those of src/cluster/core/guest/vm-disks.ts. A ProtectedVM that adopts a VirtualMachine is included,
+because the next attempt would delete the released VirtualMachine.
 */}}
 {{- $policies := dict
   "vm-deletion" dict
@@ -79,14 +80,20 @@ spec:
     {{- if $params }}
     - name: spec
       expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
+    # A claim that is being detached counts for as long as the VM has its disk.
+    - name: isAttached
+      expression: >-
+        variables.vm.spec.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') == variables.target.name
+        && (each.?state.orValue('') != 'Absent'
+        || variables.vm.?status.?hardware.?disks.orValue([]).exists(disk, disk.name == each.name)))
     # No tool prunes a volume that Twinrun, KubeVirt or CDI has created, and users delete those to replace a lost one.
     - name: risksData
       expression: >-
         request.resource.resource == 'namespaces'
         || !has(variables.target.ownerReferences) && !variables.target.?labels[?'twinrun.dev/guest'].hasValue()
         && !variables.spec.?dataVolumeTemplates.orValue([]).exists(each, each.metadata.name == variables.target.name)
-        && variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
-        each.?persistentVolumeClaim.?claimName.orValue(each.?dataVolume.?name.orValue('')) == variables.target.name)
+        && (variables.isAttached || variables.spec.?template.?spec.?volumes.orValue([]).exists(each,
+        each.?persistentVolumeClaim.?claimName.orValue(each.?dataVolume.?name.orValue('')) == variables.target.name))
     {{- else }}
     # A recovered or converted VM remains as a VirtualMachine that is not in Git.
     - name: risksData

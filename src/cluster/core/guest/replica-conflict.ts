@@ -1,10 +1,39 @@
 /** Replicas that report a generation ahead of the quorum's record or of their peer; see replication/core/generation.ts. */
+import type { ReplicaContent } from "../../../api/replica-content.ts";
+import { hasGoneBack } from "../../../replication/core/generation.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
+import { listLatestReports, type PairLike } from "../objects/pair-summary.ts";
 import type { PairView } from "./pair-view.ts";
 
 /** An agent of 0.2.0 reports a conflict only as a condition, and the CRD of that release drops the field. */
 const readConflict = ({ conflict, conditions }: PairReport): string | undefined =>
   conflict ?? conditions.find(({ reason }) => ["RecordLost", "GenerationConflict"].includes(reason))?.message;
+
+/** True if the newest reports show that either replica may have data which the other one lacks, even if the VM runs. */
+export const isContested = (pair: PairLike): boolean =>
+  listLatestReports(pair).some((report) => readConflict(report) !== undefined);
+
+/**
+ * True if a stopped replica is at an earlier point than its peer has reported, as after its server was reverted to a snapshot. Its
+ * own check cannot show that, because its volumes and their records agree.
+ */
+export function isBehindPeer({ status }: PairLike, node: string): boolean {
+  const own = status?.sides?.find((report) => report.node === node)?.content;
+  return (status?.sides ?? []).some(
+    ({ content }) => own !== undefined && content !== undefined && isEarlier(own, content),
+  );
+}
+
+function isEarlier(
+  { generation: own, serial }: ReplicaContent,
+  { generation: peer, serial: received }: ReplicaContent,
+): boolean {
+  if (own === undefined || peer === undefined) {
+    return false;
+  }
+  const field = (["overrideTerm", "term", "syncedVersion"] as const).find((each) => own[each] !== peer[each]);
+  return field === undefined ? own.isOwner && hasGoneBack(received, serial) : own[field] < peer[field];
+}
 
 /** True if both agents are up and report a conflict. Only an override ends it, so nobody has to claim that one of them is down. */
 export const isConflictOnBothSides = ({ sides }: PairView): boolean =>

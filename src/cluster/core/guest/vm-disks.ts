@@ -10,7 +10,6 @@ import { parseNotes } from "../objects/guest-notes.ts";
 import type { PairLike } from "../objects/pair-summary.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
 import type { ProtectedVmView } from "../objects/vm-views.ts";
-import { listAttachedClaims } from "./claim-overrides.ts";
 import { claimNameOf, listClaimVolumes, listWritableVolumes, readGuestSource } from "./guest-source.ts";
 import { buildResizedSpec } from "./resized-spec.ts";
 
@@ -21,12 +20,8 @@ export type VmDisk = {
   readonly isWritable: boolean;
   /** True if the claim is created from `dataVolumeTemplates`. */
   readonly isGenerated: boolean;
-  /**
-   * - `used`: the VM has run with it, or has had it from the start.
-   * - `attached`: an existing claim, whose data no other replica has until the VM has run with it.
-   * - `added`: a new, empty disk, with which the VM has not run yet.
-   */
-  readonly stage: "used" | "attached" | "added";
+  /** True for a disk of `spec.hardware` with which the VM has not run yet. */
+  readonly isNew: boolean;
 };
 
 type VmObjects = {
@@ -42,20 +37,15 @@ export function listVmDisks({ protectedVm, pair, findVirtualMachine }: VmObjects
   const virtualMachine =
     name === undefined ? undefined : findVirtualMachine({ namespace: metadata.namespace ?? "", name });
   const owner = { protectedVm: { metadata, spec: virtualMachine === undefined ? spec : {} }, virtualMachine };
-  const listWith = (overrides: HardwareSpec | undefined, isUsed: boolean): readonly VmDisk[] => {
-    const attached = listAttachedClaims(overrides).map(({ claim }) => claim);
-    return listSpecDisks(buildResizedSpec(owner, overrides)).map((disk) => ({
-      ...disk,
-      stage: isUsed ? "used" : attached.includes(disk.claim) ? "attached" : "added",
-    }));
-  };
+  const listWith = (overrides: HardwareSpec | undefined, isNew: boolean): readonly VmDisk[] =>
+    listSpecDisks(buildResizedSpec(owner, overrides)).map((disk) => ({ ...disk, isNew }));
   const { applied, previous = applied } = (pair && parseNotes(pair)?.resize) ?? {};
-  const all = [...listWith(previous, true), ...listWith(applied, false), ...listWith(spec.hardware, false)];
+  const all = [...listWith(previous, false), ...listWith(applied, true), ...listWith(spec.hardware, true)];
   return all.filter((disk) => disk === all.find((each) => each.name === disk.name && each.claim === disk.claim));
 }
 
 /** `vmSpec` is that of a VirtualMachine, or of a template of one. */
-export function listSpecDisks(vmSpec: unknown): readonly Omit<VmDisk, "stage">[] {
+export function listSpecDisks(vmSpec: unknown): readonly Omit<VmDisk, "isNew">[] {
   const source = readGuestSource(vmSpec, undefined);
   const writable = listWritableVolumes(source);
   const generated = source.dataVolumeTemplates.map((each) => readText(each, "metadata", "name"));

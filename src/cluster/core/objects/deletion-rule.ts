@@ -1,16 +1,15 @@
 /**
  * The rule for the deletion of a VM's volume. The operator, the plugin and the console delete none without a permit from here.
  *
- * A volume may go if it never had data, if a user has given it up, or if a survivor has its data. Reports can show that a replica
+ * A volume may go if no VM has run on it, if a user has given it up, or if a survivor has its data. Reports can show that a replica
  * had the VM's last writes. They cannot show that it still has them, because a node repeats its last report after its disks are
- * gone. So the survivor's claims have to be those that the VM wrote to, and an engine has to have them open or to have just
- * inspected them.
+ * gone. So an engine has to have the survivor's volumes open, or to have just inspected them. And none of the claims that the VM wrote
+ * to may be gone.
  */
 import type { ReplicaContent } from "../../../api/replica-content.ts";
 
 /** The replica that stays. */
 export type Survivor = {
-  readonly node: string;
   /** The VM's history shows that it got every confirmed write that the volume has. */
   readonly hadLastWrites: boolean;
   /** The VM runs on it, or is mirrored to it now. */
@@ -26,10 +25,14 @@ export type Survivor = {
 };
 
 export type DeletionEvidence = {
-  /** The disk whose data the volume has. Without it, the volume counts as a part of a whole replica. */
-  readonly disk?: string | undefined;
-  /** Set only if the way in which the volume was made shows that no VM has written to it. */
-  readonly isUnwritten?: boolean;
+  /**
+   * For a claim that the VM's spec names, and that may thus have data from elsewhere: its disk, its uid, and the uid of the claim
+   * that the VM wrote to in its place. Any other volume has only what its replica has received.
+   */
+  readonly named?:
+    { readonly disk: string; readonly uid: string | undefined; readonly writtenUid: string | undefined } | undefined;
+  /** Set only if no VM has ever run on the volume, so that it has at most a copy of data that is elsewhere. */
+  readonly isUnused?: boolean;
   /** Set only if a user has given up this volume, or all of the VM's. */
   readonly isGivenUp?: boolean;
   readonly survivor?: Survivor | undefined;
@@ -37,7 +40,7 @@ export type DeletionEvidence = {
 
 export type DeletionPermit = {
   readonly tag: "permitted";
-  readonly proof: "Unwritten" | "GivenUp" | "SurvivorInUse" | "SurvivorInspected";
+  readonly proof: "Unused" | "GivenUp" | "SurvivorInUse" | "SurvivorInspected";
 };
 
 export type DeletionRefusal = {
@@ -52,9 +55,9 @@ const permit = (proof: DeletionPermit["proof"]): DeletionPermit => ({ tag: "perm
 
 const refuse = (code: DeletionRefusal["code"]): DeletionRefusal => ({ tag: "refused", code });
 
-export function decideDeletion({ disk, isUnwritten, isGivenUp, survivor }: DeletionEvidence): DeletionVerdict {
-  if (isUnwritten === true) {
-    return permit("Unwritten");
+export function decideDeletion({ named, isUnused, isGivenUp, survivor }: DeletionEvidence): DeletionVerdict {
+  if (isUnused === true) {
+    return permit("Unused");
   }
   if (isGivenUp === true) {
     return permit("GivenUp");
@@ -62,13 +65,20 @@ export function decideDeletion({ disk, isUnwritten, isGivenUp, survivor }: Delet
   if (survivor?.hadLastWrites !== true) {
     return refuse("NoCurrentCopy");
   }
-  return disk === undefined || survivor.disks.includes(disk) ? decideBySurvivor(survivor) : refuse("DiskNotCopied");
+  return named === undefined || isCopied(named, survivor) ? decideBySurvivor(survivor) : refuse("DiskNotCopied");
+}
+
+/** A claim can be attached or exchanged while the VM is stopped. It has a copy only once the VM has run with it. */
+function isCopied(
+  { disk, uid, writtenUid = uid }: NonNullable<DeletionEvidence["named"]>,
+  { disks, isInUse, writtenUids }: Survivor,
+): boolean {
+  return disks.includes(disk) && (isInUse || (writtenUids?.[disk] !== undefined && writtenUid === uid));
 }
 
 function decideBySurvivor({ isInUse, disks, writtenUids, intactUids, inspection }: Survivor): DeletionVerdict {
-  // Claims are recorded from the first sync on. Until then only their use identifies them.
-  const isIntact = (uid: string | undefined): boolean => (uid === undefined ? isInUse : intactUids.includes(uid));
-  if (!disks.every((disk) => isIntact(writtenUids?.[disk]))) {
+  // Claims are recorded only from the first sync on. The engine's evidence below is needed in any case.
+  if (!disks.flatMap((disk) => writtenUids?.[disk] ?? []).every((uid) => intactUids.includes(uid))) {
     return refuse("OtherClaims");
   }
   if (isInUse) {
@@ -81,7 +91,7 @@ function decideBySurvivor({ isInUse, disks, writtenUids, intactUids, inspection 
 }
 
 const PROOFS: Readonly<Record<DeletionPermit["proof"], string>> = {
-  Unwritten: "no VM has written to it",
+  Unused: "no VM has run on it",
   GivenUp: "a user has given it up",
   SurvivorInUse: "the VM uses a replica that has its data",
   SurvivorInspected: "a check has found its data on the other replica",

@@ -8,6 +8,7 @@
  *
  * The claims that the VirtualMachine had before are the user's, and stay.
  */
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import {
@@ -22,9 +23,10 @@ import {
 } from "../../../lib/json-merge.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
 import { DEFERRED_ANNOTATION, readEditedSpec } from "../guest/deferred-edit.ts";
-import { claimNameOf } from "../guest/guest-source.ts";
+import { claimNameOf, listClaimVolumes } from "../guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../guest/original-spec.ts";
 import { isLost, type PairSide, type PairView, peerOf, viewFutureSide } from "../guest/pair-view.ts";
+import { findSourceInUse } from "../guest/pinned-template.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, hasLiveInstance } from "../guest/power-view.ts";
 import { isTerminating, type VirtualMachine, type Vmi } from "../objects/cluster-objects.ts";
@@ -59,6 +61,20 @@ function findHeir({ protectedVm }: Observed, view: PairView): PairSide {
   const peer = peerOf(view, owner);
   const [preferred, other] = view.hasShutDown ? [owner, peer] : [peer, owner];
   return preferred.vmiName.namespace === protectedVm.metadata.namespace ? preferred : other;
+}
+
+/** Describes the handover before it happens, because the user's manifest keeps naming the former claims. */
+export function describeHandover(observed: Observed, view: PairView): ProtectedVmStatus["claimHandover"] {
+  const source = hasLeftOwnVolumes(observed, view) ? findSourceInUse(observed) : undefined;
+  if (source === undefined) {
+    return undefined;
+  }
+  const heir = findHeir(observed, view);
+  const given = listClaimVolumes(source);
+  const claims = listSideVolumes(source, heir, heir.vmiName.namespace)
+    .map(({ claim }, index) => ({ from: claimNameOf(given[index] ?? {}) ?? "", to: claim.name }))
+    .filter(({ from, to }) => from !== to);
+  return claims.length === 0 ? undefined : { node: heir.node, claims };
 }
 
 type HandoverWait = { readonly wait: { readonly node: string; readonly message: string }; readonly isBlocked: boolean };

@@ -20,7 +20,7 @@ import { STATE_CLAIM_LABEL } from "../objects/persistent-state.ts";
 import { listOriginalClaims } from "../pair/volume-affinity.ts";
 import { patchAnyVersion } from "./adoption.ts";
 import { encodeConvertedSpec } from "./converted-spec.ts";
-import { planObjectCleanup, type Removal } from "./object-cleanup.ts";
+import { planFinalCleanup, type Removal } from "./object-cleanup.ts";
 import { listOwnedVolumes } from "./volumes.ts";
 import { hasUserClaims } from "../pair/claim-holder.ts";
 
@@ -154,7 +154,7 @@ function planWrite(observed: Observed, { name, spec, record }: DesiredVm): Actio
 export function planConversionEnd(observed: Observed, last: Removal, runs: boolean): Removal {
   const pending = findPendingVm(observed);
   if (pending === undefined) {
-    return planWithoutRecord(observed, runs) ?? planObjectCleanup(observed) ?? last;
+    return planWithoutRecord(observed, runs) ?? planFinalCleanup(observed) ?? last;
   }
   const { virtualMachine, record } = pending;
   const start = patchAnyVersion(virtualMachine, {
@@ -163,7 +163,7 @@ export function planConversionEnd(observed: Observed, last: Removal, runs: boole
   });
   return (
     planVolumeRelease(observed, record) ??
-    planObjectCleanup(observed) ??
+    planFinalCleanup(observed) ??
     planStateTransfer(observed, pending) ?? { ...last, actions: [start, ...last.actions] }
   );
 }

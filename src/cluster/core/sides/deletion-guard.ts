@@ -1,5 +1,5 @@
 /**
- * The rule for destruction (volume-disposal.ts) at the end of a protection that leaves the VM's own disks behind. All other volumes
+ * The rule for deletion (objects/deletion-rule.ts) at the end of a protection that leaves the VM's own disks behind. All other volumes
  * are deleted then, so the deletion waits while one of them may have data that those disks lack.
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
@@ -8,11 +8,15 @@ import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, isSideDown } from "../guest/power-view.ts";
+import { isBehindPeer } from "../guest/replica-conflict.ts";
 import { explainStaleReport } from "../guest/stale-report.ts";
+import { decideDeletion, type DeletionVerdict } from "../objects/deletion-rule.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { hasSecondCopy } from "./last-copy.ts";
 import { findOverrideLoser } from "./override-loser.ts";
+import { readSurvivorClaims } from "./owner-volumes.ts";
 import { formatClaims, listRetiredVolumes } from "./retired-list.ts";
+import { buildFinalCheck, findCheckResult } from "./volume-check.ts";
 import { continuesPeer } from "./volume-disposal.ts";
 
 /** Lists the claims that only a user may give up; empty if there are none. */
@@ -52,6 +56,29 @@ export function findUncheckedOwner(view: PairView): string | undefined {
     ? undefined
     : `waiting for the VM to boot on ${primary.node}, which shows that the retained disks have its data; or annotate the ` +
         `ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard the other replica anyway`;
+}
+
+/** Decides whether the owner's disks can take the place of the other replica. */
+export function decidePeerDeletion(context: GuestContext, view: PairView): DeletionVerdict {
+  const { observed } = context;
+  const running = findRunningSide(view);
+  const side = running ?? findOwnerSide(view);
+  const survivor = {
+    ...readSurvivorClaims(context, view, side),
+    hadLastWrites: isPeerBehind(observed, view) && (running !== undefined || !isBehindPeer(view.pair, side.node)),
+    isInUse: running !== undefined,
+    inspection: findCheckResult(view, buildFinalCheck(observed, view)),
+  };
+  return decideDeletion({ isUnused: !hasSecondCopy(view), survivor });
+}
+
+export function formatPeerRefusal(view: PairView): string {
+  const { node } = findOwnerSide(view);
+  const next = view.hasShutDown ? "run kubectl twinrun start" : "restore its claims";
+  return (
+    `the disks on ${node}, which are retained, are not proven to have the VM's data: ${next}; or annotate the ProtectedVM with ` +
+    `${DISCARD_DISKS_ANNOTATION}=true to discard the other replica anyway`
+  );
 }
 
 /** Explains why the replica that is not the owner may have newer data. */

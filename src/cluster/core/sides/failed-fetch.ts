@@ -18,6 +18,10 @@ export function planFailedFetch(observed: Observed, { notes }: PairView, side: P
     return undefined;
   }
   const reason = `volume ${failed.metadata.name} cannot be fetched from its URL and is recreated empty`;
-  const action = vmi === undefined ? deleteVolume(failed, reason) : deleteInstance(vmi, reason);
-  return { actions: isTerminating(vmi ?? failed) ? [] : [action], waitsFor: `a new volume: ${reason}` };
+  const ending = vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
+  // No VMI starts before its DataVolumes are filled.
+  return {
+    actions: vmi === undefined ? deleteVolume(failed, { isUnused: true }, reason) : ending,
+    waitsFor: `a new volume: ${reason}`,
+  };
 }

@@ -7,7 +7,7 @@ import { isTerminating } from "../objects/cluster-objects.ts";
 import { listOwnQuorums } from "../pair/pair-quorum.ts";
 import { isMarkedForHalt, isUnmanagedVmi, mayHaveGuest, planVmRestore } from "./adoption.ts";
 import { isConverting, planConversionEnd } from "./converted-vm.ts";
-import { planObjectCleanup, type Removal } from "./object-cleanup.ts";
+import { planFinalCleanup, type Removal } from "./object-cleanup.ts";
 import { isDiscarded } from "./retained-disks.ts";
 
 /** Restores the VirtualMachine immediately, because a standby's QEMU that never ran may take half a minute to exit. */
@@ -32,7 +32,7 @@ function planRemoval(observed: Observed, guest: string): Removal {
   const last: Removal = { tag: "remove", actions, message: "removing the remaining objects" };
   return isConverting(observed)
     ? planConversionEnd(observed, last, !isStoppedBySpec(observed) && !isDiscarded(observed))
-    : (planObjectCleanup(observed) ?? last);
+    : (planFinalCleanup(observed) ?? last);
 }
 
 /** Only a VMI that was a replica is restarted, so a repeated plan does not restart the VM again. */

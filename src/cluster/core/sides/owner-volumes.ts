@@ -5,6 +5,7 @@
  */
 import { FORCE_SOLE_USER } from "../../../replication/core/forced-store.ts";
 import { isIntactClaim } from "../objects/cluster-objects.ts";
+import type { Survivor } from "../objects/deletion-rule.ts";
 import type { GuestNotes } from "../objects/guest-notes.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import { isCold, isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
@@ -29,6 +30,26 @@ export function listWritableClaims(context: GuestContext, side: PairSide): reado
     const exists = claim !== undefined && isIntactClaim(claim);
     return { volume, name: `${name.namespace}/${name.name}`, uid: exists ? claim.metadata.uid : undefined };
   });
+}
+
+/** The identity of a side's claims, as evidence for deleting other volumes. */
+export function readSurvivorClaims(
+  context: GuestContext,
+  { notes }: PairView,
+  side: PairSide,
+): Pick<Survivor, "disks" | "writtenUids" | "intactUids"> {
+  const { observed, identity, source } = context;
+  const claims = listWritableClaims(context, side);
+  // At the end of a protection, the firmware state gets the VirtualMachine's label; see claim-handover.ts.
+  const name = source.virtualMachine?.metadata.name;
+  const handedOver = name === undefined ? [] : observed.listStateClaims({ namespace: identity.namespace, name });
+  return {
+    disks: claims.map(({ volume }) => volume),
+    writtenUids: notes.claims?.[side.node],
+    intactUids: [...claims, ...handedOver.filter(isIntactClaim).map(({ metadata }) => metadata)].flatMap(
+      ({ uid }) => uid ?? [],
+    ),
+  };
 }
 
 /** Records the claims of each side that is known to hold the guest's data, starting with the first sync or migration. */

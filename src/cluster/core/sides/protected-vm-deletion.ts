@@ -50,10 +50,12 @@ import {
   hasSecondCopy,
 } from "./last-copy.ts";
 import {
+  decidePeerDeletion,
   findUncheckedOwner,
   findUnprovenPeer,
   findUnreleased,
   findUnretiredLoser,
+  formatPeerRefusal,
   formatUnreleased,
 } from "./deletion-guard.ts";
 import {
@@ -135,9 +137,13 @@ function planUnprotect(
     guardStaleOrigin(observed, view, context) ??
     addStoppedHandover(planHandBack(observed, guest, view), view, context);
   const guarded = guardEnd(observed, view, step, findDoubt(observed, view, context));
-  const isInDoubt =
-    context !== undefined && view.hasShutDown && hasSecondCopy(view) && hasUncheckedVolumes(observed, view);
-  return isInDoubt && mayLoseData(observed, view, guarded) ? planVolumeCheck(observed, view) : guarded;
+  const verdict = context && mayLoseData(observed, view, guarded) ? decidePeerDeletion(context, view) : undefined;
+  if (verdict?.tag !== "refused") {
+    return guarded;
+  }
+  return verdict.code === "Uninspected" && view.hasShutDown && hasUncheckedVolumes(observed, view)
+    ? planVolumeCheck(observed, view)
+    : { tag: "handBack", node: findOwnerSide(view).node, message: formatPeerRefusal(view) };
 }
 
 /** A check that has begun ends with a stop in any case, so that the VM is released as a stopped one. */

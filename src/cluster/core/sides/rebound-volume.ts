@@ -10,7 +10,7 @@ import { isReserved, isUnmanagedVmi, mayHaveGuest, planReservationRenewal } from
 import { isTerminating } from "../objects/cluster-objects.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import type { PairView, PairSide } from "../guest/pair-view.ts";
-import { deletePair, planObjectCleanup } from "./object-cleanup.ts";
+import { deletePair, planUnusedCleanup } from "./object-cleanup.ts";
 import { isUnstarted } from "../guest/power-view.ts";
 import { type Action, deleteInstance } from "../guest/plan-types.ts";
 import { findUnreachable, listOriginalClaims } from "../pair/volume-affinity.ts";
@@ -70,6 +70,6 @@ const hasNeverRun = (view: PairView, own: PairSide): boolean =>
 
 /** Removes the leftovers of a teardown. They are known to be unused only while the VirtualMachine is reserved. */
 export function planLeftoverCleanup({ observed, source }: GuestContext): Step | undefined {
-  const cleanup = isReserved(source) ? planObjectCleanup(observed, "it was placed elsewhere") : undefined;
+  const cleanup = isReserved(source) ? planUnusedCleanup(observed, "it was placed elsewhere") : undefined;
   return cleanup && { actions: cleanup.actions, waitsFor: cleanup.message };
 }

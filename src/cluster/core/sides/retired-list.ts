@@ -5,6 +5,8 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { isTerminating } from "../objects/cluster-objects.ts";
+import type { DeletionEvidence } from "../objects/deletion-rule.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import {
   findNotedVolume,
   findRetiredNote,
@@ -15,7 +17,7 @@ import {
   parseDiskName,
   type StoredVolume,
 } from "./stored-volumes.ts";
-import { isStillContinued, isTemporary, mayDestroy } from "./volume-disposal.ts";
+import { isStillContinued, isTemporary, readDisposalEvidence } from "./volume-disposal.ts";
 import { deleteVolume } from "./volumes.ts";
 
 const isLive = ({ objects }: StoredVolume): boolean => objects.some((object) => !isTerminating(object));
@@ -60,17 +62,20 @@ const listUnused = (observed: Observed, sides: readonly PairSide[]): readonly St
 
 /** Only for a VM whose sides are in sync, because a previous standby is its second copy until then. */
 export function planVolumeGarbage(
-  observed: Observed,
+  context: GuestContext,
   view: PairView,
   successors: readonly PairSide[],
 ): readonly Action[] {
-  return listUnused(observed, [...view.sides, ...successors])
-    .filter((volume) => mayDestroy(observed, view, volume))
-    .flatMap((volume) => planVolumeDeletion(volume));
+  return listUnused(context.observed, [...view.sides, ...successors]).flatMap((volume) =>
+    planVolumeDeletion(volume, readDisposalEvidence(context, view, volume)),
+  );
 }
 
-export const planVolumeDeletion = ({ objects }: StoredVolume, reason?: string): readonly Action[] =>
-  objects.filter((object) => !isTerminating(object)).map((object) => deleteVolume(object, reason));
+export const planVolumeDeletion = (
+  { objects }: StoredVolume,
+  evidence: DeletionEvidence,
+  reason?: string,
+): readonly Action[] => objects.flatMap((object) => deleteVolume(object, evidence, reason));
 
 /** Names an operation that may be about to take a retired volume back into use. */
 export function findReleaseBlocker({ protectedVm }: Observed, { notes }: PairView): string | undefined {

@@ -31,7 +31,7 @@ export function chooseSideSuffix(context: GuestContext, view: PairView, node: st
       !view.sides.some((side) => side.suffix === suffix) &&
       !isSuffixTaken(context, suffix) &&
       [...named, ...managed].every(
-        (volume) => findRetiredNote(view, volume)?.reason === "Detached" || mayDestroy(observed, view, volume),
+        (volume) => findRetiredNote(view, volume)?.reason === "Detached" || mayDestroy(context, view, volume),
       ) &&
       !(view.notes.retired ?? []).some(({ reason, replica }) => reason === "Diverged" && hasSideSuffix(replica, suffix))
     );

@@ -1,5 +1,5 @@
 /**
- * The rule for destruction: a volume is deleted or overwritten automatically only if the primary is known to continue its
+ * The operator's evidence for objects/deletion-rule.ts: a volume is deleted or overwritten automatically only if the primary is known to continue its
  * content. That takes a positive record, so notes that are lost, late or restored from a backup lead to a volume that stays.
  *
  * A report alone proves nothing, because a restore of etcd brings old reports back. But a VM whose replica was overtaken has to
@@ -16,21 +16,28 @@ import { findRunningSide, readPower } from "../guest/power-view.ts";
 import { findGenerationConflict } from "../guest/replica-conflict.ts";
 import { explainStaleReport } from "../guest/stale-report.ts";
 import type { ClusterObject } from "../objects/cluster-objects.ts";
+import { decideDeletion, type DeletionEvidence } from "../objects/deletion-rule.ts";
+import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOutdatedRecord } from "./last-copy.ts";
-import { isForced } from "./owner-volumes.ts";
+import { isForced, readSurvivorClaims } from "./owner-volumes.ts";
 import { chooseSuccessorSuffix, findRetiredNote, isNamedForSide, type StoredVolume } from "./stored-volumes.ts";
 import { isReplicaVolume } from "./volumes.ts";
 
 type Continuation = NonNullable<RetiredNote["continuedBy"]>;
 
-/** Decides for a volume that no side uses. A user's release is the only other way to delete one while the VM is protected. */
-export function mayDestroy(observed: Observed, view: PairView, volume: StoredVolume): boolean {
-  const note = findRetiredNote(view, volume);
-  if (note !== undefined) {
-    return note.reason === "Replaced" && findRunningSide(view) !== undefined && isStillContinued(view, note);
+/** The evidence for a volume that no side uses. A user's release is the only other way to delete one while the VM is protected. */
+export function readDisposalEvidence(context: GuestContext, view: PairView, volume: StoredVolume): DeletionEvidence {
+  const [note, running] = [findRetiredNote(view, volume), findRunningSide(view)];
+  if (note === undefined) {
+    return { isUnused: isTemporary(context.observed, view, volume) };
   }
-  return isTemporary(observed, view, volume);
+  const hadLastWrites = note.reason === "Replaced" && isStillContinued(view, note);
+  return { survivor: running && { ...readSurvivorClaims(context, view, running), hadLastWrites, isInUse: true } };
 }
+
+/** A new replica that takes a volume over destroys its content too. */
+export const mayDestroy = (context: GuestContext, view: PairView, volume: StoredVolume): boolean =>
+  decideDeletion(readDisposalEvidence(context, view, volume)).tag === "permitted";
 
 /**
  * True for a volume that no VM has run from: one that a recovery was filled through, or one that was prepared for a replica's

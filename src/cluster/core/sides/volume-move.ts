@@ -23,7 +23,7 @@ import { listSpecDifferences } from "../pair/spec-difference.ts";
 import { planVolumeDeletion } from "./retired-list.ts";
 import { planSideInstance } from "./side-instance.ts";
 import { chooseSuccessorSuffix, isNamedForSide, listManagedVolumes, type StoredVolume } from "./stored-volumes.ts";
-import { mayDestroy } from "./volume-disposal.ts";
+import { mayDestroy, readDisposalEvidence } from "./volume-disposal.ts";
 
 /** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
 const START_TIMEOUT_MS = 120_000;
@@ -92,11 +92,11 @@ function findReplicaInOtherClass(context: GuestContext, view: PairView): Replica
 }
 
 /** Removes what was prepared for a class that the spec no longer names. */
-function planCorrection({ observed }: GuestContext, view: PairView, replicas: Replicas): VolumeMove | undefined {
-  const { successor } = replicas;
+function planCorrection(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove | undefined {
+  const [{ observed }, { successor }] = [context, replicas];
   const { storageClassName } = observed.protectedVm.spec.storage[successor.slot];
   const prepared = listManagedVolumes(observed).filter(
-    (volume) => isNamedForSide(volume, successor) && mayDestroy(observed, view, volume),
+    (volume) => isNamedForSide(volume, successor) && mayDestroy(context, view, volume),
   );
   const isOutdated = ({ claim }: StoredVolume): boolean =>
     claim !== undefined && storageClassName !== undefined && claim.spec?.storageClassName !== storageClassName;
@@ -106,7 +106,9 @@ function planCorrection({ observed }: GuestContext, view: PairView, replicas: Re
   const { vmi } = successor;
   const reason = "it was prepared for another storage class";
   const ending = vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
-  const deletions = prepared.filter(isOutdated).flatMap((volume) => planVolumeDeletion(volume, reason));
+  const deletions = prepared
+    .filter(isOutdated)
+    .flatMap((volume) => planVolumeDeletion(volume, readDisposalEvidence(context, view, volume), reason));
   return {
     ...defer(replicas, "waiting for the deletion of its successor"),
     actions: vmi === undefined ? deletions : ending,

@@ -7,6 +7,7 @@
  * inspect that pod, so the volume is filled in the namespace of the installation and given to the guest's own claim when it is
  * full.
  */
+import { deleteVolume } from "../../../cluster/core/sides/volumes.ts";
 import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { CONTAINER_SECURITY, VOLUME_POD_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
@@ -184,17 +185,7 @@ export function planFillerRemoval(filler: ObjectName, hasPod: boolean, source: C
   if (hasPod) {
     return [removePod(filler)];
   }
-  return source === undefined || source.metadata.deletionTimestamp !== undefined
-    ? []
-    : [
-        {
-          tag: "deleteObject",
-          kind: "PersistentVolumeClaim",
-          name: filler,
-          uid: source.metadata.uid,
-          reason: "its volume has moved to the VM's claim",
-        },
-      ];
+  return source === undefined ? [] : deleteVolume(source, { isUnused: true }, "its volume has moved to the VM's claim");
 }
 
 type Storage = ProtectedVmSpec["storage"]["first"];

@@ -74,7 +74,9 @@ export function planCopyCleanup(observed: Observed, latest: SnapshotOperation | 
     ...observed.launchers
       .filter(isLeft)
       .map(({ metadata: { name } }): Action => ({ tag: "recover", step: { tag: "removePod", name } })),
-    ...observed.claims.filter(isLeft).map((claim) => deleteVolume(claim, "the restore into a claim has ended")),
+    ...observed.claims
+      .filter(isLeft)
+      .flatMap((claim) => deleteVolume(claim, { isUnused: true }, "the restore into a claim has ended")),
   ];
 }
 

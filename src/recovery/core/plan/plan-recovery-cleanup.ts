@@ -2,6 +2,7 @@
 import type { RecoveryStatus } from "../../../api/protected-vm.ts";
 import { type ClusterObject, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type Action, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
+import { deleteVolume } from "../../../cluster/core/sides/volumes.ts";
 import { planFillerRemoval } from "./fill-volume.ts";
 import { encodeOrigin, fillerOf, belongsToRecovery } from "./recovery-names.ts";
 import { isolationPolicyOf, type RecoveryPlan, type RecoveryContext } from "./recovery-context.ts";
@@ -42,14 +43,11 @@ export function planRecoveryCleanup(
   return undefined;
 }
 
-function removeClaim(claim: ClusterObject | undefined, origin: string): readonly Action[] {
-  if (claim === undefined || isTerminating(claim) || !belongsToRecovery(claim, origin)) {
-    return [];
-  }
-  const { namespace = "", name, uid } = claim.metadata;
-  const reason = "its recovery was cancelled";
-  return [{ tag: "deleteObject", kind: "PersistentVolumeClaim", name: { namespace, name }, uid, reason }];
-}
+/** The user has withdrawn the request that the claim was filled for. */
+const removeClaim = (claim: ClusterObject | undefined, origin: string): readonly Action[] =>
+  claim === undefined
+    ? []
+    : deleteVolume(claim, { isGivenUp: belongsToRecovery(claim, origin) }, "its recovery was cancelled");
 
 export function planRecoveryDeletion(context: RecoveryContext, recovery: RecoveryStatus | undefined): RecoveryPlan {
   const cleanup = recovery === undefined ? undefined : planRecoveryCleanup(context, recovery);

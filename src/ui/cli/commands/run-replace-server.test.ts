@@ -8,8 +8,9 @@ import { FakeApiServer, type FakeObject } from "../../../../test/fixtures/cluste
 import { buildLocalClaim, loseServer } from "../../../../test/fixtures/ui/lost-server.ts";
 import { buildRetiredVolume } from "../../../../test/fixtures/ui/retired-volumes.ts";
 import { readShutdownRequest } from "../../../api/site-shutdown.ts";
+import { present } from "../../../lib/assert.ts";
 import { plainPalette } from "../../../lib/colors.ts";
-import { readPath, readText } from "../../../lib/json-merge.ts";
+import { mergeJson, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { run } from "../run.ts";
 import type { Terminal } from "../shell/terminal.ts";
 
@@ -139,6 +140,72 @@ describe("replace-server", () => {
     expect((await twinrun("replace-server node-c --dry-run")).text).toMatch(/shop\/old .* data that the VM LACKS/);
     changeSample(api, "Node", "node-c", { status: { conditions: [{ type: "Ready", status: "True" }] } });
     expect(await twinrun(STEP)).toEqual(failure("kubectl twinrun retired release web -n shop old"));
+  });
+
+  test("a server whose replica refuses to be overwritten is refused, although the VM runs on the other one", async () => {
+    const pair = present(
+      api.objects.find(({ kind }) => kind === "GuestPair"),
+      "a pair",
+    );
+    const standby = { node: "node-c", role: "standby", term: 4, conditions: [], conflict: "node-b is behind" };
+    const sides = [...readObjects(pair, "status", "sides"), standby];
+    changeSample(api, "GuestPair", pair.metadata.name, { status: { sides } });
+    expect(await twinrun(STEP)).toEqual(failure("shop/web is not known to have a current copy without node-c"));
+  });
+
+  const pin = (volume: string, key: string, ...values: readonly string[]): void =>
+    changeSample(api, "PersistentVolume", volume, {
+      spec: {
+        nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ key, operator: "In", values }] }] } },
+      },
+    });
+  const label = (node: string, labels: object): void => changeSample(api, "Node", node, { metadata: { labels } });
+  const [ZONE, NODE_ID] = ["topology.kubernetes.io/zone", "openebs.io/nodeid"];
+
+  test.each([
+    ["that several nodes can use", "kubernetes.io/hostname", ["node-c", "node-e"]],
+    ["of the server's zone", ZONE, ["east"]],
+    ["whose ID has the server's name, but has moved to another node", NODE_ID, ["node-c"]],
+  ])("a volume %s stays", async (_, key, values) => {
+    label("node-c", { [ZONE]: "east" });
+    label("node-a", { [NODE_ID]: "node-c" });
+    pin("pv-web-disk", key, ...values);
+    expect(await twinrun("replace-server node-c --yes")).toMatchObject({ isOk: true });
+    expect(listNames("PersistentVolume")).toContain("pv-web-disk");
+    expect(findSample(api, "PersistentVolumeClaim", "web-disk").metadata.uid).toBe("uid-of-web-disk");
+  });
+
+  test.each([true, false])("a volume with a custom node ID is replaced (the Node exists: %s)", async (hasNode) => {
+    label("node-c", { [NODE_ID]: "rack-2-left" });
+    pin("pv-web-disk", NODE_ID, "rack-2-left");
+    if (!hasNode) {
+      api.remove(findSample(api, "Node", "node-c"));
+    }
+    expect(await twinrun("replace-server node-c --yes")).toMatchObject({ isOk: true });
+    expectReplaced();
+  });
+
+  test.each([
+    ["Released", "Delete", false],
+    ["Released", "Retain", true],
+    ["Available", "Delete", true],
+  ])("a volume without a claim that is %s and has the policy %s stays: %s", async (phase, policy, stays) => {
+    const [, volume] = buildLocalClaim("left", "node-c");
+    api.put(
+      mergeJson({ ...volume }, { spec: { persistentVolumeReclaimPolicy: policy }, status: { phase } }) as FakeObject,
+    );
+    expect(await twinrun("replace-server node-c --yes")).toMatchObject({ isOk: true });
+    expect(listNames("PersistentVolume").includes("pv-left")).toBe(stays);
+  });
+
+  test("names the claims that TopoLVM deletes with the Node, and those that keep it from doing so", async () => {
+    changeSample(api, "Node", "node-c", { metadata: { finalizers: ["topolvm.io/node"] } });
+    changeSample(api, "PersistentVolume", "pv-tools", { spec: { csi: { driver: "topolvm.io" } } });
+    const { text } = await twinrun(`${STEP} --dry-run`);
+    expect(text).toMatch(/^Claim shop\/tools .* TopoLVM DELETES it with the Node/m);
+    expect(text).toMatch(/^Claim shop\/wiki .* It is not deleted/m);
+    await twinrun(STEP);
+    expect((await twinrun(STEP)).text).toContain("TopoLVM retains its Node until it can delete shop/tools; to allow");
   });
 
   test.each([
