@@ -58,6 +58,8 @@ export class SimulatedReplica {
   volumes: readonly Volume[] = [];
   /** A test lowers it for a server that is reverted to a snapshot. */
   sharedSerial = 100;
+  /** A test sets it on both replicas, as a verification does that finds an unexplained difference. */
+  isDisputed = false;
   /** The last one that this replica has received as a standby. */
   primarySerial: PrimarySerial | undefined;
   readonly #node: string;
@@ -276,7 +278,15 @@ export class SimulatedReplica {
     const isUnprotected = generation?.isOwner === true && generation.syncedVersion < generation.recordVersion;
     const received = generation?.isOwner === false ? this.primarySerial : undefined;
     const serial = isUnprotected ? this.#serial : received;
-    return { state, time: state === stored ? time : undefined, message: messages[state], generation, serial, volumes };
+    return {
+      state,
+      time: state === stored ? time : undefined,
+      message: messages[state],
+      generation,
+      serial,
+      isDisputed: this.isDisputed || undefined,
+      volumes,
+    };
   }
 
   /** These replace the usual conditions of the same type. */

@@ -273,6 +273,17 @@ test("a claim that one VM has retired and another is about to get has no copy", 
   expect(readRefusal("node-a")).toContain("claim archive, which is attached to shop/web, has no copy");
 });
 
+test("a replica in dispute blocks a working server, and is marked on a lost one", async () => {
+  await begin();
+  for (const node of ["node-a", "node-b"]) {
+    scenario.agents.replicaOf(listVms()[0]?.status?.guest ?? "", node).isDisputed = true;
+  }
+  await run("wait 3");
+  expect(readRefusal("node-b")).toContain("kubectl twinrun resync db");
+  await run("power node-b off; wait 15");
+  expect(readOffer("node-b").confirmation.explains.join()).toContain("the one on node-b may be the only GOOD copy");
+});
+
 test("a server that is cut off from the API server is not removed while it replicates", async () => {
   await begin();
   await run("annotate db twinrun.dev/switchover-to node-b; annotate web twinrun.dev/switchover-to node-b; wait 20");

@@ -1,5 +1,5 @@
 /** The state of a server that is to be replaced, and the conditions under which it may go; see server-replacement.ts. */
-import { formatForceOwnerCommand } from "../../api/remedies.ts";
+import { formatDisputeCommands, formatForceOwnerCommand } from "../../api/remedies.ts";
 import { formatReleaseCommand, type RetiredVolume } from "../../api/retired-volumes.ts";
 import type { DeletionRefusal } from "../../cluster/core/objects/deletion-rule.ts";
 import { listNodesOf } from "../../cluster/core/objects/neighbours.ts";
@@ -9,6 +9,7 @@ import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import { needsDecision } from "../../cluster/core/objects/retired-views.ts";
 import { findMigration, type GuestPairView, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { Json } from "../../lib/json-merge.ts";
+import { isInDispute } from "./content-text.ts";
 import type { QuorumFacts } from "./power-off.ts";
 import {
   decideReplicaDeletion,
@@ -116,6 +117,7 @@ export function findReplacementBlocker(facts: ServerFacts, server: OldServer): s
     vms
       .map((vm) => findCopyBlocker(facts, server, vm) ?? findDiskBlocker(facts, server, vm))
       .find((each) => each !== undefined) ??
+    findDisputeBlocker(facts, server) ??
     findRetiredBlocker(facts, server)
   );
 }
@@ -196,6 +198,18 @@ function findDiskBlocker(facts: ServerFacts, { removable }: OldServer, vm: Prote
     disk &&
     `claim ${disk.claim}, which is attached to ${formatObjectName(vm)}, has no copy outside ${facts.name}: start or restart the ` +
       `VM, and wait until it is protected; or take disk ${disk.name} out again (kubectl twinrun resize ${formatVmArguments(vm)} with --cancel or --remove-disk)`
+  );
+}
+
+export const isInDisputeThere = (facts: ServerFacts, vm: ProtectedVmView): boolean =>
+  hasReplicaThere(facts, vm) && isInDispute(vm);
+
+/** While the server works, a user can still choose its copy. */
+function findDisputeBlocker(facts: ServerFacts, { isUp, vms }: OldServer): string | undefined {
+  const vm = vms.find((each) => isUp && isInDisputeThere(facts, each));
+  return (
+    vm &&
+    `the replicas of ${formatObjectName(vm)} differ, and either may be the only good copy: ${formatDisputeCommands(vm.metadata)}`
   );
 }
 

@@ -10,6 +10,7 @@ import { decideMaintenanceStart } from "./node-maintenance.ts";
 import { evaluatePowerOff, type PowerOffFacts } from "./power-off.ts";
 import {
   findReplacementBlocker,
+  isInDisputeThere,
   listUncheckedVms,
   listUnreleased,
   needsSuccessor,
@@ -82,9 +83,12 @@ function explainCopy(facts: ServerFacts, server: OldServer, vm: ProtectedVmView)
 function explainServer(facts: ServerFacts, server: OldServer): readonly string[] {
   const [{ name }, { node, isUp, vms }] = [facts, server];
   const explainVm = (vm: ProtectedVmView): string => {
+    const dispute = isInDisputeThere(facts, vm)
+      ? ` Its replicas differ, and the one on ${name} may be the only GOOD copy.`
+      : "";
     const manual =
       vm.spec?.failover?.reprotect === "Manual" ? " Set its failover.reprotect to Automatic afterwards." : "";
-    return `${formatObjectName(vm)} ${explainCopy(facts, server, vm)}.${manual}`;
+    return `${formatObjectName(vm)} ${explainCopy(facts, server, vm)}.${dispute}${manual}`;
   };
   return [
     isUp

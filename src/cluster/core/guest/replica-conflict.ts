@@ -3,6 +3,7 @@ import type { ReplicaContent } from "../../../api/replica-content.ts";
 import { hasGoneBack } from "../../../replication/core/generation.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
 import { listLatestReports, type PairLike } from "../objects/pair-summary.ts";
+import { hasDispute } from "../objects/switchover-preconditions.ts";
 import type { PairView } from "./pair-view.ts";
 
 /** An agent of 0.2.0 reports a conflict only as a condition, and the CRD of that release drops the field. */
@@ -34,6 +35,9 @@ function isEarlier(
   const field = (["overrideTerm", "term", "syncedVersion"] as const).find((each) => own[each] !== peer[each]);
   return field === undefined ? own.isOwner && hasGoneBack(received, serial) : own[field] < peer[field];
 }
+
+/** True if the replicas' disks differ, and nothing shows which one is damaged. */
+export const isDisputedPair = (pair: PairLike): boolean => hasDispute(...listLatestReports(pair));
 
 /** True if both agents are up and report a conflict. Only an override ends it, so nobody has to claim that one of them is down. */
 export const isConflictOnBothSides = ({ sides }: PairView): boolean =>

@@ -2,13 +2,14 @@
  * The rule for deletion (objects/deletion-rule.ts) at the end of a protection that leaves the VM's own disks behind. All other volumes
  * are deleted then, so the deletion waits while one of them may have data that those disks lack.
  */
+import { formatDisputeCommands } from "../../../api/remedies.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, isSideDown } from "../guest/power-view.ts";
-import { isBehindPeer } from "../guest/replica-conflict.ts";
+import { isBehindPeer, isDisputedPair } from "../guest/replica-conflict.ts";
 import { explainStaleReport } from "../guest/stale-report.ts";
 import { decideDeletion, type DeletionVerdict } from "../objects/deletion-rule.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
@@ -86,6 +87,9 @@ export function findUnprovenPeer(observed: Observed, view: PairView): string | u
   if (!hasSecondCopy(view) || isPeerBehind(observed, view)) {
     return undefined;
   }
+  if (isDisputedPair(view.pair)) {
+    return `the replicas' disks differ, and either may be the only good copy: ${formatDisputeCommands(observed.protectedVm.metadata)}`;
+  }
   const owner = findOwnerSide(view);
   if (view.isInTransition) {
     return `waiting for the replica on ${owner.node} to report that it runs the VM`;
@@ -98,6 +102,9 @@ export function findUnprovenPeer(observed: Observed, view: PairView): string | u
 }
 
 function isPeerBehind(observed: Observed, view: PairView): boolean {
+  if (isDisputedPair(view.pair)) {
+    return false;
+  }
   if (findRunningSide(view) !== undefined) {
     return continuesPeer(observed, view);
   }

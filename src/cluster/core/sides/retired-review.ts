@@ -15,14 +15,21 @@ import type { PrimarySerial } from "../../../replication/core/provenance.ts";
 import { evaluateSideCopy } from "../guest/copy-state.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
+import { isDisputedPair } from "../guest/replica-conflict.ts";
 import { isForced } from "./owner-volumes.ts";
 import { continuesPeer, readContinuation } from "./volume-disposal.ts";
 
-/** Undefined unless the other side is the primary, and is proven to have the VM's data. The loser of an override gets none. */
+/**
+ * Undefined unless the other side is the primary, and is proven to have the VM's data.
+ * Generations say nothing about the loser of an override or about damage, so neither that loser nor a replica in dispute gets one.
+ */
 export function planReview(view: PairView, leaving: PairSide): RetiredNote["review"] {
   const { primary } = view;
   const isProven = primary !== undefined && primary !== leaving && evaluateSideCopy(view, primary) === "current";
-  const basis = isProven && !isForced(view, primary) ? primary.report?.content?.generation : undefined;
+  const basis =
+    isProven && !isForced(view, primary) && !isDisputedPair(view.pair)
+      ? primary.report?.content?.generation
+      : undefined;
   return basis && { basis, serial: findLowestSerial(view, undefined) };
 }
 

@@ -13,7 +13,7 @@ import { findPeerConflict, hasGoneBack } from "../../../replication/core/generat
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide, readPower } from "../guest/power-view.ts";
-import { findGenerationConflict } from "../guest/replica-conflict.ts";
+import { findGenerationConflict, isDisputedPair } from "../guest/replica-conflict.ts";
 import { explainStaleReport } from "../guest/stale-report.ts";
 import type { ClusterObject } from "../objects/cluster-objects.ts";
 import { decideDeletion, type DeletionEvidence } from "../objects/deletion-rule.ts";
@@ -57,7 +57,7 @@ export function isTemporary(observed: Observed, view: PairView, volume: StoredVo
 /** True if the VM runs, and has every acknowledged write that the other side's volumes have. */
 export function continuesPeer(observed: Observed, view: PairView): boolean {
   const primary = findRunningSide(view);
-  if (primary === undefined || findDoubt(observed, view) !== undefined) {
+  if (primary === undefined || findDoubt(observed, view) !== undefined || isDisputedPair(view.pair)) {
     return false;
   }
   if (view.isInSync || (hasTakenOver(primary) && !isForced(view, primary))) {
