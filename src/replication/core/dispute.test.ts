@@ -1,6 +1,13 @@
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
-import { aDisputedRanges, describeDispute, isInRanges, mergeRanges } from "./dispute.ts";
+import {
+  aDisputedRanges,
+  describeDispute,
+  encodeResyncRequest,
+  isInRanges,
+  mayServeResync,
+  mergeRanges,
+} from "./dispute.ts";
 
 const at = (offset: number, bytes: number, disk = "data") => ({ disk, offset, bytes });
 
@@ -49,4 +56,14 @@ test("ranges on different disks are never joined, and the description stays shor
   const ranges = Array.from({ length: 66 }, (_, index) => at(0, 512, `disk${index}`));
   expect(mergeRanges(ranges)).toEqual(ranges);
   expect(describeDispute(ranges).match(/of disk/g)).toHaveLength(4);
+});
+
+test("only the chosen node serves a request that ends a dispute", () => {
+  const serve = (kept?: string) => ["a", "aa"].map((node) => mayServeResync(encodeResyncRequest("now", kept), node));
+  expect([serve(), serve("a"), serve("aa")]).toEqual([
+    [true, true],
+    [true, false],
+    [false, true],
+  ]);
+  expect([encodeResyncRequest("now", undefined), encodeResyncRequest("now", "a")]).toEqual(["now", "now keep=a"]);
 });

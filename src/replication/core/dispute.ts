@@ -57,3 +57,12 @@ export function describeDispute(ranges: readonly DisputedRange[]): string {
   });
   return `the replicas differ${places.slice(0, 4).join(" and")}, and nothing shows which one is damaged, so both are kept`;
 }
+
+const KEEP = " keep=";
+
+/** A request for a full resync. It names the node whose data a person has chosen, because a failover may come before it arrives. */
+export const encodeResyncRequest = (id: string, keptNode: string | undefined): string =>
+  keptNode === undefined ? id : `${id}${KEEP}${keptNode}`;
+
+export const mayServeResync = (request: string, node: string): boolean =>
+  !request.includes(KEEP) || request.endsWith(`${KEEP}${node}`);

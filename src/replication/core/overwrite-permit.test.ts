@@ -26,7 +26,7 @@ const position = (epoch: number, isWriter: boolean, session = "1.a.1") => ({ ses
 function evidenceOf({ isRequested = false, isDisputed = false, isStandbyLegacy = false, ...change }: Change = {}) {
   const rebooted = {
     id: "data",
-    hasCopy: true,
+    content: "Recognized",
     isRecorded: true,
     doubt: "BlockDevice",
     touchesDispute: false,
@@ -49,7 +49,7 @@ const UNEXPLAINED: [string, Change][] = [
   ["the loss of the standby's change record", noRecord],
   ["a change record that lacks the disk", { disk: { isRecorded: false } }],
   ["many recorded changes", { disk: { doubt: "TooManyChanges" } }],
-  ["a reconnection, on a disk in a pod", { disk: { hasCopy: false, doubt: null } }],
+  ["a reconnection, on a disk in a pod", { disk: { content: "Unlisted", doubt: null } }],
 ];
 
 const WITH_GAP: [string, Change, string][] = [
@@ -63,6 +63,13 @@ const WITH_GAP: [string, Change, string][] = [
   ["a revert of the standby's server", { standby: { positions: [position(3, false)] } }, "StandbyBehind"],
   ["a missed resync", { ...noRecord, standby: { positions: [], syncedVersion: 2 } }, "StandbyBehind"],
   ["an interrupted resync", { ...noRecord, standby: { positions: [], isConsistent: false } }, "Interrupted"],
+  ["an upgrade of only the primary", { standby: null }, "EarlierRelease"],
+  ["the addition of a disk", { disk: null }, "NoCopy"],
+  [
+    "the loss of the standby's records",
+    { disk: { ...noRecord.disk, content: "Unlisted" }, standby: { positions: [], syncedVersion: 0 } },
+    "NoCopy",
+  ],
 ];
 
 const WITHOUT_GAP: [string, Change, string][] = [
@@ -70,7 +77,6 @@ const WITHOUT_GAP: [string, Change, string][] = [
   ["an exchange of the volume", { disk: { doubt: "Replaced" } }, "StandbyAltered"],
   ["a disk fault", { disk: { doubt: "Distrusted" } }, "StandbyAltered"],
   ["an upgrade from 0.3.0", { isStandbyLegacy: true }, "LegacyStandby"],
-  ["an upgrade of only the primary", { standby: null }, "EarlierRelease"],
 ];
 
 describe("a resync", () => {
@@ -100,8 +106,7 @@ describe("a resync", () => {
 
   test.each<[string, Change, string]>([
     ["that a person has requested", { isRequested: true }, "Requested"],
-    ["to a lost volume", { disk: { hasCopy: false } }, "NoCopy"],
-    ["to a new disk", { disk: null }, "NoCopy"],
+    ["to a lost volume", { disk: { content: "Lost" } }, "NoCopy"],
   ])("%s overwrites disputed data too", (_what, change, proof) => {
     const evidence = evidenceOf({ ...change, isDisputed: true, primary: { isRecorded: false } });
     expect(permitOverwrite(evidence, { isRecorded: false, isDisputed: true })).toBe(proof);
@@ -133,7 +138,7 @@ test("a place about which nothing is known is neither recorded nor disputed", ()
 });
 
 test("a standby's evidence is parsed whole", () => {
-  const disk = { id: "data", hasCopy: true, isRecorded: false, doubt: null, touchesDispute: false };
+  const disk = { id: "data", content: "Recognized", isRecorded: false, doubt: null, touchesDispute: false };
   const evidence = { isConsistent: true, syncedVersion: 4, positions: [position(9, false)], disks: [disk] };
   expect(aStandbyEvidence(evidence, "evidence")).toEqual(evidence);
 });

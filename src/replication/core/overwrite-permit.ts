@@ -8,7 +8,7 @@
  * has caused differences that no record lists. Such an event explains no difference on a disk that is in dispute already, because
  * the copy would also overwrite the disputed data.
  */
-import { aBoolean, aList, aName, anObject, aNumber, orNull, type ParsedBy } from "../../lib/message-parsers.ts";
+import { aBoolean, aList, aName, anEnum, anObject, aNumber, orNull, type ParsedBy } from "../../lib/message-parsers.ts";
 import { aChangePosition, type ChangePosition, haveCommonPosition } from "./change-position.ts";
 import { aComparisonReason } from "./comparison-reason.ts";
 
@@ -37,8 +37,8 @@ export type OverwriteProof =
 export type StandbyDiskEvidence = ParsedBy<typeof aStandbyDiskEvidence>;
 const aStandbyDiskEvidence = anObject({
   id: aName,
-  /** The replica record lists the volume, and the volume still matches it. */
-  hasCopy: aBoolean,
+  /** `Recognized`: the volume matches its replica record. `Lost`: it was found blank, or does not match. `Unlisted`: it has none. */
+  content: anEnum("Recognized", "Lost", "Unlisted"),
   /** The standby knows its own changes since its positions. */
   isRecorded: aBoolean,
   /** Why the disk has to be compared even so; null if it does not. */
@@ -91,7 +91,7 @@ export function permitOverwrite(disk: DiskEvidence, place: PlaceEvidence): Overw
   if (resync?.isRequested === true) {
     return "Requested";
   }
-  if (resync !== undefined && hasNoCopy(resync)) {
+  if (resync !== undefined && hasNoCopy(resync, disk.isDisputed)) {
     return "NoCopy";
   }
   if (place.isRecorded && !place.isDisputed) {
@@ -103,9 +103,17 @@ export function permitOverwrite(disk: DiskEvidence, place: PlaceEvidence): Overw
   return disk.isStandbyLegacy ? "LegacyStandby" : resync && findUnrecordedEvent(resync);
 }
 
-/** A disk that lives in a pod has no replica record, but its change record vouches for it while the pod lasts. */
-const hasNoCopy = ({ standby }: ResyncEvidence): boolean =>
-  standby !== undefined && (standby.disk === undefined || (!standby.disk.hasCopy && standby.disk.doubt !== null));
+/**
+ * A volume without a replica record is taken for a new one, unless a dispute shows that the standby had data worth keeping. A disk
+ * that lives in a pod never has such a record, but its change record vouches for it while the pod lasts.
+ */
+function hasNoCopy({ standby }: ResyncEvidence, isDisputed: boolean): boolean {
+  if (standby === undefined) {
+    return false;
+  }
+  const { content = "Unlisted", doubt } = standby.disk ?? {};
+  return content === "Lost" || (content === "Unlisted" && doubt !== null && !isDisputed);
+}
 
 function findUnrecordedEvent(resync: ResyncEvidence): OverwriteProof | undefined {
   const { doubt } = resync.standby?.disk ?? {};
@@ -149,8 +157,6 @@ export function mayResync(disk: DiskEvidence & { readonly resync: ResyncEvidence
     return true;
   }
   const { resync } = disk;
-  const gap = findRecordGap(resync);
-  const isKnown = gap === undefined || gap === "EarlierRelease";
-  const { touchesDispute: hasStandbyTouched = false } = resync.standby?.disk ?? {};
-  return isKnown && !touchesDispute && !hasStandbyTouched;
+  const { touchesDispute: hasStandbyTouched } = resync.standby?.disk ?? {};
+  return findRecordGap(resync) === undefined && !touchesDispute && hasStandbyTouched === false;
 }

@@ -1,5 +1,6 @@
 /** Request handler of an engine: turns the agent's messages into events, and retries those that have to wait for the quorum. */
 import type { AgentMessage, ForceOwnerRequest, FoundGuest, PowerRequest } from "../core/assignment.ts";
+import { mayServeResync } from "../core/dispute.ts";
 import { findOverrideRefusal } from "../core/override-refusal.ts";
 import type { ExitReason } from "../core/side-state.ts";
 import { limitsOf } from "./session/heartbeats.ts";
@@ -221,7 +222,9 @@ export class AgentRequests {
     this.#parts.recovery.configure(recovery);
     this.#parts.sessions.replication?.setContract(checkpoint);
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
-    if (this.#parts.resync.acceptFullResync(fullResync, roleOf(this.#parts.side) === "standby")) {
+    const isForPeer =
+      roleOf(this.#parts.side) === "standby" || !mayServeResync(fullResync ?? "", this.#parts.config.node);
+    if (this.#parts.resync.acceptFullResync(fullResync, isForPeer)) {
       this.#parts.log.info({}, "starting the requested full resync");
     }
     this.#parts.verification.request(verify, roleOf(this.#parts.side) === "standby");

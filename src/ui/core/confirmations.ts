@@ -7,6 +7,7 @@ import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { formatReleasedRestart, formatUnprotectCommand } from "../../api/remedies.ts";
 import type { Json } from "../../lib/json-merge.ts";
 import { matchesClearRequest } from "../../cluster/core/faults/component-faults.ts";
+import { encodeResyncRequest } from "../../replication/core/dispute.ts";
 import { annotationOf, type Request, valueOfRequest, type WaitStep } from "./requests.ts";
 import { findVmCondition, isAdopted, type ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
@@ -26,9 +27,10 @@ export const encodeRequest = ({ metadata }: ProtectedVmView, request: Request): 
   metadata: { uid: metadata.uid, annotations: { [annotationOf(request)]: valueOfRequest(request) } },
 });
 
-export const encodeResync = ({ metadata }: ProtectedVmView, at: string): Json => ({
-  metadata: { uid: metadata.uid, annotations: { [FULL_RESYNC_ANNOTATION]: at } },
-});
+export function encodeResync(vm: ProtectedVmView, at: string): Json {
+  const request = encodeResyncRequest(at, isInDispute(vm) ? vm.status?.primary?.node : undefined);
+  return { metadata: { uid: vm.metadata.uid, annotations: { [FULL_RESYNC_ANNOTATION]: request } } };
+}
 
 export const buildResyncConfirmation = (vm: ProtectedVmView): ConfirmationPrompt => ({
   explains: [

@@ -22,6 +22,8 @@ export type StoredDiskChanges = {
   readonly stamp: VolumeStamp;
   /** Undefined if the changes are not known. */
   readonly changed: DirtyMap | undefined;
+  /** In its place for a disk that still has to be compared. Earlier releases ignore it, and so compare that disk too. */
+  readonly unverified?: DirtyMap | undefined;
 };
 
 /** Both replicas hold all that the VM wrote before it stopped in that term. */
@@ -42,7 +44,10 @@ export type StoredChanges = {
 type Encoded = Omit<StoredChanges, "disks"> & {
   readonly version: number;
   readonly history: string;
-  readonly disks: readonly (Omit<StoredDiskChanges, "changed"> & { readonly changed?: string | undefined })[];
+  readonly disks: readonly (Omit<StoredDiskChanges, "changed" | "unverified"> & {
+    readonly changed?: string | undefined;
+    readonly unverified?: string | undefined;
+  })[];
 };
 
 const VERSION = 1;
@@ -55,6 +60,11 @@ export const historyOf = (generation: Generation | undefined): string =>
   generation === undefined ? "" : [generation.term, generation.syncedVersion, generation.overrideTerm].join(".");
 
 const checksumOf = (text: string): string => createHash("sha256").update(text).digest("hex");
+
+const encodeMap = (map: DirtyMap | undefined): string | undefined => map?.encode().toString("base64");
+
+const decodeMap = (text: string | undefined, diskBytes: number): DirtyMap | undefined =>
+  text === undefined ? undefined : DirtyMap.decode(Buffer.from(text, "base64"), diskBytes);
 
 export class ChangeFile {
   readonly #path: string;
@@ -78,16 +88,21 @@ export class ChangeFile {
     if (version !== VERSION || generation === undefined || history !== historyOf(generation)) {
       return undefined;
     }
-    const decode = ({ changed, ...disk }: Encoded["disks"][number]): StoredDiskChanges => ({
+    const decode = (disk: Encoded["disks"][number]): StoredDiskChanges => ({
       ...disk,
-      changed: changed === undefined ? undefined : DirtyMap.decode(Buffer.from(changed, "base64"), disk.bytes),
+      changed: decodeMap(disk.changed, disk.bytes),
+      unverified: decodeMap(disk.unverified, disk.bytes),
     });
     return { ...rest, disks: disks.map(decode) };
   }
 
   /** Resolves with true when the record is durable, and with false if that has failed. */
   write(record: StoredChanges, generation: Generation | undefined): Promise<boolean> {
-    const disks = record.disks.map((disk) => ({ ...disk, changed: disk.changed?.encode().toString("base64") }));
+    const disks = record.disks.map((disk) => ({
+      ...disk,
+      changed: encodeMap(disk.changed),
+      unverified: encodeMap(disk.unverified),
+    }));
     const encoded: Encoded = { ...record, version: VERSION, history: historyOf(generation), disks };
     const json = JSON.stringify(encoded);
     return this.#enqueue(async () => {

@@ -199,10 +199,12 @@ export class PrimaryChanges {
       );
       return this.#takenOver && { ...this.#takenOver, changed };
     }
-    const changed = (this.#left?.disks ?? []).flatMap(({ id, stamp, changed: map }) =>
-      stamp.identity === qemuIdOf(guest.found) && map !== undefined ? [[id, map] as const] : [],
+    const own = (this.#left?.disks ?? []).filter(({ stamp }) => stamp.identity === qemuIdOf(guest.found));
+    const collect = (field: "changed" | "unverified"): ReadonlyMap<string, DirtyMap> =>
+      new Map(own.flatMap(({ id, [field]: map }) => (map === undefined ? [] : [[id, map] as const])));
+    return (
+      this.#left && { positions: this.#left.positions, changed: collect("changed"), unverified: collect("unverified") }
     );
-    return this.#left && { positions: this.#left.positions, changed: new Map(changed) };
   }
 
   /**
@@ -348,11 +350,13 @@ const indexByDisk = (disks: PrimaryDisks, maps: KnownChanges["unverified"]): Rea
 /** A discarded granule has zeros on the standby, but may have anything here. Only this engine knows to expect that. */
 function listStored(disks: PrimaryDisks, stampOf: (disk: number) => VolumeStamp | undefined): StoredDiskChanges[] {
   return disks.sizes.flatMap(({ id, bytes }, index) => {
-    const [changed, discarded, stamp] = [disks.changes.read(index), disks.readDiscarded(index), stampOf(index)];
+    const [discarded, stamp] = [disks.readDiscarded(index), stampOf(index)];
+    const marks = disks.changes.isComplete(index) ? disks.changes.readMarks(index) : undefined;
     if (discarded !== undefined) {
-      changed?.union(discarded);
+      marks?.union(discarded);
     }
-    return stamp === undefined ? [] : [{ id, bytes, stamp, changed }];
+    const maps = disks.changes.isKnown(index) ? { changed: marks } : { changed: undefined, unverified: marks };
+    return stamp === undefined ? [] : [{ id, bytes, stamp, ...maps }];
   });
 }
 

@@ -49,6 +49,7 @@ const LOGGED_SHARE_MAX = 0.25;
 type StoredVolume = {
   readonly stamp: VolumeStamp;
   readonly changed: DirtyMap | undefined;
+  readonly unverified?: DirtyMap | undefined;
   readonly isTooLarge?: boolean;
 };
 
@@ -106,7 +107,9 @@ function findUnverified(
   { doubt, isVmOff }: { readonly doubt: ComparisonReason; readonly isVmOff: boolean },
 ): DirtyMap | undefined {
   const isEdited = doubt === "Replaced" || (doubt === "Modified" && isVmOff);
-  return stored !== undefined && !isEdited && isSameVolume(stored.stamp, volume) === true ? stored.changed : undefined;
+  return stored !== undefined && !isEdited && isSameVolume(stored.stamp, volume) === true
+    ? (stored.changed ?? stored.unverified)
+    : undefined;
 }
 
 const isAltered = (doubt: ComparisonReason, { isDisposable }: RecordedVolume): boolean =>

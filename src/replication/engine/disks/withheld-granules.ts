@@ -11,6 +11,8 @@ export type WithheldOptions = {
   readonly permit: DiskPermit;
   /** True if the VM is known to have written or trimmed the granule. */
   readonly isRecorded: (granule: number) => boolean;
+  /** Records the writes that have arrived. Returns false while others are held back. */
+  readonly drainWrites: () => boolean;
   readonly hasEnded: () => boolean;
 };
 
@@ -20,7 +22,7 @@ const GRANULES_PER_STEP = 16 * 1024;
 
 /** Returns the ranges that stay different. */
 export async function withholdGranules(options: WithheldOptions): Promise<readonly DisputedRange[]> {
-  const { dirty, permit, isRecorded, hasEnded } = options;
+  const { dirty, permit, isRecorded, drainWrites, hasEnded } = options;
   const isPermitted = (granule: number): boolean =>
     permit.permit(granule * GRANULE_BYTES, isRecorded(granule)) !== undefined;
   const withheld = new DirtyMap(dirty().diskBytes);
@@ -31,7 +33,9 @@ export async function withholdGranules(options: WithheldOptions): Promise<readon
   if (withheld.dirtyCount === 0) {
     return [];
   }
-  await sleep(LATE_WRITES_MS);
+  do {
+    await sleep(LATE_WRITES_MS);
+  } while (!hasEnded() && !drainWrites());
   let ranges: DisputedRange[] = [];
   const withhold = (granule: number): void => {
     if (dirty().has(granule) && !isPermitted(granule)) {

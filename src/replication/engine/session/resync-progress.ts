@@ -36,14 +36,14 @@ export class ResyncWatch {
    * Takes a request for a full resync, and returns whether it is new and for this side to carry out. Both sides get the
    * request; a standby has nothing to copy, and must not act on it after a takeover.
    */
-  acceptFullResync(fullResync: string | undefined, isStandby: boolean): boolean {
+  acceptFullResync(fullResync: string | undefined, isForPeer: boolean): boolean {
     if (fullResync === undefined || fullResync === this.#fullResync) {
       return false;
     }
     this.#fullResync = fullResync;
-    this.#isFullRequested = !isStandby;
-    this.#mustRestart = !isStandby;
-    return !isStandby;
+    this.#isFullRequested = !isForPeer;
+    this.#mustRestart = !isForPeer;
+    return !isForPeer;
   }
 
   /** Call on a standby. A request that came before its role was known must not overwrite the peer after a later takeover. */

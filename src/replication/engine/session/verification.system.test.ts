@@ -102,6 +102,7 @@ class FakePair {
         this.#stream(offset, data);
       },
       wasDiscarded: () => false,
+      listDiscarded: () => [],
       clearDiscarded: () => undefined,
     };
     const verification = new Verification({

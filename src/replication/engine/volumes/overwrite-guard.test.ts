@@ -86,8 +86,13 @@ test("a comparison copies what the VM has written, also if that is recorded late
   dirty.mark(0, 4 * GRANULE_BYTES);
   primary.changes.mark(1, 0, 512);
   const isRecorded = (granule: number) => primary.changes.isMarked(1, granule);
-  const withheld = withholdGranules({ dirty: () => dirty, permit, isRecorded, hasEnded: () => false });
-  primary.changes.mark(1, 3 * GRANULE_BYTES, 512);
+  let drainsCount = 0;
+  const drainWrites = () => {
+    drainsCount += 1;
+    primary.changes.mark(1, 3 * GRANULE_BYTES, drainsCount < 2 ? 0 : 512);
+    return drainsCount >= 2;
+  };
+  const withheld = withholdGranules({ dirty: () => dirty, permit, isRecorded, drainWrites, hasEnded: () => false });
   expect(await withheld).toEqual([{ ...rangeAt(1), bytes: 2 * GRANULE_BYTES }]);
   expect([0, 1, 2, 3].map((granule) => dirty.has(granule))).toEqual([true, false, false, true]);
 });
@@ -133,12 +138,25 @@ test.each<[string, (primary: Replica, standby: Replica) => void]>([
 test("a dispute that release 0.4.0 has stored lasts until every disk was compared", () => {
   const [primary, standby] = [createReplica(), createReplica()];
   primary.volumes.updateProvenance({ proof: "Disputed" });
-  expect(connect(primary, standby, 9)).toBe(true);
+  expect([connect(primary, standby, 9), connect(primary, standby)]).toEqual([false, true]);
   expect(primary.guard.beginResync(false).map(({ proof }) => proof)).toEqual([undefined, undefined]);
   primary.guard.report([], ["data"]);
   expect(primary.guard.disputed).toEqual([]);
   primary.guard.report([], IDS);
   expect(primary.guard.disputed).toBeUndefined();
+});
+
+test.each([
+  ["is found empty", { volumes: IDS.map((name) => ({ name, state: "Empty" })) }, true],
+  ["has only lost its record", undefined, false],
+])("a standby in dispute that %s is overwritten only with that proof", (_what, content, isResynced) => {
+  const [primary] = createDispute();
+  const standby = createReplica();
+  Object.assign(standby.volumes, { content });
+  standby.parts.changes.standby.describe = () =>
+    ({ positions: [], disks: IDS.map((id) => ({ id, doubt: "NoRecord" })) }) as never;
+  Object.assign(primary.parts.side, { generation: { syncedVersion: 4 } });
+  expect(connect(primary, standby)).toBe(isResynced);
 });
 
 test("a standby in dispute refuses a primary of release 0.4.0", () => {

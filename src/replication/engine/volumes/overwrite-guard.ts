@@ -51,6 +51,8 @@ type Welcome = Extract<Message, { tag: "welcome" }>;
 const REFUSAL =
   "the replicas differ, and a resync would overwrite the standby's version of that data: see the condition DisksHealthy";
 
+const CONTENTS = { Consistent: "Recognized", Inconsistent: "Recognized", Empty: "Lost", none: "Unlisted" } as const;
+
 class ResyncRefused extends Failure<{ readonly code: "DisksDisputed" }> {}
 
 function touches(changed: DirtyMap | undefined, ranges: readonly DisputedRange[], id: string): boolean {
@@ -87,15 +89,15 @@ export class OverwriteGuard implements OverwritePermits {
     }
     const { volumes, attached, changes, side } = this.#parts;
     const { disputed } = this;
-    const recorded = (volumes.content?.volumes ?? []).filter(({ state }) => state !== "Empty");
+    const listed = volumes.content?.volumes ?? [];
     const { positions, disks } = changes.standby.describe(attached.standbyDisks);
     const evidence = {
-      isConsistent: recorded.every(({ state }) => state === "Consistent"),
+      isConsistent: listed.every(({ state }) => state !== "Inconsistent"),
       syncedVersion: side.generation?.syncedVersion ?? 0,
       positions,
       disks: disks.map(({ id, changed, doubt }) => ({
         id,
-        hasCopy: recorded.some(({ name }) => name === id),
+        content: CONTENTS[listed.find(({ name }) => name === id)?.state ?? "none"],
         isRecorded: changed !== undefined,
         doubt,
         touchesDispute: touches(changed, disputed ?? [], id),
