@@ -2,12 +2,13 @@
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdtempSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import { openMemfd } from "../../src/platform/memory/shim.ts";
+import { WriteRing } from "../../src/platform/memory/write-ring.ts";
 import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-client.ts";
 import type { DiskBatch } from "../../src/replication/core/disk-records.ts";
 import { type DiskStream, PrimaryDisks } from "../../src/replication/engine/disks/primary-disks.ts";
@@ -120,13 +121,24 @@ describe.each(builds)("$name", ({ binary }) => {
   describe.each(["cache=none,aio=native", "cache=writeback,aio=threads"])("%s", (options) => {
     beforeEach(() => start(binary, options));
 
-    test("writes and flushes of two disks arrive in their order, and complete without the standby", async () => {
+    test("[ring-order] writes and flushes of two disks arrive in their order, and complete without the standby", async () => {
       stream.held = Promise.withResolvers();
       await request("a", write(0), write(1), "flush");
       await request("b", write(2), "flush", "flush");
       await request("a", `writev -q -P 9 ${3 * SLOT_BYTES} 512 3584 8k`, "write -q -f -P 7 0 4k");
       const expected = ["ring a0", "ring a1", "flush a", "ring b2", "flush b", "ring a3", "ring a0", "flush a"];
       expect([disks.seesFlushes, stream.log, areEqual()]).toEqual([true, expected, [true, true]]);
+    });
+
+    test("[write-awaits-standby] a write that the ring does not take completes only when the standby has it", async () => {
+      disks.ringReader?.setTakesWrites(false);
+      stream.held = Promise.withResolvers();
+      await request("a", `aio_${write(0)}`);
+      await until("the write", () => stream.log.includes("socket a0") || undefined);
+      await sleep(100);
+      expect(await countCompleted()).toBe(0);
+      stream.release();
+      await until("its completion", async () => (await countCompleted()) === 1 || undefined);
     });
 
     test("zeros and a large write use the socket, and stay in order with the ring", async () => {
@@ -136,7 +148,7 @@ describe.each(builds)("$name", ({ binary }) => {
       expect(areEqual()).toEqual([true, true]);
     });
 
-    test("a standby that does not acknowledge stops the writes within the ring's size, and then gets all", async () => {
+    test("[ring-limit] a standby that does not acknowledge stops the writes within the ring's size, and then gets all", async () => {
       stream.held = Promise.withResolvers();
       await request("a", ...range(100).map((index) => `aio_${write(4 * index, "256k")}`));
       await until(
@@ -205,11 +217,23 @@ describe.each(builds)("$name", ({ binary }) => {
     },
   );
 
-  test("a disk that ignores flushes gets no ring", async () => {
+  test("[ring-unsafe-cache] a disk that ignores flushes gets no ring", async () => {
     await start(binary, "cache=unsafe");
     await request("a", write(0), "flush");
     expect([disks.seesFlushes, stream.log]).toEqual([false, ["socket a0"]]);
   });
+});
+
+test.each([
+  [64, true],
+  [65, false],
+])("[ring-disk-limit] a VM with %i disks gets a ring: %s", async (count, hasRing) => {
+  await start(present(builds[0], "a QEMU").binary, "cache=none");
+  const image = openSync(pathOf("a"), "r");
+  const ring = WriteRing.open(qemu.pid ?? 0, range(count).fill(image));
+  ring?.close();
+  closeSync(image);
+  expect(ring !== undefined).toBe(hasRing);
 });
 
 test.each([

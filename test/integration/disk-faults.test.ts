@@ -32,19 +32,23 @@ function readDisk({ lab, guest }: Scenario): Promise<string> {
 }
 
 describe("the primary's disk", () => {
-  test.each(["write", "read"] as const)(
-    "[primary-disk-fails] fails a %s: the standby resumes from the last epoch, and the guest has seen nothing",
-    (operation) =>
+  test.each([
+    ["write", "EIO", "DiskFailed"],
+    ["write", "ENOSPC", "VolumeFull"],
+    ["read", "EIO", "DiskFailed"],
+  ] as const)(
+    "[primary-disk-fails] fails a %s with %s: the standby resumes from the last epoch, and the guest has seen nothing",
+    (operation, errno, reason) =>
       withPair(async (pair) => {
         const { cluster, guest, disks, witnesses, primary, standby } = pair;
         const failedAtMs = Date.now();
-        await disks[primary].fail(operation, "EIO");
+        await disks[primary].fail(operation, errno);
         const reading = operation === "read" ? readDisk(pair) : Promise.resolve("4096");
         await waitForPrimary(pair, standby);
         expect(await cluster.awaitTakeover(standby, guest.name, failedAtMs, waitTimeoutMs)).toBeDefined();
         await waitForReplies(witnesses, 20, waitTimeoutMs);
         expect((await reading).trim()).toBe("4096");
-        await cluster.waitForProblem(primary, guest.name, diskFailed, waitTimeoutMs);
+        await cluster.waitForProblem(primary, guest.name, { ...diskFailed, reason }, waitTimeoutMs);
         await disks[primary].repair();
         await waitForDisks(pair, "Healthy");
       }),

@@ -45,7 +45,7 @@ test.each([
   ["FaultTolerant", "switchover", "got the grant"],
   ["HighAvailability", "failover", "got the grant"],
 ] as const)(
-  "%s: no confirmed write is lost if the target of a %s loses power when it has %s",
+  "[second-power-loss] %s: no confirmed write is lost if the target of a %s loses power when it has %s",
   (mode, move, moment) =>
     withPair(
       async (pair) => {

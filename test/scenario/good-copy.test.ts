@@ -83,7 +83,7 @@ describe("after a clean stop", () => {
     ["empty-volume P", { source: "adopted", mode: "HighAvailability", operatorDies: true }],
     ["empty-volume P firmware-state", { source: "template", hasTpm: true }],
     ["twinrun snapshot db late; wait 20; empty-volume P", { source: "template", hasVault: true }],
-  ])("the standby starts the VM after %s, with %j", async (fault, setup) => {
+  ])("[operator-starts-standby] the standby starts the VM after %s, with %j", async (fault, setup) => {
     const world = await play(setup, `${STOP}; ${fault}; twinrun start db; wait 30`);
     expect([findNode(world), world.isReady, listRetired(world)]).toEqual(["node-b", true, []]);
     expect(world.scenario.lines.join()).not.toContain("VolumeLost");

@@ -93,3 +93,15 @@ test("a failover is announced once, with a pause that includes the detection", a
     [],
   );
 });
+
+test("[live-start-overdue] a migration whose copy does not begin, as without a quorum, is refused after ten minutes", async () => {
+  const scenario = new OperatorScenario();
+  const readStall = () => findVmCondition(readVm(scenario), "Stalled");
+  await scenario.run(
+    "node node-a\nnode node-b\nvm web lan\nwait 3\nhold Waiting\napply web ref=web nodes=node-a,node-b",
+  );
+  await scenario.run("wait 10\nskip 570\nwait 5");
+  expect(readStall()?.status).not.toBe("True");
+  await scenario.run("wait 30");
+  expect(readStall()).toMatchObject({ status: "True", message: expect.stringContaining("after 10 minutes") });
+});

@@ -117,11 +117,14 @@ describe.each(["FaultTolerant", "HighAvailability"] as const)("%s with durable c
     TIMEOUT_MS,
   );
 
-  test.each(blackoutCases)("no confirmed commit is lost in a blackout: %s", async (blackoutCase) => {
-    expect(await findViolation({ mode, ...planBlackout(blackoutCase) }, 4)).toBeUndefined();
-  });
+  test.each(blackoutCases)(
+    "[blackout-simulated] no confirmed commit is lost in a blackout: %s",
+    async (blackoutCase) => {
+      expect(await findViolation({ mode, ...planBlackout(blackoutCase) }, 4)).toBeUndefined();
+    },
+  );
 
-  test("turned off, the standby waits for the owner after a blackout", async () => {
+  test("[blackout-standby-waits] turned off, the standby waits for the owner after a blackout", async () => {
     expect(await findViolation({ mode, ...planBlackout("isLost", false) }, 2)).toBeUndefined();
   });
 });

@@ -80,7 +80,7 @@ describe.each([
   ["override", "forced"],
   ["activation", "resumed"],
 ] as const)("the %s", (move, step) => {
-  test("waits until the acknowledged writes are synced", async () => {
+  test("[takeover-syncs-first] waits until the acknowledged writes are synced", async () => {
     await disk.sync();
     disk.write(0, Buffer.from("new"));
     expect(await run(move)).toBe(`${step} with new data`);
@@ -97,7 +97,7 @@ describe.each([
   ["switchover", "applyFailed"],
   ["override", "forced"],
 ] as const)("the %s ends as %s", (move, step) => {
-  test("if the sync fails", async () => {
+  test("[takeover-sync-fails] if the sync fails", async () => {
     beforeSync = () => Promise.reject(new Error("EIO"));
     disk.write(0, Buffer.from("new"));
     expect(await run(move)).toBe(`${step} with old data`);

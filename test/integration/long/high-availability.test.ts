@@ -107,7 +107,7 @@ test(
 );
 
 test(
-  "its host without power, it boots on the other one",
+  "[reboot-with-writes] its host without power, it boots on the other one",
   () =>
     withPair(async () => {
       const from = await findPrimary();

@@ -76,7 +76,7 @@ describe("one guest, until it has moved", () => {
       ),
   );
 
-  test("the target's next agent starts the guest that the record has given it", () =>
+  test("[live-target-agent] the target's next agent starts the guest that the record has given it", () =>
     withGuest(
       async (scenario) => {
         await scenario.injectAt("b", "granted", () => replaceAgent(scenario, "b"));
@@ -87,10 +87,11 @@ describe("one guest, until it has moved", () => {
     ));
 });
 
-test("a target aborts when the migration is cancelled and its source is gone", () =>
+test("[live-guard] a source whose agent is gone resumes, and its target aborts when the migration is cancelled", () =>
   runMigrationScenario(async (scenario) => {
     const { cluster } = scenario;
     await scenario.injectAt("a", "loaded", () => scenario.killAgent("a"));
+    await scenario.waitForReplies();
     await cluster.waitFor("the target holds", ({ b }) => b?.liveProtection?.phase === "Switch", MIGRATION_TIMEOUT_MS);
     const liveProtection = { attempt: "1", sourceNode: "host-a", maxPauseMs: 300, calledOff: true };
     await cluster.patchPair({ spec: { liveProtection } });

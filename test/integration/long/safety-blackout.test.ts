@@ -55,7 +55,7 @@ test.each([
   ["FaultTolerant", "no write without the earlier flushed ones", false],
   ["HighAvailability", "no write without the earlier flushed ones", false],
 ] as const)(
-  "after a blackout a standby in %s has %s",
+  "[blackout-standby-content] after a blackout a standby in %s has %s",
   (mode, _, durableCommits) =>
     runGuestScenario({ ...hardware, mode, checkpoint: { durableCommits }, volatileCaches: true }, async (scenario) => {
       const confirmed = await writeUntilBlackout(scenario);

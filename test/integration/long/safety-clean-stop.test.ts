@@ -70,7 +70,7 @@ test(
 );
 
 test(
-  "the standby starts the VM after the primary has found its volume empty",
+  "[stopped-owner-emptied] the standby starts the VM after the primary has found its volume empty",
   () =>
     runGuestScenario({}, async (scenario) => {
       const { cluster, guest } = scenario;

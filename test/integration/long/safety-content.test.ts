@@ -54,7 +54,7 @@ async function expectRecoveryFromB(scenario: Scenario): Promise<void> {
 }
 
 test(
-  "an owner whose image was recreated does not boot, and is refilled from the selected replica",
+  "[owner-image-recreated] an owner whose image was recreated does not boot, and is refilled from the selected replica",
   () =>
     runGuestScenario({ checkpoint }, async (scenario) => {
       const disk = diskOf(scenario, "a");
@@ -121,7 +121,7 @@ test(
 );
 
 test(
-  "a standby whose resync was interrupted does not boot with an override, and the primary's disk survives",
+  "[resync-interrupted] a standby whose resync was interrupted does not boot with an override, and the primary's disk survives",
   () =>
     runGuestScenario({}, async (scenario) => {
       const { lab, cluster, guest } = scenario;

@@ -22,7 +22,7 @@ async function stall({ cluster, guest }: Scenario, host: PairHost, work?: () => 
 }
 
 test(
-  "a memory copy outlasts stalls of both engines, and meanwhile the standby's disks boot, but only with an override",
+  "[memory-resync-override] a memory copy outlasts stalls of both engines, and meanwhile the standby's disks boot, but only with an override",
   () =>
     runGuestScenario({ failover: { detectionTimeoutMs: DETECTION_TIMEOUT_MS } }, async (scenario) => {
       const { cluster, guest } = scenario;

@@ -37,7 +37,7 @@ async function waitForVerification({ cluster }: Scenario) {
 }
 
 test(
-  "a standby's Block volume is compared if it was refilled from the VM's image, and left alone if it has other data",
+  "[standby-refilled] a standby's Block volume is compared if it was refilled from the VM's image, and left alone if it has other data",
   () =>
     withHosts({ isBlock: true }, async (hosts) => {
       const { lab, cluster, guest } = hosts;
@@ -72,7 +72,7 @@ test(
 );
 
 test.each(["a switchover", "a power loss"])(
-  "a former primary whose server is reverted to a snapshot after %s gets the VM's later writes",
+  "[former-primary-reverted] a former primary whose server is reverted to a snapshot after %s gets the VM's later writes",
   (event) =>
     withHosts({}, async (hosts) => {
       const { lab, cluster, guest } = hosts;
@@ -104,7 +104,7 @@ async function revertOwner(hosts: Scenario): Promise<void> {
 }
 
 test(
-  "an owner whose server is reverted leaves the VM to a standby that has all commits",
+  "[owner-reverted] an owner whose server is reverted leaves the VM to a standby that has all commits",
   () =>
     withHosts({}, async (hosts) => {
       await revertOwner(hosts);
@@ -116,7 +116,7 @@ test(
 );
 
 test.each(pairHosts)(
-  "without durable commits, an owner whose server is reverted waits until an override selects %s",
+  "[reverted-owner-waits] without durable commits, an owner whose server is reverted waits until an override selects %s",
   (host) =>
     withHosts({ durableCommits: false }, async (hosts) => {
       const { cluster, guest } = hosts;
@@ -133,7 +133,7 @@ test.each(pairHosts)(
 );
 
 test(
-  "a reverted owner boots while its standby is down, but does not overwrite it",
+  "[reverted-owner-alone] a reverted owner boots while its standby is down, but does not overwrite it",
   () =>
     withHosts({}, async (hosts) => {
       const { cluster } = hosts;
@@ -164,7 +164,7 @@ test(
 );
 
 test(
-  "a standby whose server is reverted to a snapshot boots after a blackout, but does not overwrite the former owner",
+  "[standby-reverted] a standby whose server is reverted to a snapshot boots after a blackout, but does not overwrite the former owner",
   () =>
     withHosts({}, async (hosts) => {
       const { lab, cluster } = hosts;
@@ -191,7 +191,7 @@ test(
 );
 
 test(
-  "without durable commits, a standby that takes over and is then reverted does not overwrite the former owner",
+  "[reverted-successor-waits] without durable commits, a standby that takes over and is then reverted does not overwrite the former owner",
   () =>
     withHosts({ durableCommits: false }, async (hosts) => {
       const { lab, cluster } = hosts;

@@ -28,7 +28,7 @@ async function serveClients(scenario: Scenario): Promise<void> {
 }
 
 test.each(["FaultTolerant", "HighAvailability"] as const)(
-  "%s: the standby boots the VM after a blackout, and the former primary returns as its standby",
+  "[blackout-standby-boots] %s: the standby boots the VM after a blackout, and the former primary returns as its standby",
   (mode) =>
     runGuestScenario({ mode, checkpoint }, async (scenario) => {
       const { cluster, guest } = scenario;

@@ -47,7 +47,7 @@ async function stallWritingStandby({ cluster, guest, disks, primary, standby }: 
 }
 
 test(
-  "a write of the standby blocks too: the VM waits, and continues where it ran",
+  "[stall-both-writing] a write of the standby blocks too: the VM waits, and continues where it ran",
   async () => {
     expect(await runStall(stallWritingStandby)).toBe(true);
   },
@@ -55,7 +55,7 @@ test(
 );
 
 test(
-  "the standby has nothing to write: the VM waits, and continues where it ran",
+  "[stall-standby-idle] the standby has nothing to write: the VM waits, and continues where it ran",
   async () => {
     const hasStayed = await runStall(async (pair) => {
       await stallIdleStandby(pair);
@@ -67,7 +67,7 @@ test(
 );
 
 test(
-  "only the standby's storage recovers: the status reports the stall, then the VM fails over",
+  "[stall-standby-recovers] only the standby's storage recovers: the status reports the stall, then the VM fails over",
   async () => {
     const hasStayed = await runStall(async (pair) => {
       const { cluster, guest, disks, primary, standby } = pair;

@@ -8,6 +8,7 @@ import { isReadyOn } from "../../lab/guest-health.ts";
 import type { Lab } from "../../lab/hosts.ts";
 import { otherHost, type PairHost, type PlacedGuest } from "../../lab/placement.ts";
 import { countBoots, expectUnnoticed } from "../guest-scenario.ts";
+import { writeNumber } from "../numbered-writes.ts";
 import { sharePair } from "../shared-pair.ts";
 
 const TIMEOUT_MS = 120_000;
@@ -85,7 +86,7 @@ describe("a standby whose QEMU hangs", () => {
     return primary;
   }
 
-  test("is reported and replaced, and the next failover loads", () =>
+  test("[standby-qemu-hangs] is reported and replaced, and the next failover loads", () =>
     withPair(() =>
       expectNoLossDuring(async () => {
         const problem = { type: "InSync", reason: "Unprotected", names: ["QEMU"] } as const;
@@ -105,14 +106,18 @@ describe("a standby whose QEMU hangs", () => {
       }),
     ));
 
-  test("in a failover is replaced, and the VM boots instead of staying down", () =>
+  test("[hung-standby-boots] in a failover is replaced, and the VM boots instead of staying down", () =>
     withPair(async () => {
       const bootsCount = countBoots(guest);
+      await writeNumber({ lab, cluster, guest }, 1001);
       const failed = await hangStandby((primary) => cluster.killQemu(primary, guest.name));
       await cluster.waitFor(
         "the VM has booted",
         () => countBoots(guest) > bootsCount && isReadyOn(guest, otherHost(failed)),
         TIMEOUT_MS,
+      );
+      expect(readFileSync(present(guest.specs[otherHost(failed)].disks[0], "a disk").path).includes("0 1001\n")).toBe(
+        true,
       );
       await expectNoLossDuring(() => cluster.waitUntilProtected(TIMEOUT_MS));
     }));

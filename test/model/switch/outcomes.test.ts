@@ -71,7 +71,7 @@ const afterRecovery: readonly Row[] = [
 
 const once = ([fault, moment]: Row) => ({ faults: [fault], when: moments[moment], faultsMax: 1, attemptsMax: 1 });
 
-test.each(whileDown)("%s %s, and stays down: the guest %j", (...row) => {
+test.each(whileDown)("[live-model-outages] %s %s, and stays down: the guest %j", (...row) => {
   expect(listGuestOutcomes({ ...once(row), isPermanent: true })).toEqual(row[2]);
 });
 

@@ -110,7 +110,7 @@ test("a list of scattered writes fails with the error of the write that has fail
   await disk.close();
 });
 
-test("a request that does not complete is a failure as well", async () => {
+test("[standby-write-timeout] a request that does not complete is a failure as well", async () => {
   const disk = await StandbyDisk.open({ id: "disk0", path: file });
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);
@@ -130,7 +130,7 @@ async function openLazily(): Promise<{ readonly disk: StandbyDisk; readonly sync
   return { disk, syncs };
 }
 
-test("a disk that is slower than the links has not failed: it may take its time to sync", async () => {
+test("[standby-sync-timeout] a disk that is slower than the links has not failed: it may take its time to sync", async () => {
   const { disk } = await openLazily();
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);

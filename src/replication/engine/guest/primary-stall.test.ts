@@ -37,7 +37,7 @@ test.each([
   [20_000, 2_000, false],
   [20_000, 6_000, true],
 ])(
-  "the standby confirms after %i ms, QEMU responds %i ms later: failover is %s",
+  "[stall-grace] the standby confirms after %i ms, QEMU responds %i ms later: failover is %s",
   async (readyMs, laterMs, expected) => {
     (await stallFor(readyMs)).receive({ tag: "standbyReady", session });
     await jest.advanceTimersByTimeAsync(laterMs);
@@ -47,7 +47,7 @@ test.each([
   },
 );
 
-test("no failover to a standby that is lost after its confirmation, and the stall is still reported", async () => {
+test("[stall-standby-dropped] no failover to a standby that is lost after its confirmation, and the stall is still reported", async () => {
   const stall = await stallFor(10);
   stall.receive({ tag: "standbyReady", session });
   state = { tag: "alone" };

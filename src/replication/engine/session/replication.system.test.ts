@@ -133,7 +133,7 @@ test("a packet counts as waiting before its checkpoint, and until that is acknow
 
 describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session after %s", (start) => {
   /** Returns the flushes that the standby receives if the VM flushes the second of its two disks. */
-  function flushSecondDisk(durableCommits: boolean, hasTap: boolean): unknown[] {
+  function flushSecondDisk(durableCommits: boolean, hasTap: boolean, revision = FLUSH_REVISION): unknown[] {
     const sent: FrameParts[] = [];
     const gate = { mode: "held", onOutput: nothing, position: () => 0, countNewPackets: () => 0 };
     const replication = new Replication({
@@ -147,7 +147,7 @@ describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session
       },
       disks: { seesFlushes: true, sizes: [4096, 4096], setEpoch: nothing, acknowledge: nothing, endSession: nothing },
       connection: {
-        revision: FLUSH_REVISION,
+        revision,
         backlogBytes: 0,
         send: (parts: FrameParts) => sent.push(parts),
         cork: nothing,
@@ -175,5 +175,9 @@ describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session
 
   test("[flushes-without-nic] are only repeated for a VM without a NIC", () => {
     expect(flushSecondDisk(true, false)).toMatchObject([{ disk: 1, isAwaited: false }]);
+  });
+
+  test("[flushes-earlier-peer] are not sent to a standby of a release without them", () => {
+    expect(flushSecondDisk(true, true, FLUSH_REVISION - 1)).toEqual([]);
   });
 });

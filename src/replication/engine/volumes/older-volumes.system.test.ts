@@ -107,7 +107,7 @@ describe.each([
   test.each([
     ["in place", overwrite],
     ["as a new volume", provide],
-  ])("that is refilled or reverted %s does not boot, but may be resynced", async (_how, put) => {
+  ])("[older-volume-refused] that is refilled or reverted %s does not boot, but may be resynced", async (_how, put) => {
     const { work } = await boot();
     await work(1, Buffer.alloc(MIB, 7));
     const snapshot = fs.readFileSync(pathOf());
