@@ -88,7 +88,7 @@ ProtectedVM annotations:
       - Each new value requests a comparison of the standby with the primary. The result is in `status.verification`.
     check-volumes:
       - JSON
-      - Written by `kubectl twinrun replace-server`. Requests a check of a stopped VM's volumes on one node, without a boot.
+      - Written by `kubectl twinrun replace-server NODE`. Requests a check of a stopped VM's volumes on one node, without a boot.
     snapshot-request:
       - JSON
       - Written by `kubectl twinrun snapshot NAME` and `restore`. The operator moves it to `status.snapshots.request`.

@@ -10,7 +10,6 @@ import { ALLOW_DELETE_LABEL } from "../../src/api/unprotect-options.ts";
 import { encodeInvitationSecret } from "../../src/cluster/certificates/invitation-secret.ts";
 import { listVmDisks } from "../../src/cluster/core/guest/vm-disks.ts";
 import { NOTES_ANNOTATION } from "../../src/cluster/core/objects/guest-notes.ts";
-import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts";
 import { type Json, mergeJson, readPath } from "../../src/lib/json-merge.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
@@ -215,7 +214,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager", "helm"], impo
       const resize = { applied: { disks: [{ name: "leaving", claimName: "leaving" }] } };
       const annotations = { [NOTES_ANNOTATION]: JSON.stringify({ first: "node-a", resize }) };
       const listed = listVmDisks({
-        protectedVm: protectedVm as ProtectedVmView,
+        protectedVm,
         pair: { metadata: { name: "web", annotations } },
         findVirtualMachine: () => machine,
       }).map((disk) => disk.claim);

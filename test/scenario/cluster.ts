@@ -452,14 +452,14 @@ export class SimulatedCluster implements ProtectedVmCluster {
       others: pairs.filter(({ metadata }) => metadata.name !== guest).map((pair) => summarizePair(pair, findVmi)),
       linkUsage: listLinkUsage(pairs.filter(({ metadata }) => metadata.name !== guest)),
       neighbours: this.#listNeighbours(protectedVm),
-      namespaceVms: {
+      listNamespaceVms: () => ({
         protectedVms: this.#listNeighbours(protectedVm).filter(
           (each) => each.protectedVm.metadata.namespace === namespace,
         ),
         machines: this.#listTrimmed("VirtualMachine", trimVirtualMachine).filter(
           ({ metadata }) => metadata.namespace === namespace,
         ),
-      },
+      }),
       recovery: this.recoverySite.observe(given),
       copy: this.recoverySite.observeCopy(given),
       storeRedundancy: this.storeRedundancy,

@@ -223,25 +223,29 @@ function explainRelease(vm: ProtectedVmView): readonly string[] {
   const deleted = "Its copy on the other node is deleted, with the volumes that were created for it.";
   const handover = vm.status?.claimHandover;
   const settings = `gets its original settings back${handover === undefined ? "" : ", but has new claims"}`;
-  const move = `If it runs on its other replica, it first switches over to ${handover?.node ?? "the node of its own claims"}.`;
-  const claims =
-    handover === undefined ? [] : [`The VM has moved, so it gets ${formatHandover(handover)}.`, OLD_MANIFEST];
-  return willRestart(vm)
-    ? [`${subject} ${settings}.`, ...claims, deleted, ...(mayBeRunning(vm) ? [RESTART_EFFECT] : [])]
-    : [
-        `${subject} ${mayBeRunning(vm) ? "keeps running" : "stays stopped"}, unprotected, and ${settings}.`,
-        ...(mayBeRunning(vm) ? [move] : []),
-        ...claims,
-        deleted,
-        "Protecting it again requires a restart of the VM. Until that restart it cannot be live-migrated.",
-      ];
+  const claims = explainHandover(handover);
+  if (willRestart(vm)) {
+    return [`${subject} ${settings}.`, ...claims, deleted, ...(mayBeRunning(vm) ? [RESTART_EFFECT] : [])];
+  }
+  const state = mayBeRunning(vm)
+    ? [`${subject} keeps running, unprotected, and ${settings}.`, explainMoveBack(handover)]
+    : [`${subject} stays stopped, unprotected, and ${settings}.`];
+  const restart = "Protecting it again requires a restart of the VM. Until that restart it cannot be live-migrated.";
+  return [...state, ...claims, deleted, restart];
 }
 
-const OLD_MANIFEST =
-  "Name the new claims in your manifest. Applying the old one would boot STALE disks, without the writes since the move.";
+type Handover = ProtectedVmStatus["claimHandover"];
 
-const formatHandover = ({ claims }: NonNullable<ProtectedVmStatus["claimHandover"]>): string =>
-  claims.map(({ from, to }) => `claim ${to} instead of ${from}`).join(", ");
+const explainMoveBack = (handover: Handover): string =>
+  `If it runs on its other replica, it first switches over to ${handover?.node ?? "the node of its own claims"}.`;
+
+const explainHandover = (handover: Handover): readonly string[] =>
+  handover === undefined
+    ? []
+    : [
+        `The VM has moved, so it gets ${handover.claims.map(({ from, to }) => `claim ${to} instead of ${from}`).join(", ")}.`,
+        "Name the new claims in your manifest. Applying the old one would boot STALE disks, without the writes since the move.",
+      ];
 
 const explainConversion = (vm: ProtectedVmView): readonly string[] => [
   `VM ${vm.metadata.name} becomes an ordinary VirtualMachine, with the disks of one replica. The other replica is deleted.`,

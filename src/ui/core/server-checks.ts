@@ -155,9 +155,12 @@ function findReplicaRefusal(
   if (verdict.tag === "permitted" || (hasVolumes && isCheckRequested(facts, vm))) {
     return undefined;
   }
+  return verdict.code === "Uninspected" && (isCheckable(facts, vm) || !hasVolumes) ? undefined : verdict.code;
+}
+
+function isCheckable(facts: ServerFacts, vm: ProtectedVmView): boolean {
   const report = findPairOf(facts, vm)?.status?.sides?.find(({ node }) => node === findOtherNode(facts, vm));
-  const isCheckable = findVmState(vm) === "Stopped" && report?.checksVolumes === true;
-  return verdict.code === "Uninspected" && (isCheckable || !hasVolumes) ? undefined : verdict.code;
+  return findVmState(vm) === "Stopped" && report?.checksVolumes === true;
 }
 
 function formatCause(code: DeletionRefusal["code"] | undefined, other: string): string {

@@ -7,11 +7,17 @@ import {
 import { isCopyInUse, listProvenCopies } from "../../cluster/core/guest/only-copies.ts";
 import { isBehindPeer, isContested } from "../../cluster/core/guest/replica-conflict.ts";
 import { isIntactClaim, type Pod } from "../../cluster/core/objects/cluster-objects.ts";
-import { decideDeletion, type DeletionVerdict, type Survivor } from "../../cluster/core/objects/deletion-rule.ts";
+import {
+  decideDeletion,
+  type DeletionEvidence,
+  type DeletionVerdict,
+  type Survivor,
+} from "../../cluster/core/objects/deletion-rule.ts";
 import { parseNotes } from "../../cluster/core/objects/guest-notes.ts";
 import { listNodesOf } from "../../cluster/core/objects/neighbours.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import { STATE_VOLUME } from "../../cluster/core/objects/persistent-state.ts";
+import { needsDecision } from "../../cluster/core/objects/retired-views.ts";
 import type { GuestPairView, ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { findPairOf, listDisksOf, type ServerVolume, type VolumeFacts } from "./server-volumes.ts";
 
@@ -81,20 +87,25 @@ export function isCheckRequested(facts: EvidenceFacts, vm: ProtectedVmView): boo
 export const decideReplicaDeletion = (facts: EvidenceFacts, vm: ProtectedVmView): DeletionVerdict =>
   decideDeletion({ survivor: readSurvivor(facts, vm) });
 
+function readNamedClaim(facts: EvidenceFacts, { vm, claim, disk }: ServerVolume): DeletionEvidence["named"] {
+  if (vm === undefined || disk?.isWritable !== true) {
+    return undefined;
+  }
+  const pair = findPairOf(facts, vm);
+  const writtenUids = pair && parseNotes(pair)?.claims?.[facts.name];
+  return { disk: disk.name, uid: claim?.metadata.uid, writtenUid: writtenUids?.[disk.name] };
+}
+
 /** `confirmedUids`: the retired volumes whose loss the user has accepted. */
 export function decideVolumeDeletion(
   facts: EvidenceFacts,
-  { vm, use, claim, disk, retired }: ServerVolume,
+  volume: ServerVolume,
   confirmedUids: readonly string[],
 ): DeletionVerdict {
-  const needsConsent = retired !== undefined && retired.reason !== "Replaced";
-  const pair = vm && findPairOf(facts, vm);
-  const writtenUids = pair && parseNotes(pair)?.claims?.[facts.name];
+  const { vm, use, retired } = volume;
+  const needsConsent = retired !== undefined && needsDecision(retired);
   return decideDeletion({
-    named:
-      disk?.isWritable === true
-        ? { disk: disk.name, uid: claim?.metadata.uid, writtenUid: writtenUids?.[disk.name] }
-        : undefined,
+    named: readNamedClaim(facts, volume),
     isGivenUp: use === "released" || (needsConsent && confirmedUids.includes(retired.uid)),
     survivor: vm === undefined || needsConsent ? undefined : readSurvivor(facts, vm),
   });

@@ -1,7 +1,7 @@
 /**
  * Replacement of a server, for the CLI and the console. Each step follows from what the cluster shows, so it can be repeated.
  *
- *   up --maintenance, power-off--> down --check stopped VMs, revoke, delete the claims and the Node--> gone --delete the volumes--> done
+ *   up --maintenance, power-off--> down --check, revoke, delete the claims, then the Node--> gone --delete the volumes--> done
  *
  * Nothing is deleted while the server is up, or while a VM lacks a current copy on a working node. A server that still ran would
  * also get a new certificate at once.

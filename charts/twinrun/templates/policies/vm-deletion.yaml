@@ -6,7 +6,7 @@ disks, but no revert takes a deletion back, so these policies deny it and the VM
 that removes Twinrun together with the VMs would succeed at its next attempt.
 
   twinrun-vm-deletion                the ProtectedVM and its VirtualMachine
-  twinrun-vm-data-deletion           its namespace, and the user's claims in its template or spec.hardware; evaluated for each ProtectedVM
+  twinrun-vm-data-deletion           its namespace, and the user's claims in its spec; evaluated for each ProtectedVM
   twinrun-adopted-vm-data-deletion   the user's claims in its VirtualMachine; evaluated for each VirtualMachine
 
 The claims are those of src/cluster/core/guest/vm-disks.ts. A ProtectedVM that adopts a VirtualMachine is included,

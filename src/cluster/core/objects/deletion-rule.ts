@@ -3,8 +3,8 @@
  *
  * A volume may go if no VM has run on it, if a user has given it up, or if a survivor has its data. Reports can show that a replica
  * had the VM's last writes. They cannot show that it still has them, because a node repeats its last report after its disks are
- * gone. So an engine has to have the survivor's volumes open, or to have just inspected them. And none of the claims that the VM wrote
- * to may be gone.
+ * gone. So an engine has to have the survivor's volumes open, or to have just inspected them. And none of the claims that the VM
+ * wrote to may be gone.
  */
 import type { ReplicaContent } from "../../../api/replica-content.ts";
 

@@ -81,7 +81,7 @@ function findUnfitClaim(observed: Observed, claim: Claim, next: GuestSource): st
 
 /** Several VMs may read a claim, but a VM that writes to one needs it alone. */
 function findOtherUser(observed: Observed, { claim, isCdrom }: AttachedClaim): string | undefined {
-  const { protectedVms, machines } = observed.namespaceVms;
+  const { protectedVms, machines } = observed.listNamespaceVms();
   const { findVirtualMachine, protectedVm: own, virtualMachine } = observed;
   const others = [
     ...protectedVms

@@ -1,6 +1,6 @@
 /**
- * The rule for deletion (objects/deletion-rule.ts) at the end of a protection that leaves the VM's own disks behind. All other volumes
- * are deleted then, so the deletion waits while one of them may have data that those disks lack.
+ * The rule for deletion (objects/deletion-rule.ts) at the end of a protection that leaves the VM's own disks behind. All other
+ * volumes are deleted then, so the deletion waits while one of them may have data that those disks lack.
  */
 import { formatDisputeCommands } from "../../../api/remedies.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";

@@ -1,6 +1,7 @@
 /**
- * The operator's evidence for objects/deletion-rule.ts: a volume is deleted or overwritten automatically only if the primary is known to continue its
- * content. That takes a positive record, so notes that are lost, late or restored from a backup lead to a volume that stays.
+ * The operator's evidence for objects/deletion-rule.ts: a volume is deleted or overwritten automatically only if the primary is known
+ * to continue its content. That takes a positive record, so notes that are lost, late or restored from a backup lead to a volume
+ * that stays.
  *
  * A report alone proves nothing, because a restore of etcd brings old reports back. But a VM whose replica was overtaken has to
  * boot again, in a new VMI. All evidence is therefore tied to the VMI in which the VM runs now.

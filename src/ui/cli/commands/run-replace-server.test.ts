@@ -258,7 +258,7 @@ describe("a power-off that would take the quorum", () => {
       metadata: { namespace: "twinrun", name: "twinrun-operator" },
       spec: { renewTime: new Date().toISOString() },
     };
-    api.put({ ...lease, apiVersion: "coordination.k8s.io/v1", kind: "Lease" } as FakeObject);
+    api.put({ ...lease, apiVersion: "coordination.k8s.io/v1", kind: "Lease" });
     const metadata = { namespace: "twinrun", name: "twinrun-pair-store" };
     const data = { reason: "NotRedundant", message: "The pair survives the loss of node-b, but not of node-e." };
     api.put({ apiVersion: "v1", kind: "ConfigMap", metadata, data } as FakeObject);
