@@ -56,7 +56,7 @@ function createGuard(ofVolumes: object = {}, ofEngine: object = {}) {
 /** Returns a function that shows whether the promise has been resolved. */
 function watch(promise: Promise<unknown>): () => boolean {
   let isResolved = false;
-  void promise.then(() => (isResolved = true));
+  promise.then(() => (isResolved = true)).catch(() => undefined);
   return () => isResolved;
 }
 
@@ -173,6 +173,32 @@ describe("a resync", () => {
       true,
       ["recordWrite disk 4096 512"],
     ]);
+  });
+
+  test("delays a write only while the record has to be stored first", () => {
+    const disk = { id: "disk", waitFor: jest.fn(), onWrite: jest.fn<(offset: number, bytes: number) => void>() };
+    const { guard, volumes } = createGuard({}, { attached: { standbyDisks: [disk] } });
+    guard.beginOverwrite();
+    disk.waitFor.mockClear();
+    disk.onWrite(0, 512);
+    expect(disk.waitFor).not.toHaveBeenCalled();
+    Object.assign(volumes, { requiredResyncWrite: never() });
+    disk.onWrite(0, 512);
+    expect(disk.waitFor).toHaveBeenCalledTimes(1);
+  });
+
+  test("lets the volumes wait for the writes that are queued", async () => {
+    const queue = Promise.withResolvers<undefined>();
+    const runInOrder = (read: () => Promise<void>) => queue.promise.then(() => read().then(() => undefined));
+    const beginOverwrite = jest.fn<(awaitWrites: () => Promise<unknown>) => Promise<void>>(never);
+    const attached = { standbyDisks: [{ waitFor: jest.fn(), runInOrder }] };
+    createGuard({ beginOverwrite }, { attached }).guard.beginOverwrite();
+    const written = Promise.resolve(beginOverwrite.mock.calls[0]?.[0]());
+    const isDone = watch(written);
+    await pass();
+    expect(isDone()).toBe(false);
+    queue.resolve(undefined);
+    await written;
   });
 
   test("that cannot be recorded does not crash the engine of a VM without disks", () => {
