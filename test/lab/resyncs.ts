@@ -35,7 +35,7 @@ export function readResyncs(lab: Lab, host: PairHost): readonly LoggedResync[] {
 
 /** Shuts the guest OS down, and waits until the VM has ended on both hosts. */
 export async function shutDownGuest(cluster: Cluster, guest: PlacedGuest): Promise<void> {
-  await sendGuestCommand(cluster.lab, guest, "poweroff");
+  await sendGuestCommand(cluster.lab, guest, "poweroff -f"); // A shell (guest-shell.ts) needs the flag.
   await cluster.waitFor(
     `${guest.name} is off`,
     (views) =>

@@ -8,9 +8,12 @@ import { pausingStorePairs, singleStoreFaults, storeRestarts, survivedStorePairs
 import { type FaultPair, pausingPairs, type PausingPair, nameOfPair, survivedPairs } from "./pairs.ts";
 import { quorumLossFaults, quorumLossRestarts } from "./quorum-loss.ts";
 import { resyncFaults, resyncRestarts } from "./resyncs.ts";
-import { blackoutRestarts, restarts, type Restart } from "./restarts.ts";
+import { blackoutRestarts, earlyBlackoutRestarts, restarts, type Restart } from "./restarts.ts";
 import { secondPowerLosses } from "./second-power-loss.ts";
-import { ownerVolumeRestarts, volumeFaults } from "./volume-faults.ts";
+import { damageFaults } from "./silent-damage.ts";
+import { timeoutFaults, timeoutRestarts } from "./timeouts.ts";
+import { interruptedResyncFaults, ownerVolumeRestarts, volumeFaults } from "./volume-faults.ts";
+import { writeCacheRestarts } from "./write-cache.ts";
 
 export type Round =
   | { readonly tag: "single"; readonly name: FaultName; readonly fault: SoakFault }
@@ -55,6 +58,16 @@ const dataRounds = [
 ];
 const DATA_ROUND_EVERY = 3;
 
+/** The rounds in which something that a replica relies on is wrong or has changed: its data, a setting, or a record. */
+const evidenceRounds = [
+  ...Object.entries({ ...damageFaults, ...timeoutFaults, ...interruptedResyncFaults }).map(single),
+  ...Object.entries({ ...writeCacheRestarts, ...timeoutRestarts, ...earlyBlackoutRestarts }).map(restarting),
+];
+const EVIDENCE_ROUND_EVERY = 6;
+
+/** A soak of that many faults runs at least that many rounds. They include all that put data at risk, or have a fixed place. */
+export const FULL_SOAK = { faultsCount: 100, roundsCount: 96 } as const;
+
 const storeRounds = [
   ...Object.entries(singleStoreFaults).map(single),
   ...survivedStorePairs.map(surviving),
@@ -64,7 +77,7 @@ const storeRounds = [
 /** A pair store survives most failures of the process on Q, and has no records there. */
 const diskStandstill = pausingPairs.filter(({ problem }) => problem.type !== "QuorumReachable").map(pausing);
 
-const common = [...plain, ...failPoints, ...survived, ...restartEntries, ...resyncs, ...dataRounds];
+const common = [...plain, ...failPoints, ...survived, ...restartEntries, ...resyncs, ...dataRounds, ...evidenceRounds];
 const all = new Map(
   [...common, ...standstill, ...quorumLosses, ...storeRounds].map(({ round }) => [round.name, round]),
 );
@@ -110,8 +123,9 @@ const deckOf = (random: Random, entries: readonly Entry[]): Deck<Round> =>
   );
 
 /**
- * Every third round changes a volume or cuts the power of both hosts. Of the rest, every other one kills at a named step of the
- * protocol, and a third of the others have two faults at once. With a pair store, one of its own rounds comes before each of them.
+ * Every sixth round is one of `evidenceRounds`. Of the others, every third changes a volume or cuts the power of both hosts. Of the
+ * rest, every other one kills at a named step of the protocol, and a third of the others have two faults at once. With a pair store,
+ * one of its own rounds comes before each of them.
  */
 export class RoundPicker {
   readonly #tables: Deck<Deck<Round>>;
@@ -121,8 +135,11 @@ export class RoundPicker {
   readonly #chosen: Deck<Round> | undefined;
   readonly #storeRounds: Deck<Round> | undefined;
   readonly #dataRounds: Deck<Round>;
+  readonly #evidenceRounds: Deck<Round>;
+  #allCount = 0;
+  /** Does not count evidence rounds. */
   #drawsCount = 0;
-  /** Does not count data rounds. */
+  /** Does not count data rounds either. */
   #roundsCount = 0;
 
   /** `names` restricts the rounds to these, with equal weights. */
@@ -137,6 +154,7 @@ export class RoundPicker {
     this.#failPoints = deckOf(random, failPoints);
     this.#quorumLosses = deckOf(random, quorumLosses);
     this.#dataRounds = deckOf(random, dataRounds);
+    this.#evidenceRounds = deckOf(random, evidenceRounds);
     this.#resyncs = deckOf(random, resyncs);
     this.#storeRounds = hasPairStore ? deckOf(random, storeRounds) : undefined;
     this.#tables = new Deck(random, [
@@ -150,6 +168,10 @@ export class RoundPicker {
   draw(): Round {
     if (this.#chosen !== undefined) {
       return this.#chosen.draw();
+    }
+    this.#allCount += 1;
+    if (this.#allCount % EVIDENCE_ROUND_EVERY === 0) {
+      return this.#evidenceRounds.draw();
     }
     this.#drawsCount += 1;
     if (this.#drawsCount % DATA_ROUND_EVERY === 0) {

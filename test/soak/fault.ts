@@ -1,9 +1,11 @@
 /** Soak fault definition: injection into a running pair, and healing. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { assert, present } from "../../src/lib/assert.ts";
 import type { Random } from "../../src/lib/random.ts";
 import type { AvailabilityMode } from "../../src/replication/core/messages.ts";
 import type { Cluster } from "../lab/cluster.ts";
-import type { PairHost } from "../lab/placement.ts";
+import { queryGuest } from "../lab/guest-commands.ts";
+import type { PairHost, PlacedGuest } from "../lab/placement.ts";
 import type { SoakClients } from "./clients.ts";
 import type { DiskKind, FaultyDisks } from "./faulty-disks.ts";
 
@@ -52,6 +54,20 @@ export type SoakFault = Requirements & {
 };
 
 export const label = (host: PairHost): string => host.toUpperCase();
+
+export const placedOf = ({ cluster, guest }: FaultContext): PlacedGuest =>
+  present(
+    cluster.guests.find(({ name }) => name === guest),
+    guest,
+  );
+
+const COMMAND_TIMEOUT_MS = 60_000;
+
+/** Runs a shell command in the VM. It must succeed, print nothing, and be repeatable. */
+export async function runInGuest(context: FaultContext, command: string): Promise<void> {
+  const status = await queryGuest(context.cluster.lab, placedOf(context), `${command}; echo $?`, COMMAND_TIMEOUT_MS);
+  assert(status === "0", `"${command}" has failed in ${context.guest}: ${status}`);
+}
 
 /** Ranges from below every detection timeout to far above. */
 const DEFAULT_DURATION_MS = [50, 3000] as const;

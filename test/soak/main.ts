@@ -26,6 +26,7 @@ import { provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { checkTraces, createCluster, type Cluster } from "../lab/cluster.ts";
 import { fillCodeCache } from "../lab/code-cache.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
+import { addShell } from "../lab/guest-shell.ts";
 import { qemuBinary } from "../lab/guests.ts";
 import { withLab, type Lab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
@@ -86,7 +87,7 @@ const environment = { TWINRUN_FAIL_POINTS: "1" };
 
 /** A plain guest, which reads its disk all the time, and one with more of everything: vCPUs, disks, NICs and a display. */
 async function placeGuests(lab: Lab): Promise<PlacedGuest[]> {
-  const image = await provideImage("busybox", log);
+  const image = addShell(await provideImage("busybox", log), lab.diskDirectory("c"));
   // A QEMU that goes through the page cache never gets past a flush that failed (src/replication/engine/disks/io-error-retry.ts).
   const options = { directDisk: true, secondMonitor: true };
   // Disks that most resyncs compare are small. The image is not, because an activity log is used only if it marks a small part.

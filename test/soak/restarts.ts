@@ -2,6 +2,8 @@
  * Faults that are expected to reboot a VM. It loses its memory, and boots on the host with the latest disks, with all
  * acknowledged writes intact. Until then it runs nowhere, and the status reports what to do.
  */
+import { setTimeout as sleep } from "node:timers/promises";
+import { assert } from "../../src/lib/assert.ts";
 import type { Problem } from "../lab/cluster.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
@@ -37,6 +39,7 @@ export type RestartName =
   | "leasedCutBothLinks";
 
 const COPY_MS = 60_000;
+const OWNER_MS = 60_000;
 const self = (primary: PairHost): PairHost => primary;
 /** The problem that the side with an incomplete copy reports. */
 const ownerIsDown = (owner: PairHost): Problem => ({ type: "InSync", reason: "Unprotected", names: [nodeName(owner)] });
@@ -60,6 +63,26 @@ export async function powerOffBoth(
     await Promise.all([disks.powerOn(cluster, primary), disks.powerOn(cluster, peer)]);
   };
   return { atMs, heal };
+}
+
+export async function waitForOwner({ cluster, guest }: FaultContext, host: PairHost): Promise<void> {
+  await cluster.waitFor(
+    `${guest} belongs to ${host}`,
+    (views) => views.some(({ name, primary }) => name === guest && primary === host),
+    OWNER_MS,
+  );
+}
+
+/** Cuts the power within milliseconds of the end of a resync. Reports would arrive too late for that, so it follows the logs. */
+async function powerOffBothOnceProtected(context: FaultContext): Promise<InjectedFault> {
+  const { cluster, guest, primary } = context;
+  const { atMs } = await plainFaults.killStandbyQemu.inject(context);
+  const hasReached = (state: string): boolean => cluster.listTransitions(guest, atMs).some(({ to }) => to === state);
+  while (!hasReached("protected") || !hasReached("holding")) {
+    assert(Date.now() < atMs + COPY_MS, `${guest} is not protected again`);
+    await sleep(2);
+  }
+  return powerOffBoth(context, true, primary);
 }
 
 /** Takes the standby out of sync, waits for `state`, and then fails the primary. */
@@ -103,6 +126,19 @@ export const blackoutRestarts: Readonly<Record<string, Restart>> = {
     faults: ["powerOffPrimary", "powerOffStandby"],
     describe: (primary) => `power off of both hosts, only ${label(otherHost(primary))}, the standby, comes back`,
     inject: (context) => powerOffBoth(context, true, context.primary),
+    bootsOn: otherHost,
+  },
+};
+
+/** A VM that is called protected can boot on its standby from that moment. */
+export const earlyBlackoutRestarts: Readonly<Record<string, Restart>> = {
+  powerOffBothOnceProtected: {
+    weight: 1,
+    mode: "HighAvailability",
+    durableCommits: true,
+    faults: ["killStandbyQemu", "powerOffPrimary", "powerOffStandby"],
+    describe: (primary) => `power off of both hosts right after a resync, only ${label(otherHost(primary))} comes back`,
+    inject: powerOffBothOnceProtected,
     bootsOn: otherHost,
   },
 };

@@ -1,18 +1,11 @@
 /** Interruptions after which a resync relies on change records, and volumes that come back empty. */
 import { statSync, truncateSync } from "node:fs";
-import { present } from "../../src/lib/assert.ts";
-import { otherHost, type PairHost, type PlacedGuest } from "../lab/placement.ts";
+import { otherHost, type PairHost } from "../lab/placement.ts";
 import { shutDownGuest, startGuest } from "../lab/resyncs.ts";
-import { type FaultContext, type InjectedFault, label, type SoakFault } from "./fault.ts";
+import { type FaultContext, type InjectedFault, label, placedOf, type SoakFault } from "./fault.ts";
 import type { Restart } from "./restarts.ts";
 
 const TIMEOUT_MS = 120_000;
-
-const placedOf = ({ cluster, guest }: FaultContext): PlacedGuest =>
-  present(
-    cluster.guests.find(({ name }) => name === guest),
-    guest,
-  );
 
 /** An agent that is stopped hands its VMs over first. */
 export async function reboot({ cluster, disks }: FaultContext, host: PairHost): Promise<InjectedFault> {

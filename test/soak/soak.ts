@@ -20,12 +20,13 @@ import { waitForShimCheckpoints } from "../lab/checkpoint-path.ts";
 import { compareDisks } from "../lab/disk-comparison.ts";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
-import { duringCopy, findRound, type Round, RoundPicker } from "./catalogue.ts";
+import { duringCopy, findRound, FULL_SOAK, type Round, RoundPicker } from "./catalogue.ts";
 import { countBootsOn, type SoakClients } from "./clients.ts";
 import { type FaultName, sleepRandom, TargetGoneError, type FaultContext, type InjectedFault } from "./fault.ts";
 import type { FaultyDisks } from "./faulty-disks.ts";
 import { changeDurableCommits, changeMode } from "./faults.ts";
 import type { FaultPair } from "./pairs.ts";
+import { waitForOwner } from "./restarts.ts";
 import { findSurvival, type Survival } from "./survival.ts";
 import { chooseTarget, findRequiredDurability, listMayReboot, pairedFaults } from "./targets.ts";
 
@@ -121,7 +122,7 @@ export class Soak {
   async run(): Promise<SoakOutcome> {
     const { signal, log } = this.#options;
     let violation = await this.#check();
-    while (violation === undefined && this.#progress.done < this.#progress.total && !signal.aborted) {
+    while (violation === undefined && !this.#isComplete && !signal.aborted) {
       violation = await this.#runAndCheckRound();
     }
     if (violation !== undefined && !signal.aborted) {
@@ -136,6 +137,12 @@ export class Soak {
       memoriesComparedCount: this.#memoryComparisonsMs.length,
       memoryComparisonMs: summarizeLatencies(this.#memoryComparisonsMs),
     };
+  }
+
+  get #isComplete(): boolean {
+    const { each, faults, killsMax } = this.#options;
+    const isFull = (each ?? faults) === undefined && killsMax >= FULL_SOAK.faultsCount;
+    return this.#progress.done >= this.#progress.total && (!isFull || this.#kills.length >= FULL_SOAK.roundsCount);
   }
 
   /** Named rounds count one each, although a round may consist of several faults. */
@@ -358,18 +365,14 @@ export class Soak {
   /** Waits until the fault has taken effect, so that healing cannot prevent the reboot. */
   async #waitForOutage(
     { reported, bootsOn, mode }: Extract<Round, { readonly tag: "restart" }>["restart"],
-    { guest, primary }: FaultContext,
+    context: FaultContext,
   ): Promise<void> {
-    const { cluster } = this.#options;
+    const { cluster, guest, primary } = context;
     if (reported !== undefined) {
       await cluster.waitForProblem(reported.by(primary), guest, reported.problem(primary), reportTimeoutMs);
     }
     if (bootsOn?.(primary) === otherHost(primary)) {
-      await cluster.waitFor(
-        `${guest} belongs to ${otherHost(primary)}`,
-        (views) => views.some((view) => view.name === guest && view.primary === otherHost(primary)),
-        reportTimeoutMs,
-      );
+      await waitForOwner(context, otherHost(primary));
     } else if (mode === "HighAvailability") {
       await sleepRandom(this.#random);
     }

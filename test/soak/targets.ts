@@ -7,6 +7,7 @@ import type { FaultContext, FaultName, Requirements } from "./fault.ts";
 import { plainFaults } from "./faults.ts";
 import type { FaultyDisks } from "./faulty-disks.ts";
 import { storeFaults } from "./pair-store.ts";
+import { damageFaults } from "./silent-damage.ts";
 
 export const pairedFaults = { ...plainFaults, ...storeFaults };
 
@@ -50,7 +51,7 @@ const SPARING_ALL: ReadonlySet<FaultName> = new Set([
   ...["slowStandbyDisk", "hangStandbyDisk", "switchOver", "askFullResync", "lowerLevel", "cutOneLink"],
   ...["killQuorum", "stopQuorum", "powerOffQuorum", "fillQuorumVolume", "cutQuorumFromPrimary", "cutQuorumFromStandby"],
   ...["pullPrimaryUplink", "pullStandbyUplink", "rebootPrimary", "rebootStandby"],
-  ...["replacePrimaryAgent", "replaceStandbyAgent"],
+  ...["replacePrimaryAgent", "replaceStandbyAgent", "changeTimeout"],
 ]);
 /** Faults of the standby's host, on which another VM may have its primary. */
 const SPARING_TARGET: ReadonlySet<FaultName> = new Set([
@@ -58,6 +59,8 @@ const SPARING_TARGET: ReadonlySet<FaultName> = new Set([
   "isolateStandby",
   "killStandbyAgent",
   "emptyStandbyVolume",
+  "renameStandbyDeviceDuringResync",
+  ...Object.keys(damageFaults),
 ]);
 
 /** A FaultTolerant VM may reboot only in a round that expects a reboot. In HighAvailability mode, any failover is one. */

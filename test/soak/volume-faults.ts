@@ -5,13 +5,13 @@
  * overwrite it. An owner with an outdated volume must not boot. After a refusal, the replica gets its own volume back.
  */
 import { hash } from "node:crypto";
-import { globSync, readFileSync, rmSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { readFileSync, rmSync } from "node:fs";
+import { dirname } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import type { HostStorage, StorageSnapshot } from "../lab/host-storage.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
-import { type FaultContext, type InjectedFault, label, type SoakFault } from "./fault.ts";
+import { type FaultContext, type InjectedFault, label, sleepRandom, type SoakFault } from "./fault.ts";
 import { plainFaults } from "./faults.ts";
 import { foreignDeviceOf, type PlacedDisk } from "./faulty-disks.ts";
 import { powerOffBoth, type Restart } from "./restarts.ts";
@@ -87,17 +87,6 @@ function targetOf(context: FaultContext, host: PairHost, kind: Kind): Target {
   return { context, host, storage: context.cluster.lab.storageOf(host), disk };
 }
 
-/**
- * A standby stores Consistent a moment after it is in sync. Until then, a device that has kept its identifier, as the lab's do, may
- * have any content, because a resync can have overwritten every sample.
- */
-async function waitForConsistentRecord({ context: { cluster, guest }, host }: Target): Promise<void> {
-  const pattern = join(cluster.lab.diskDirectory(host), "state/generations", `${guest}@*.replica`);
-  const isStored = (): boolean =>
-    globSync(pattern).some((path) => readFileSync(path, "utf8").includes('"state":"Consistent"'));
-  await cluster.waitFor(`${label(host)} has stored that ${guest} is consistent`, isStored, TIMEOUT_MS);
-}
-
 /** Expects that the replica reports its changed volume after `powerOn`, and leaves it alone. Then undoes the change. */
 async function expectRefusal(
   target: Target,
@@ -129,6 +118,14 @@ async function expectRefusal(
   await revertOnce(storage, own, [volumeOf(target), foreignDeviceOf(cluster.lab, host)]);
 }
 
+async function waitUntilAlone({ cluster }: FaultContext, host: PairHost): Promise<void> {
+  await cluster.waitFor(
+    `every VM runs alone on ${host}`,
+    (views) => views.every(({ sides }) => sides[host]?.report?.state === "alone"),
+    TIMEOUT_MS,
+  );
+}
+
 const describeChange = (kind: Kind, { text }: Change): string =>
   `returns with its ${kind === "device" ? "Block" : "file system"} volume ${text}`;
 
@@ -141,14 +138,9 @@ function onStandby(role: Role, kind: Kind, change: Change, outcome: "protected" 
     const target = targetOf(context, host, kind);
     const apply = await change.prepare(target);
     await cluster.waitUntilRedundant(TIMEOUT_MS);
-    await (outcome === "refused" ? waitForConsistentRecord(target) : undefined);
     const atMs = Date.now();
     await (random.chance(0.5) ? reboot(context, host) : cluster.powerOff(host));
-    await cluster.waitFor(
-      `every VM runs alone on ${otherHost(host)}`,
-      (views) => views.every(({ sides }) => sides[otherHost(host)]?.report?.state === "alone"),
-      TIMEOUT_MS,
-    );
+    await waitUntilAlone(context, otherHost(host));
     const heal = (): Promise<void> => disks.powerOn(cluster, host);
     await (outcome === "refused" ? expectRefusal(target, apply, heal) : apply());
     return { atMs, heal };
@@ -162,6 +154,39 @@ function onStandby(role: Role, kind: Kind, change: Change, outcome: "protected" 
     inject,
   };
 }
+
+/** The standby's host loses power again during its resync, which a rate limit prolongs as a large disk would. */
+async function renameDuringResync(context: FaultContext): Promise<InjectedFault> {
+  const { cluster, disks, guest, primary, random } = context;
+  const host = otherHost(primary);
+  const target = targetOf(context, host, "device");
+  const apply = await renamed.prepare(target);
+  const atMs = await cluster.powerOff(host);
+  await waitUntilAlone(context, primary);
+  cluster.reassign(guest, { checkpoint: { resyncMiBPerSecond: 1 } });
+  const heal = (): Promise<void> => disks.powerOn(cluster, host);
+  await heal();
+  const isReceiving = (): boolean => cluster.listTransitions(guest, atMs).some(({ to }) => to === "receiving");
+  await cluster.waitFor(`the resync of ${guest} has begun`, isReceiving, TIMEOUT_MS);
+  await sleepRandom(random, [300, 5_000]);
+  await cluster.powerOff(host);
+  await waitUntilAlone(context, primary);
+  cluster.reassign(guest, { checkpoint: {} });
+  await expectRefusal(target, apply, heal);
+  return { atMs, heal };
+}
+
+export const interruptedResyncFaults: Readonly<Record<string, SoakFault>> = {
+  renameStandbyDeviceDuringResync: {
+    weight: 1,
+    disk: "device",
+    duringCopy: false,
+    durationMs: [20, 500],
+    describe: (primary) =>
+      `${label(otherHost(primary))}, the standby's host, loses power in a resync, and ${describeChange("device", renamed)}`,
+    inject: renameDuringResync,
+  },
+};
 
 /** Both hosts lose power, and the owner's volume is changed. */
 function onOwner(name: string, kind: Kind, change: Change): Restart {
