@@ -1,8 +1,8 @@
 /**
  * Lengthens the time for which the VM's writes block if this process dies, after the detection timeout was raised.
  *
- * That time limits the output lease (attached-guest.ts), and a lease that is too short would end between two heartbeats. QEMU fixes it
- * when a mirror starts, so the mirrors are replaced while the VM is paused. The session continues.
+ * That time limits the output lease (attached-guest.ts), and a lease that is too short would end between two heartbeats. QEMU
+ * fixes it when a mirror starts, so the mirrors are replaced while the VM is paused. The session continues.
  */
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import type { EngineParts } from "../engine-parts.ts";
