@@ -38,3 +38,13 @@ test("a standby that is replaced stays retired, also after its node has returned
   expect(world.isReady).toBe(true);
   expect(world.vm?.status?.retiredVolumes).toMatchObject([{ node, reason: "Diverged" }]);
 });
+
+test("so does one whose volumes are newer than the primary's VMI", async () => {
+  const world = await World.create({ nodesCount: 3, source: "adopted" });
+  await world.play("move S; wait 60");
+  const node = present(world.vm?.status?.standby?.node, "a standby");
+  setDispute(world, true);
+  await world.play("wait 3; move S; wait 60");
+  expect(world.vm?.status?.standby?.node).not.toBe(node);
+  expect(world.vm?.status?.retiredVolumes).toMatchObject([{ node, reason: "Diverged" }]);
+});

@@ -8,6 +8,7 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide } from "../guest/power-view.ts";
+import { isDisputedPair } from "../guest/replica-conflict.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { isRequestedDisk, listDetachedVolumes } from "./detached-volumes.ts";
 import { findReleaseBlocker } from "./retired-list.ts";
@@ -95,8 +96,11 @@ function readContent({ report }: PairSide): RetiredNote["content"] {
   return content && { state: content.state, ...omitUndefined({ time: content.time }) };
 }
 
+/** In a dispute, what this run has copied to a volume may since have been damaged on the primary. */
 const isEmptyOrNew = (view: PairView, volume: StoredVolume): boolean =>
-  volume.claim === undefined || volume.claim.status?.phase === "Pending" || isNewerThanRun(view, volume);
+  volume.claim === undefined ||
+  volume.claim.status?.phase === "Pending" ||
+  (isNewerThanRun(view, volume) && !isDisputedPair(view.pair));
 
 function listAttachedVolumes(context: GuestContext, side: PairSide): readonly DiskVolume[] {
   const { observed, source, identity } = context;
