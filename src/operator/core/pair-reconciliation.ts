@@ -80,7 +80,12 @@ import {
   type TrialPlan,
 } from "../../cluster/core/sides/successor-trial.ts";
 import type { HandBack } from "../../cluster/core/sides/deletion-step.ts";
-import { findRequestedCheck, planCheckEnd, planCheckNote } from "../../cluster/core/sides/volume-check.ts";
+import {
+  findRequestedCheck,
+  isCheckingVolumes,
+  planCheckEnd,
+  planCheckNote,
+} from "../../cluster/core/sides/volume-check.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { TRIAL_LABEL } from "../../api/vmi-contract.ts";
@@ -348,6 +353,10 @@ const noMoves: Moves = {
 function planMoves(context: GuestContext, view: PairView): Moves {
   // A replica that is replaced loses its volumes, which may be the newer ones.
   if ((findGenerationConflict(view) ?? findOutdatedRecord(view) ?? findUnusableOwner(context, view)) !== undefined) {
+    return noMoves;
+  }
+  // A check looks like a start, but copies nothing to a new standby. The present one may turn out to have the only copy.
+  if (isCheckingVolumes(view)) {
     return noMoves;
   }
   const { observed } = context;
