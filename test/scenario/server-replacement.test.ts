@@ -2,11 +2,13 @@
 import { describe, expect, test } from "@jest/globals";
 import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { readObject, readObjects } from "../../src/lib/json-merge.ts";
+import { known } from "../../src/lib/known.ts";
 import type { ServerFacts } from "../../src/ui/core/server-checks.ts";
 import { offerReplacement, type ReplacementOffer } from "../../src/ui/core/server-plan.ts";
 import { decideReplacementStep, type ReplacementStep } from "../../src/ui/core/server-replacement.ts";
 import type { ServerAction } from "../../src/ui/core/server-volumes.ts";
 import { findVmState } from "../../src/ui/core/vm-state.ts";
+import { buildPod } from "../fixtures/ui/doctor-facts.ts";
 import { OperatorScenario } from "./scenario.ts";
 
 let scenario: OperatorScenario;
@@ -190,6 +192,26 @@ describe.each([
     expect(JSON.stringify(listVms())).not.toContain("check-volumes");
   });
 
+  test.each([false, true])(
+    "keeps its replicas during the check, despite a spare node (emptied: %s)",
+    async (isEmpty) => {
+      await stop();
+      const placement = '{"placement":{"nodes":null,"nodeSelector":{"pool":"x"}}}';
+      await run(
+        `label node-a pool x; label node-b pool x; node node-c pool=x; spec db ${placement}; spec web ${placement}`,
+      );
+      if (isEmpty) {
+        await run(`power ${other} off; empty-volume ${other}; wait 10; power ${other} on; wait 20`);
+        await expectRefusal("start it first");
+        expect(list("Node").map(({ metadata }) => metadata.name)).toContain(node);
+      } else {
+        await run("wait 5");
+        await replace(node);
+      }
+      expect(listVms().flatMap(({ status }) => status?.retiredVolumes ?? [])).toEqual([]);
+    },
+  );
+
   test("keeps it if the other server was reverted to an earlier stop", async () => {
     await stop();
     const { generation } = scenario.agents.replicaOf(listVms()[0]?.status?.guest ?? "", other);
@@ -262,6 +284,70 @@ test.each(["system", "data"])("a claim that an edit gives a stopped VM as its di
   });
   await run("wait 10");
   expect(readRefusal("node-a")).toContain("claim archive, which is attached to shop/db, has no copy");
+});
+
+const nameClaim = (claimName: string): string =>
+  JSON.stringify({
+    spec: { template: { spec: { volumes: [{ name: "system", persistentVolumeClaim: { claimName } }] } } },
+  });
+
+describe("a claim that an edit gives a running VM for one of its disks has no copy", () => {
+  const refusal = (vm: string): string => `claim archive, which is attached to shop/${vm}, has no copy outside node-a`;
+
+  test("in a VirtualMachine, until the edit is undone", async () => {
+    await begin();
+    const uid = addClaim("archive", "node-a");
+    await run(`edit vm shop/db ${nameClaim("archive")}; wait 10`);
+    expect(readRefusal("node-a")).toContain(refusal("db"));
+    await run(`edit vm shop/db ${nameClaim("db-disk")}; wait 10`);
+    await replace("node-a");
+    expect(listClaimUids()).toContain(uid);
+  });
+
+  test("in a template", async () => {
+    await begin();
+    addClaim("archive", "node-a");
+    await run(`spec web {"virtualMachineTemplate":${nameClaim("archive")}}; wait 10`);
+    expect(readRefusal("node-a")).toContain(refusal("web"));
+  });
+
+  test("in spec.hardware", async () => {
+    await begin();
+    addClaim("first", "node-a");
+    await run(attach("web", `,"restartAt":"${scenario.cluster.iso()}"`).replace("archive", "first"));
+    bindClaims();
+    addClaim("archive", "node-a");
+    await run(attach("web"));
+    expect(readRefusal("node-a")).toContain(refusal("web"));
+  });
+});
+
+test("the claim that a VM runs from is replaced, although an edit names another", async () => {
+  await begin();
+  await run(`edit vm shop/db ${nameClaim("later")}; wait 10; power node-a off; wait 15`);
+  expect(await replace("node-a")).toMatch(/^Claim shop\/db-disk .* is deleted, and created again empty/m);
+  expect(listStates()).toEqual(["Protected", "Protected"]);
+});
+
+test("the plan marks a claim that a VM names, but has left", async () => {
+  await begin();
+  await run('node node-c; spec db {"placement":{"nodes":["node-b","node-c"]}}; wait 60');
+  bindClaims();
+  expect(readOffer("node-a").confirmation.explains.join("\n")).toMatch(
+    /^Claim shop\/db-disk .* is deleted. shop\/db names it, but has left it/m,
+  );
+});
+
+test("the request to power off names what Twinrun cannot check", async () => {
+  await begin();
+  const { basis } = readOffer("node-b");
+  await run("maintain node-b; wait 10");
+  const facts = readFacts("node-b");
+  const containers = [{ name: "quorum", args: ["--store=etcd:https://192.0.2.9:2379"] }];
+  const pods = known([{ ...buildPod("quorum", "node-a"), spec: { nodeName: "node-a", containers } }]);
+  expect(decideReplacementStep({ ...facts, pods }, basis, "admin").message).toMatch(
+    /^power node-b off now; .*make sure that the quorum's external etcd keeps its majority/,
+  );
 });
 
 test("a claim that one VM has retired and another is about to get has no copy", async () => {

@@ -45,6 +45,7 @@ const UNPROTECTED = "; unprotected until it is back: shop/web";
 const allowed = (caveats = UNPROTECTED): object => ({
   tag: "allowed",
   message: `node-a may be switched off now${caveats}`,
+  caveats: caveats.split("; ").filter((each) => each !== "" && !each.startsWith("unprotected")),
 });
 const waiting = (text: string): object => ({ tag: "waiting", message: NOT_YET + text });
 const refused = (text: string): object => ({ tag: "refused", message: NOT_YET + text, refusal: NOT_YET + text });

@@ -28,15 +28,17 @@ export type PowerOffFacts = NodeSnapshot & QuorumFacts;
 /** A server is away temporarily for a maintenance, and permanently if it is replaced. */
 export type Absence = "temporary" | "permanent";
 
-export type PowerOffDecision = { readonly message: string } & (
-  | { readonly tag: "allowed" }
-  /** An evacuation removes the obstacle. */
-  | { readonly tag: "waiting" }
-  /** It does not, so none should begin. `refusal` has the cause and the fix. */
-  | { readonly tag: "refused"; readonly refusal: string }
-  /** Nothing known speaks against it. With `isDenied`, the user lacks a permission, so waiting does not help. */
-  | { readonly tag: "unknown"; readonly isDenied: boolean }
-);
+export type PowerOffDecision = { readonly message: string } &
+  /** `caveats` are those of the quorum and the control plane. The message has them too. */
+  (
+    | { readonly tag: "allowed"; readonly caveats: readonly string[] }
+    /** An evacuation removes the obstacle. */
+    | { readonly tag: "waiting" }
+    /** It does not, so none should begin. `refusal` has the cause and the fix. */
+    | { readonly tag: "refused"; readonly refusal: string }
+    /** Nothing known speaks against it. With `isDenied`, the user lacks a permission, so waiting does not help. */
+    | { readonly tag: "unknown"; readonly isDenied: boolean }
+  );
 
 /** What the power-off does to the quorum or the control plane. A caveat is a cost that the user has to know, and can accept. */
 type Impact = {
@@ -70,11 +72,9 @@ export function evaluatePowerOff(facts: PowerOffFacts, absence: Absence): PowerO
     return { tag: "unknown", message, isDenied: listTexts("denied").length > 0 };
   }
   const unprotected = guests.filter(({ here }) => here === "standby").map(({ guest }) => guest);
-  const caveats = [
-    ...(unprotected.length === 0 ? [] : [`unprotected until it is back: ${unprotected.join(", ")}`]),
-    ...listTexts("caveat"),
-  ];
-  return { tag: "allowed", message: [`${name} may be switched off now`, ...caveats].join("; ") };
+  const cost = unprotected.length === 0 ? [] : [`unprotected until it is back: ${unprotected.join(", ")}`];
+  const caveats = listTexts("caveat");
+  return { tag: "allowed", message: [`${name} may be switched off now`, ...cost, ...caveats].join("; "), caveats };
 }
 
 /** Names the first VM that waits, and counts the others. */

@@ -74,7 +74,7 @@ export function viewOldServer(facts: ServerFacts, nodeUid?: string): OldServer {
   };
 }
 
-const hasReplicaThere = (facts: ServerFacts, vm: ProtectedVmView): boolean =>
+export const hasReplicaThere = (facts: ServerFacts, vm: ProtectedVmView): boolean =>
   listNodesOf(findPairOf(facts, vm)).includes(facts.name);
 
 /** A node that is only cut off from the API server is not Ready either, but its peers still replicate to it. */
@@ -200,7 +200,8 @@ function findDiskBlocker(facts: ServerFacts, { removable }: OldServer, vm: Prote
   return (
     disk &&
     `claim ${disk.claim}, which is attached to ${formatObjectName(vm)}, has no copy outside ${facts.name}: start or restart the ` +
-      `VM, and wait until it is protected; or take disk ${disk.name} out again (kubectl twinrun resize ${formatVmArguments(vm)} with --cancel or --remove-disk)`
+      `VM, and wait until it is protected; or take disk ${disk.name} out again (kubectl twinrun resize ${formatVmArguments(vm)} with --cancel or --remove-disk), ` +
+      "or undo the edit that names the claim"
   );
 }
 

@@ -93,7 +93,7 @@ function readNamedClaim(facts: EvidenceFacts, { vm, claim, disk }: ServerVolume)
   }
   const pair = findPairOf(facts, vm);
   const writtenUids = pair && parseNotes(pair)?.claims?.[facts.name];
-  return { disk: disk.name, uid: claim?.metadata.uid, writtenUid: writtenUids?.[disk.name] };
+  return { disk: disk.name, uid: claim?.metadata.uid, writtenUid: writtenUids?.[disk.name], isNew: disk.isNew };
 }
 
 /** `confirmedUids`: the retired volumes whose loss the user has accepted. */

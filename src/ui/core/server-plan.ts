@@ -10,6 +10,7 @@ import { decideMaintenanceStart } from "./node-maintenance.ts";
 import { evaluatePowerOff, type PowerOffFacts } from "./power-off.ts";
 import {
   findReplacementBlocker,
+  hasReplicaThere,
   isInDisputeThere,
   listUncheckedVms,
   listUnreleased,
@@ -99,6 +100,16 @@ function explainServer(facts: ServerFacts, server: OldServer): readonly string[]
   ];
 }
 
+/** Nothing records the claim that a VM has left, so an edit may have put another one in its place. */
+function explainDoubt(facts: ServerFacts, { vm, use, retired }: ServerVolume): string {
+  if (retired !== undefined) {
+    return needsDecision(retired) ? ` It is retired (${retired.reason}), and may have data that the VM LACKS.` : "";
+  }
+  return use === "userClaim" && vm !== undefined && !hasReplicaThere(facts, vm)
+    ? ` ${formatObjectName(vm)} names it, but has left it: data that was put there since has NO copy.`
+    : "";
+}
+
 function explainVolumes(facts: ServerFacts, { node, removable, foreign }: OldServer): readonly string[] {
   const nameOf = ({ claim, volume }: ServerVolume): string =>
     claim === undefined
@@ -106,9 +117,7 @@ function explainVolumes(facts: ServerFacts, { node, removable, foreign }: OldSer
       : `Claim ${formatObjectName(claim)} (volume ${volume.metadata.name})`;
   const explainRemoval = (each: ServerVolume): string =>
     `${nameOf(each)} is deleted${needsSuccessor(facts, each) ? ", and created again empty" : ""}.` +
-    (each.retired && needsDecision(each.retired)
-      ? ` It is retired (${each.retired.reason}), and may have data that the VM LACKS.`
-      : "");
+    explainDoubt(facts, each);
   return [
     ...removable.map(explainRemoval),
     ...foreign.map(

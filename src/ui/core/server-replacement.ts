@@ -102,8 +102,11 @@ function decideRemoval(facts: ServerFacts, server: OldServer, basis: Replacement
 function decideEvacuation(facts: ServerFacts, server: OldServer, by: string): ReplacementStep {
   const { name, nowMs } = facts;
   const { node = { apiVersion: "v1", kind: "Node", metadata: { name } } } = server;
-  const { tag, message } = evaluatePowerOff({ ...facts, node }, "permanent");
-  const next = tag === "allowed" ? `power ${name} off now; the replacement continues once it is down` : message;
+  const powerOff = evaluatePowerOff({ ...facts, node }, "permanent");
+  const next =
+    powerOff.tag === "allowed"
+      ? [`power ${name} off now`, ...powerOff.caveats, "the replacement continues once it is down"].join("; ")
+      : powerOff.message;
   if (!isNodeReady(node)) {
     return waiting(`${name} is not Ready, but its replicas are in sync: ${next}`);
   }
@@ -111,7 +114,7 @@ function decideEvacuation(facts: ServerFacts, server: OldServer, by: string): Re
   if (decision.tag === "refused") {
     return { ...decision, actions: [] };
   }
-  if (decision.tag === "begun" || tag === "refused") {
+  if (decision.tag === "begun" || powerOff.tag === "refused") {
     return waiting(next);
   }
   const patch = encodeMaintenanceStart(node, { by, since: new Date(nowMs).toISOString(), reason: "replacement" });

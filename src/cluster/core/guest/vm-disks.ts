@@ -3,8 +3,9 @@
  * adds. The chart's policies/vm-deletion.yaml protects the same claims.
  */
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
+import { parsePin } from "../../../api/pinned-machine.ts";
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
-import { readText } from "../../../lib/json-merge.ts";
+import { type Json, readText } from "../../../lib/json-merge.ts";
 import type { ClusterObject } from "../objects/cluster-objects.ts";
 import { parseNotes } from "../objects/guest-notes.ts";
 import type { PairLike } from "../objects/pair-summary.ts";
@@ -20,7 +21,7 @@ export type VmDisk = {
   readonly isWritable: boolean;
   /** True if the claim is created from `dataVolumeTemplates`. */
   readonly isGenerated: boolean;
-  /** True for a disk of `spec.hardware` with which the VM has not run yet. */
+  /** True if the VM has not run with this claim yet: it is new in `spec.hardware`, or in an edit that waits for a restart. */
   readonly isNew: boolean;
 };
 
@@ -41,11 +42,29 @@ export function listVmDisks({ protectedVm, pair, findVirtualMachine }: VmObjects
     listSpecDisks(buildResizedSpec(owner, overrides)).map((disk) => ({ ...disk, isNew }));
   const { applied, previous = applied } = (pair && parseNotes(pair)?.resize) ?? {};
   const all = [...listWith(previous, false), ...listWith(applied, true), ...listWith(spec.hardware, true)];
-  return all.filter((disk) => disk === all.find((each) => each.name === disk.name && each.claim === disk.claim));
+  const running = listRunningDisks(pair, buildResizedSpec(owner, previous));
+  const disks = [
+    ...all.map((disk) => (running?.some(isSameDisk(disk)) === false ? { ...disk, isNew: true } : disk)),
+    ...(running ?? []).map((disk) => ({ ...disk, isNew: false })),
+  ];
+  return disks.filter((disk) => disk === disks.find(isSameDisk(disk)));
+}
+
+type SpecDisk = Omit<VmDisk, "isNew">;
+
+const isSameDisk =
+  ({ name, claim }: SpecDisk) =>
+  (other: SpecDisk): boolean =>
+    other.name === name && other.claim === claim;
+
+/** The disks with which the VM was started, whatever its spec names by now. Undefined for a VM that is stopped. */
+function listRunningDisks(pair: PairLike | undefined, vmSpec: Json): readonly SpecDisk[] | undefined {
+  const { template, hasRun } = parsePin(pair?.metadata.annotations);
+  return template !== undefined && hasRun === true ? listSpecDisks({ ...vmSpec, template }) : undefined;
 }
 
 /** `vmSpec` is that of a VirtualMachine, or of a template of one. */
-export function listSpecDisks(vmSpec: unknown): readonly Omit<VmDisk, "isNew">[] {
+export function listSpecDisks(vmSpec: unknown): readonly SpecDisk[] {
   const source = readGuestSource(vmSpec, undefined);
   const writable = listWritableVolumes(source);
   const generated = source.dataVolumeTemplates.map((each) => readText(each, "metadata", "name"));

@@ -10,7 +10,7 @@ const running: Survivor = {
 };
 const stopped: Survivor = { ...running, isInUse: false };
 const inspected: Survivor = { ...stopped, inspection: "Consistent" };
-const named = { disk: "data", uid: "mine", writtenUid: "mine" };
+const named = { disk: "data", uid: "mine", writtenUid: "mine", isNew: false };
 
 test.each<[string, DeletionEvidence, string]>([
   ["that no VM has run on", { isUnused: true }, "Unused"],
@@ -38,6 +38,7 @@ test.each<[string, DeletionEvidence, string]>([
     { named, survivor: { ...inspected, writtenUids: { system: "s" } } },
     "DiskNotCopied",
   ],
+  ["that an edit has just named", { named: { ...named, isNew: true }, survivor: running }, "DiskNotCopied"],
   ["without any record of claims", { named, survivor: { ...inspected, writtenUids: undefined } }, "DiskNotCopied"],
   ["that was exchanged after the stop", { named: { ...named, uid: "new" }, survivor: inspected }, "DiskNotCopied"],
   ["whose running survivor loses a claim", { survivor: { ...running, intactUids: ["s"] } }, "OtherClaims"],

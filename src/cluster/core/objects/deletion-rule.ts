@@ -24,13 +24,19 @@ export type Survivor = {
   readonly inspection?: ReplicaContent["state"] | undefined;
 };
 
+/** A claim that the VM's spec names, and that may thus have data from elsewhere. */
+type NamedClaim = {
+  readonly disk: string;
+  readonly uid: string | undefined;
+  /** The uid of the claim that the VM wrote to in its place. */
+  readonly writtenUid: string | undefined;
+  /** The VM gets it only with its next start. */
+  readonly isNew: boolean;
+};
+
 export type DeletionEvidence = {
-  /**
-   * For a claim that the VM's spec names, and that may thus have data from elsewhere: its disk, its uid, and the uid of the claim
-   * that the VM wrote to in its place. Any other volume has only what its replica has received.
-   */
-  readonly named?:
-    { readonly disk: string; readonly uid: string | undefined; readonly writtenUid: string | undefined } | undefined;
+  /** Any other volume has only what its replica has received. */
+  readonly named?: NamedClaim | undefined;
   /** Set only if no VM has ever run on the volume, so that it has at most a copy of data that is elsewhere. */
   readonly isUnused?: boolean;
   /** Set only if a user has given up this volume, or all of the VM's. */
@@ -68,12 +74,12 @@ export function decideDeletion({ named, isUnused, isGivenUp, survivor }: Deletio
   return named === undefined || isCopied(named, survivor) ? decideBySurvivor(survivor) : refuse("DiskNotCopied");
 }
 
-/** A claim can be attached or exchanged while the VM is stopped. It has a copy only once the VM has run with it. */
+/** A claim can be attached or exchanged at any time. It has a copy only once the VM has run with it. */
 function isCopied(
-  { disk, uid, writtenUid = uid }: NonNullable<DeletionEvidence["named"]>,
+  { disk, uid, writtenUid = uid, isNew }: NamedClaim,
   { disks, isInUse, writtenUids }: Survivor,
 ): boolean {
-  return disks.includes(disk) && (isInUse || (writtenUids?.[disk] !== undefined && writtenUid === uid));
+  return !isNew && disks.includes(disk) && (isInUse || (writtenUids?.[disk] !== undefined && writtenUid === uid));
 }
 
 function decideBySurvivor({ isInUse, disks, writtenUids, intactUids, inspection }: Survivor): DeletionVerdict {
