@@ -254,6 +254,15 @@ describe.each([
       expect(await findRefusal()).toBeUndefined();
     });
 
+    test("boots after the VM has done that while its writes were not mirrored", async () => {
+      const booted = await boot();
+      const [, state = IMAGE] = await rewrite(booted, count(10));
+      booted.volumes.recordWrite("data", 0, 0);
+      overwrite(state);
+      await booted.volumes.close("unknown");
+      expect(await findRefusal()).toBeUndefined();
+    });
+
     test("is not taken for a snapshot from before the last boot", async () => {
       const first = await boot();
       const [, state = IMAGE] = await rewrite(first, count(10));

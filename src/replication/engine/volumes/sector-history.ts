@@ -119,8 +119,11 @@ export class SectorHistory {
     }
   }
 
-  /** `data` is undefined for zeros and trims. */
+  /** `data` is undefined for zeros and trims. A write of no bytes stands for unknown ones, which may repeat any version. */
   recordWrite(offset: number, bytes: number, data: Uint8Array | undefined): void {
+    if (bytes === 0 && this.#stored.size > 0) {
+      this.#pause();
+    }
     const isNew = ({ offset: watched }: Sector): boolean => watched !== offset;
     if (this.#mayWatchAnother && data !== undefined && !this.#repeating.has(offset) && this.#sectors.every(isNew)) {
       this.#mayWatchAnother = false;
