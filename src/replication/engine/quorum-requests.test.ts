@@ -58,3 +58,42 @@ test.each([
   await new QuorumRequests(options).force(order, () => undefined);
   expect(isRetiredBy({ ...generation, isOwner: false }, { ...sent, term: 9 })).toBe(isRetired);
 });
+
+test("a response of the quorum expires, because a standby reads no record while its primary keeps connecting", async () => {
+  const options = {
+    quorums: { read: async () => ({ tag: "read", record: quorumRecord }) },
+    problems: new Map(),
+    side: () => buildSide("b", { ...holding, link: null }, ["ring"], 0),
+    post: () => undefined,
+  };
+  const requests = new QuorumRequests(options as unknown as QuorumRequestsOptions);
+  const history = [requests.hasResponded];
+  requests.performers.readRecord({ tag: "readRecord" });
+  await new Promise(setImmediate);
+  for (let second = 1; second <= 6; second += 1) {
+    requests.tick();
+    history.push(requests.hasResponded);
+  }
+  expect(history).toEqual([false, true, true, true, true, true, false]);
+});
+
+test("a standby without its QEMU keeps its record current, because the operator starts one that has all commits", async () => {
+  const side = buildSide("b", { role: "standby", tag: "waiting", ready: false, holds: null }, [], 0);
+  let record = side.record;
+  const posted: unknown[] = [];
+  const quorums = { read: async () => ({ tag: "read", record }) };
+  const options = { quorums, problems: new Map(), side: () => side, post: (event: unknown) => posted.push(event) };
+  const requests = new QuorumRequests(options as unknown as QuorumRequestsOptions);
+  const pass = async (seconds: number): Promise<void> => {
+    for (let left = seconds; left > 0; left -= 1) {
+      requests.tick();
+      await new Promise(setImmediate);
+      expect(requests.hasResponded).toBe(true);
+    }
+  };
+  await pass(9);
+  expect(posted).toEqual([]);
+  record = { ...quorumRecord, version: quorumRecord.version + 1, peerState: "Stale" };
+  await pass(3);
+  expect(posted).toEqual([{ tag: "recordRead", record }]);
+});

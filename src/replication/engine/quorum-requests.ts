@@ -28,6 +28,9 @@ type SentOverride = { readonly override: Omit<ForceOwnerRequest, "term">; readon
 /** A settled primary sends no requests, so only polling finds a record that was lost, restored or overridden. */
 const POLL_TICKS = 10;
 const POLLED_STATES: ReadonlySet<string> = new Set(["alone", "syncing", "protected"]);
+/** A standby's state machine reads no record without its QEMU, or while a primary keeps connecting. */
+const WAITING_POLL_TICKS = 3;
+const RESPONSE_TICKS = 5;
 
 export class QuorumRequests {
   readonly #options: QuorumRequestsOptions;
@@ -38,7 +41,7 @@ export class QuorumRequests {
   #unanswered: SentOverride | undefined;
   #ticks = 0;
   #isPolling = false;
-  #hasResponded = false;
+  #respondedAtTick = -Infinity;
 
   constructor(options: QuorumRequestsOptions) {
     this.#options = options;
@@ -55,9 +58,9 @@ export class QuorumRequests {
     return this.#undecidedReason;
   }
 
-  /** False if the last read or request got no response. */
+  /** False if the last read or request got no response, or is too long ago. */
   get hasResponded(): boolean {
-    return this.#hasResponded;
+    return this.#ticks - this.#respondedAtTick <= RESPONSE_TICKS;
   }
 
   /** Returns the number of failed requests since the last response, and increments it. */
@@ -82,7 +85,7 @@ export class QuorumRequests {
   async #submit(request: QuorumRequest): Promise<void> {
     const outcome = await this.#options.quorums.submit(request);
     const isDecided = outcome.tag === "granted" || outcome.tag === "refused";
-    this.#hasResponded = isDecided;
+    this.#respondedAtTick = isDecided ? this.#ticks : -Infinity;
     if (isDecided) {
       this.#resetBackoff();
     }
@@ -103,7 +106,8 @@ export class QuorumRequests {
     this.#ticks += 1;
     this.#options.cutOffGuard?.tick(side);
     const isDue = awaitsOverride(side) || (this.#ticks % POLL_TICKS === 0 && POLLED_STATES.has(side.state.tag));
-    if (isDue && !this.#isPolling) {
+    const isOverdue = side.state.tag === "waiting" && this.#ticks - this.#respondedAtTick >= WAITING_POLL_TICKS;
+    if ((isDue || isOverdue) && !this.#isPolling) {
       void this.#poll();
     }
   }
@@ -123,7 +127,7 @@ export class QuorumRequests {
     const { quorums, guest, side } = this.#options;
     const before = side().generation;
     const reading = await quorums.read(guest);
-    this.#hasResponded = reading.tag === "read";
+    this.#respondedAtTick = reading.tag === "read" ? this.#ticks : -Infinity;
     const { generation, node } = side();
     const isBehind =
       reading.tag === "read" && findRecordConflict(generation, reading.record ?? null, node) !== undefined;
@@ -231,7 +235,9 @@ const awaitsOverride = ({ recordConflict, isUnbootable, state }: Side): boolean 
 /** If a request has been sent meanwhile, its response brings the record. */
 function isPollRelevant(side: Side, record: QuorumRecord | null): boolean {
   const isChanged = record?.version !== side.record?.version || record?.term !== side.record?.term;
-  return awaitsOverride(side) || (isChanged && side.ask === null && POLLED_STATES.has(side.state.tag));
+  const isNewer = (record?.version ?? 0) > (side.record?.version ?? 0);
+  const isNeeded = side.state.tag === "waiting" ? isNewer : isChanged && POLLED_STATES.has(side.state.tag);
+  return awaitsOverride(side) || (isNeeded && side.ask === null);
 }
 
 function formatUndecided(outcome: Extract<RequestOutcome, { tag: "unreachable" | "unknown" }>): string {
