@@ -71,6 +71,21 @@ describe("a standby", () => {
     expect(run("b", [claim, ready, { tag: "linkUp", link: "l" }, read()]).requests).toEqual([]);
   });
 
+  test.each<[string, readonly Message[], readonly string[]]>([
+    ["retains its claim if the owner has only queried it", [], ["takeOver"]],
+    [
+      "drops its claim once the owner begins a session",
+      [{ tag: "syncBegin", session: "1.e.1", ram: { tag: "full" }, disks: { tag: "hashes" } }],
+      [],
+    ],
+  ])("%s", (_, later, requests) => {
+    const hello: Message = { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 1, shape };
+    const received = [hello, ...later].map((message): SideEvent => ({ tag: "received", link: "l", message }));
+    const [up, down] = [{ tag: "linkUp", link: "l" } as const, { tag: "linkDown", link: "l", by: "closed" } as const];
+    const result = run("b", [claim, ready, up, ...received, down, read()]);
+    expect([result.requests, result.side.coldStart]).toEqual([requests, later.length === 0 ? "Claim" : undefined]);
+  });
+
   test("claims nothing without a record", () => {
     const { side } = run("b", [claim, ready, read()]);
     const next = step({ ...side, record: null, generation: undefined }, { tag: "recordRead", record: null });

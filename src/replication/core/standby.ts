@@ -143,10 +143,7 @@ function onHello(draft: Draft, link: string, hello: Hello, state: StandbyState):
     becomeHolding(draft, state);
   }
   draft.disarm("grace", "retry", "look");
-  const { node, record, generation, coldStart } = draft.side;
-  if (coldStart === "Claim") {
-    draft.set({ coldStart: undefined }); // The VM runs.
-  }
+  const { node, record, generation } = draft.side;
   // For a primary of an older release, which sends no generation, the record is all that is known.
   const primary = hello.generation ?? (record?.owner === hello.node ? advanceAsOwner(undefined, record) : undefined);
   if (primary !== undefined) {
@@ -247,6 +244,9 @@ function onSyncBegin(draft: Draft, link: string, message: Message): Draft {
     return draft
       .add({ tag: "killGuest" })
       .end("restart", "the switchover was cancelled, and this QEMU cannot load again");
+  }
+  if (draft.side.coldStart === "Claim") {
+    draft.set({ coldStart: undefined }); // The VM runs. A hello does not show that, because an owner sends one before it boots.
   }
   const term = Number.parseInt(session, 10);
   return draft
