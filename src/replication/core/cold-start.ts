@@ -10,7 +10,8 @@
  * expired, and an owner that is alive or has returned too could ask first.
  *
  * The owner checks its volumes before `runAlone`, so that one that cannot boot leaves this choice open. A server that was reverted to
- * a snapshot has no trace of its later writes, so that check includes a query of the standby. Only a silent one is given up.
+ * a snapshot has no trace of its later writes, so that check includes a query of the standby. Only a silent one is given up,
+ * and only if it has not reported later writes before.
  *
  * The standby then owns the VM but has only its disks, and its next engine boots them.
  */
@@ -130,3 +131,10 @@ export function planStandbyQueryMs(
 /** True if the response to a hello shows that the standby has writes that the owner lacks. It checks that before anything else. */
 export const isStandbyAhead = (response: Message | undefined): response is Extract<Message, { tag: "refuse" }> =>
   response?.tag === "refuse" && (response.code === "PrimaryOutdated" || response.code === "Diverged");
+
+/** True if an earlier query still forbids the boot. That ends with the standby's welcome, or with a new term, as in an override. */
+export const isStillBehind = (
+  yieldedInTerm: number | undefined,
+  term: number,
+  response: Message | undefined,
+): boolean => yieldedInTerm === term && response?.tag !== "welcome";

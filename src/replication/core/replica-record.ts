@@ -75,6 +75,8 @@ export const aReplicaRecord = aLenientObject({
   image: optional(aName),
   /** Only on the node: a boot was refused, so a VM that is found running was resumed by someone else. */
   isRefused: optional(aBoolean),
+  /** Only on the node: in this term the peer has reported writes that these volumes lack (cold-start.ts). */
+  yieldedInTerm: optional(aNumber),
 });
 
 export type ReplicaName = Pick<ReplicaRecord, "guest" | "node">;

@@ -31,7 +31,12 @@ const LINKS = [{ name: "ring", localHost: "127.0.0.1", peerHost: "127.0.0.1" }];
 const SERIAL = { lineage: "2/0/disk", serial: 7 };
 
 /** A standby that is in sync, as its owner knows it. */
-type Standby = { readonly port: number; readonly ownerCredentials: TlsCredentials; readonly cleanStop?: object };
+type Standby = {
+  readonly port: number;
+  readonly ownerCredentials: TlsCredentials;
+  readonly cleanStop?: object;
+  readonly term?: number;
+};
 
 let directory: string;
 const closing: (() => void)[] = [];
@@ -47,7 +52,7 @@ async function startEngine(role: keyof typeof STATES, standby?: Standby, isOver 
   const side = {
     ...buildSide("a", STATES[role], [], 0),
     shape: null,
-    record: { ...record, peer: standby === undefined ? "replaced" : "b" },
+    record: { ...record, term: standby?.term ?? record.term, peer: standby === undefined ? "replaced" : "b" },
     generation: undefined as Generation | undefined,
   };
   const volumes = new ReplicaVolumes({ replica: config, generations, side: () => side, log: silentLog });
@@ -252,6 +257,38 @@ describe("an owner whose standby is in sync", () => {
     const { events, volumes } = await startEngine("primary", { ...standby, ...cleanStop });
     expect(events).toMatchObject([{ isUnbootable: false }]);
     await volumes.markConsistent();
+  });
+
+  describe("and has refused it before its engine was restarted", () => {
+    const cleanStop = { term: record.term };
+
+    beforeEach(async () => {
+      await startEngine("primary", await listen(refuse("PrimaryOutdated")));
+    });
+
+    test.each([
+      ["is silent", undefined],
+      ["is not ready", refuse("NotStandby")],
+    ])("does not boot if that %s", async (_, response) => {
+      const { events, problems } = await startEngine("primary", { ...(await listen(response)), cleanStop });
+      expect(events).toMatchObject([{ isUnbootable: true }]);
+      expect(problems.get("generation")).toBe("b has reported writes that a lacks");
+    });
+
+    test("boots once that accepts it, and from then on also without it", async () => {
+      for (const response of [welcome, undefined]) {
+        const { events, volumes } = await startEngine("primary", { ...(await listen(response)), cleanStop });
+        expect(events).toMatchObject([{ isUnbootable: false }]);
+        await volumes.markConsistent();
+      }
+    });
+
+    test("boots after an override", async () => {
+      const standby = { ...(await listen(refuse("Retired"))), term: record.term + 1 };
+      const { events, volumes } = await startEngine("primary", standby);
+      expect(events).toMatchObject([{ isUnbootable: false }]);
+      await volumes.markConsistent();
+    });
   });
 
   test("leaves the record alone if its engine has ended meanwhile", async () => {

@@ -272,6 +272,17 @@ export class ReplicaVolumes {
     return false;
   }
 
+  /** The term in which the peer has reported writes that the volumes lack, unless they have been used since. */
+  get yieldedInTerm(): number | undefined {
+    return this.#inspection?.onNode?.yieldedInTerm;
+  }
+
+  /** Never rejects. */
+  async storeYielded(yieldedInTerm: number): Promise<void> {
+    const onNode = this.#inspection?.onNode;
+    await (onNode && this.#files.write({ ...onNode, yieldedInTerm }, []).catch(() => undefined));
+  }
+
   /** Accepts the volumes of a VM that runs, whatever their record says, unless it was resumed although its boot was refused. */
   async adoptRunning(): Promise<void> {
     if (!this.#isRefused) {
