@@ -237,6 +237,15 @@ describe("a resync", () => {
     expect(calls.includes("markConsistent")).toBe(expected);
   });
 
+  test.each([
+    [8, 1],
+    [9, 0],
+  ])("that is not stored yet lets a primary of revision %i have %i acknowledgements", (revision, count) => {
+    const respond = jest.fn();
+    createGuard({ isStoredInconsistent: true }).guard.acknowledge(revision, respond);
+    expect(respond).toHaveBeenCalledTimes(count);
+  });
+
   test("that is stored already delays no response", () => {
     const respond = jest.fn();
     createGuard().guard.afterBootable(respond);
