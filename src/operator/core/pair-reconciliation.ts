@@ -350,13 +350,16 @@ const noMoves: Moves = {
   waiting: {},
 };
 
+/**
+ * A replica that is replaced loses its volumes, which may be the newer ones. A check of the volumes looks like a start, but copies
+ * nothing to a new standby, and may show that the present one has the only copy.
+ */
+const mustKeepReplicas = (context: GuestContext, view: PairView): boolean =>
+  isCheckingVolumes(view) ||
+  (findGenerationConflict(view) ?? findOutdatedRecord(view) ?? findUnusableOwner(context, view)) !== undefined;
+
 function planMoves(context: GuestContext, view: PairView): Moves {
-  // A replica that is replaced loses its volumes, which may be the newer ones.
-  if ((findGenerationConflict(view) ?? findOutdatedRecord(view) ?? findUnusableOwner(context, view)) !== undefined) {
-    return noMoves;
-  }
-  // A check looks like a start, but copies nothing to a new standby. The present one may turn out to have the only copy.
-  if (isCheckingVolumes(view)) {
+  if (mustKeepReplicas(context, view)) {
     return noMoves;
   }
   const { observed } = context;
