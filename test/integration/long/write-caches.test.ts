@@ -1,6 +1,7 @@
 /** A real guest OS retains its disks' write cache settings in a live protection, an upgrade and a failover. */
 import { expect, test } from "@jest/globals";
 import { statSync, truncateSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { listEarlierReleases } from "../../../config/release/tags.ts";
 import { present } from "../../../src/lib/assert.ts";
 import { waitForShimCheckpoints } from "../../lab/checkpoint-path.ts";
@@ -25,7 +26,8 @@ test(
         const readEnd = "dd if=/dev/sdb of=/dev/null skip=$(($(cat /sys/block/sdb/size) - 1)) iflag=direct";
         const loop = `while :; do ${readEnd} || touch /tmp/failed; done >/dev/null 2>&1 </dev/null & echo done`;
         await queryGuest(lab, guest, loop, waitTimeoutMs);
-        await scenario.requestAttempt();
+        // The guest already runs on the target here, and has not been notified of any size yet.
+        await scenario.injectAt("b", "granted", () => sleep(3_000));
         expect(await scenario.readOutcome()).toMatchObject({ phase: "Moved" });
         await expectCachesRetained({ lab, guest });
         expect(await queryGuest(lab, guest, "test -e /tmp/failed; echo $?", waitTimeoutMs)).toBe("1");
