@@ -1,7 +1,9 @@
-/** The fault table and docs/development/other-systems.md refer to tests by id, so that titles and file names can change. */
+/** The fault table, guarantees.ts and docs/development/other-systems.md refer to tests by id, so that titles can change. */
 import { expect, test } from "@jest/globals";
 import { faultTable } from "./fault-table.ts";
+import { guaranteeTests, listUntestedRows } from "./guarantees.ts";
 import { expectNone, paths, read, sources } from "./repository.ts";
+import { essentialFaults } from "./shards.ts";
 
 /** An id starts a title. The title may be a case in a table, also in a helper module of test/. */
 const DEFINITION = /["'`]\[([a-z][a-z\d]*(?:-[a-z\d]+)+)\] /g;
@@ -28,6 +30,24 @@ test("no two tests have the same id", () => {
 test("every row of the fault table refers to tests that exist", () => {
   expect(faultTable.filter(({ tests }) => tests.length === 0)).toEqual([]);
   expectNone(faultTable.flatMap(({ tests }) => tests).filter((id) => countDefinitions(id) === 0));
+});
+
+test("every row of the guarantees refers to tests that exist", () => {
+  expectNone(listUntestedRows(read("docs/concepts/guarantees.md").text, guaranteeTests));
+  const ids = Object.values(guaranteeTests).flat();
+  expectNone(ids.filter((id) => countDefinitions(id) === 0 && !essentialFaults.includes(id)));
+});
+
+test.each([
+  [{ "A host | Rain": ["wet"], "A host | Snow": ["cold"] }, []],
+  [{ "A host | Rain": ["wet"] }, ["A host | Snow | Waits"]],
+  [{ "A host | Rain": ["wet"], "A host | Snow": [] }, ["A host | Snow | Waits"]],
+  [{ "A host": ["wet"] }, ["A host"]],
+  [{ "A host | Rain": ["wet"], "A host | Sn": ["cold"] }, ["A host | Snow | Waits", "A host | Sn"]],
+])("with the tests %j, the check of a table reports %j", (tests, reported) => {
+  const page =
+    "| First | Then | Result |\n| --- | --- | --- |\n| A [host](a.md) | Rain | Runs |\n| A host | Snow | Waits |\n";
+  expect(listUntestedRows(page, tests).map((problem) => problem.split(": ")[1])).toEqual(reported);
 });
 
 test("every row of the page about other systems refers to tests that exist", () => {
