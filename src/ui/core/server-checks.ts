@@ -1,5 +1,5 @@
 /** The state of a server that is to be replaced, and the conditions under which it may go; see server-replacement.ts. */
-import { formatDisputeCommands, formatForceOwnerCommand } from "../../api/remedies.ts";
+import { formatDisputeCommands, formatForceOwnerCommand, formatResizeCommand } from "../../api/remedies.ts";
 import { formatReleaseCommand, type RetiredVolume } from "../../api/retired-volumes.ts";
 import type { DeletionRefusal } from "../../cluster/core/objects/deletion-rule.ts";
 import { listNodesOf } from "../../cluster/core/objects/neighbours.ts";
@@ -200,7 +200,8 @@ function findDiskBlocker(facts: ServerFacts, { removable }: OldServer, vm: Prote
   return (
     disk &&
     `claim ${disk.claim}, which is attached to ${formatObjectName(vm)}, has no copy outside ${facts.name}: start or restart the ` +
-      `VM, and wait until it is protected; or take disk ${disk.name} out again (kubectl twinrun resize ${formatVmArguments(vm)} with --cancel or --remove-disk), ` +
+      `VM, and wait until it is protected; or take disk ${disk.name} out again (${formatResizeCommand(vm.metadata, "--cancel")}, ` +
+      `or --remove-disk ${disk.name} once it is attached), ` +
       "or undo the edit that names the claim"
   );
 }
