@@ -136,6 +136,11 @@ describe("the chart's etcd", () => {
     expect(decide(withMembers(a, a, b, c))).toEqual(noMajority("2 of 4"));
   });
 
+  test("works without the control plane", () => {
+    const nodes = listNodes("node-a:control-plane node-b node-c");
+    expect(decide({ ...withMembers(a, b, c), nodes })).toMatchObject({ tag: "allowed" });
+  });
+
   test("is refused before any VM has moved", () => {
     expect(decide({ ...witnessDown, pairs: [primary] })).toEqual(noMajority());
   });

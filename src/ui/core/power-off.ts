@@ -49,7 +49,9 @@ type Impact = {
 export function evaluatePowerOff(facts: PowerOffFacts, absence: Absence): PowerOffDecision {
   const { name } = facts.node.metadata;
   const guests = listGuestsOn(facts);
-  const impacts = [...listQuorumImpacts(facts, guests), ...listControlPlaneImpacts(facts, absence)];
+  const impacts = [...listQuorumImpacts(facts, guests), findControlPlaneImpact(facts, absence)].filter(
+    (each) => each !== undefined,
+  );
   const listTexts = (...tags: readonly Impact["tag"][]): readonly string[] =>
     impacts.filter(({ tag }) => tags.includes(tag)).map(({ text }) => text);
   const notYet = (obstacle: string): string => `${name} must not be switched off yet: ${obstacle}`;
@@ -134,17 +136,15 @@ type Members = {
 };
 
 /** Without any pods the quorum is external. Its evidence is that the engines reach it, which the check of each VM covers. */
-function listQuorumImpacts(facts: PowerOffFacts, guests: readonly GuestOnNode[]): readonly Impact[] {
+function listQuorumImpacts(facts: PowerOffFacts, guests: readonly GuestOnNode[]): readonly (Impact | undefined)[] {
   const { node, pods } = facts;
   if (pods.tag !== "known") {
     return [describeUnread(pods, "Twinrun's pods")];
   }
   const { name } = node.metadata;
-  const others = facts.nodes
-    .filter(isNodeReady)
-    .flatMap(({ metadata }) => (metadata.name === name ? [] : metadata.name));
+  const others = facts.nodes.filter((each) => each.metadata.name !== name && isNodeReady(each));
   const remains = (pod: PodView): boolean =>
-    others.some((other) => other === pod.spec?.nodeName) &&
+    others.some(({ metadata }) => metadata.name === pod.spec?.nodeName) &&
     isTrue(pod.status?.conditions, "Ready") &&
     !isTerminating(pod);
   const view = (component: string): Members => {
@@ -154,10 +154,10 @@ function listQuorumImpacts(facts: PowerOffFacts, guests: readonly GuestOnNode[])
   };
   const [etcd, servers, pair] = [view("etcd"), view("quorum"), view("pair-store")];
   return [
-    ...(etcd.isAffected ? listEtcdImpacts(etcd) : []),
-    ...(servers.isAffected ? listServerImpacts(servers, etcd) : []),
-    ...(pair.isAffected ? listPairStoreImpacts(facts, pair, guests) : []),
-    ...(hasStore(servers, "lease") ? listLeaseImpacts(facts) : []),
+    etcd.isAffected ? findEtcdImpact(etcd) : undefined,
+    servers.isAffected ? findServerImpact(servers, etcd) : undefined,
+    pair.isAffected ? findPairStoreImpact(facts, pair, guests) : undefined,
+    hasStore(servers, "lease") ? findLeaseImpact(facts) : undefined,
   ];
 }
 
@@ -173,79 +173,78 @@ function describeUnread(fact: Exclude<Known<unknown>, { tag: "known" }>, subject
 const hasStore = ({ all }: Members, kind: string): boolean =>
   all.some(({ spec }) => spec?.containers?.some(({ args }) => args?.some((arg) => arg.startsWith(`--store=${kind}`))));
 
-function listEtcdImpacts({ all, remainingCount }: Members): readonly Impact[] {
+function findEtcdImpact({ all, remainingCount }: Members): Impact | undefined {
   const count = Math.max(ETCD_MEMBERS_COUNT, all.length);
   const text =
     `the quorum's etcd would have ${remainingCount} of ${count} members, which is no majority, and VMs would be paused; ` +
     `repair or replace the other members first, and ${SEE_DOCTOR}`;
-  return 2 * remainingCount > count ? [] : [{ tag: "refused", text }];
+  return 2 * remainingCount > count ? undefined : { tag: "refused", text };
 }
 
-function listServerImpacts(servers: Members, etcd: Members): readonly Impact[] {
+function findServerImpact(servers: Members, etcd: Members): Impact | undefined {
   if (servers.remainingCount === 0) {
     const text = `no quorum server is ready on another node, so VMs would be paused; raise quorum.replicas, or ${SEE_DOCTOR}`;
-    return [{ tag: "refused", text }];
+    return { tag: "refused", text };
   }
   const text = "make sure that the quorum's external etcd keeps its majority, because Twinrun cannot see its members";
-  return hasStore(servers, "etcd") && etcd.all.length === 0 ? [{ tag: "caveat", text }] : [];
+  return hasStore(servers, "etcd") && etcd.all.length === 0 ? { tag: "caveat", text } : undefined;
 }
 
 /** The report covers every kind of witness. It may lag, so the server that remains must also be seen to work. */
-function listPairStoreImpacts(
+function findPairStoreImpact(
   { node, pairStore = { tag: "absent" } }: PowerOffFacts,
   { remainingCount }: Members,
   guests: readonly GuestOnNode[],
-): readonly Impact[] {
+): Impact | undefined {
   if (remainingCount === 0) {
     const text = `no server of the pair store is ready on another node, so VMs would be paused; ${SEE_DOCTOR}`;
-    return [{ tag: "refused", text }];
+    return { tag: "refused", text };
   }
   if (pairStore.tag !== "known") {
-    return [describeUnread(pairStore, "the report on the pair store")];
+    return describeUnread(pairStore, "the report on the pair store");
   }
   const { reason, message = "the pair store has no report" } = pairStore.value;
   if (reason !== "NotRedundant") {
-    return reason === "Redundant" || reason === "AtRisk" ? [] : [{ tag: "unknown", text: message }];
+    return reason === "Redundant" || reason === "AtRisk" ? undefined : { tag: "unknown", text: message };
   }
   const survivor = findSoleSurvivor(message);
   if (survivor !== undefined && survivor !== node.metadata.name) {
-    return [];
+    return undefined;
   }
   // Without its witness, the store follows the VMs to the other server.
   const mayFollow = survivor !== undefined && guests.some(({ here }) => here === "primary");
   const text = `the pair store could not decide without it, so VMs would be paused; ${findWitnessRemedy(message) ?? SEE_DOCTOR}`;
-  return [{ tag: mayFollow ? "waiting" : "refused", text }];
+  return { tag: mayFollow ? "waiting" : "refused", text };
 }
 
 /** Leases are in the control plane, so here its outage is no mere caveat. */
-function listLeaseImpacts({ node, nodes, pairs }: PowerOffFacts): readonly Impact[] {
+function findLeaseImpact({ node, nodes, pairs }: PowerOffFacts): Impact | undefined {
   const text =
     "the quorum keeps its records in Leases, and the control plane does not work without this node, so VMs would be paused; " +
     "stop them first, or change to the pair store (docs/guides/pair-store.md)";
   const isAnyRunning = pairs.some((pair) => summarizePair(pair).primary !== undefined);
-  return isAnyRunning && viewControlPlane(nodes).needsNow(node) ? [{ tag: "refused", text }] : [];
+  return isAnyRunning && viewControlPlane(nodes).needsNow(node) ? { tag: "refused", text } : undefined;
 }
 
 /** A control plane without redundancy has to be serviced too, so its outage is a caveat. A replacement cannot finish without it. */
-function listControlPlaneImpacts({ node, nodes }: PowerOffFacts, absence: Absence): readonly Impact[] {
+function findControlPlaneImpact({ node, nodes }: PowerOffFacts, absence: Absence): Impact | undefined {
   const { servers, failed, layout, needsNow, needsByDesign } = viewControlPlane(nodes);
   if (!needsNow(node)) {
-    return [];
+    return undefined;
   }
   if (!needsByDesign(node)) {
     const names = formatNodeNames(failed.filter(({ metadata }) => metadata.name !== node.metadata.name));
-    return [
-      { tag: "refused", text: `the control plane needs it while ${names} does not work; repair or replace that first` },
-    ];
+    return {
+      tag: "refused",
+      text: `the control plane needs it while ${names} does not work; repair or replace that first`,
+    };
   }
   if (absence === "temporary") {
-    return [{ tag: "caveat", text: "the control plane is down until it is back, so no VM can start" }];
+    return { tag: "caveat", text: "the control plane is down until it is back, so no VM can start" };
   }
   const cause = servers.length === 1 ? "it has the only control plane" : `the control plane needs it (${layout})`;
-  return [
-    {
-      tag: "refused",
-      text: `${cause}, so nothing could continue once it is off; add another control plane node first`,
-    },
-  ];
+  return {
+    tag: "refused",
+    text: `${cause}, so nothing could continue once it is off; add another control plane node first`,
+  };
 }
