@@ -1,4 +1,7 @@
-/** The agents and engines of a simulated cluster, and the quorum's records they work by. */
+/**
+ * The agents and engines of a simulated cluster, and the quorum's records they work by. The simulation decides when things happen.
+ * The real rules decide on a change of the record, a cold start, and what an agent reports.
+ */
 import type { GuestPair } from "../../src/api/guest-pair.ts";
 import { vmiAnnotations } from "../../src/api/vmi-contract.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../src/api/requests.ts";
@@ -10,16 +13,37 @@ import { SWITCHOVER_CAUSE } from "../../src/cluster/core/faults/takeover-tracker
 import { isSameJson, type Json, readObject, readPath, readText } from "../../src/lib/json-merge.ts";
 import type { Fault } from "../../src/replication/core/faults.ts";
 import { encodeCourierStatus } from "../../src/recovery/core/node/courier-status.ts";
-import type { Override, QuorumName, QuorumRecord } from "../../src/replication/core/quorum-record.ts";
+import {
+  decideQuorumRequest,
+  mayChangeRecord,
+  type Override,
+  type QuorumChange,
+  type QuorumName,
+  type QuorumRecord,
+} from "../../src/replication/core/quorum-record.ts";
+import { planSideStatus, type SideStatus } from "../../src/agent/core/side-status.ts";
+import {
+  claimAfterBlackout,
+  claimColdStart,
+  defersColdStart,
+  hasAllCommits,
+} from "../../src/replication/core/cold-start.ts";
+import type { Declaration } from "../../src/replication/core/replica-record.ts";
+import { startSide } from "../../src/replication/core/side.ts";
+import type { Side as EngineSide } from "../../src/replication/core/side-state.ts";
+import { Draft } from "../../src/replication/core/step.ts";
+import { planTiming } from "../../src/replication/core/timing.ts";
+import { buildReport } from "../fixtures/replication/engine-report.ts";
 import { isAssigned, nameOf, readNotes, type SimulatedCluster } from "./cluster.ts";
 import { SimulatedMachines } from "./machines.ts";
 import { SimulatedMigrators } from "./migrators.ts";
 import { SimulatedVault } from "./vault.ts";
 import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignment.ts";
 import { isRequestOutdated } from "../../src/agent/core/role-request.ts";
+import { omitUndefined } from "../../src/lib/omit-undefined.ts";
 import { present } from "../../src/lib/assert.ts";
 import { isPairPending } from "../../src/cluster/core/objects/guest-notes.ts";
-import type { PowerRequest } from "../../src/replication/core/assignment.ts";
+import type { EngineReport, PowerRequest } from "../../src/replication/core/assignment.ts";
 import { SimulatedSnapshots } from "./snapshots.ts";
 import { SimulatedRenewals } from "./renewals.ts";
 import { type EngineEnvironment, SimulatedReplica } from "./replicas.ts";
@@ -28,6 +52,8 @@ import { listRetiredRequests } from "../../src/agent/core/retired-requests.ts";
 import { isColdState } from "../../src/cluster/core/guest/pair-view.ts";
 
 type Record = {
+  readonly guest: string;
+  lastRequestId: string;
   version: number;
   term: number;
   owner: string;
@@ -55,10 +81,16 @@ type Side = {
   startedIn?: Pick<ClusterObject, "metadata"> | undefined;
   /** The uid of the VMI in which a standby has a complete state. */
   holds?: string | undefined;
-  /** The volumes hold the end of a clean stop. */
-  isCleanStop?: boolean;
-  /** The volumes were declared in sync with durable commits, and this is the time since they could have booted the VM. */
-  durableSeconds?: number | undefined;
+  /** The volumes hold the end of a clean stop in this term. */
+  stoppedTerm?: number | undefined;
+  /** The volumes were declared in sync with durable commits. */
+  durableSince?: Declaration | undefined;
+  /** For how long the timer `bootGrace` has run. */
+  graceSeconds?: number;
+  /** An engine has reported, and has yet to send its last report. */
+  hasEngine?: boolean;
+  /** The entry that this agent has written last. A new agent reads it from the pair. */
+  written?: SideStatus | undefined;
   /** The last engine has checked the volumes instead of booting. */
   isChecked?: boolean;
   /** The same as a standby, which retains its clean stop. */
@@ -72,8 +104,6 @@ type Side = {
   report: string;
   watch: PeerWatch;
   faults: readonly FaultRecord[];
-  /** Whether it is in sync, and since when. */
-  sync: { readonly status: string; readonly lastTransitionTime: string };
   /** The last written status; a change of age alone is not reported. */
   courier: CourierStatus | undefined;
 };
@@ -86,14 +116,33 @@ export type Traffic = {
 };
 
 const SYNC_SECONDS = 3;
-/** See timing.ts. */
-const BOOT_GRACE_SECONDS = 15;
+const BOOT_GRACE_SECONDS = planTiming().bootGraceMs / 1_000;
 /** The heartbeat timeout. */
 const SILENT_SECONDS = 3;
-/** See quorum-record.ts. */
-const VERSIONS_PER_TERM = 1_000_000_000;
 /** States of a primary in which no client sees a write. */
 const HELD_STATES = ["arbitrating", "diverged"];
+
+const IDLE_VIEW = {
+  wantedShape: null,
+  trouble: null,
+  disks: [],
+  links: [],
+  faults: [],
+  takeovers: { count: 0, last: undefined },
+};
+/** The other fields of a side's status are statistics, or come from other simulations. */
+const PLANNED_FIELDS = [
+  "role",
+  "state",
+  "term",
+  "epoch",
+  "primaryNode",
+  "override",
+  "content",
+  "isRetired",
+  "conflict",
+  "conditions",
+];
 
 export class SimulatedAgents {
   hardwareFaults: readonly HardwareFault[] = [];
@@ -261,16 +310,22 @@ export class SimulatedAgents {
     return this.#replicas.get(encodeReplicaKey(guest, readText(vmi, "status", "nodeName") ?? "", nameOf(vmi)));
   }
 
-  /** Changes the quorum's record. */
-  #change(record: Record | undefined, change: Partial<Record>): void {
-    if (record !== undefined) {
-      Object.assign(record, { syncSeconds: 0 }, change, { version: change.version ?? record.version + 1 });
+  /** Changes the quorum's record. The simulation requests nothing that the quorum refuses. */
+  #request(record: Record, by: string, change: QuorumChange): void {
+    const { guest, version: expectedVersion } = record;
+    const requestId = `${by}:${expectedVersion}:${change.tag}`;
+    const decision = decideQuorumRequest(encodeStoredRecord(record), { guest, by, requestId, expectedVersion, change });
+    if (decision.tag === "refused") {
+      throw new Error(`the quorum refuses ${change.tag} by ${by}: ${decision.reason}`);
     }
+    const { version, term, owner, peer, peerState, epoch, lastRequestId } = decision.record;
+    const state = { isInSync: peerState === "InSync", wasInSync: epoch > 0, syncSeconds: 0 };
+    Object.assign(record, { version, term, owner, peer, lastRequestId }, state);
   }
 
   #dropStandby(record: Record | undefined): void {
     if (record?.isInSync === true) {
-      this.#change(record, { isInSync: false });
+      this.#request(record, record.owner, { tag: "runAlone" });
     }
     Object.assign(record ?? {}, { syncSeconds: 0 });
   }
@@ -280,7 +335,7 @@ export class SimulatedAgents {
     const record = this.#records.get(guest);
     return (
       this.#reaches(node, record?.seat ?? "preferred") &&
-      this.replicaOf(guest, node).acceptRecord(record === undefined ? null : encodeQuorumRecord(guest, record))
+      this.replicaOf(guest, node).acceptRecord(record === undefined ? null : encodeQuorumRecord(record))
     );
   }
 
@@ -400,7 +455,7 @@ export class SimulatedAgents {
       spec.sides.some((side) => side.node === node) &&
       !this.#stopped.has(node) &&
       !isRequestOutdated(assign(pair, node).request, known?.term ?? 0) &&
-      (known === undefined || [known.owner, known.peer].includes(node)) &&
+      mayChangeRecord(known && encodeQuorumRecord(known), node) &&
       (assign(pair, node).request.hasOtherVolumes === true || this.replicaOf(spec.guest, node).mayBeForced) &&
       seats.some((seat) => this.#reaches(node, seat))
     );
@@ -413,10 +468,9 @@ export class SimulatedAgents {
     const peer = sides.find((side) => side.node !== node)?.node ?? "";
     const record = this.#records.get(guest) ?? encodeRecord(pair, { term: Math.max(1, latestTerm), owner: node, peer });
     this.#records.set(guest, record);
-    const term = Math.max(record.term, latestTerm) + 1;
-    const version = Math.max(record.version + 1, VERSIONS_PER_TERM * term);
     const basis = hasOtherVolumes || this.engines === "earlier" ? undefined : replica.generation;
-    this.#change(record, { version, term, owner: node, peer, isInSync: false, override: { ...override, term, basis } });
+    this.#request(record, node, { tag: "force", peer, term: latestTerm, override: { ...override, basis } });
+    record.override = { ...override, term: record.term, basis };
     replica.restart();
     this.#cluster.log(node, `owns the guest, because ${override.who} said so`);
     if (!this.#sideOf(pair, node).hasGuest) {
@@ -484,7 +538,6 @@ export class SimulatedAgents {
       report: "",
       watch: [],
       faults: [],
-      sync: { status: "", lastTransitionTime: "" },
       courier: undefined,
     };
     const side = this.#sides.get(key) ?? fresh;
@@ -499,6 +552,7 @@ export class SimulatedAgents {
     }
     if (this.#cluster.isOff(node)) {
       Object.assign(side, { role: "starting", state: "starting", hasGuest: false, ended: false, watch: [] });
+      Object.assign(side, { graceSeconds: 0, hasEngine: false, written: undefined });
       this.replicaOf(pair.spec.guest, node).restart();
       return;
     }
@@ -564,37 +618,63 @@ export class SimulatedAgents {
     const isClean = side.ended && side.state === "protected" && side.role === "primary" && this.engines === "current";
     if (isClean && this.stopsCleanly && record?.isInSync === true && this.#holdsState(pair, record.peer)) {
       record.stoppedTerm = record.term;
-      side.isCleanStop = true;
-      Object.assign(this.#sideOf(pair, record.peer), { isCleanStop: true, durableSeconds: undefined });
+      side.stoppedTerm = record.term;
+      Object.assign(this.#sideOf(pair, record.peer), { stoppedTerm: record.term, durableSince: undefined });
     }
   }
 
-  /** See replication/core/cold-start.ts. */
+  /** The state of a real engine in this replica's situation. */
+  #viewEngine(pair: GuestPair, node: string): EngineSide {
+    const { guest, mode, sides } = pair.spec;
+    const [record, replica] = [this.#records.get(guest), this.replicaOf(guest, node)];
+    const peer = sides.find((each) => each.node !== node)?.node ?? "";
+    const isLinked = this.#sideOf(pair, peer).hasGuest && this.#findQemu(pair, peer) !== undefined;
+    const { term = 0, isInSync = false } = record ?? {};
+    const session = {
+      role: "standby",
+      tag: "holding",
+      session: "",
+      link: "node",
+      term,
+      epoch: 0,
+      expectsGuest: false,
+    } as const;
+    return {
+      ...startSide({ guest, node, peer, createsRecord: false, mode, nonce: node }),
+      ...(isLinked && isInSync && this.#holdsState(pair, node) && { state: session }),
+      record: record === undefined ? null : encodeStoredRecord(record),
+      recordConflict: replica.lostTerm === undefined ? undefined : "Outdated",
+      generation: replica.generation,
+      coldStart: assign(pair, node).assignment.coldStart,
+      links: isLinked ? ["node"] : [],
+    };
+  }
+
   #claimColdStart(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
-    const isAllowed = side.isCleanStop === true && record.stoppedTerm === record.term && record.peer === node;
-    const isRequested = isAllowed && assign(pair, node).assignment.coldStart === "Claim";
-    if (isRequested && this.replicaOf(pair.spec.guest, node).mayBoot && this.#readsRecord(pair, node)) {
-      this.#change(record, { term: record.term + 1, peer: record.owner, owner: node, isInSync: false });
-      this.#cluster.log(node, "claims the stopped guest");
+    const { stoppedTerm, durableSince, graceSeconds = 0 } = side;
+    const state = {
+      tag: "waiting",
+      ready: true,
+      holds: null,
+      ...omitUndefined({ stoppedTerm, durableSince }),
+    } as const;
+    const draft = new Draft(this.#viewEngine(pair, node));
+    if (this.replicaOf(pair.spec.guest, node).mayBoot && this.#readsRecord(pair, node)) {
+      claimColdStart(draft, state);
+    }
+    side.graceSeconds = draft.side.timers.includes("bootGrace") ? graceSeconds + 1 : 0;
+    const isAfterBlackout = side.graceSeconds > BOOT_GRACE_SECONDS;
+    const { ask } = (isAfterBlackout ? claimAfterBlackout(draft, state) : draft).side;
+    if (ask !== null) {
+      this.#request(record, node, ask.request.change);
+      this.#cluster.log(node, isAfterBlackout ? "claims the guest after a blackout" : "claims the stopped guest");
     }
   }
 
   #hasAllCommits(pair: GuestPair, node: string): boolean {
-    const record = this.#records.get(pair.spec.guest);
-    return this.#sideOf(pair, node).durableSeconds !== undefined && record?.isInSync === true && record.peer === node;
-  }
-
-  #claimAfterBlackout(pair: GuestPair, { node, side, record }: { node: string; side: Side; record: Record }): void {
-    if (!this.#hasAllCommits(pair, node) || !this.replicaOf(pair.spec.guest, node).mayBoot) {
-      return;
-    }
-    const isRequested = (assign(pair, node).assignment.coldStart ?? "Claim") === "Claim";
-    const isWaiting = isRequested && !this.#sideOf(pair, record.owner).hasGuest && this.#readsRecord(pair, node);
-    side.durableSeconds = isWaiting ? (side.durableSeconds ?? 0) + 1 : 0;
-    if (side.durableSeconds > BOOT_GRACE_SECONDS) {
-      this.#change(record, { term: record.term + 1, peer: record.owner, owner: node, isInSync: false });
-      this.#cluster.log(node, "claims the guest after a blackout");
-    }
+    const { durableSince } = this.#sideOf(pair, node);
+    const isResponding = this.#reaches(node, this.#records.get(pair.spec.guest)?.seat ?? "preferred");
+    return durableSince !== undefined && hasAllCommits(this.#viewEngine(pair, node), durableSince, isResponding);
   }
 
   #reportPower(pair: GuestPair, node: string, { power, role }: Side): Json {
@@ -684,12 +764,12 @@ export class SimulatedAgents {
   #start(pair: GuestPair, node: string, how: "boot" | "resume", message = "runs the guest"): void {
     const { guest } = pair.spec;
     Object.assign(this.#sideOf(pair, node), { role: "primary", state: "alone", hasGuest: true, wanted: undefined });
-    this.#sideOf(pair, node).isCleanStop = false;
+    this.#sideOf(pair, node).stoppedTerm = undefined;
     this.#claimQemu(pair, node);
     const [replica, record] = [this.#attach(pair, node), present(this.#records.get(guest), "a record")];
     replica.restart();
     replica.markConsistent();
-    replica.own(encodeQuorumRecord(guest, record), true);
+    replica.own(encodeQuorumRecord(record), true);
     const vmi = this.#findVmi(pair, node);
     this.#sideOf(pair, node).startedIn = vmi;
     if (vmi !== undefined) {
@@ -706,8 +786,8 @@ export class SimulatedAgents {
       side.role = side.ended ? "ended" : "released";
       return;
     }
-    this.replicaOf(pair.spec.guest, node).own(encodeQuorumRecord(pair.spec.guest, record), side.hasGuest);
-    if (record.stoppedTerm === record.term && assign(pair, node).assignment.coldStart === "Wait") {
+    this.replicaOf(pair.spec.guest, node).own(encodeQuorumRecord(record), side.hasGuest);
+    if (!side.hasGuest && defersColdStart(this.#viewEngine(pair, node))) {
       Object.assign(side, { wanted: undefined, role: "primary", state: "coldWaiting" });
       return;
     }
@@ -782,7 +862,7 @@ export class SimulatedAgents {
     const hasQuorum = this.#readsRecord(pair, node);
     if (record.peer !== peer && hasQuorum) {
       this.replicaOf(pair.spec.guest, node).restart();
-      this.#change(record, { peer, isInSync: false });
+      this.#request(record, node, { tag: "replacePeer", peer });
     }
     if (hasQuorum) {
       this.#followMode(pair, node, record);
@@ -845,14 +925,15 @@ export class SimulatedAgents {
     const [own, standby] = [this.replicaOf(guest, node), this.replicaOf(guest, record.peer)];
     record.syncSeconds += 1;
     if (record.syncSeconds > SYNC_SECONDS && this.#readsRecord(pair, node)) {
-      this.#change(record, { isInSync: true, wasInSync: true });
-      own.own(encodeQuorumRecord(guest, record), true);
+      this.#request(record, node, { tag: "declareInSync", epoch: 1 });
+      own.own(encodeQuorumRecord(record), true);
     }
     const { isInSync } = record;
     side.state = isInSync ? "protected" : "syncing";
     this.#sideOf(pair, record.peer).holds = isInSync ? this.#findVmi(pair, record.peer)?.metadata.uid : undefined;
-    const durableSeconds = isInSync && pair.spec.checkpoint.durableCommits === true ? 0 : undefined;
-    Object.assign(this.#sideOf(pair, record.peer), { isCleanStop: false, durableSeconds });
+    const isDurable = isInSync && pair.spec.checkpoint.durableCommits === true;
+    const durableSince = isDurable ? { term: record.term, version: record.version } : undefined;
+    Object.assign(this.#sideOf(pair, record.peer), { stoppedTerm: undefined, durableSince });
     standby.follow(own, isInSync);
     this.#cluster.volumes.copy(own.volumes, standby.volumes, isInSync);
     this.snapshots.resync(pair, record.peer, isInSync);
@@ -865,7 +946,8 @@ export class SimulatedAgents {
       record.raisedSeconds = 0;
     } else if (pair.spec.mode === "HighAvailability") {
       this.#cluster.log(node, "gives the copy of the memory up");
-      this.#change(record, { mode: pair.spec.mode, isInSync: false });
+      this.#dropStandby(record);
+      record.mode = pair.spec.mode;
     } else {
       record.raisedSeconds += 1;
       if (record.raisedSeconds > SYNC_SECONDS) {
@@ -900,7 +982,8 @@ export class SimulatedAgents {
     const target = this.#sideOf(pair, peer);
     if (this.renewals.switchovers === "abort") {
       this.#cluster.log(node, `continues, because ${peer} cannot load the state`);
-      this.#change(record, { isInSync: false, movingSeconds: 0 });
+      this.#dropStandby(record);
+      record.movingSeconds = 0;
       this.#sideOf(pair, node).state = "alone";
       this.renewals.recordFailure(pair, node, "Aborted", record.term);
       this.#kill(pair, peer);
@@ -927,7 +1010,11 @@ export class SimulatedAgents {
     pair: GuestPair,
     { record, next, cause }: { record: Record; next: string; cause: string | undefined },
   ): void {
-    this.#change(record, { term: record.term + 1, peer: record.owner, owner: next, isInSync: false });
+    if (cause === undefined) {
+      this.#request(record, record.owner, { tag: "handOver", epoch: 1 });
+    } else {
+      this.#request(record, next, { tag: "takeOver" });
+    }
     record.movingSeconds = 0;
     const [old, side] = [this.#sideOf(pair, record.peer), this.#sideOf(pair, next)];
     Object.assign(old, { hasGuest: false, role: "fenced", state: "fenced" });
@@ -962,7 +1049,6 @@ export class SimulatedAgents {
       this.replicaOf(pair.spec.guest, node).release(assign(pair, node).request.releasedTerm);
       side.wanted = undefined;
       this.#claimColdStart(pair, { node, side, record });
-      this.#claimAfterBlackout(pair, { node, side, record });
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {
       this.#claimQemu(pair, node);
       this.#attach(pair, node);
@@ -996,11 +1082,7 @@ export class SimulatedAgents {
     const item: Json = {
       node,
       observedGeneration: pair.metadata.generation ?? 1,
-      role: side.role,
-      state: side.state,
-      term: this.replicaOf(pair.spec.guest, node).lostTerm ?? record?.term ?? 0,
-      epoch: 0,
-      ...(record === undefined ? {} : { primaryNode: record.owner }),
+      ...this.#planStatus(pair, node, side),
       ...(side.wanted === undefined ? {} : { wantedShape: side.wanted }),
       ...(this.refusals.has(node) ? { trouble: this.refusals.get(node) } : {}),
       ...this.#reportQuorums(pair, node, record),
@@ -1021,17 +1103,42 @@ export class SimulatedAgents {
       snapshots: this.snapshots.report(pair, node, side.hasGuest && !side.ended),
       liveProtection: this.migrators.report(pair, node),
       machine: this.machines.report(pair, this.#findVmi(pair, node), side.role),
-      ...(side.isLoading === true
-        ? {}
-        : this.replicaOf(pair.spec.guest, node).report(side, this.#hasAllCommits(pair, node))),
       ...(this.engines === "current" && !this.migrators.outdated.has(node) ? { checksVolumes: true } : {}),
       ...this.#listHardware(node),
       ...this.#reportRenewal(pair, node),
       ...this.#reportPower(pair, node, side),
       ...this.#sendPoints(pair, node, { side, record }),
-      conditions: this.#listConditions(pair, node, record),
     };
     this.#writeReport(pair, { node, side }, item);
+  }
+
+  /** The fields of which a real agent repeats some while no engine reports. An engine that ends sends a last report before. */
+  #planStatus(pair: GuestPair, node: string, side: Side): Json {
+    const { hasEngine = false, role, power } = side;
+    const now = this.#cluster.iso();
+    const view = { ...IDLE_VIEW, node, observedGeneration: pair.metadata.generation ?? 1, power };
+    const before = side.written ?? pair.status?.sides?.find((each) => each.node === node);
+    side.hasEngine = role !== "ended";
+    const report = side.hasEngine || hasEngine ? this.#encodeEngineReport(pair, node, side) : null;
+    const last = report === null ? before : planSideStatus({ ...view, supervision: "running", report }, before, now);
+    const status = side.hasEngine ? last : planSideStatus({ ...view, supervision: "ended", report: null }, last, now);
+    return Object.fromEntries(Object.entries({ ...status }).filter(([field]) => PLANNED_FIELDS.includes(field)));
+  }
+
+  #encodeEngineReport(pair: GuestPair, node: string, side: Side): EngineReport {
+    const [record, replica] = [this.#records.get(pair.spec.guest), this.replicaOf(pair.spec.guest, node)];
+    const marks = { ...side, isCleanStop: side.stoppedTerm !== undefined };
+    const fields: Json = {
+      role: side.role,
+      state: side.state,
+      term: replica.lostTerm ?? record?.term ?? 0,
+      epoch: 0,
+      primaryNode: record?.owner ?? "",
+      override: record?.override,
+      conditions: this.#listConditions(pair, node, record),
+      ...(side.isLoading === true ? {} : replica.report(marks, this.#hasAllCommits(pair, node))),
+    };
+    return buildReport(fields);
   }
 
   #writeReport(pair: GuestPair, { node, side }: { node: string; side: Side }, item: Json): void {
@@ -1044,7 +1151,8 @@ export class SimulatedAgents {
     const stored = this.#cluster.get("GuestPair", pair.metadata);
     if (stored !== undefined) {
       const others = ((stored.status?.["sides"] ?? []) as readonly Json[]).filter((each) => each["node"] !== node);
-      stored.status = { ...stored.status, sides: [...others, { ...item, reportedAt: this.#cluster.iso() }] };
+      side.written = { ...item, reportedAt: this.#cluster.iso() } as SideStatus;
+      stored.status = { ...stored.status, sides: [...others, side.written] };
     }
   }
 
@@ -1083,10 +1191,7 @@ export class SimulatedAgents {
     const quorums = (["preferred", "alternate"] as const).map((seat) => {
       return { seat, reachable: this.#reaches(node, seat), inForce: seat === (record?.seat ?? "preferred") };
     });
-    return {
-      ...(spec.quorum === undefined ? {} : { quorums }),
-      ...(record?.override === undefined ? {} : { override: record.override }),
-    };
+    return spec.quorum === undefined ? {} : { quorums };
   }
 
   #listConditions(pair: GuestPair, node: string, record: Record | undefined): readonly Json[] {
@@ -1099,9 +1204,7 @@ export class SimulatedAgents {
       record?.isInSync === true &&
       !["handingOver", "arbitrating", "coldWaiting"].includes(state);
     const reason = isInSync ? "Protected" : state === "syncing" ? "Synchronising" : "Unprotected";
-    const status = isInSync ? "True" : "False";
-    side.sync = side.sync.status === status ? side.sync : { status, lastTransitionTime: this.#cluster.iso() };
-    const inSync = { ...side.sync, reason, message: `this side is ${state}` };
+    const inSync = { status: isInSync ? "True" : "False", reason, message: `this side is ${state}` };
     const reachesQuorum = (["preferred", "alternate"] as const).some((seat) => this.#reaches(node, seat));
     const healthy = (type: string, reason: string, isHealthy = true): Json => ({
       type,
@@ -1117,7 +1220,6 @@ export class SimulatedAgents {
       healthy("DisksHealthy", "Healthy"),
       healthy("LinksHealthy", "Healthy"),
     ].map((condition) => ({
-      lastTransitionTime: "2026-11-27T12:00:00Z",
       ...condition,
       ...conflicts.find(({ type }) => type === condition["type"]),
     }));
@@ -1151,23 +1253,20 @@ const syncPercentOf = (record: Record | undefined): number => (record?.isInSync 
 
 const outputModeOf = (record: Record | undefined): string => (record?.mode === "HighAvailability" ? "leased" : "held");
 
-const encodeQuorumRecord = (
-  guest: string,
-  { version, term, owner, peer, isInSync, wasInSync = false, override }: Record,
-): QuorumRecord => ({
-  guest,
-  version,
-  term,
-  owner,
-  peer,
-  peerState: isInSync ? "InSync" : "Stale",
-  epoch: Number(wasInSync),
-  lastRequestId: "",
-  override,
-});
+function encodeQuorumRecord(record: Record): QuorumRecord {
+  const { guest, version, term, owner, peer, isInSync, wasInSync = false, lastRequestId, override } = record;
+  const peerState = isInSync ? "InSync" : "Stale";
+  return { guest, version, term, owner, peer, peerState, epoch: Number(wasInSync), lastRequestId, override };
+}
+
+/** The record as the real quorum has it, which stays InSync after a clean stop. */
+const encodeStoredRecord = (record: Record): QuorumRecord =>
+  encodeQuorumRecord({ ...record, isInSync: record.isInSync || record.stoppedTerm === record.term });
 
 const encodeRecord = ({ spec }: GuestPair, roles: Pick<Record, "term" | "owner" | "peer">): Record => ({
   ...roles,
+  guest: spec.guest,
+  lastRequestId: "",
   version: roles.term,
   isInSync: false,
   syncSeconds: 0,

@@ -147,7 +147,7 @@ export const KNOWN_CASES = {
   },
   "a server is to be replaced while the witness is down": {
     setup: { source: "template", hasLocalVolumes: true, hasWitness: true },
-    steps: ["power witness off; replace P"],
+    steps: ["power witness off; replace S"],
   },
   "a server is to be serviced while the etcd member of the replaced one is missing": {
     setup: { source: "template", hasLocalVolumes: true, hasWitness: true },

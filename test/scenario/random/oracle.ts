@@ -5,7 +5,7 @@
  * - content disappears only if the running primary continues it, or a person has released it;
  * - a released VirtualMachine has the last writes;
  * - at most one VM runs;
- * - a power-off that the plugin has allowed neither hits the VM nor pauses it;
+ * - a power-off that the plugin has allowed neither hits the VM nor pauses it, and leaves the quorum its majority;
  * - Ready is True only while the standby could take over.
  */
 import type { ProtectedVmStatus } from "../../../src/api/protected-vm.ts";
@@ -21,6 +21,14 @@ const READY_DELAY_SECONDS = 15;
 
 /** A primary needs the quorum within this time after it has lost its standby. */
 const POWER_OFF_SECONDS = 5;
+
+/** A power-off that the plugin has allowed. `uid` is that of the VMI that has to run on. */
+type PowerOff = {
+  readonly node: string;
+  readonly uid: string | undefined;
+  readonly hadMajority: boolean;
+  readonly untilSeconds: number;
+};
 
 export class Oracle {
   readonly violations: Violation[] = [];
@@ -40,8 +48,7 @@ export class Oracle {
   #overrideTerm = 0;
   #acceptsOutdated = false;
   #falseReadySeconds = 0;
-  /** The last power-off that the plugin has allowed, and the VMI that has to run on until then. */
-  #powerOff: { readonly node: string; readonly uid: string | undefined; readonly untilSeconds: number } | undefined;
+  #powerOff: PowerOff | undefined;
 
   constructor(scenario: OperatorScenario) {
     this.#scenario = scenario;
@@ -85,8 +92,9 @@ export class Oracle {
     if (readText(this.running, "status", "nodeName") === node) {
       this.report("power-off under the VM", `${node} may be switched off, although the VM runs there`);
     }
-    const untilSeconds = this.#scenario.cluster.seconds + POWER_OFF_SECONDS;
-    this.#powerOff = { node, uid: this.running?.metadata.uid, untilSeconds };
+    const { seconds, servers } = this.#scenario.cluster;
+    const uid = this.running?.metadata.uid;
+    this.#powerOff = { node, uid, hadMajority: servers.hasMajority, untilSeconds: seconds + POWER_OFF_SECONDS };
   }
 
   release(uids: readonly string[]): void {
@@ -177,13 +185,18 @@ export class Oracle {
 
   #checkPowerOff(): void {
     const { cluster, agents } = this.#scenario;
-    const { node = "", uid, untilSeconds = 0 } = this.#powerOff ?? {};
+    const { node = "", uid, hadMajority = false, untilSeconds = 0 } = this.#powerOff ?? {};
     const vmi =
       cluster.seconds > untilSeconds
         ? undefined
         : cluster.volumes.listRunning().find(({ metadata }) => metadata.uid === uid);
     if (vmi !== undefined && agents.isHeld(vmi)) {
       this.report("frozen by a power-off", `${vmi.metadata.name} is paused since ${node} was switched off as advised`);
+    } else if (cluster.seconds === untilSeconds && hadMajority && !cluster.servers.hasMajority) {
+      this.report(
+        "majority lost by a power-off",
+        `the quorum's etcd is down since ${node} was switched off as advised`,
+      );
     }
   }
 

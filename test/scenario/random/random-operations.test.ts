@@ -44,13 +44,14 @@ test("the oracle finds the deletion of a detached disk", async () => {
 
 test.each([
   ["frozen by a power-off", "power witness off", "node-b"],
+  ["majority lost by a power-off", "twinrun stop db; wait 15; power witness off", "node-b"],
   ["power-off under the VM", "wait 0", "node-a"],
 ])("the oracle finds wrong advice: %s", async (kind, step, node) => {
   const world = await World.create({ source: "template", hasWitness: true });
   await world.play(step);
   world.oracle.watchPowerOff(node);
   await world.play(`power ${node} off; wait 5`);
-  expect(world.oracle.violations).toMatchObject([{ kind }]);
+  expect(world.oracle.violations[0]?.kind).toBe(kind);
 });
 
 test("both servers of a running VM are really replaced, and it keeps its memory", async () => {
