@@ -171,7 +171,10 @@ function describeUnread(fact: Exclude<Known<unknown>, { tag: "known" }>, subject
 }
 
 const hasStore = ({ all }: Members, kind: string): boolean =>
-  all.some(({ spec }) => spec?.containers?.some(({ args }) => args?.some((arg) => arg.startsWith(`--store=${kind}`))));
+  all.some(
+    ({ spec }) =>
+      spec?.containers?.some(({ args }) => args?.some((arg) => arg.startsWith(`--store=${kind}`)) === true) === true,
+  );
 
 function findEtcdImpact({ all, remainingCount }: Members): Impact | undefined {
   const count = Math.max(ETCD_MEMBERS_COUNT, all.length);
@@ -207,8 +210,12 @@ function findPairStoreImpact(
   if (reason !== "NotRedundant") {
     return reason === "Redundant" || reason === "AtRisk" ? undefined : { tag: "unknown", text: message };
   }
+  return findDegradedPairImpact(node.metadata.name, message, guests);
+}
+
+function findDegradedPairImpact(name: string, message: string, guests: readonly GuestOnNode[]): Impact | undefined {
   const survivor = findSoleSurvivor(message);
-  if (survivor !== undefined && survivor !== node.metadata.name) {
+  if (survivor !== undefined && survivor !== name) {
     return undefined;
   }
   // Without its witness, the store follows the VMs to the other server.

@@ -173,7 +173,8 @@ export class World {
       case "replace":
         return replaceServer(this, argument);
       case "replace-members":
-        return cluster.servers.lostMembers.clear();
+        cluster.servers.lostMembers.clear();
+        return;
       case "backup":
         this.#backup = { objects: new ObjectBackup(cluster), requestsStop: this.#requestsStop() };
         return;
