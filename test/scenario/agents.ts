@@ -1116,7 +1116,8 @@ export class SimulatedAgents {
   #planStatus(pair: GuestPair, node: string, side: Side): Json {
     const { hasEngine = false, role, power } = side;
     const now = this.#cluster.iso();
-    const view = { ...IDLE_VIEW, node, observedGeneration: pair.metadata.generation ?? 1, power };
+    const hasReplicaRecord = this.replicaOf(pair.spec.guest, node).hasNodeRecord;
+    const view = { ...IDLE_VIEW, node, observedGeneration: pair.metadata.generation ?? 1, power, hasReplicaRecord };
     const before = side.written ?? pair.status?.sides?.find((each) => each.node === node);
     side.hasEngine = role !== "ended";
     const report = side.hasEngine || hasEngine ? this.#encodeEngineReport(pair, node, side) : null;

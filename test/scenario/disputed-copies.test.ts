@@ -24,8 +24,9 @@ test.each(["wait 1", "twinrun stop db; wait 20"])("the protection ends only afte
     2,
     expect.stringContaining("kubectl twinrun resync db"),
   ]);
+  // Only engines end a dispute, so the VM has to run.
   setDispute(world, false);
-  await world.play("wait 40");
+  await world.play("twinrun start db; wait 40");
   expect([countClaims(world), world.vm]).toEqual([1, undefined]);
 });
 

@@ -62,6 +62,8 @@ export class SimulatedReplica {
   isDisputed = false;
   /** The last one that this replica has received as a standby. */
   primarySerial: PrimarySerial | undefined;
+  /** Whether the node has stored a record of this replica. */
+  hasNodeRecord = false;
   readonly #node: string;
   readonly #environment: EngineEnvironment;
   #stored: Stored;
@@ -220,6 +222,7 @@ export class SimulatedReplica {
     stored.ids = new Map(recorded.map(({ disk, record }) => [disk, record?.id ?? ""]));
     stored.time = state === "Inconsistent" && stored.state === state ? stored.time : this.#environment.iso();
     stored.state = state;
+    this.hasNodeRecord = true;
     [this.#lost, this.#hasForeign, this.#isSucceeded, this.#isChecked] = [[], false, false, true];
     this.#usedGeneration = this.generation;
   }
