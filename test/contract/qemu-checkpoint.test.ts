@@ -10,8 +10,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Checkpointer, readLastSection } from "../../src/platform/qemu/device-state.ts";
 import { watchGuest } from "../../src/platform/qemu/guest-events.ts";
 import { releaseWriterUntil } from "../../src/platform/qemu/blocking-pipe.ts";
-import { formatDeviceChange, readDevices } from "../../src/platform/qemu/machine.ts";
-import { announceGuest, readMachineType, Standby } from "../../src/platform/qemu/standby.ts";
+import { formatDeviceChange, readDevices, readMachineType } from "../../src/platform/qemu/machine.ts";
+import { announceGuest, Standby } from "../../src/platform/qemu/standby.ts";
 import { connectWithRetry } from "../../src/platform/qemu/qmp-client.ts";
 import { shareFixture } from "../fixtures/shared-fixture.ts";
 import {

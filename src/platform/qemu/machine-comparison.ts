@@ -2,10 +2,9 @@
  * Migration compatibility check between two QEMUs. QEMU itself detects a mismatch only at the end of a migration, when
  * the VM is already paused.
  */
-import { parseRamBlocks, readDevices } from "./machine.ts";
+import { parseRamBlocks, readDevices, readMachineType } from "./machine.ts";
 import type { QmpCommander } from "./qmp-commands.ts";
 import { QmpFailure } from "./qmp-failure.ts";
-import { readMachineType } from "./standby.ts";
 
 const LISTED_MAX = 4;
 

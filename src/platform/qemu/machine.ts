@@ -17,7 +17,6 @@ import { type MachineCpu, readCpu, readMissingCpuFeatures } from "./machine-cpu.
 import type { BlockDevice, QmpCommander, RunState } from "./qmp-commands.ts";
 import type { QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
-import { readMachineType } from "./standby.ts";
 
 export type ListedRamBlock = {
   readonly name: string;
@@ -374,4 +373,13 @@ export function listDiskBlockers(disks: readonly MachineDisk[]): readonly Machin
       message: `disk ${device} (${path}) is ${driver}; only raw images and block devices can be protected: put it on a volume`,
     }));
   return [...bypassing, ...notRaw];
+}
+
+/** The machine type with its version, such as pc-q35-7.2. */
+export async function readMachineType(qmp: QmpCommander): Promise<string> {
+  const type = await qmp.execute("qom-get", { path: "/machine", property: "type" });
+  if (typeof type !== "string") {
+    throw QmpFailure.malformed("the machine's type is not a string");
+  }
+  return type.replace(/-machine$/, "");
 }

@@ -220,15 +220,6 @@ export async function announceGuest(qmp: QmpCommander): Promise<void> {
   await qmp.execute("announce-self", ANNOUNCE);
 }
 
-/** The machine type with its version, such as pc-q35-7.2. */
-export async function readMachineType(qmp: QmpCommander): Promise<string> {
-  const type = await qmp.execute("qom-get", { path: "/machine", property: "type" });
-  if (typeof type !== "string") {
-    throw QmpFailure.malformed("the machine's type is not a string");
-  }
-  return type.replace(/-machine$/, "");
-}
-
 async function readIncomingPath(qmp: QmpClient): Promise<string | undefined> {
   const info = await qmp.execute("query-migrate", {});
   return info["socket-address"]?.find((address) => address.type === "unix")?.path;

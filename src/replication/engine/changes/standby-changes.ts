@@ -10,6 +10,7 @@ import { CHANGED_RUNS_MAX, haveCommonPosition } from "../../core/change-position
 import type { ComparisonReason } from "../../core/comparison-reason.ts";
 import type { Message } from "../../core/messages.ts";
 import { DirtyMap } from "../disks/dirty-map.ts";
+import type { StandbyDiskRecord, StandbyRecords } from "../disks/disk-permits.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 import type { ReceptionProgress } from "../session/reception.ts";
 import type { CleanStop, StoredChanges } from "./change-file.ts";
@@ -58,13 +59,6 @@ function withGrowth(changed: DirtyMap, bytes: number): DirtyMap {
   return grown;
 }
 
-/** `changed` is undefined if the disk's own changes are unknown, and `doubt` is null if the disk need not be compared. */
-type DiskChanges = {
-  readonly id: string;
-  readonly changed: DirtyMap | undefined;
-  readonly doubt: ComparisonReason | null;
-};
-
 function hasTooManyRuns(changed: DirtyMap): boolean {
   const runs = changed.listRuns();
   let count = 0;
@@ -75,7 +69,7 @@ function hasTooManyRuns(changed: DirtyMap): boolean {
 }
 
 /** `bytes` is the size of the guest's disk. */
-function findChanges(known: KnownChanges | undefined, { id, failure }: StandbyDisk, bytes: number): DiskChanges {
+function findChanges(known: KnownChanges | undefined, { id, failure }: StandbyDisk, bytes: number): StandbyDiskRecord {
   const verified = known?.changed.get(id);
   const changed = verified ?? known?.unverified?.get(id);
   const doubt = verified === undefined ? (known?.doubts?.get(id) ?? "NoRecord") : null;
@@ -126,9 +120,7 @@ export class StandbyChanges {
   }
 
   /** Returns what a session that began now would be told about these disks. */
-  describe(
-    disks: readonly StandbyDisk[],
-  ): Pick<KnownChanges, "positions"> & { readonly disks: readonly DiskChanges[] } {
+  describe(disks: readonly StandbyDisk[]): StandbyRecords {
     const known = this.#current;
     const sizes = sizesOf(disks);
     return {

@@ -1,6 +1,23 @@
 /** How a resync and a verification ask whether they may overwrite the standby's data (replication/core/overwrite-permit.ts). */
+import type { ChangePosition } from "../../core/change-position.ts";
+import type { ComparisonReason } from "../../core/comparison-reason.ts";
 import type { DisputedRange } from "../../core/dispute.ts";
 import type { OverwriteProof } from "../../core/overwrite-permit.ts";
+import type { DirtyMap } from "./dirty-map.ts";
+
+export type StandbyDiskRecord = {
+  readonly id: string;
+  /** The disk's own changes; undefined if they are unknown. */
+  readonly changed: DirtyMap | undefined;
+  /** Why the disk has to be compared; null if it does not. */
+  readonly doubt: ComparisonReason | null;
+};
+
+/** What a standby's change record contributes to the evidence. */
+export type StandbyRecords = {
+  readonly positions: readonly ChangePosition[];
+  readonly disks: readonly StandbyDiskRecord[];
+};
 
 export type DiskPermit = {
   readonly id: string;

@@ -17,10 +17,9 @@ import {
 } from "../../core/overwrite-permit.ts";
 import { DISPUTE_REVISION } from "../../core/revision.ts";
 import type { Side } from "../../core/side-state.ts";
-import type { StandbyChanges } from "../changes/standby-changes.ts";
 import type { DiskChangeRecord } from "../disks/change-record.ts";
 import { type DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
-import type { DiskPermit, OverwritePermits } from "../disks/disk-permits.ts";
+import type { DiskPermit, OverwritePermits, StandbyRecords } from "../disks/disk-permits.ts";
 import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 import type { Problems } from "../guest/problems.ts";
@@ -34,7 +33,7 @@ type GuardParts = {
     readonly primaryDisks: Pick<PrimaryDisks, "sizes" | "changes"> | undefined;
     readonly standbyDisks: readonly StandbyDisk[];
   };
-  readonly changes: { readonly standby: Pick<StandbyChanges, "describe"> };
+  readonly changes: { readonly standby: { describe(disks: readonly StandbyDisk[]): StandbyRecords } };
   readonly provenance: { readonly isStandbyLegacy: boolean };
   readonly resync: { readonly isFullRequested: boolean };
   readonly links: {
