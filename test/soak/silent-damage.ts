@@ -4,6 +4,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { closeSync, fsyncSync, openSync, readSync, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type GuestView, hasProblem } from "../lab/cluster.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
@@ -13,6 +14,8 @@ import type { PlacedDisk } from "./faulty-disks.ts";
 import { reboot } from "./resyncs.ts";
 
 const TIMEOUT_MS = 120_000;
+/** A write stays in the change record until the standby has synced it and stored its position, which it does every 5 s. */
+const RECORDED_MS = 15_000;
 const [SECTOR_BYTES, GRANULE_BYTES, MIB] = [512, 2 ** 16, 2 ** 20];
 /** The soak's clients write below these, and every disk has them. */
 const QUIET_MIBS = [17, 18, 19, 20, 21, 22, 23];
@@ -79,12 +82,15 @@ async function waitWhileIntact(damage: Damage, what: string, isMet: (view: Guest
 const listDisputing = ({ sides }: GuestView): readonly PairHost[] =>
   pairHosts.filter((host) => sides[host]?.report?.content?.isDisputed === true);
 
-function waitForDispute(damage: Damage, primary: PairHost): Promise<void> {
+/** With `mayRefuse`, the primary may instead stay alone, and name the dispute as the reason. */
+function waitForDispute(damage: Damage, primary: PairHost, mayRefuse = false): Promise<void> {
+  const hasRefused = ({ sides }: GuestView): boolean =>
+    hasProblem(sides[primary], { type: "InSync", reason: "Unprotected", names: ["DisksHealthy"] });
   return waitWhileIntact(
     damage,
     `both replicas report the dispute, and the VM is protected on ${label(primary)}`,
     (view) =>
-      view.isProtected &&
+      (view.isProtected || (mayRefuse && hasRefused(view))) &&
       view.primary === primary &&
       listDisputing(view).length === pairHosts.length &&
       hasProblem(view.sides[primary], { type: "DisksHealthy", reason: "DisksDiffer" }),
@@ -137,8 +143,11 @@ function damageOn(
     }
     await waitForDispute(damage, primary);
     const restart = present(standbyRestarts[random.below(standbyRestarts.length)], "a restart");
+    // No resync begins while a change record lists the disputed sector. A full resync ends that, but a switchover cannot.
+    const isRecorded = foundBy === "verification";
+    await (isRecorded && role === "primary" ? sleep(Math.max(0, atMs + RECORDED_MS - Date.now())) : undefined);
     await interrupt(context, () => restart(context));
-    await waitForDispute(damage, primary);
+    await waitForDispute(damage, primary, isRecorded && role === "standby");
     assert(!hasData(sector, hostOf(primary)), "the damaged copy is overwritten, although nobody has chosen the other");
     await chooseGoodCopy(damage);
     return { atMs };
