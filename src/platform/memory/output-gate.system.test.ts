@@ -169,6 +169,8 @@ describe("modes", () => {
     await send(0, 1);
     expect(await received()).toEqual([]);
     shim.gate.discard();
+    guest.applyWord(WORD.readsLeaseEnd, 0);
+    shim.gate.permitUntil(monotonicMs() - agoMs);
     clearLongWord(LEASE_ENDS_AT_OFFSET);
     await send(1, 1);
     expect(await received()).toEqual([]);

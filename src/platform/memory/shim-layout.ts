@@ -34,6 +34,7 @@ export const WORD = {
   quieted: 20,
   clock: 21,
   filtersResize: 26,
+  readsLeaseEnd: 27,
   released: 32,
   tail: 33,
   packetsOut: 34,
