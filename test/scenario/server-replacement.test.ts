@@ -256,7 +256,7 @@ test("a claim that waits for a restart has no copy either", async () => {
   await begin();
   addClaim("archive", "node-a");
   await run(attach("web"));
-  expect(readRefusal("node-a")).toContain("take disk data out again (kubectl twinrun resize web -n shop");
+  expect(readRefusal("node-a")).toContain("take disk data out again (kubectl twinrun resize web --cancel -n shop");
 });
 
 test("a claim that is attached to a template's VM is replaced like its other disks", async () => {

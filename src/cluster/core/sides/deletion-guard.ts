@@ -88,7 +88,7 @@ export function findUnprovenPeer(observed: Observed, view: PairView): string | u
     return undefined;
   }
   if (isDisputedPair(view.pair)) {
-    return `the replicas' disks differ, and either may be the only good copy: ${formatDisputeCommands(observed.protectedVm.metadata)}`;
+    return `the replicas' disks differ, and either may be the only good copy: while the VM runs, ${formatDisputeCommands(observed.protectedVm.metadata)}`;
   }
   const owner = findOwnerSide(view);
   if (view.isInTransition) {

@@ -48,7 +48,8 @@ type GuardParts = {
 type Welcome = Extract<Message, { tag: "welcome" }>;
 
 const REFUSAL =
-  "the replicas differ, and a resync would overwrite the standby's version of that data: see the condition DisksHealthy";
+  "the replicas differ, and a resync would overwrite the standby's version of that data (see the condition DisksHealthy); " +
+  "no switchover is possible, so only an override can select the standby";
 
 const CONTENTS = { Consistent: "Recognized", Inconsistent: "Recognized", Empty: "Lost", none: "Unlisted" } as const;
 
