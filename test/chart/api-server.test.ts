@@ -129,7 +129,8 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
         const tolerations = [
           { key: "node-role.kubernetes.io/control-plane", operator: "Exists", effect: "NoSchedule" },
         ];
-        const reused = flag === "--reuse-values" ? { ...changed, quorum: { tolerations } } : {};
+        const quorum = version < "0.4.0" ? { quorum: { tolerations } } : {};
+        const reused = flag === "--reuse-values" ? { ...changed, ...quorum } : {};
         for (const values of [{}, added]) {
           helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
           const upgraded = readManifest();

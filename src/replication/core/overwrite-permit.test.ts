@@ -29,11 +29,18 @@ function evidenceOf({ isRequested = false, isDisputed = false, isStandbyLegacy =
     content: "Recognized",
     isRecorded: true,
     doubt: "BlockDevice",
+    missingWrites: [],
     touchesDispute: false,
   } as const;
   const disk = change.disk === null ? undefined : { ...rebooted, ...change.disk };
   const standby = { isConsistent: true, syncedVersion: 4, positions: [position(9, false)], ...change.standby, disk };
-  const primary = { isRecorded: true, positions: [position(9, true)], syncedVersion: 4, ...change.primary };
+  const primary = {
+    isRecorded: true,
+    positions: [position(9, true)],
+    syncedVersion: 4,
+    hasWritten: (offset: number) => offset === 0,
+    ...change.primary,
+  };
   const resync = { isRequested, primary, standby: change.standby === null ? undefined : standby };
   return { isDisputed, isStandbyLegacy, resync };
 }
@@ -48,6 +55,7 @@ const UNEXPLAINED: [string, Change][] = [
   ["an interrupted comparison that both remember", { standby: { isConsistent: false } }],
   ["the loss of the standby's change record", noRecord],
   ["a change record that lacks the disk", { disk: { isRecorded: false } }],
+  ["a later write to one of the standby's last sectors", { disk: { missingWrites: [0] } }],
   ["many recorded changes", { disk: { doubt: "TooManyChanges" } }],
   ["a reconnection, on a disk in a pod", { disk: { content: "Unlisted", doubt: null } }],
 ];
@@ -75,6 +83,7 @@ const WITH_GAP: [string, Change, string][] = [
 const WITHOUT_GAP: [string, Change, string][] = [
   ["a write by another program", { disk: { doubt: "Modified" } }, "StandbyAltered"],
   ["an exchange of the volume", { disk: { doubt: "Replaced" } }, "StandbyAltered"],
+  ["the loss of one of those sectors", { disk: { missingWrites: [0, 512] } }, "StandbyAltered"],
   ["a disk fault", { disk: { doubt: "Distrusted" } }, "StandbyAltered"],
   ["an upgrade from 0.3.0", { isStandbyLegacy: true }, "LegacyStandby"],
 ];
@@ -138,7 +147,14 @@ test("a place about which nothing is known is neither recorded nor disputed", ()
 });
 
 test("a standby's evidence is parsed whole", () => {
-  const disk = { id: "data", content: "Recognized", isRecorded: false, doubt: null, touchesDispute: false };
+  const disk = {
+    id: "data",
+    content: "Recognized",
+    isRecorded: false,
+    doubt: null,
+    missingWrites: [512],
+    touchesDispute: false,
+  };
   const evidence = { isConsistent: true, syncedVersion: 4, positions: [position(9, false)], disks: [disk] };
   expect(aStandbyEvidence(evidence, "evidence")).toEqual(evidence);
 });

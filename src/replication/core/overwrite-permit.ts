@@ -27,7 +27,7 @@ export type OverwriteProof =
   | "PrimaryUnrecorded"
   /** The standby ran the VM before, and ended without a record of its last writes. */
   | "StandbyUnrecorded"
-  /** The standby's volume was written by another program, was exchanged, or has failed. */
+  /** The standby's volume was written by another program, was exchanged, has failed, or has lost its last writes. */
   | "StandbyAltered"
   /** The standby's disks are from before the primary's record begins. */
   | "StandbyBehind"
@@ -43,6 +43,8 @@ const aStandbyDiskEvidence = anObject({
   isRecorded: aBoolean,
   /** Why the disk has to be compared even so; null if it does not. */
   doubt: orNull(aComparisonReason),
+  /** The offsets of sectors that it had written by its position, and that now have other data. */
+  missingWrites: aList(aNumber),
   /** Some of those changes are in a disputed range. */
   touchesDispute: aBoolean,
 });
@@ -64,6 +66,8 @@ export type ResyncEvidence = {
     readonly isRecorded: boolean;
     readonly positions: readonly ChangePosition[];
     readonly syncedVersion: number;
+    /** True if the record has a write at this offset. */
+    readonly hasWritten: (offset: number) => boolean;
   };
   /** Undefined if the standby sent none. `disk` is undefined if it does not have the disk. */
   readonly standby: (Omit<StandbyEvidence, "disks"> & { readonly disk: StandbyDiskEvidence | undefined }) | undefined;
@@ -116,8 +120,10 @@ function hasNoCopy({ standby }: ResyncEvidence, isDisputed: boolean): boolean {
 }
 
 function findUnrecordedEvent(resync: ResyncEvidence): OverwriteProof | undefined {
-  const { doubt } = resync.standby?.disk ?? {};
-  return doubt === "Modified" || doubt === "Replaced" || doubt === "Distrusted"
+  const { doubt, missingWrites } = resync.standby?.disk ?? {};
+  // A later write of the VM may have changed such a sector. Otherwise the standby has lost it.
+  const hasLostWrites = missingWrites?.some((offset) => !resync.primary.hasWritten(offset)) === true;
+  return hasLostWrites || doubt === "Modified" || doubt === "Replaced" || doubt === "Distrusted"
     ? "StandbyAltered"
     : findRecordGap(resync);
 }

@@ -126,7 +126,7 @@ export class GuestLifecycle {
       await this.#parts.network.attach(this.#parts.guest);
     }
     if (state === "incoming") {
-      this.#parts.changes.standby.open(this.#parts.attached.standbyDisks);
+      await this.#parts.changes.standby.open(this.#parts.attached.standbyDisks);
     }
     return state;
   }

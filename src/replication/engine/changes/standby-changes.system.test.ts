@@ -60,7 +60,7 @@ async function startEngine({ generation = GENERATION, ...kind }: EngineOptions =
   const sent: Message[] = [];
   const send = (message: Message): void => void sent.push(message);
   const changes = new StandbyChanges({ record, describe: () => volume, send, log: silentLog });
-  changes.open([disk]);
+  await changes.open([disk]);
   return { record, disk, volume, changes, sent };
 }
 
@@ -253,4 +253,26 @@ test("a disk without a bitmap is the only one that is compared after a takeover,
   await primary.beforeTakeover(guest, [BYTES, BYTES, BYTES], { session: "a", epoch: 6, isWriter: false });
   expect(await listKnown()).toEqual(["cdrom", "data"]);
   expect(await listKnown()).toEqual([]);
+});
+
+test("a block device reports which of its last writes it has lost", async () => {
+  const device = { isDevice: true };
+  const { changes, disk } = await startEngine(device);
+  const progress = changes.beginSession("a", [disk]);
+  const write = (offset: number, data: Buffer): void => {
+    progress.beforeWrite({ tag: "diskWrite", epoch: 5, payloadBytes: 0, disk: 0, offset, data });
+    disk.write(offset, data);
+  };
+  write(512, Buffer.alloc(512, 1));
+  write(0, Buffer.alloc(4096, 2));
+  write(8192 + 512, Buffer.alloc(512, 3));
+  progress.onCommitted(5);
+  await changes.close(false);
+  const listMissing = async () => {
+    const next = await startEngine(device);
+    return next.changes.describe([next.disk]).disks[0]?.missingWrites;
+  };
+  expect(await listMissing()).toEqual([]);
+  writeFileSync(imagePath(), Buffer.alloc(BYTES));
+  expect(await listMissing()).toEqual([0, 8192 + 512]);
 });

@@ -14,6 +14,7 @@ import type { StandbyDiskRecord, StandbyRecords } from "../disks/disk-permits.ts
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 import type { ReceptionProgress } from "../session/reception.ts";
 import type { CleanStop, StoredChanges } from "./change-file.ts";
+import { addWrite, listMissingSectors, type WrittenSector } from "./last-writes.ts";
 import { ReceivedWrites } from "./received-writes.ts";
 import type { KnownChanges, RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
 import { syncAndStamp } from "./volume-stamp.ts";
@@ -38,6 +39,8 @@ type Session = {
   sizes: readonly number[];
   hasUnstoredProgress: boolean;
   stored: StoredChanges | undefined;
+  /** For each block device, by its index. */
+  readonly lastWrites: Map<number, readonly WrittenSector[]>;
   /** Set from the first epoch on. */
   received?: ReceivedWrites;
 };
@@ -98,9 +101,18 @@ export class StandbyChanges {
   }
 
   /** Call it when a waiting QEMU's disks have been opened. */
-  open(disks: readonly StandbyDisk[]): void {
+  async open(disks: readonly StandbyDisk[]): Promise<void> {
+    const { record, describe } = this.#options;
+    const known = record.verify(disks.map(describe), "standby");
     this.#session = undefined;
-    this.#known = this.#options.record.verify(disks.map(this.#options.describe), "standby");
+    this.#known = known;
+    const missing = disks.map(
+      async (disk) => [disk.id, await listMissingSectors(disk, record.readLastWrites(disk.id) ?? [])] as const,
+    );
+    const missingWrites = new Map(await Promise.all(missing));
+    if (known !== undefined && this.#known === known) {
+      this.#known = { ...known, missingWrites };
+    }
   }
 
   /** Stops storing positions, and offers none. */
@@ -125,7 +137,10 @@ export class StandbyChanges {
     const sizes = sizesOf(disks);
     return {
       positions: known?.positions ?? [],
-      disks: disks.map((disk, index) => findChanges(known, disk, sizes[index] ?? 0)),
+      disks: disks.map((disk, index) => ({
+        ...findChanges(known, disk, sizes[index] ?? 0),
+        missingWrites: known?.missingWrites?.get(disk.id),
+      })),
     };
   }
 
@@ -140,6 +155,7 @@ export class StandbyChanges {
       sizes: sizesOf(disks),
       hasUnstoredProgress: true,
       stored: undefined,
+      lastWrites: new Map(disks.flatMap((disk, index) => (this.#options.describe(disk).isDevice ? [[index, []]] : []))),
     };
     this.#session = session;
     // A former primary is always compared on these disks, so writes to them do not advance the position of its activity log.
@@ -147,9 +163,17 @@ export class StandbyChanges {
     return {
       beforeWrite: (frame) => {
         this.#beforeWrite(session);
-        if (frame !== undefined && isIgnored[frame.disk] === false) {
-          const bytes = frame.tag === "diskWrite" ? frame.data.length : frame.bytes;
-          session.received?.mark(frame.disk, disks[frame.disk]?.bytes ?? 0, frame.offset, bytes);
+        if (frame === undefined) {
+          return;
+        }
+        const { disk, offset } = frame;
+        const [data, bytes] = frame.tag === "diskWrite" ? [frame.data, frame.data.length] : [undefined, frame.bytes];
+        const lastWrites = session.lastWrites.get(disk);
+        if (lastWrites !== undefined) {
+          session.lastWrites.set(disk, addWrite(lastWrites, { offset, bytes, data }));
+        }
+        if (isIgnored[disk] === false) {
+          session.received?.mark(disk, disks[disk]?.bytes ?? 0, offset, bytes);
         }
       },
       onCommitted: (epoch) => this.#onCommitted(session, epoch),
@@ -271,8 +295,10 @@ export class StandbyChanges {
       const disks = await Promise.all(
         session.disks.map(async (disk, index) => {
           const bytes = sizes[index] ?? 0;
+          const lastWrites = session.lastWrites.get(index);
           await disk.sync();
-          return { id: disk.id, bytes, stamp: await syncAndStamp(describe(disk)), changed: new DirtyMap(bytes) };
+          const stamp = await syncAndStamp(describe(disk));
+          return { id: disk.id, bytes, stamp, changed: new DirtyMap(bytes), lastWrites };
         }),
       );
       if (session !== this.#session) {

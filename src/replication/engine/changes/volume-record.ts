@@ -13,7 +13,7 @@ import type { ComparisonReason } from "../../core/comparison-reason.ts";
 import type { Generation } from "../../core/generation.ts";
 import type { DirtyMap } from "../disks/dirty-map.ts";
 import { readActivityFile } from "./activity-file.ts";
-import { ChangeFile, type CleanStop, type StoredChanges } from "./change-file.ts";
+import { ChangeFile, type CleanStop, type StoredChanges, type StoredDiskChanges } from "./change-file.ts";
 import { matchesStamp, type StampedVolume, type VolumeStamp } from "./volume-stamp.ts";
 
 export type RecordedVolume = StampedVolume & {
@@ -34,6 +34,8 @@ export type KnownChanges = {
   readonly doubts?: ReadonlyMap<string, ComparisonReason>;
   /** The VM's changes on those of the other disks that are still the recorded volumes. They explain what a comparison finds. */
   readonly unverified?: ReadonlyMap<string, DirtyMap>;
+  /** The offsets of a standby's last writes that its disks no longer have (last-writes.ts). */
+  readonly missingWrites?: ReadonlyMap<string, readonly number[]>;
 };
 
 type Replica = Pick<EngineConfig, "guest" | "node" | "disks" | "stateDirectory">;
@@ -134,6 +136,11 @@ export class VolumeChangeRecord {
   /** Until a QEMU is attached, the volumes have not been checked. */
   get cleanStop(): CleanStop | undefined {
     return this.#cleanStop;
+  }
+
+  /** The last writes to a disk that the previous engine has stored. */
+  readLastWrites(id: string): StoredDiskChanges["lastWrites"] {
+    return this.#found?.disks.find((disk) => disk.id === id)?.lastWrites;
   }
 
   async load(generation: Generation | undefined): Promise<void> {

@@ -11,6 +11,8 @@ export type StandbyDiskRecord = {
   readonly changed: DirtyMap | undefined;
   /** Why the disk has to be compared; null if it does not. */
   readonly doubt: ComparisonReason | null;
+  /** The offsets of its last writes that it no longer has. */
+  readonly missingWrites?: readonly number[] | undefined;
 };
 
 /** What a standby's change record contributes to the evidence. */

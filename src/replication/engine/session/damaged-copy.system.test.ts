@@ -66,9 +66,15 @@ function createPermit(isResync: boolean): DiskPermit {
     content: "Recognized",
     isRecorded: true,
     doubt: "BlockDevice",
+    missingWrites: [],
     touchesDispute: false,
   } as const;
-  const primary = { isRecorded: disks.changes.isComplete(0), positions: disks.changes.positions, syncedVersion: 3 };
+  const primary = {
+    isRecorded: disks.changes.isComplete(0),
+    positions: disks.changes.positions,
+    hasWritten: () => false,
+    syncedVersion: 3,
+  };
   const standby = { isConsistent: true, syncedVersion: 3, positions: [{ ...position, isWriter: false }], disk };
   const resync = isResync ? { isRequested: false, primary, standby } : undefined;
   const permit = (_offset: number, isRecorded: boolean) =>

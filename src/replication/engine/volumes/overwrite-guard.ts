@@ -45,6 +45,7 @@ type GuardParts = {
   readonly log: Log;
 };
 
+type RecordedDisk = { readonly id: string; readonly index: number; readonly changes: DiskChangeRecord };
 type Welcome = Extract<Message, { tag: "welcome" }>;
 
 const REFUSAL =
@@ -95,11 +96,12 @@ export class OverwriteGuard implements OverwritePermits {
       isConsistent: listed.every(({ state }) => state !== "Inconsistent"),
       syncedVersion: side.generation?.syncedVersion ?? 0,
       positions,
-      disks: disks.map(({ id, changed, doubt }) => ({
+      disks: disks.map(({ id, changed, doubt, missingWrites = [] }) => ({
         id,
         content: CONTENTS[listed.find(({ name }) => name === id)?.state ?? "none"],
         isRecorded: changed !== undefined,
         doubt,
+        missingWrites,
         touchesDispute: touches(changed, disputed ?? [], id),
       })),
     };
@@ -153,8 +155,9 @@ export class OverwriteGuard implements OverwritePermits {
 
   #mayResync(isRequested: boolean): boolean {
     const ranges = this.disputed ?? [];
-    return this.#listDisks().every(({ id, index, changes }) => {
-      const resync = this.#readResync(id, changes.isComplete(index), isRequested);
+    return this.#listDisks().every((disk) => {
+      const { id, index, changes } = disk;
+      const resync = this.#readResync(disk, isRequested);
       return mayResync({ ...this.#readDisk(id), resync }, touches(changes.readMarks(index), ranges, id));
     });
   }
@@ -164,9 +167,7 @@ export class OverwriteGuard implements OverwritePermits {
       // The VM has written to a disputed range since the welcome.
       throw new ResyncRefused({ code: "DisksDisputed" }, REFUSAL);
     }
-    const permits = this.#listDisks().map(({ id, index, changes }) =>
-      this.#createPermit(id, this.#readResync(id, changes.isComplete(index), isRequested)),
-    );
+    const permits = this.#listDisks().map((disk) => this.#createPermit(disk.id, this.#readResync(disk, isRequested)));
     const { disputed } = this;
     if (disputed !== undefined) {
       const isOpen = (disk: string): boolean => permits.some(({ id, proof }) => id === disk && proof === undefined);
@@ -205,17 +206,20 @@ export class OverwriteGuard implements OverwritePermits {
     return { isDisputed, isStandbyLegacy: this.#parts.provenance.isStandbyLegacy };
   }
 
-  #readResync(id: string, isRecorded: boolean, isRequested: boolean): ResyncEvidence {
-    const { attached, side } = this.#parts;
-    const positions = attached.primaryDisks?.changes.positions ?? [];
+  #readResync({ id, index, changes }: RecordedDisk, isRequested: boolean): ResyncEvidence {
     return {
       isRequested,
-      primary: { isRecorded, positions, syncedVersion: side.generation?.syncedVersion ?? 0 },
+      primary: {
+        isRecorded: changes.isComplete(index),
+        positions: changes.positions,
+        syncedVersion: this.#parts.side.generation?.syncedVersion ?? 0,
+        hasWritten: (offset) => changes.isMarked(index, Math.floor(offset / GRANULE_BYTES)),
+      },
       standby: this.#standby && { ...this.#standby, disk: this.#standby.disks.find((disk) => disk.id === id) },
     };
   }
 
-  #listDisks(): readonly { readonly id: string; readonly index: number; readonly changes: DiskChangeRecord }[] {
+  #listDisks(): readonly RecordedDisk[] {
     const disks = this.#parts.attached.primaryDisks;
     return disks?.sizes.map(({ id }, index) => ({ id, index, changes: disks.changes })) ?? [];
   }
