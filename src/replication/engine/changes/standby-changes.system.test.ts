@@ -260,7 +260,7 @@ test("a block device reports which of its last writes it has lost", async () => 
   const { changes, disk } = await startEngine(device);
   const progress = changes.beginSession("a", [disk]);
   const write = (offset: number, data: Buffer): void => {
-    progress.beforeWrite({ tag: "diskWrite", epoch: 5, payloadBytes: 0, disk: 0, offset, data });
+    progress.beforeWrite({ tag: "diskWrite", disk: 0, offset, data });
     disk.write(offset, data);
   };
   write(512, Buffer.alloc(512, 1));
