@@ -128,7 +128,15 @@ export type QmpCommands = {
     None,
     readonly { readonly "cpu-index": number; readonly "thread-id": number; readonly "qom-path": string }[]
   >;
-  readonly "x-query-virtio-status": Command<{ readonly path: string }, { readonly "vhost-started"?: boolean }>;
+  readonly "x-query-virtio-status": Command<
+    { readonly path: string },
+    {
+      readonly "vhost-started"?: boolean;
+      /** Each text begins with the name of a flag. */
+      readonly status?: { readonly statuses: readonly string[] };
+      readonly "guest-features"?: { readonly "dev-features"?: readonly string[] };
+    }
+  >;
   readonly "human-monitor-command": Command<{ readonly "command-line": string }, string>;
   readonly stop: Command;
   readonly cont: Command;

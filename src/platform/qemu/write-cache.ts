@@ -77,7 +77,9 @@ export async function restoreWriteCaches(
   const results = await Promise.all(
     disks.map(async ({ qdev }) => {
       const setting = await chooseSetting(qmp, qdev, listed?.includes(hashDeviceName(qdev)), state);
-      return { qdev, setting, outcome: await applySetting(qmp, qdev, setting, alreadyOff.includes(qdev)) };
+      const outcome = await applySetting(qmp, qdev, setting, alreadyOff.includes(qdev));
+      const isLeftToQemu = setting === "off" && outcome === "leftOn" && (await hasDriverWithoutFlush(qmp, qdev));
+      return { qdev, setting, outcome: isLeftToQemu ? "unchanged" : outcome } as const;
     }),
   );
   results.forEach((result) => warnOfMissingEvidence(result, listed !== undefined, log));
@@ -147,6 +149,14 @@ async function applySetting(
     ignoreRejection(error);
     return isOff ? "unchanged" : "leftOn";
   }
+}
+
+/** For a virtio driver that cannot flush, such as that of the BIOS, QEMU itself turns the cache off when the VM resumes. */
+async function hasDriverWithoutFlush(qmp: QmpCommander, qdev: string): Promise<boolean> {
+  const device = await qmp.execute("x-query-virtio-status", { path: qdev }).catch(ignoreRejection);
+  const features = device?.["guest-features"]?.["dev-features"];
+  const isReady = device?.status?.statuses.some((flag) => flag.startsWith("VIRTIO_CONFIG_S_DRIVER_OK")) === true;
+  return isReady && features?.every((flag) => !/^VIRTIO_BLK_F_(FLUSH|CONFIG_WCE)/.test(flag)) === true;
 }
 
 const writeCacheOn = (devices: readonly string[]): WriteCacheFailure =>

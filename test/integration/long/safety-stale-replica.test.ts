@@ -5,7 +5,7 @@ import { expect, test } from "@jest/globals";
 import { type PairHost, pairHosts } from "../../lab/placement.ts";
 import { forceOwnerOnHost, volumesRetired } from "../../lab/quorum-store.ts";
 import { readResyncs, waitForActivityLog } from "../../lab/resyncs.ts";
-import { type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+import { runHmp, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
 import { diskOf, hasWrites, IMAGE, powerOff, switchOver, withHosts, write, WRITTEN } from "../halted-pair.ts";
 import { installOnHosts } from "../installed-release.ts";
 
@@ -241,6 +241,11 @@ test(
       });
       expect(await waitForVerification(hosts)).toMatchObject({ differingBytes: WRITTEN.length, leftBytes: 0 });
       await switchOver(hosts, "b", "a");
+      // The BIOS's driver cannot flush, and A's shim cannot set a cache.
+      expect((await runHmp(hosts, "a", "info block")).match(/write(back|through)/g)).toEqual([
+        "writethrough",
+        "writethrough",
+      ]);
       expect(pairHosts.map((host) => hasWrites(hosts, host))).toEqual([true, true]);
     }),
   TIMEOUT_MS,
