@@ -153,4 +153,12 @@ export const KNOWN_CASES = {
     setup: { source: "template", hasLocalVolumes: true, hasWitness: true },
     steps: ["replace S; wait 40; service P"],
   },
+  "a VM is stopped right after an override, and the other replica's server is replaced": {
+    setup: { source: "claim", nodesCount: 3, hasLocalVolumes: true },
+    steps: [
+      "replace S; wait 6",
+      "power S off; wait 8; power P off; power S on; wait 8; override S; wait 4",
+      "twinrun stop db; wait 15; replace S; replace-members; wait 9; replace P; wait 1",
+    ],
+  },
 } satisfies Readonly<Record<string, TestCase>>;
