@@ -78,7 +78,11 @@ describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () =
   test.each([...new Set(listEarlierReleases().map(({ version }) => version))])(
     "those of %s listen where that release did, and add no denying policy without a reason",
     (version) => {
-      const before = renderRelease(version, optionalParts);
+      // Without a cluster, a chart from 0.4.0 on assumes the defaults of 0.3.0.
+      const before = renderRelease(version, {
+        ...optionalParts,
+        ...(version < "0.4.0" ? {} : { compatibilityVersion: version }),
+      });
       const after = renderChart({ ...optionalParts, compatibilityVersion: version });
       const known = [...listDenyingPolicies(before), ...Object.keys(HARMLESS_POLICIES)];
       expect(listDenyingPolicies(after).filter((name) => !known.includes(name))).toEqual([]);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "@jest/globals";
 import { holding } from "../../../test/fixtures/replication/protocol-side.ts";
-import { defersColdStart, hasAllCommits, isStandbyAhead, planStandbyQueryMs } from "./cold-start.ts";
+import { defersColdStart, hasAllCommits, isStandbyAhead, isStillBehind, planStandbyQueryMs } from "./cold-start.ts";
 import { advanceAsOwner } from "./generation.ts";
 import { type Message, PROTOCOL_VERSION, type RefusalCode } from "./messages.ts";
 import type { QuorumRecord } from "./quorum-record.ts";
@@ -256,4 +256,10 @@ describe("before it boots, an owner", () => {
     const refusals = codes.map((code): Message => ({ tag: "refuse", code, message: "", term: 1 }));
     expect([...refusals, undefined].map(isStandbyAhead)).toEqual([true, true, false, false, false, false]);
   });
+});
+
+test("an owner that has yielded stays behind until its standby welcomes it, or the term changes", () => {
+  const responses = [undefined, { tag: "refuse" }, { tag: "welcome" }] as Parameters<typeof isStillBehind>[2][];
+  expect(responses.map((response) => isStillBehind(3, 3, response))).toEqual([true, true, false]);
+  expect([isStillBehind(2, 3, undefined), isStillBehind(undefined, 3, undefined)]).toEqual([false, false]);
 });

@@ -146,10 +146,10 @@ test("a place about which nothing is known is neither recorded nor disputed", ()
   expect(ANY_PLACE).toEqual({ isRecorded: false, isDisputed: false });
 });
 
-test("a standby's evidence is parsed whole", () => {
+test.each(["Recognized", "Lost", "Unlisted"])("a standby's evidence with a %s volume is parsed whole", (content) => {
   const disk = {
     id: "data",
-    content: "Recognized",
+    content,
     isRecorded: false,
     doubt: null,
     missingWrites: [512],

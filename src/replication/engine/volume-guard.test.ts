@@ -249,7 +249,8 @@ describe("a resync", () => {
   test("that is stored already delays no response", () => {
     const respond = jest.fn();
     createGuard().guard.afterBootable(respond);
-    expect(respond).toHaveBeenCalledTimes(1);
+    createGuard().guard.acknowledge(9, respond);
+    expect(respond).toHaveBeenCalledTimes(2);
   });
 
   test.each([

@@ -13,7 +13,7 @@ import { offerReplacement, type ReplacementOffer } from "../core/server-plan.ts"
 import { decideReplacementStep } from "../core/server-replacement.ts";
 import type { ServerAction } from "../core/server-volumes.ts";
 import { removeConfirmed } from "./confirmed-deletion.ts";
-import { readQuorumFacts } from "./quorum-facts.ts";
+import { readQuorumFacts } from "../doctor/quorum-facts.ts";
 
 type ReplacementContext = ClusterReader & { readonly systemNamespace: string; readonly fieldManager: string };
 

@@ -10,7 +10,7 @@ import {
   type GuestFacts,
   type VmNamespaceFacts,
 } from "./core/facts.ts";
-import { readPairStoreState } from "../console/quorum-facts.ts";
+import { readPairStoreState } from "./quorum-facts.ts";
 import { componentOf, listFlagValues } from "../../cluster/core/objects/workloads.ts";
 import { listClaims, listNetworkNames } from "./core/guest-checks.ts";
 import { listKubeOvnInterfaces } from "./core/kube-ovn-checks.ts";

@@ -20,7 +20,7 @@ import {
 } from "../../core/node-maintenance.ts";
 import { listGuestsOn } from "../../core/node-guests.ts";
 import type { PowerOffFacts } from "../../core/power-off.ts";
-import { readQuorumFacts } from "../../console/quorum-facts.ts";
+import { readQuorumFacts } from "../../doctor/quorum-facts.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import type { GuestPairView } from "../../../cluster/core/objects/vm-views.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
