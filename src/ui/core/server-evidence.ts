@@ -48,7 +48,7 @@ function readSurvivor(facts: EvidenceFacts, vm: ProtectedVmView): Survivor | und
   // The pair has only the writable disks, and none of an edit that waits for a restart.
   const disks = listDisksOf(facts, vm).filter(({ name, isNew }) => !isNew && pair.spec?.disks?.includes(name) === true);
   const isInUse = isCopyInUse(pair, facts.nowMs);
-  const isInDoubt = isContested(pair) || (!isInUse && (isBehindPeer(pair, node) || isOverrideUnsettled(pair, node)));
+  const isInDoubt = isContested(pair) || (!isInUse && mayLackWrites(pair, node));
   return {
     hadLastWrites: listProvenCopies(pair, facts, facts.nowMs).includes(node) && !isInDoubt,
     isInUse,
@@ -59,10 +59,11 @@ function readSurvivor(facts: EvidenceFacts, vm: ProtectedVmView): Survivor | und
   };
 }
 
-/** The replica that an override did not select may have more data. Only a running VM shows that, or has that replica retired. */
-function isOverrideUnsettled({ status }: GuestPairView, node: string): boolean {
-  const generation = status?.sides?.find((report) => report.node === node)?.content?.generation;
-  return generation !== undefined && generation.overrideTerm === generation.term && generation.syncedVersion === 0;
+/** For a stopped VM. The replica that an override did not select may have more data, and is retired only once the VM runs. */
+function mayLackWrites(pair: GuestPairView, node: string): boolean {
+  const generation = pair.status?.sides?.find((report) => report.node === node)?.content?.generation;
+  const isOverridden = generation?.syncedVersion === 0 && generation.overrideTerm === generation.term;
+  return isOverridden || isBehindPeer(pair, node);
 }
 
 function readInspection(facts: EvidenceFacts, pair: GuestPairView, node: string): Survivor["inspection"] {
