@@ -4,7 +4,6 @@
  */
 import { randomBytes } from "node:crypto";
 import { closeSync, fsyncSync, openSync, readSync, writeSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { type GuestView, hasProblem } from "../lab/cluster.ts";
 import { otherHost, pairHosts, type PairHost } from "../lab/placement.ts";
@@ -14,8 +13,6 @@ import type { PlacedDisk } from "./faulty-disks.ts";
 import { reboot } from "./resyncs.ts";
 
 const TIMEOUT_MS = 120_000;
-/** A write stays in the change record until the standby has synced it and stored its position, which it does every 5 s. */
-const RECORDED_MS = 15_000;
 const [SECTOR_BYTES, GRANULE_BYTES, MIB] = [512, 2 ** 16, 2 ** 20];
 /** The soak's clients write below these, and every disk has them. */
 const QUIET_MIBS = [17, 18, 19, 20, 21, 22, 23];
@@ -45,12 +42,16 @@ const drawQuietMib = ({ random }: FaultContext): number =>
   MIB * present(QUIET_MIBS[random.below(QUIET_MIBS.length)], "a place");
 
 /** Has the VM write and flush a sector, and confirm that to a client. */
-async function commitSector(context: FaultContext, disk: PlacedDisk): Promise<Sector> {
-  const offset = drawQuietMib(context) + GRANULE_BYTES * (1 + context.random.below(MIB / GRANULE_BYTES - 1));
+async function writeSector(context: FaultContext, { disk, offset }: Omit<Sector, "data">): Promise<Sector> {
   const text = randomBytes(16).toString("hex");
   const place = `of=/dev/${disk.device} seek=${offset / SECTOR_BYTES}`;
   await runInGuest(context, `echo ${text} | dd ${place} conv=sync,notrunc,fsync oflag=direct 2>/dev/null`);
-  const sector = { disk, offset, data: Buffer.concat([Buffer.from(`${text}\n`)], SECTOR_BYTES) };
+  return { disk, offset, data: Buffer.concat([Buffer.from(`${text}\n`)], SECTOR_BYTES) };
+}
+
+async function commitSector(context: FaultContext, disk: PlacedDisk): Promise<Sector> {
+  const offset = drawQuietMib(context) + GRANULE_BYTES * (1 + context.random.below(MIB / GRANULE_BYTES - 1));
+  const sector = await writeSector(context, { disk, offset });
   const isOnBoth = (): boolean => pairHosts.every((host) => hasData(sector, host));
   await context.cluster.waitFor("both replicas have the confirmed sector", isOnBoth, TIMEOUT_MS);
   return sector;
@@ -82,26 +83,28 @@ async function waitWhileIntact(damage: Damage, what: string, isMet: (view: Guest
 const listDisputing = ({ sides }: GuestView): readonly PairHost[] =>
   pairHosts.filter((host) => sides[host]?.report?.content?.isDisputed === true);
 
-/** With `mayRefuse`, the primary may instead stay alone, and name the dispute as the reason. */
-function waitForDispute(damage: Damage, primary: PairHost, mayRefuse = false): Promise<void> {
-  const hasRefused = ({ sides }: GuestView): boolean =>
-    hasProblem(sides[primary], { type: "InSync", reason: "Unprotected", names: ["DisksHealthy"] });
+function waitForDispute(damage: Damage, primary: PairHost): Promise<void> {
   return waitWhileIntact(
     damage,
     `both replicas report the dispute, and the VM is protected on ${label(primary)}`,
     (view) =>
-      (view.isProtected || (mayRefuse && hasRefused(view))) &&
+      view.isProtected &&
       view.primary === primary &&
       listDisputing(view).length === pairHosts.length &&
       hasProblem(view.sides[primary], { type: "DisksHealthy", reason: "DisksDiffer" }),
   );
 }
 
-async function interrupt({ cluster, guest }: FaultContext, inject: () => Promise<InjectedFault>): Promise<void> {
+async function interrupt(
+  { cluster, guest }: FaultContext,
+  inject: () => Promise<InjectedFault>,
+  whileAlone?: () => Promise<void>,
+): Promise<void> {
   await cluster.waitUntilRedundant(TIMEOUT_MS);
   const { atMs, heal } = await inject();
   const isAlone = (): boolean => cluster.listTransitions(guest, atMs).some(({ to }) => to === "alone");
   await cluster.waitFor(`${guest} runs alone`, isAlone, TIMEOUT_MS);
+  await whileAlone?.();
   await heal?.();
 }
 
@@ -143,11 +146,18 @@ function damageOn(
     }
     await waitForDispute(damage, primary);
     const restart = present(standbyRestarts[random.below(standbyRestarts.length)], "a restart");
-    // No resync begins while a change record lists the disputed sector. A full resync ends that, but a switchover cannot.
-    const isRecorded = foundBy === "verification";
-    await (isRecorded && role === "primary" ? sleep(Math.max(0, atMs + RECORDED_MS - Date.now())) : undefined);
-    await interrupt(context, () => restart(context));
-    await waitForDispute(damage, primary, isRecorded && role === "standby");
+    // The VM's writes beside the disputed sector have to reach the standby, whether or not it is there at that moment.
+    const beside = { disk, offset: sector.offset + SECTOR_BYTES * (1 + random.below(100)) };
+    let written: Sector | undefined;
+    await interrupt(
+      context,
+      () => restart(context),
+      async () => {
+        written = await writeSector(context, beside);
+      },
+    );
+    await waitForDispute(damage, primary);
+    assert(hasData(present(written, "a write"), otherHost(primary)), "the standby lacks a write beside the dispute");
     assert(!hasData(sector, hostOf(primary)), "the damaged copy is overwritten, although nobody has chosen the other");
     await chooseGoodCopy(damage);
     return { atMs };

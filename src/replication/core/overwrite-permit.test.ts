@@ -47,7 +47,7 @@ function evidenceOf({ isRequested = false, isDisputed = false, isStandbyLegacy =
 
 const tookOver = { positions: [position(9, false), position(0, true, "2.b.1")] };
 const noRecord = { disk: { isRecorded: false, doubt: "NoRecord" }, standby: { positions: [] } } as const;
-const recorded = { isRecorded: true, isDisputed: false };
+const recorded = { record: "Granule", isDisputed: false } as const;
 
 const UNEXPLAINED: [string, Change][] = [
   ["a reboot of the standby", {}],
@@ -118,14 +118,15 @@ describe("a resync", () => {
     ["to a lost volume", { disk: { content: "Lost" } }, "NoCopy"],
   ])("%s overwrites disputed data too", (_what, change, proof) => {
     const evidence = evidenceOf({ ...change, isDisputed: true, primary: { isRecorded: false } });
-    expect(permitOverwrite(evidence, { isRecorded: false, isDisputed: true })).toBe(proof);
+    expect(permitOverwrite(evidence, { record: "None", isDisputed: true })).toBe(proof);
     expect(mayResync(evidence, true)).toBe(true);
   });
 
-  test("in a dispute copies recorded changes, and does not begin if one is in a disputed range", () => {
+  test("in a dispute copies recorded changes, and does not begin if the sectors of one in a disputed range are not known", () => {
     const evidence = evidenceOf({ isDisputed: true });
     expect(permitOverwrite(evidence, recorded)).toBe("Recorded");
     expect(permitOverwrite(evidence, { ...recorded, isDisputed: true })).toBeUndefined();
+    expect(permitOverwrite(evidence, { record: "Sectors", isDisputed: true })).toBe("Recorded");
     expect(mayResync(evidence, true)).toBe(false);
     expect(mayResync(evidenceOf({ isDisputed: true, disk: { touchesDispute: true } }), false)).toBe(false);
   });
@@ -143,7 +144,7 @@ test("a verification repairs only a trimmed place, or a standby of 0.3.0", () =>
 });
 
 test("a place about which nothing is known is neither recorded nor disputed", () => {
-  expect(ANY_PLACE).toEqual({ isRecorded: false, isDisputed: false });
+  expect(ANY_PLACE).toEqual({ record: "None", isDisputed: false });
 });
 
 test.each(["Recognized", "Lost", "Unlisted"])("a standby's evidence with a %s volume is parsed whole", (content) => {

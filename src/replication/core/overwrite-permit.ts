@@ -81,13 +81,13 @@ export type DiskEvidence = {
 };
 
 export type PlaceEvidence = {
-  /** One of the change records lists the place. */
-  readonly isRecorded: boolean;
+  /** A change record lists these very sectors, or only the granule that they are in, or neither. */
+  readonly record: "Sectors" | "Granule" | "None";
   readonly isDisputed: boolean;
 };
 
 /** A place about which nothing is known. A proof for it holds for the whole disk. */
-export const ANY_PLACE: PlaceEvidence = { isRecorded: false, isDisputed: false };
+export const ANY_PLACE: PlaceEvidence = { record: "None", isDisputed: false };
 
 /** Returns why the primary's data may replace the standby's in this place; undefined if it may not. */
 export function permitOverwrite(disk: DiskEvidence, place: PlaceEvidence): OverwriteProof | undefined {
@@ -98,7 +98,7 @@ export function permitOverwrite(disk: DiskEvidence, place: PlaceEvidence): Overw
   if (resync !== undefined && hasNoCopy(resync, disk.isDisputed)) {
     return "NoCopy";
   }
-  if (place.isRecorded && !place.isDisputed) {
+  if (place.record === "Sectors" || (place.record === "Granule" && !place.isDisputed)) {
     return "Recorded";
   }
   if (disk.isDisputed) {
@@ -156,7 +156,8 @@ const isOnlyRecordMissing = (standby: Omit<StandbyEvidence, "disks">, primary: R
 
 /**
  * False if a resync could not give the standby all of the VM's writes without overwriting disputed data. It must not begin then,
- * because the standby would be called in sync. `touchesDispute`: the primary has recorded a change in a disputed range.
+ * because the standby would be called in sync. `touchesDispute`: the primary has recorded a change in a disputed granule, but not
+ * its sectors.
  */
 export function mayResync(disk: DiskEvidence & { readonly resync: ResyncEvidence }, touchesDispute: boolean): boolean {
   if (!disk.isDisputed || permitOverwrite(disk, ANY_PLACE) !== undefined) {

@@ -6,6 +6,7 @@ import type { Log } from "../../platform/telemetry/log.ts";
 import type { EngineConfig } from "../core/assignment.ts";
 import type { Side } from "../core/side-state.ts";
 import { ChangeTracking } from "./changes/change-tracking.ts";
+import type { OverwritePermits } from "./disks/disk-permits.ts";
 import type { GenerationStore } from "./disks/generation-store.ts";
 import type { AttachedGuest } from "./guest/attached-guest.ts";
 import type { Links } from "./session/links.ts";
@@ -20,6 +21,7 @@ type VolumeParts = {
   readonly attached: AttachedGuest;
   readonly links: Links;
   readonly sessions: Sessions;
+  readonly overwrites: OverwritePermits;
   readonly log: Log;
 };
 
@@ -45,6 +47,7 @@ export function createChangeTracking(parts: VolumeParts): ChangeTracking {
     links: parts.links,
     side: () => parts.side,
     reception: () => parts.sessions.reception,
+    permits: () => parts.overwrites.permitInSync(),
     isVolumeLost: (disk) => parts.volumes.wasFoundLost(disk),
     readVolumeId: (disk) => parts.volumes.content?.volumes.find(({ name }) => name === disk)?.id,
     log: parts.log,

@@ -14,6 +14,8 @@
 import type { FrameConnection } from "../../../platform/net/frame-connection.ts";
 import type { FirmwareState } from "../../../platform/qemu/firmware-files.ts";
 import { encodeDiskWrite, encodeDiskZero, encodeMessage, type Frame, type FrameParts } from "../../core/frames.ts";
+import type { CopyStream } from "../disks/disk-copy.ts";
+import type { DiskPermit } from "../disks/disk-permits.ts";
 import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import { encodeFirmwareChanges } from "../session/firmware-frames.ts";
 
@@ -24,12 +26,13 @@ export type FinalWrites = {
   readonly session: string;
   readonly epoch: number;
   readonly disks: Pick<PrimaryDisks, "copyUnsent">;
+  readonly permits: readonly DiskPermit[];
   readonly firmware: FirmwareState;
 };
 
 export async function sendFinalWrites(
   connection: Pick<FrameConnection<Frame>, "send" | "drained">,
-  { session, epoch, disks, firmware }: FinalWrites,
+  { session, epoch, disks, permits, firmware }: FinalWrites,
 ): Promise<void> {
   let frames = 0;
   let draining: Promise<void> | undefined;
@@ -38,14 +41,15 @@ export async function sendFinalWrites(
     connection.send(parts);
   };
   encodeFirmwareChanges(0, {}, firmware).forEach(send);
-  await disks.copyUnsent({
+  const stream: CopyStream = {
     sendDisk: (disk, offset, data) => {
       send(encodeDiskWrite(0, disk, offset, data));
       draining ??= connection.drained().then(() => (draining = undefined));
     },
     sendDiskZero: (disk, offset, bytes) => send(encodeDiskZero(0, disk, offset, bytes)),
     backpressure: () => draining,
-  });
+  };
+  await disks.copyUnsent(stream, permits);
   connection.send(encodeMessage({ tag: "finalWrites", session, epoch, frames }));
 }
 

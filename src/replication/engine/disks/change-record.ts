@@ -7,11 +7,14 @@
  */
 import { present } from "../../../lib/assert.ts";
 import type { ChangePosition } from "../../core/change-position.ts";
+import { ChangeMarks } from "./change-marks.ts";
 import { DirtyMap } from "./dirty-map.ts";
+import { type ByteRange, listMaskRanges } from "./sector-mask.ts";
 
 type RecordedDisk = {
-  older: DirtyMap;
-  newer: DirtyMap;
+  older: ChangeMarks;
+  newer: ChangeMarks;
+  disputed: readonly ByteRange[];
   /** `compared`: a session compares the whole disk, and its changes are known once the standby confirms an epoch. */
   state: "known" | "compared" | "unknown";
   /** The marks include every change that the VM has made since the positions, even if the disk has to be compared. */
@@ -31,8 +34,9 @@ export class DiskChangeRecord {
 
   constructor(diskBytes: readonly number[]) {
     this.#disks = diskBytes.map((bytes) => ({
-      older: new DirtyMap(bytes),
-      newer: new DirtyMap(bytes),
+      older: new ChangeMarks(bytes),
+      newer: new ChangeMarks(bytes),
+      disputed: [],
       state: "unknown",
       isComplete: false,
     }));
@@ -59,7 +63,26 @@ export class DiskChangeRecord {
 
   isMarked(disk: number, granule: number): boolean {
     const { older, newer } = present(this.#disks[disk], "a recorded disk");
-    return older.has(granule) || newer.has(granule);
+    return older.granules.has(granule) || newer.granules.has(granule);
+  }
+
+  /** The sectors of a granule that were written since the positions; undefined if they are not known. */
+  listWritten(disk: number, granule: number): readonly ByteRange[] | undefined {
+    const { older, newer } = present(this.#disks[disk], "a recorded disk");
+    return older.inexact.has(granule) || newer.inexact.has(granule)
+      ? undefined
+      : listMaskRanges(granule, older.readMask(granule) | newer.readMask(granule));
+  }
+
+  /** The granules for which {@link listWritten} has no answer. */
+  listInexact(disk: number): readonly DirtyMap[] {
+    const { older, newer } = present(this.#disks[disk], "a recorded disk");
+    return [older.inexact, newer.inexact];
+  }
+
+  /** Names the places whose written sectors matter most. */
+  setDisputed(disk: number, ranges: readonly ByteRange[]): void {
+    present(this.#disks[disk], "a recorded disk").disputed = ranges;
   }
 
   /** Returns a copy of a disk's changes since the positions; undefined if they are not known. */
@@ -70,9 +93,9 @@ export class DiskChangeRecord {
   /** Returns a copy of a disk's marks, whether or not they are complete. */
   readMarks(disk: number): DirtyMap {
     const { older, newer } = present(this.#disks[disk], "a recorded disk");
-    const changed = new DirtyMap(newer.diskBytes);
-    changed.union(older);
-    changed.union(newer);
+    const changed = new DirtyMap(newer.granules.diskBytes);
+    changed.union(older.granules);
+    changed.union(newer.granules);
     return changed;
   }
 
@@ -118,17 +141,22 @@ export class DiskChangeRecord {
     this.#disks[disk]?.newer.union(changed);
   }
 
+  /** Records that something has changed in the granules of this range. */
   mark(disk: number, offset: number, bytes: number): void {
-    this.#disks[disk]?.newer.mark(offset, bytes);
+    this.#disks[disk]?.newer.mark({ offset, bytes });
+    this.#lastWriteEpoch = this.#epoch;
+  }
+
+  /** Records that exactly this range was written or trimmed. */
+  recordWrite(disk: number, write: ByteRange): void {
+    const recorded = this.#disks[disk];
+    recorded?.newer.recordWrite(write, recorded.disputed);
     this.#lastWriteEpoch = this.#epoch;
   }
 
   grow(disk: number, bytes: number): void {
-    const recorded = this.#disks[disk];
-    if (recorded !== undefined) {
-      recorded.older = recorded.older.grownTo(bytes);
-      recorded.newer = recorded.newer.grownTo(bytes);
-    }
+    this.#disks[disk]?.older.grow(bytes);
+    this.#disks[disk]?.newer.grow(bytes);
   }
 
   /** Writes from now on belong to `epoch`. */
@@ -180,10 +208,10 @@ export class DiskChangeRecord {
       disk.isComplete = disk.state === "known";
       if (hasOlder) {
         [disk.older, disk.newer] = [disk.newer, disk.older];
-        disk.newer.clearAll();
+        disk.newer.clear();
       }
       if (hasAll) {
-        disk.older.clearAll();
+        disk.older.clear();
       }
     }
     this.#newerSinceEpoch = hasOlder ? this.#epoch : this.#newerSinceEpoch;

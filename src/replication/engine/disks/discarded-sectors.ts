@@ -3,23 +3,10 @@
  * there. A sector that was written again must not count: a difference in it is damage, and must not be copied.
  */
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
+import { ALL_SECTORS, type ByteRange, listMaskRanges, maskOf } from "./sector-mask.ts";
 
-const SECTOR_BYTES = 512;
-const SECTORS = GRANULE_BYTES / SECTOR_BYTES;
-const ALL = (1n << BigInt(SECTORS)) - 1n;
 /** A few MiB. Beyond that, a granule counts as discarded as a whole, because a forgotten sector would look like damage. */
 const MASKS_MAX = 64 * 1024;
-
-type Range = { readonly offset: number; readonly bytes: number };
-
-/** The sectors of `granule` that lie in `range` entirely, or with `isPartial` also in part. */
-function maskOf(granule: number, { offset, bytes }: Range, isPartial: boolean): bigint {
-  const start = (offset - granule * GRANULE_BYTES) / SECTOR_BYTES;
-  const end = start + bytes / SECTOR_BYTES;
-  const from = Math.max(0, isPartial ? Math.floor(start) : Math.ceil(start));
-  const to = Math.min(SECTORS, isPartial ? Math.ceil(end) : Math.floor(end));
-  return to <= from ? 0n : (1n << BigInt(to)) - (1n << BigInt(from));
-}
 
 export class DiscardedSectors {
   #granules: DirtyMap;
@@ -39,7 +26,7 @@ export class DiscardedSectors {
     this.#granules = this.#granules.grownTo(diskBytes);
   }
 
-  recordDiscard(range: Range): void {
+  recordDiscard(range: ByteRange): void {
     if (range.bytes <= 0) {
       return;
     }
@@ -55,7 +42,7 @@ export class DiscardedSectors {
     edges.forEach(([granule, mask]) => this.#setMask(granule, mask));
   }
 
-  recordWrite(range: Range): void {
+  recordWrite(range: ByteRange): void {
     const end = (range.offset + range.bytes) / GRANULE_BYTES;
     for (let granule = Math.floor(range.offset / GRANULE_BYTES); granule < end; granule += 1) {
       if (this.#granules.has(granule)) {
@@ -70,23 +57,19 @@ export class DiscardedSectors {
   }
 
   /** The discarded parts of a granule. */
-  listRanges(granule: number): readonly Range[] {
-    const bits = this.#readMask(granule).toString(2).padStart(SECTORS, "0").split("").toReversed().join("");
-    return [...bits.matchAll(/1+/g)].map(({ index, 0: run }) => ({
-      offset: granule * GRANULE_BYTES + index * SECTOR_BYTES,
-      bytes: run.length * SECTOR_BYTES,
-    }));
+  listRanges(granule: number): readonly ByteRange[] {
+    return listMaskRanges(granule, this.#readMask(granule));
   }
 
   #readMask(granule: number): bigint {
-    return this.#granules.has(granule) ? (this.#masks.get(granule) ?? ALL) : 0n;
+    return this.#granules.has(granule) ? (this.#masks.get(granule) ?? ALL_SECTORS) : 0n;
   }
 
   #setMask(granule: number, mask: bigint): void {
     this.#masks.delete(granule);
     if (mask === 0n) {
       this.#granules.clear(granule);
-    } else if (mask !== ALL && this.#masks.size < MASKS_MAX) {
+    } else if (mask !== ALL_SECTORS && this.#masks.size < MASKS_MAX) {
       this.#masks.set(granule, mask);
     }
   }

@@ -2,7 +2,7 @@
 import type { ChangePosition } from "../../core/change-position.ts";
 import type { ComparisonReason } from "../../core/comparison-reason.ts";
 import type { DisputedRange } from "../../core/dispute.ts";
-import type { OverwriteProof } from "../../core/overwrite-permit.ts";
+import type { OverwriteProof, PlaceEvidence } from "../../core/overwrite-permit.ts";
 import type { DirtyMap } from "./dirty-map.ts";
 
 export type StandbyDiskRecord = {
@@ -25,15 +25,16 @@ export type DiskPermit = {
   readonly id: string;
   /** Set if every part of the disk may be overwritten. */
   readonly proof: OverwriteProof | undefined;
-  /** Decides for the granule at `offset`. `isRecorded`: the VM is known to have written or trimmed it. */
-  readonly permit: (offset: number, isRecorded: boolean) => OverwriteProof | undefined;
+  /** Decides for the place at `offset`. `record` tells how exactly the VM is known to have written or trimmed it. */
+  readonly permit: (offset: number, record: PlaceEvidence["record"]) => OverwriteProof | undefined;
 };
 
 /** The permits are in the order of the primary's disks. */
 export interface OverwritePermits {
   /** Call it before anything is copied. Throws if the resync must not begin. */
   beginResync(isRequested: boolean): readonly DiskPermit[];
-  beginVerification(): readonly DiskPermit[];
+  /** For replicas that are in sync: in a verification, and for the last writes of a VM that has stopped. */
+  permitInSync(): readonly DiskPermit[];
   /** Reports the differences that had no permit. The disks in `comparedIds` have no others. */
   report(found: readonly DisputedRange[], comparedIds: readonly string[]): void;
 }

@@ -64,6 +64,7 @@ class EndedStream extends Stream {
   }
 }
 
+const PERMITS = [{ id: "disk", proof: "NoCopy", permit: () => "NoCopy" as const }] as const;
 const diskLength = 8 * GRANULE_BYTES;
 let directory: string;
 let content: Buffer;
@@ -106,8 +107,8 @@ test("a session that ended while disks were compared takes nothing from the next
   const stream = new Stream(copy);
   disks.beginSession(stream, "hashes");
   await disks.compare(0, 0, hashesOf(copy));
-  await disks.copyDirty(ended); // Its comparison is over only now.
-  await disks.copyDirty(stream);
+  await disks.copyDirty(ended, PERMITS); // Its comparison is over only now.
+  await disks.copyDirty(stream, PERMITS);
   expect(copy.equals(content)).toBe(true);
 });
 
@@ -133,7 +134,7 @@ test("a full copy sends everything; one that was interrupted compares what had a
   expect(disks.beginSession(second, "full")).toBe(true);
   await disks.compare(0, 0, hashesOf(copy));
   expect(disks.leftBytes).toBe(diskLength);
-  await disks.copyDirty(second);
+  await disks.copyDirty(second, PERMITS);
   expect(second.sentBytes).toBe(diskLength);
   expect(disks.leftBytes).toBe(0);
   disks.endSession();
@@ -146,6 +147,6 @@ test("a disk that cannot be read says which one it is, and what to do", async ()
   await disks.close();
   const stream = new Stream(Buffer.alloc(diskLength));
   disks.beginSession(stream, "full");
-  await expect(disks.copyDirty(stream)).rejects.toThrow(failureWith("DiskReadFailed"));
+  await expect(disks.copyDirty(stream, PERMITS)).rejects.toThrow(failureWith("DiskReadFailed"));
   await expect(disks.compare(0, 0, Buffer.alloc(8 * 16, 1))).rejects.toMatchObject({ detail: { disk: "disk" } });
 });

@@ -1,4 +1,7 @@
-/** Takes the granules that have no permit out of a resync's dirty map, so that the standby retains its version of them. */
+/**
+ * Takes the granules that have no permit out of a resync's dirty map, so that the standby retains its version of them. A disputed
+ * granule with a recorded change stays in the map, because the standby needs the written sectors (permitted-copy.ts).
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { runCooperatively, type Steps } from "../../../platform/memory/cooperative-yield.ts";
 import { type DisputedRange, mergeRanges } from "../../core/dispute.ts";
@@ -24,7 +27,7 @@ const GRANULES_PER_STEP = 16 * 1024;
 export async function withholdGranules(options: WithheldOptions): Promise<readonly DisputedRange[]> {
   const { dirty, permit, isRecorded, drainWrites, hasEnded } = options;
   const isPermitted = (granule: number): boolean =>
-    permit.permit(granule * GRANULE_BYTES, isRecorded(granule)) !== undefined;
+    permit.permit(granule * GRANULE_BYTES, isRecorded(granule) ? "Granule" : "None") !== undefined;
   const withheld = new DirtyMap(dirty().diskBytes);
   await runCooperatively(
     visit(dirty(), (granule) => withheld.mark(granule * GRANULE_BYTES, isPermitted(granule) ? 0 : 1)),
@@ -40,7 +43,9 @@ export async function withholdGranules(options: WithheldOptions): Promise<readon
   const withhold = (granule: number): void => {
     if (dirty().has(granule) && !isPermitted(granule)) {
       const offset = granule * GRANULE_BYTES;
-      dirty().clear(granule);
+      if (!isRecorded(granule)) {
+        dirty().clear(granule);
+      }
       ranges.push({ disk: permit.id, offset, bytes: Math.min(GRANULE_BYTES, dirty().diskBytes - offset) });
       ranges = ranges.length < GRANULES_PER_STEP ? ranges : [...mergeRanges(ranges)];
     }

@@ -1,9 +1,10 @@
 /** Resyncs and verifications of real files, with the real change records and permits, while the primary's disk is damaged. */
-import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
+import { afterEach, beforeEach, describe, expect, jest, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
 import { hashUnits } from "../../../platform/memory/engine-routines.ts";
 import { UnmirroredWrites } from "../../../platform/qemu/unmirrored-writes.ts";
@@ -11,7 +12,8 @@ import { silentLog as log } from "../../../platform/telemetry/log.ts";
 import { FrameDecoder } from "../../core/frame-decoder.ts";
 import type { Frame, FrameParts } from "../../core/frames.ts";
 import type { Generation } from "../../core/generation.ts";
-import { permitOverwrite } from "../../core/overwrite-permit.ts";
+import { isInRanges } from "../../core/dispute.ts";
+import { ANY_PLACE, permitOverwrite } from "../../core/overwrite-permit.ts";
 import { PrimaryChanges } from "../changes/primary-changes.ts";
 import { type RecordedVolume, VolumeChangeRecord } from "../changes/volume-record.ts";
 import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
@@ -28,6 +30,7 @@ const position = { session: "1.a.1", epoch: 9, isWriter: true };
 
 let directory: string;
 let disks: PrimaryDisks;
+let dispute: typeof DISPUTED;
 const pathOf = (replica: "primary" | "standby"): string => join(directory, replica);
 const decode = (parts: FrameParts): Frame =>
   present([...new FrameDecoder().push(new Uint8Array(Buffer.concat(parts)))][0], "a frame");
@@ -77,17 +80,20 @@ function createPermit(isResync: boolean): DiskPermit {
   };
   const standby = { isConsistent: true, syncedVersion: 3, positions: [{ ...position, isWriter: false }], disk };
   const resync = isResync ? { isRequested: false, primary, standby } : undefined;
-  const permit = (_offset: number, isRecorded: boolean) =>
-    permitOverwrite({ resync, isDisputed: false, isStandbyLegacy: false }, { isRecorded, isDisputed: false });
-  return { id: "data", proof: permit(0, false), permit };
+  const evidence = { resync, isDisputed: dispute.length > 0, isStandbyLegacy: false };
+  const permit: DiskPermit["permit"] = (offset, record) =>
+    permitOverwrite(evidence, { record, isDisputed: isInRanges(dispute, "data", offset) });
+  return { id: "data", proof: permitOverwrite(evidence, ANY_PLACE), permit };
 }
 
 /** Returns the disputed ranges. */
-async function resync({ isInterrupted = false } = {}): Promise<unknown> {
+async function resync({ isInterrupted = false, isCompared = true } = {}): Promise<unknown> {
   let disputed: unknown;
   const respond = async (frame: Frame): Promise<void> => {
     if (frame.tag === "diskWrite") {
       put("standby", frame.offset, frame.data);
+    } else if (frame.tag === "diskZero") {
+      put("standby", frame.offset, Buffer.alloc(frame.bytes));
     } else if (isInterrupted) {
       copy.end();
     } else {
@@ -102,9 +108,11 @@ async function resync({ isInterrupted = false } = {}): Promise<unknown> {
     stream,
     sender: { backpressure: () => undefined, send: (_epoch: number, parts: FrameParts) => respond(decode(parts)) },
     overwrites: { beginResync: () => [createPermit(true)], report: (found: unknown) => (disputed = found) },
+    queryChanges: isCompared ? undefined : () => Promise.resolve(new Map([[0, new DirtyMap(BYTES)]])),
     contract: () => ({}),
     stats: {},
     log,
+    onCounted: () => undefined,
     onCopied: () => undefined,
   } as unknown as FirstCopyOptions);
   Object.assign(stream, { copies: copy });
@@ -133,7 +141,7 @@ async function restart(volumeId = "first"): Promise<void> {
     generation,
     log,
   );
-  const describe = (id: string) =>
+  const listVolumes = (id: string) =>
     [
       { ...disks.opened[0], id: "data", isDevice: true, deviceIdentity: "qemu", readVolumeId: () => id },
     ] as RecordedVolume[];
@@ -141,7 +149,7 @@ async function restart(volumeId = "first"): Promise<void> {
     runDirectory: directory,
     record,
     generation,
-    describe: () => describe("first"),
+    describe: () => listVolumes("first"),
     log,
   });
   await changes.storeWithVolumes(disks, { isVmOff: true });
@@ -153,7 +161,7 @@ async function restart(volumeId = "first"): Promise<void> {
     runDirectory: directory,
     record,
     generation,
-    describe: () => describe(volumeId),
+    describe: () => listVolumes(volumeId),
     log,
   });
   next.onMirrorsStarted(guest as never, disks);
@@ -162,6 +170,7 @@ async function restart(volumeId = "first"): Promise<void> {
 
 beforeEach(async () => {
   jest.spyOn(UnmirroredWrites.prototype, "collect").mockResolvedValue([]);
+  dispute = [];
   directory = mkdtempSync(join(tmpdir(), "twinrun-damage-"));
   const data = randomBytes(BYTES).fill(COMMITS, AT, AT + GRANULE_BYTES);
   writeFileSync(pathOf("primary"), data);
@@ -208,4 +217,60 @@ test("a restore explains any difference", async () => {
   put("primary", AT, Buffer.alloc(GRANULE_BYTES, 9));
   await restart("restored");
   expect([await resync(), readStandby()[0]]).toEqual([[], 9]);
+});
+
+describe("in a dispute", () => {
+  const LATER = Buffer.alloc(1024, 8);
+  /** The standby's good data, and the two writes of `writeBesideDamage`. */
+  const EXPECTED = Buffer.from(COMMITS).fill(8, 0, 512).fill(0, 32_768, 36_864);
+
+  /** One write begins in the granule before. The standby gets neither. */
+  function writeBesideDamage(): void {
+    put("primary", AT - 512, LATER);
+    disks.writeDisk(0, AT - 512, Buffer.from(LATER));
+    put("primary", AT + 32_768, Buffer.alloc(4096));
+    disks.zeroDisk(0, AT + 32_768, 4096);
+  }
+
+  const sendFinalWrites = () =>
+    disks.copyUnsent(
+      {
+        sendDisk: (_disk, offset, data) => put("standby", offset, data),
+        sendDiskZero: (_disk, offset, bytes) => put("standby", offset, Buffer.alloc(bytes)),
+        backpressure: () => undefined,
+      },
+      [createPermit(false)],
+    );
+
+  const copies = [
+    ["a comparison", () => resync()],
+    ["a resync of changes", () => resync({ isCompared: false })],
+    ["the end of the VM", sendFinalWrites],
+  ] as const;
+
+  beforeEach(() => {
+    damagePrimary();
+    dispute = DISPUTED;
+  });
+
+  test.each(copies)("%s copies the sectors that the VM has written, and no others", async (_event, copy) => {
+    writeBesideDamage();
+    await copy();
+    expect(readStandby().equals(EXPECTED)).toBe(true);
+    expect(readFileSync(pathOf("standby")).subarray(AT - 512, AT)).toEqual(LATER.subarray(512));
+  });
+
+  test.each(copies)("%s does not copy the zeros of a primary that has lost a whole granule", async (_event, copy) => {
+    put("primary", AT, Buffer.alloc(GRANULE_BYTES));
+    disks.zeroDisk(0, AT + 512, 512);
+    await copy();
+    expect(readStandby().equals(Buffer.from(COMMITS).fill(0, 512, 1024))).toBe(true);
+  });
+
+  test.each(copies)("%s fails if the written sectors are not known", async (_event, copy) => {
+    writeBesideDamage();
+    disks.changes.mark(0, AT, GRANULE_BYTES);
+    await expect(copy()).rejects.toThrow(failureWith("DisksDisputed"));
+    expect(readStandby().equals(COMMITS)).toBe(true);
+  });
 });

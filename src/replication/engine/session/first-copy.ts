@@ -324,7 +324,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     await Promise.all(compared.map(({ disk }) => this.#compareDisk(disk)));
     await this.#comparing;
     await this.#applyPermits(compared.map(({ id }) => id));
-    await disks.copyDirty(stream);
+    await disks.copyDirty(stream, this.#permits);
     this.#endComparisons(basis === "full" || compared.length === disks.sizes.length);
     return compared.map(({ id }) => id);
   }

@@ -64,7 +64,7 @@ function startWatch(requested?: string): VerificationWatch {
       },
       onCompared: () => (proofs = ["Compared", "Compared"]),
     },
-    overwrites: { beginVerification: () => [], report: (...report) => disputeReports.push(report) },
+    overwrites: { permitInSync: () => [], report: (...report) => disputeReports.push(report) },
     onDiskFailed: silence,
     onChanged: silence,
     faultReporter: new FaultReporter((message) => reported.push(message)),

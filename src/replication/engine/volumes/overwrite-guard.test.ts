@@ -111,12 +111,30 @@ test("a primary learns of a dispute from its standby, and stores it", () => {
   const [, standby] = createDispute();
   const primary = createReplica();
   expect(connect(primary, standby)).toBe(true);
-  expect(primary.guard.beginResync(false)[1]?.permit(5 * GRANULE_BYTES, true)).toBeUndefined();
+  expect(primary.guard.beginResync(false)[1]?.permit(5 * GRANULE_BYTES, "Granule")).toBeUndefined();
   expect(primary.volumes.provenance).toEqual(standby.volumes.provenance);
 });
 
+test("a session begins although the VM has written into the range, also just before the dispute", () => {
+  const [primary, standby] = [createReplica(), createReplica()];
+  connect(primary, standby);
+  primary.changes.recordWrite(1, { offset: 5 * GRANULE_BYTES, bytes: 512 });
+  primary.guard.report([rangeAt(5)], IDS);
+  deliver(primary, standby);
+  // The standby is away while the VM writes all over the disk.
+  for (let granule = 100; granule < 100_000; granule += 1) {
+    primary.changes.recordWrite(1, { offset: granule * GRANULE_BYTES, bytes: 4096 });
+  }
+  primary.changes.recordWrite(1, { offset: 5 * GRANULE_BYTES + 1024, bytes: 2 ** 30 });
+  expect(connect(primary, standby)).toBe(true);
+  expect(primary.changes.listWritten(1, 5)).toEqual([
+    { offset: 5 * GRANULE_BYTES, bytes: 512 },
+    { offset: 5 * GRANULE_BYTES + 1024, bytes: GRANULE_BYTES - 1024 },
+  ]);
+});
+
 test.each<[string, (primary: Replica, standby: Replica) => void]>([
-  ["the VM has written into the range", ({ changes }) => changes.mark(1, 6 * GRANULE_BYTES - 512, 512)],
+  ["a bitmap shows a write in the range", ({ changes }) => changes.mark(1, 6 * GRANULE_BYTES - 512, 512)],
   ["the standby has", (_, { own }) => own.mark(5 * GRANULE_BYTES, 512)],
   ["the VM's writes are unknown", ({ changes }) => changes.distrust()],
 ])("no session begins in a dispute if %s, until a person requests a full resync", (_what, change) => {

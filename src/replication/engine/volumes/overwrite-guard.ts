@@ -2,7 +2,6 @@
  * Applies the rule for overwriting a standby (replication/core/overwrite-permit.ts) in an engine: exchanges the evidence with the
  * peer, refuses a resync that would destroy disputed data, and stores disputes on both replicas.
  */
-import { Failure } from "../../../lib/failure.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { type DisputedRange, describeDispute, isInRanges, mergeRanges } from "../../core/dispute.ts";
@@ -11,7 +10,6 @@ import {
   ANY_PLACE,
   type DiskEvidence,
   mayResync,
-  type OverwriteProof,
   permitOverwrite,
   type ResyncEvidence,
 } from "../../core/overwrite-permit.ts";
@@ -20,6 +18,7 @@ import type { Side } from "../../core/side-state.ts";
 import type { DiskChangeRecord } from "../disks/change-record.ts";
 import { type DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
 import type { DiskPermit, OverwritePermits, StandbyRecords } from "../disks/disk-permits.ts";
+import { DisputedCopyFailure } from "../disks/permitted-copy.ts";
 import type { PrimaryDisks } from "../disks/primary-disks.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 import type { Problems } from "../guest/problems.ts";
@@ -48,13 +47,7 @@ type GuardParts = {
 type RecordedDisk = { readonly id: string; readonly index: number; readonly changes: DiskChangeRecord };
 type Welcome = Extract<Message, { tag: "welcome" }>;
 
-const REFUSAL =
-  "the replicas differ, and a resync would overwrite the standby's version of that data (see the condition DisksHealthy); " +
-  "no switchover is possible, so only an override can select the standby";
-
 const CONTENTS = { Consistent: "Recognized", Inconsistent: "Recognized", Empty: "Lost", none: "Unlisted" } as const;
-
-class ResyncRefused extends Failure<{ readonly code: "DisksDisputed" }> {}
 
 function touches(changed: DirtyMap | undefined, ranges: readonly DisputedRange[], id: string): boolean {
   return ranges.some(({ disk, offset, bytes }) => {
@@ -148,7 +141,7 @@ export class OverwriteGuard implements OverwritePermits {
     if (this.#mayResync(resync.isFullRequested)) {
       return false;
     }
-    problems.recordRefusal("NotStandby", REFUSAL);
+    problems.recordRefusal("NotStandby", new DisputedCopyFailure().message);
     links.closeLink(link);
     return true;
   }
@@ -158,14 +151,15 @@ export class OverwriteGuard implements OverwritePermits {
     return this.#listDisks().every((disk) => {
       const { id, index, changes } = disk;
       const resync = this.#readResync(disk, isRequested);
-      return mayResync({ ...this.#readDisk(id), resync }, touches(changes.readMarks(index), ranges, id));
+      const touchesDispute = changes.listInexact(index).some((marks) => touches(marks, ranges, id));
+      return mayResync({ ...this.#readDisk(id), resync }, touchesDispute);
     });
   }
 
   beginResync(isRequested: boolean): readonly DiskPermit[] {
     if (!this.#mayResync(isRequested)) {
-      // The VM has written to a disputed range since the welcome.
-      throw new ResyncRefused({ code: "DisksDisputed" }, REFUSAL);
+      // The change record has got a mark in a disputed range since the welcome.
+      throw new DisputedCopyFailure();
     }
     const permits = this.#listDisks().map((disk) => this.#createPermit(disk.id, this.#readResync(disk, isRequested)));
     const { disputed } = this;
@@ -178,7 +172,7 @@ export class OverwriteGuard implements OverwritePermits {
     return permits;
   }
 
-  beginVerification(): readonly DiskPermit[] {
+  permitInSync(): readonly DiskPermit[] {
     return this.#listDisks().map(({ id }) => this.#createPermit(id, undefined));
   }
 
@@ -195,8 +189,8 @@ export class OverwriteGuard implements OverwritePermits {
   #createPermit(id: string, resync: ResyncEvidence | undefined): DiskPermit {
     const evidence = { ...this.#readDisk(id), resync };
     const ranges = this.disputed ?? [];
-    const permit = (offset: number, isRecorded: boolean): OverwriteProof | undefined =>
-      permitOverwrite(evidence, { isRecorded, isDisputed: isInRanges(ranges, id, offset) });
+    const permit: DiskPermit["permit"] = (offset, record) =>
+      permitOverwrite(evidence, { record, isDisputed: isInRanges(ranges, id, offset) });
     return { id, proof: permitOverwrite(evidence, ANY_PLACE), permit };
   }
 
@@ -229,6 +223,9 @@ export class OverwriteGuard implements OverwritePermits {
     const { side, links } = this.#parts;
     const [session, link] = [sessionOf(side), linkOf(side) ?? ""];
     this.#store(ranges);
+    for (const { id, index, changes } of this.#listDisks()) {
+      changes.setDisputed(index, ranges?.filter(({ disk }) => disk === id) ?? []);
+    }
     if (session !== undefined && this.#isSupportedOn(link)) {
       links.send(link, { tag: "disksDisputed", session, ranges });
     }
