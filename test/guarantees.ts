@@ -36,8 +36,11 @@ export const guaranteeTests: Readonly<Record<string, readonly string[]>> = {
     "blackout-standby-waits",
   ],
   "No NIC, so that no output can be buffered": ["flushes-without-nic"],
-  "An agent or a launcher pod from before 0.4.0; more than 64 disks; `aio=io_uring` or `cache=unsafe` on a standalone host":
-    ["flushes-earlier-peer", "ring-disk-limit", "ring-unsafe-cache"],
+  "More than 64 disks; `aio=io_uring` or `cache=unsafe` on a standalone host": [
+    "ring-disk-limit",
+    "ring-unsafe-cache",
+    "ring-io-uring",
+  ],
 
   // Double failures
   "The primary fails, or a switchover begins": ["second-power-loss", "takeover-syncs-first"],

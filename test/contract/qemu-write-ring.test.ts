@@ -217,6 +217,12 @@ describe.each(builds)("$name", ({ binary }) => {
     },
   );
 
+  test("[ring-io-uring] a disk whose flushes the shim cannot see gets no ring", async () => {
+    await start(binary, "cache=none,aio=io_uring");
+    await request("a", write(0), "flush");
+    expect([disks.seesFlushes, stream.log]).toEqual([false, ["socket a0"]]);
+  });
+
   test("[ring-unsafe-cache] a disk that ignores flushes gets no ring", async () => {
     await start(binary, "cache=unsafe");
     await request("a", write(0), "flush");

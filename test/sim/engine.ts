@@ -128,8 +128,8 @@ export class SimEngine {
         this.#timers.recordLinkLost(by);
         this.post({ tag: "linkDown", link, by });
       },
-      onEchoed: (sinceMs) => {
-        this.#output.renewLease(sinceMs);
+      onEchoed: (sinceMs, leaseMs) => {
+        this.#output.renewLease(sinceMs, leaseMs);
       },
       onMessage: (link, message) => {
         this.post({ tag: "received", link, message });
@@ -178,6 +178,7 @@ export class SimEngine {
       timing: () => this.#world.timing,
       countAttempt: () => this.#quorum.countAttempt(),
       peerSilentMs: () => this.#links.sinceLastSeenMs,
+      grantedMs: () => this.#links.grantedMs,
       isLeased: () => this.#sessions.lastReception?.isBootOnly ?? false,
       waitsSinceMs: () => this.#sessions.replication?.waitsSinceMs,
     });

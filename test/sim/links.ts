@@ -15,7 +15,7 @@ export type SimLinksOptions = {
   readonly process: SimProcess;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LinkLossCause) => void;
-  readonly onEchoed: (sinceMs: number) => void;
+  readonly onEchoed: (sinceMs: number, leaseMs: number) => void;
   readonly onMessage: (link: string, message: Message) => void;
   readonly onData: (link: string, data: Data) => void;
 };
@@ -45,6 +45,10 @@ export class SimLinks {
 
   get isListening(): boolean {
     return this.#openAs === "listen";
+  }
+
+  get grantedMs(): number {
+    return this.#heartbeats.grantedMs;
   }
 
   get sinceLastSeenMs(): number {

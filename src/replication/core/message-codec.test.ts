@@ -43,7 +43,7 @@ test("every message round-trips", () => {
 });
 
 /** Fields that a peer of an earlier revision leaves out. */
-const OPTIONAL = ["disksDisputed.ranges", "heartbeat.waitedUs", "guestDied.session"];
+const OPTIONAL = ["disksDisputed.ranges", "heartbeat.waitedUs", "heartbeat.timeoutMs", "guestDied.session"];
 
 test("a message with a missing or extra field is refused, and the field is named", () => {
   for (const [tag, messages] of Object.entries<fc.Arbitrary<Message>>(messagesByTag)) {

@@ -8,6 +8,7 @@ const welcome = { tag: "welcome", version: 4, node: "b", term: 1, holds: null, d
 const changesEnd = { tag: "changesEnd", session: "2.n.1", knownDisks: [] } as const;
 
 test.each<readonly [Message, number, Message]>([
+  [{ tag: "heartbeat", sequence: 1, echo: 2, timeoutMs: 500 }, 10, { tag: "heartbeat", sequence: 1, echo: 2 }],
   [{ tag: "heartbeat", sequence: 1, echo: 2, waitedUs: 3 }, 2, { tag: "heartbeat", sequence: 1, echo: 2 }],
   [{ tag: "guestDied", epoch: 7, session: "2.n.1" }, 3, { tag: "guestDied", epoch: 7 }],
   [{ ...hello, checksLoad: true, engine: "n" }, 8, hello],

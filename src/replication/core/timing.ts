@@ -17,10 +17,15 @@
  * In HighAvailability, output passes under a lease of `leaseMs`, measured from the send time of the heartbeat that the
  * standby last echoed. The standby therefore waits at least `graceLeasedMs` after its last contact on any link, by when
  * the lease has been expired for a quarter of the timeout. If all links timed out, this adds no delay.
+ *
+ * A change of the timeout reaches the replicas at different times. So each heartbeat names its sender's timeout. The shorter of the
+ * two sets the lease and the heartbeat interval, and a standby also waits for the leases that it has granted before a change.
  */
+import type { AvailabilityMode } from "./messages.ts";
 import type { LinkLossCause, TimerName } from "./side-state.ts";
 
 export type Timing = {
+  readonly timeoutMs: number;
   readonly heartbeatMs: number;
   readonly primarySilenceMs: number;
   readonly standbySilenceMs: number;
@@ -54,8 +59,15 @@ export type Timing = {
 /** The detection timeout when the user sets none. */
 export const DETECTION_TIMEOUT_MS = 600;
 
+/**
+ * The least timeout of a FaultTolerant standby that has no memory yet, after a change of mode. Its takeover would boot the VM, so a
+ * busy primary gets as much time as in HighAvailability by default.
+ */
+const MODE_CHANGE_TIMEOUT_MS = 2_000;
+
 export function planTiming(detectionTimeoutMs: number = DETECTION_TIMEOUT_MS): Timing {
   return {
+    timeoutMs: detectionTimeoutMs,
     heartbeatMs: Math.max(10, Math.round(detectionTimeoutMs / 7)),
     primarySilenceMs: Math.round(detectionTimeoutMs * 0.65),
     standbySilenceMs: Math.round(detectionTimeoutMs * 0.83),
@@ -90,6 +102,9 @@ export function timerMs(
     readonly isImpaired?: boolean | undefined;
     /** Standby: the primary has an output lease. */
     readonly isLeased?: boolean | undefined;
+    /** Standby: the time until the leases that it has granted are safely over. */
+    readonly grantedMs?: number | undefined;
+    readonly mode?: AvailabilityMode | undefined;
     /** Time since the last contact on any link. */
     readonly sinceLastSeenMs?: number | undefined;
   },
@@ -119,11 +134,16 @@ export function timerMs(
 }
 
 function graceMs(timing: Timing, context: Parameters<typeof timerMs>[2]): number {
-  const { lostBy, isImpaired, isLeased, sinceLastSeenMs = 0 } = context;
+  const { lostBy, isImpaired, isLeased } = context;
   const [healthyMs, impairedMs] =
     lostBy === "closed"
       ? [timing.graceClosedMs, timing.graceClosedImpairedMs]
       : [timing.graceSilentMs, timing.graceSilentImpairedMs];
-  const leaseMs = isLeased === true ? timing.graceLeasedMs - sinceLastSeenMs : 0;
-  return Math.max(leaseMs, isImpaired === true ? impairedMs : healthyMs);
+  return Math.max(isLeased === true ? leasedGraceMs(timing, context) : 0, isImpaired === true ? impairedMs : healthyMs);
+}
+
+function leasedGraceMs({ timeoutMs }: Timing, context: Parameters<typeof timerMs>[2]): number {
+  const { mode, grantedMs = 0, sinceLastSeenMs = 0 } = context;
+  const { graceLeasedMs } = planTiming(Math.max(timeoutMs, mode === "FaultTolerant" ? MODE_CHANGE_TIMEOUT_MS : 0));
+  return Math.max(grantedMs, graceLeasedMs - sinceLastSeenMs);
 }

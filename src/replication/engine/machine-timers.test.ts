@@ -52,6 +52,7 @@ function openTimers({
     side: () => side,
     countAttempt: () => attempts++,
     peerSilentMs: () => peerSilentMs,
+    grantedMs: () => 0,
     isLeased: () => isLeased,
     waitsSinceMs,
     post: (event) => {

@@ -12,6 +12,8 @@ export type MachineTimersOptions = {
   readonly countAttempt: () => number;
   /** Time since anything was received from the peer, on any link. */
   readonly peerSilentMs: () => number;
+  /** On a standby: the time until the output leases that it has granted are safely over. */
+  readonly grantedMs: () => number;
   /** On a standby: whether the primary's output is leased. */
   readonly isLeased: () => boolean;
   /** On a primary: the time since which the oldest acknowledgement has been outstanding, if any. */
@@ -31,13 +33,15 @@ export class MachineTimers {
 
   readonly performers: Pick<EffectHandlers, "startTimer" | "stopTimer"> = {
     startTimer: ({ timer }) => {
-      const { timing, side, countAttempt, peerSilentMs, isLeased } = this.#options;
+      const { timing, side, countAttempt, peerSilentMs, grantedMs, isLeased } = this.#options;
       const ms = timerMs(timing(), timer, {
         attempt: timer === "retry" ? countAttempt() : 0,
         lostBy: this.#lostBy,
         sinceLastSeenMs: peerSilentMs(),
         isImpaired: side().isImpaired,
         isLeased: isLeased(),
+        grantedMs: grantedMs(),
+        mode: side().mode,
       });
       this.#start(timer, ms);
     },

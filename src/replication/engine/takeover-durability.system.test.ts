@@ -10,6 +10,7 @@ import type { EffectOf, Side, SideEvent } from "../core/side-state.ts";
 import type { StandbyDisk } from "./disks/standby-disk.ts";
 import { AttachedGuest, type AttachedGuestOptions } from "./guest/attached-guest.ts";
 import type { Guest } from "./guest/guest.ts";
+import { planTiming } from "../core/timing.ts";
 import { Heartbeats } from "./session/heartbeats.ts";
 import { GuestTakeover, type GuestTakeoverOptions } from "./takeover.ts";
 
@@ -141,7 +142,7 @@ test("the sync begins before a silent link times out, and its failure does not c
     onPeerSilent: () => takeover.prepare({ state: { tag: "holding" } } as Side),
   });
   heartbeats.add("one");
-  heartbeats.setLimits({ heartbeatMs: 10, silenceMs: 60_000 });
+  heartbeats.setLimits({ timing: planTiming(7 * 10), silenceMs: 60_000 });
   await attempted.promise;
   heartbeats.close();
   expect(events).toEqual([]);

@@ -1,4 +1,4 @@
-/** Limits a copy of whole granules to what may be overwritten. In a disputed granule, those are the sectors that the VM has written. */
+/** Limits a copy of whole granules to what may be overwritten: in a disputed one, the sectors that the VM has written. */
 import { present } from "../../../lib/assert.ts";
 import { Failure } from "../../../lib/failure.ts";
 import { payloadMemory } from "../../../platform/memory/payload-memory.ts";

@@ -16,6 +16,8 @@ export class GuestOutput {
   readonly #leaseMs: () => number;
   /** The peer is known to have been alive after this time. */
   #peerAliveAtMs = -Infinity;
+  /** The longest lease that the peer has granted from that time. */
+  #grantedMs = 0;
 
   /** `gate` returns the current guest's gate, and `leaseMs` the length that an output lease may have now. */
   constructor(gate: () => Gate | undefined, leaseMs: () => number) {
@@ -42,8 +44,11 @@ export class GuestOutput {
   }
 
   /** Renews the output lease after the peer has echoed the heartbeat that was sent at `sentAtMs`. */
-  renewLease(sentAtMs: number): void {
-    this.#peerAliveAtMs = Math.max(this.#peerAliveAtMs, sentAtMs);
+  renewLease(sentAtMs: number, grantedMs: number): void {
+    if (sentAtMs >= this.#peerAliveAtMs) {
+      this.#peerAliveAtMs = sentAtMs;
+      this.#grantedMs = grantedMs;
+    }
     const gate = this.#gate();
     if (gate?.mode === "leased") {
       gate.permitUntil(this.#leasedUntilMs);
@@ -51,6 +56,6 @@ export class GuestOutput {
   }
 
   get #leasedUntilMs(): number {
-    return this.#peerAliveAtMs + this.#leaseMs();
+    return this.#peerAliveAtMs + Math.min(this.#leaseMs(), this.#grantedMs);
   }
 }

@@ -20,12 +20,12 @@ import {
 import type { Message } from "../../core/messages.ts";
 import { isPrimary } from "../../core/side.ts";
 import type { Side } from "../../core/side-state.ts";
-import type { Timing } from "../../core/timing.ts";
+import { planTiming, type Timing } from "../../core/timing.ts";
 import type { ProcessTime } from "../../../platform/telemetry/clock.ts";
 
 type Heartbeat = Extract<Message, { readonly tag: "heartbeat" }>;
 export type HeartbeatLimits = {
-  readonly heartbeatMs: number;
+  readonly timing: Pick<Timing, "timeoutMs" | "heartbeatMs" | "graceLeasedMs">;
   readonly silenceMs: number;
   /** If set, it replaces `silenceMs` while all links are silent. */
   readonly stallMs?: number | undefined;
@@ -36,8 +36,8 @@ export type HeartbeatsOptions = {
   readonly send: (link: string, heartbeat: Heartbeat) => void;
   /** Called when the peer was silent on a link for too long: the link must be closed. */
   readonly onSilent: (link: string) => void;
-  /** Called with a time after which the peer is known to have been alive. */
-  readonly onEchoed: (sinceMs: number) => void;
+  /** Called with a time after which the peer is known to have been alive, and with the longest lease that it grants from then. */
+  readonly onEchoed: (sinceMs: number, leaseMs: number) => void;
   /** Called once per heartbeat interval while the peer is alive. */
   readonly onPeerAlive: () => void;
   /** Called instead while a heartbeat is overdue on every link, which is long before they time out. */
@@ -49,7 +49,7 @@ export function limitsOf(timing: Timing, side: Side): HeartbeatLimits {
   const { state } = side;
   const isCopying = state.tag === "receiving" || (state.tag === "syncing" && !state.held);
   return {
-    heartbeatMs: timing.heartbeatMs,
+    timing,
     silenceMs: isPrimary(side) ? timing.primarySilenceMs : timing.standbySilenceMs,
     stallMs: isCopying ? timing.resyncSilenceMs : undefined,
   };
@@ -59,7 +59,10 @@ export class Heartbeats {
   readonly #options: HeartbeatsOptions;
   readonly #paused = new Set<string>();
   #liveness: Liveness = {};
-  #limits: HeartbeatLimits = { heartbeatMs: 60, silenceMs: 500 };
+  #limits: HeartbeatLimits = { timing: planTiming(), silenceMs: 500 };
+  /** Undefined if the peer's release does not name its timeout. */
+  #peerTiming: Timing | undefined;
+  #grantedUntilMs = -Infinity;
   #tickedAtMs = 0;
   #lastSeenAtMs = -Infinity;
   #isPeerStalled = false;
@@ -74,12 +77,25 @@ export class Heartbeats {
     return this.#options.time.nowMs();
   }
 
+  /** The peer must hear from this side in time, also if its own timeout is shorter. */
+  get #heartbeatMs(): number {
+    return Math.min(this.#limits.timing.heartbeatMs, this.#peerTiming?.heartbeatMs ?? Infinity);
+  }
+
   /** Sets the limits. The first call starts the heartbeats. */
   setLimits(limits: HeartbeatLimits): void {
-    const isSame = this.#stopTicking !== undefined && limits.heartbeatMs === this.#limits.heartbeatMs;
-    this.#limits = limits;
+    if (limits.timing.timeoutMs < this.#limits.timing.timeoutMs) {
+      // Until now the peer was allowed to be silent for longer.
+      this.#liveness = discountStall(this.#liveness, Infinity, this.#nowMs);
+    }
+    this.#changeInterval(() => (this.#limits = limits));
     this.#isPeerStalled &&= limits.stallMs !== undefined;
-    if (!isSame) {
+  }
+
+  #changeInterval(change: () => unknown): void {
+    const beforeMs = this.#heartbeatMs;
+    change();
+    if (this.#stopTicking === undefined || this.#heartbeatMs !== beforeMs) {
       this.#stopTicking?.();
       this.#tickedAtMs = this.#nowMs;
       this.#scheduleTick();
@@ -132,12 +148,21 @@ export class Heartbeats {
     return this.#nowMs - this.#lastSeenAtMs;
   }
 
+  /** The time until every lease that an echo of this side has granted is safely over. */
+  get grantedMs(): number {
+    return Math.max(0, this.#grantedUntilMs - this.#nowMs);
+  }
+
   receive(link: string, heartbeat: Heartbeat): void {
     const sinceMs = echoedAtMs(this.#liveness, link, heartbeat);
     this.#recordContact();
     this.#liveness = recordLinkHeartbeat(this.#liveness, link, heartbeat, this.#lastSeenAtMs);
+    const { timeoutMs } = heartbeat;
+    if (timeoutMs !== this.#peerTiming?.timeoutMs) {
+      this.#changeInterval(() => (this.#peerTiming = timeoutMs === undefined ? undefined : planTiming(timeoutMs)));
+    }
     if (sinceMs !== undefined) {
-      this.#options.onEchoed(sinceMs);
+      this.#options.onEchoed(sinceMs, this.#peerTiming?.leaseMs ?? Infinity);
     }
   }
 
@@ -165,7 +190,7 @@ export class Heartbeats {
   }
 
   #scheduleTick(): void {
-    this.#stopTicking = this.#options.time.afterReading(this.#limits.heartbeatMs, () => {
+    this.#stopTicking = this.#options.time.afterReading(this.#heartbeatMs, () => {
       this.#scheduleTick();
       this.#tick();
     });
@@ -173,7 +198,8 @@ export class Heartbeats {
 
   #tick(): void {
     const nowMs = this.#nowMs;
-    const { heartbeatMs, silenceMs, stallMs = silenceMs } = this.#limits;
+    const heartbeatMs = this.#heartbeatMs;
+    const { silenceMs, stallMs = silenceMs } = this.#limits;
     const lateMs = nowMs - this.#tickedAtMs - 1.5 * heartbeatMs;
     this.#tickedAtMs = nowMs;
     if (lateMs > 0) {
@@ -202,7 +228,7 @@ export class Heartbeats {
     this.#stopSilenceTimer = this.#options.time.afterReading(Math.ceil(atMs - this.#nowMs), () => {
       const nowMs = this.#nowMs;
       // If this process was stalled, the next tick discounts that time.
-      if (nowMs - atMs < this.#limits.heartbeatMs / 2) {
+      if (nowMs - atMs < this.#heartbeatMs / 2) {
         this.#step(nowMs, Infinity);
       }
     });
@@ -212,7 +238,7 @@ export class Heartbeats {
     for (const link of this.#paused) {
       this.#liveness = recordLinkActivity(this.#liveness, link, nowMs);
     }
-    const { silenceMs, stallMs = silenceMs } = this.#limits;
+    const { timing, silenceMs, stallMs = silenceMs } = this.#limits;
     const stalledMs = this.#measurePeerStall(nowMs);
     this.#isPeerStalled = stalledMs > silenceMs;
     const limits = { heartbeatMs, silenceMs: stalledMs > 0 ? stallMs : silenceMs };
@@ -223,7 +249,8 @@ export class Heartbeats {
         this.#options.onSilent(action.link);
       } else {
         const { link, sequence, echo, waitedUs } = action;
-        this.#options.send(link, { tag: "heartbeat", sequence, echo, waitedUs });
+        this.#grantedUntilMs = Math.max(this.#grantedUntilMs, this.#lastSeenAtMs + timing.graceLeasedMs);
+        this.#options.send(link, { tag: "heartbeat", sequence, echo, waitedUs, timeoutMs: timing.timeoutMs });
       }
     }
   }

@@ -2,6 +2,7 @@ import { afterEach, expect, jest, test } from "@jest/globals";
 import { issueShared, until } from "../../../../test/fixtures/replication/agent-host.ts";
 import { findFreePort } from "../../../../test/fixtures/free-port.ts";
 import { TlsCredentials } from "../../../platform/net/tls.ts";
+import { planTiming } from "../../core/timing.ts";
 import { Links, type LinksOptions } from "./links.ts";
 
 const closing: (() => void)[] = [];
@@ -46,7 +47,7 @@ async function openLinks(
 test("two engines measure the link between them, not how long their heartbeats wait for one another", async () => {
   const port = await findFreePort();
   const [a, b] = [await openLinks("host-a", "host-b", port), await openLinks("host-b", "host-a", port)];
-  const limits = { heartbeatMs: 400, silenceMs: 10_000 };
+  const limits = { timing: planTiming(7 * 400), silenceMs: 10_000 };
   // The clock only moves while a heartbeat waits for its echo, so the link itself takes no time.
   let nowMs = performance.now();
   jest.spyOn(performance, "now").mockImplementation(() => nowMs);
@@ -71,7 +72,7 @@ test("a standby that is taking over does not renew the primary's lease", async (
   const b = await openLinks("host-b", "host-a", port, { state: () => seen.state });
   b.open("listen");
   a.open("dial");
-  [a, b].forEach((links) => links.setLimits({ heartbeatMs: 20, silenceMs: 10_000 }));
+  [a, b].forEach((links) => links.setLimits({ timing: planTiming(7 * 20), silenceMs: 10_000 }));
   await until("heartbeats have arrived", () => seen.aliveCount > 10 || undefined);
   expect(seen.echoesCount).toBe(0);
   seen.state = "holding";

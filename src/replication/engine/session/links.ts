@@ -17,7 +17,7 @@ import type { NetFailure } from "../../../platform/net/net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { processTime } from "../../../platform/telemetry/clock.ts";
-import { type HeartbeatLimits, Heartbeats } from "./heartbeats.ts";
+import { type HeartbeatLimits, Heartbeats, type HeartbeatsOptions } from "./heartbeats.ts";
 import { LinkChooser } from "./link-chooser.ts";
 import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 
@@ -30,8 +30,7 @@ export type LinksOptions = {
   readonly state: () => string;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LinkLossCause) => void;
-  /** The peer is known to have been alive after `sinceMs`. */
-  readonly onEchoed: (sinceMs: number) => void;
+  readonly onEchoed: HeartbeatsOptions["onEchoed"];
   readonly onMessage: (link: string, message: Message) => void;
   readonly onData: (link: string, frame: Frame) => void;
   readonly onProblem: (link: string | undefined, failure: NetFailure) => void;
@@ -108,6 +107,11 @@ export class Links {
   /** Time since anything was received from the peer, on any link. */
   get peerSilentMs(): number {
     return this.#heartbeats.peerSilentMs;
+  }
+
+  /** The time until the output leases that this side has granted are safely over. */
+  get grantedMs(): number {
+    return this.#heartbeats.grantedMs;
   }
 
   /** True while a resync outlasts a silence of the peer. */

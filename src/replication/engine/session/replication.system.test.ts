@@ -177,7 +177,7 @@ describe.each(["startWrites", "startEpochs"] as const)("the flushes of a session
     expect(flushSecondDisk(true, false)).toMatchObject([{ disk: 1, isAwaited: false }]);
   });
 
-  test("[flushes-earlier-peer] are not sent to a standby of a release without them", () => {
+  test("are not sent to a standby of a release without them", () => {
     expect(flushSecondDisk(true, true, FLUSH_REVISION - 1)).toEqual([]);
   });
 });
