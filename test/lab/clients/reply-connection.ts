@@ -27,6 +27,8 @@ export class ReplyConnection<Reply> {
   #waiting: Waiting<Reply> | undefined;
   #break: ConnectionBreak | undefined;
   #closing = false;
+  /** The reply to an abandoned request may still arrive, and is no duplicate. */
+  #isReplyAbandoned = false;
 
   constructor(socket: Socket, parseReply: ReplyParser<Reply>) {
     this.#socket = socket;
@@ -63,6 +65,7 @@ export class ReplyConnection<Reply> {
 
   /** Gives up the reply that is awaited. */
   abandon(): void {
+    this.#isReplyAbandoned ||= this.#waiting !== undefined;
     this.#markBroken("abandoned by the client");
   }
 
@@ -79,7 +82,9 @@ export class ReplyConnection<Reply> {
       parsed = this.#parseReply(this.#received)
     ) {
       this.#received = this.#received.subarray(parsed.lengthBytes);
-      if (this.#waiting === undefined) {
+      if (this.#isReplyAbandoned) {
+        this.#isReplyAbandoned = false;
+      } else if (this.#waiting === undefined) {
         this.unsolicited.push(parsed.reply);
       } else {
         this.#settle({ tag: "reply", reply: parsed.reply });
