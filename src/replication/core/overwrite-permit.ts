@@ -66,7 +66,7 @@ export type ResyncEvidence = {
     readonly isRecorded: boolean;
     readonly positions: readonly ChangePosition[];
     readonly syncedVersion: number;
-    /** True if the record has a write at this offset. */
+    /** False if the record shows that the VM has not written the sector at this offset. */
     readonly hasWritten: (offset: number) => boolean;
   };
   /** Undefined if the standby sent none. `disk` is undefined if it does not have the disk. */

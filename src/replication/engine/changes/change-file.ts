@@ -14,7 +14,7 @@ import type { Log } from "../../../platform/telemetry/log.ts";
 import type { ChangePosition } from "../../core/change-position.ts";
 import type { Generation } from "../../core/generation.ts";
 import { DirtyMap } from "../disks/dirty-map.ts";
-import type { WrittenSector } from "./last-writes.ts";
+import type { WrittenSector } from "../disks/last-writes.ts";
 import type { VolumeStamp } from "./volume-stamp.ts";
 
 export type StoredDiskChanges = {
@@ -25,7 +25,7 @@ export type StoredDiskChanges = {
   readonly changed: DirtyMap | undefined;
   /** In its place for a disk that still has to be compared. Earlier releases ignore it, and so compare that disk too. */
   readonly unverified?: DirtyMap | undefined;
-  /** Only for a standby's block device. */
+  /** Only for a block device. */
   readonly lastWrites?: readonly WrittenSector[] | undefined;
 };
 

@@ -252,8 +252,11 @@ export class PrimaryChanges {
   async storeWithVolumes(disks: PrimaryDisks, marks: Pick<StoredChanges, "isVmOff" | "cleanStop">): Promise<void> {
     void this.#activityLog?.close(false);
     const stamps = await Promise.all(this.#options.describe(disks).map(syncAndStamp));
-    const stored = { positions: disks.changes.positions, disks: listStored(disks, (index) => stamps[index]) };
-    await this.#options.record.store({ ...stored, ...marks, isExact: true });
+    const stored = listStored(disks, (index) => stamps[index]).map((disk) => ({
+      ...disk,
+      lastWrites: disks.readLastWrites(disk.id),
+    }));
+    await this.#options.record.store({ positions: disks.changes.positions, disks: stored, ...marks, isExact: true });
   }
 
   /** Resolves when QEMU's monitor is no longer in use. `isLast`: no engine follows, so the bitmaps are removed. */

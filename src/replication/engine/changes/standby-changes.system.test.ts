@@ -11,7 +11,7 @@ import type { Generation } from "../../core/generation.ts";
 import type { Message } from "../../core/messages.ts";
 import { DiskChangeRecord } from "../disks/change-record.ts";
 import { DirtyMap, GRANULE_BYTES } from "../disks/dirty-map.ts";
-import type { PrimaryDisks } from "../disks/primary-disks.ts";
+import { PrimaryDisks } from "../disks/primary-disks.ts";
 import { StandbyDisk } from "../disks/standby-disk.ts";
 import type { Guest } from "../guest/guest.ts";
 import { PrimaryChanges } from "./primary-changes.ts";
@@ -275,4 +275,27 @@ test("a block device reports which of its last writes it has lost", async () => 
   expect(await listMissing()).toEqual([]);
   writeFileSync(imagePath(), Buffer.alloc(BYTES));
   expect(await listMissing()).toEqual([0, 8192 + 512]);
+  // Later writes of the VM may have changed them, which only the primary knows.
+  const next = await startEngine(device);
+  expect(next.changes.describe([next.disk]).disks[0]?.doubt).toBe("BlockDevice");
+});
+
+test("a former primary's block device counts as modified if it has lost one of its last writes", async () => {
+  const device = { isDevice: true };
+  const { record, volume } = await startEngine(device);
+  const disks = await PrimaryDisks.open([{ id: "disk", path: imagePath() }] as never);
+  Object.assign(disks.opened[0] ?? {}, device);
+  const data = Buffer.alloc(BYTES).fill(1, 512, 1024);
+  writeFileSync(imagePath(), data);
+  disks.writeDisk(0, 512, data.subarray(512, 1024));
+  const options = { runDirectory: directory, record, generation: () => GENERATION, describe: () => [volume] };
+  await new PrimaryChanges({ ...options, log: silentLog }).storeWithVolumes(disks, { isVmOff: false });
+  await disks.close();
+  const findDoubt = async () => {
+    const next = await startEngine(device);
+    return next.changes.describe([next.disk]).disks[0]?.doubt;
+  };
+  expect(await findDoubt()).toBe("BlockDevice");
+  writeFileSync(imagePath(), Buffer.alloc(BYTES));
+  expect(await findDoubt()).toBe("Modified");
 });

@@ -11,10 +11,10 @@ import type { ComparisonReason } from "../../core/comparison-reason.ts";
 import type { Message } from "../../core/messages.ts";
 import { DirtyMap } from "../disks/dirty-map.ts";
 import type { StandbyDiskRecord, StandbyRecords } from "../disks/disk-permits.ts";
+import { addWrite, listMissingSectors, type WrittenSector } from "../disks/last-writes.ts";
 import type { StandbyDisk } from "../disks/standby-disk.ts";
 import type { ReceptionProgress } from "../session/reception.ts";
 import type { CleanStop, StoredChanges } from "./change-file.ts";
-import { addWrite, listMissingSectors, type WrittenSector } from "./last-writes.ts";
 import { ReceivedWrites } from "./received-writes.ts";
 import type { KnownChanges, RecordedVolume, VolumeChangeRecord } from "./volume-record.ts";
 import { syncAndStamp } from "./volume-stamp.ts";
@@ -109,9 +109,14 @@ export class StandbyChanges {
     const missing = disks.map(
       async (disk) => [disk.id, await listMissingSectors(disk, record.readLastWrites(disk.id) ?? [])] as const,
     );
+    const { isExact } = record;
     const missingWrites = new Map(await Promise.all(missing));
+    // No write has followed an exact record, so nothing else can explain a missing one.
+    const modified = [...missingWrites].flatMap(([id, offsets]) =>
+      isExact && offsets.length > 0 ? [[id, "Modified"] as const] : [],
+    );
     if (known !== undefined && this.#known === known) {
-      this.#known = { ...known, missingWrites };
+      this.#known = { ...known, missingWrites, doubts: new Map([...(known.doubts ?? []), ...modified]) };
     }
   }
 

@@ -34,7 +34,7 @@ export type KnownChanges = {
   readonly doubts?: ReadonlyMap<string, ComparisonReason>;
   /** The VM's changes on those of the other disks that are still the recorded volumes. They explain what a comparison finds. */
   readonly unverified?: ReadonlyMap<string, DirtyMap>;
-  /** The offsets of a standby's last writes that its disks no longer have (last-writes.ts). */
+  /** The offsets of a standby's last writes that its disks no longer have (disks/last-writes.ts). */
   readonly missingWrites?: ReadonlyMap<string, readonly number[]>;
 };
 
@@ -136,6 +136,11 @@ export class VolumeChangeRecord {
   /** Until a QEMU is attached, the volumes have not been checked. */
   get cleanStop(): CleanStop | undefined {
     return this.#cleanStop;
+  }
+
+  /** True if the previous engine has stored its record after the last write to the volumes. */
+  get isExact(): boolean {
+    return this.#found?.isExact === true;
   }
 
   /** The last writes to a disk that the previous engine has stored. */

@@ -28,9 +28,10 @@ function createReplica(revision = PROTOCOL_REVISION) {
     provenance: { proof: "Compared" } as Provenance,
     updateProvenance: (change: Partial<Provenance>) => (volumes.provenance = { ...volumes.provenance, ...change }),
   };
+  const missingWrites: number[] = [];
   const describe = () => ({
     positions: [{ ...position, isWriter: false }],
-    disks: IDS.map((id) => ({ id, changed: own, doubt: "BlockDevice" })),
+    disks: IDS.map((id) => ({ id, changed: own, doubt: "BlockDevice", missingWrites })),
   });
   const parts = {
     side: { state: { tag: "alone" } as object },
@@ -48,7 +49,7 @@ function createReplica(revision = PROTOCOL_REVISION) {
     log: silentLog,
   };
   const guard = new OverwriteGuard(parts as unknown as ConstructorParameters<typeof OverwriteGuard>[0]);
-  return { guard, parts, volumes, changes, own, sent, closed };
+  return { guard, parts, volumes, changes, own, missingWrites, sent, closed };
 }
 
 type Replica = ReturnType<typeof createReplica>;
@@ -183,4 +184,17 @@ test("a standby in dispute refuses a primary of release 0.4.0", () => {
   expect(standby.guard.receive("link", hello)).toBe(false);
   standby.volumes.updateProvenance({ proof: "Disputed", disputed: [rangeAt(5)] });
   expect([standby.guard.receive("link", hello), standby.sent]).toMatchObject([true, [{ tag: "refuse" }]]);
+});
+
+test.each<[string, (changes: DiskChangeRecord) => void, string | undefined]>([
+  ["the sector before it", (changes) => changes.recordWrite(1, { offset: 512, bytes: 512 }), "StandbyAltered"],
+  ["the sector after it", (changes) => changes.recordWrite(1, { offset: 1536, bytes: 512 }), "StandbyAltered"],
+  ["that sector", (changes) => changes.recordWrite(1, { offset: 1024, bytes: 512 }), undefined],
+  ["an unknown part of its granule", (changes) => changes.mark(1, 0, 512), undefined],
+])("a standby lacks one of its last writes, and the VM has since written %s", (_what, write, proof) => {
+  const [primary, standby] = [createReplica(), createReplica()];
+  standby.missingWrites.push(1024);
+  write(primary.changes);
+  connect(primary, standby);
+  expect(primary.guard.beginResync(false)[1]?.proof).toBe(proof);
 });

@@ -207,7 +207,10 @@ export class OverwriteGuard implements OverwritePermits {
         isRecorded: changes.isComplete(index),
         positions: changes.positions,
         syncedVersion: this.#parts.side.generation?.syncedVersion ?? 0,
-        hasWritten: (offset) => changes.isMarked(index, Math.floor(offset / GRANULE_BYTES)),
+        hasWritten: (offset) =>
+          changes
+            .listWritten(index, Math.floor(offset / GRANULE_BYTES))
+            ?.some((written) => written.offset <= offset && offset < written.offset + written.bytes) ?? true,
       },
       standby: this.#standby && { ...this.#standby, disk: this.#standby.disks.find((disk) => disk.id === id) },
     };

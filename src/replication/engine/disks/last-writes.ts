@@ -1,9 +1,9 @@
 /**
- * Hashes of the last sectors that a standby has written to a block device. They are stored with its position.
+ * Hashes of the last sectors that were written to a replica's block device. They are stored with its position.
  *
  * The primary drops its marks once a position is stored, but the samples of the replica record trail the writes by several seconds.
- * A device that is refilled or reverted in between would differ without an explanation. These hashes show that the standby is the
- * one that has lost data.
+ * A device that is refilled or reverted in between would differ without an explanation. These hashes show which replica has lost
+ * data.
  */
 import { crc32 } from "node:zlib";
 import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
