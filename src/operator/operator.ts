@@ -31,6 +31,7 @@ import { PairStoreController, type PairStoreSettings } from "./pair-store-contro
 import { ProtectedVmReconciler } from "./protected-vm-reconciler.ts";
 import { runExemptionSweep } from "./pruning-exemption.ts";
 import type { QuorumRecords } from "./quorum-records.ts";
+import { QuorumReporter } from "./quorum-reporter.ts";
 import type { Recoveries } from "../recovery/operator/recoveries.ts";
 import { RecoveryCredentials } from "../recovery/operator/recovery-credentials.ts";
 import { RestoreKey } from "../recovery/operator/restore-key.ts";
@@ -86,6 +87,7 @@ export class Operator {
   readonly metrics = new OperatorMetrics();
   readonly probeMetrics: ProbeMetrics;
   readonly guestSides: GuestSides;
+  readonly #quorumReporter = new QuorumReporter();
   #queue: WorkQueue | undefined;
   #sitesQueue: WorkQueue | undefined;
   #policiesQueue: WorkQueue | undefined;
@@ -130,8 +132,10 @@ export class Operator {
       await Promise.race([this.#caches.start(), stopped]);
       this.#isReady = !stop.aborted;
       const lease = { namespace: settings.namespace, name: OPERATOR_LEASE, timing: LEASE_TIMING };
+      const annotate = (): Readonly<Record<string, string>> =>
+        this.#quorumReporter.encodeAnnotations(identity, this.#pairStore?.redundancy);
       for (;;) {
-        const election = new LeaderElection({ cluster, identity, log, ...lease });
+        const election = new LeaderElection({ cluster, identity, annotate, log, ...lease });
         const end = await election.run((leadership) => this.#lead(leadership), stop);
         if (end !== "lost" || stop.aborted) {
           return end;
@@ -188,6 +192,7 @@ export class Operator {
     const controllers = [
       new ServiceRouter({ ...shared, caches: this.#caches, leadership }).run(),
       pairStore,
+      this.#quorumReporter.run(shared),
       runEtcdRollout(shared),
       runExemptionSweep(shared),
       runAgentRollout({ ...shared, caches: this.#caches }),

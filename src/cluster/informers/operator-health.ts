@@ -12,6 +12,7 @@ import {
   type OperatorHealth,
   type OperatorOutage,
 } from "../core/objects/operator-outage.ts";
+import { parseQuorumReport, QUORUM_REPORT_ANNOTATION } from "../core/objects/quorum-report.ts";
 import type { ProtectedVmView } from "../core/objects/vm-views.ts";
 
 /** Poll interval for long-running readers. */
@@ -26,27 +27,40 @@ type Reader = ClusterReader & { readonly systemNamespace: string };
 
 export async function readOperatorHealth(reader: ClusterReader, namespace: string): Promise<OperatorHealth> {
   const first = await readByClock(reader, namespace);
-  if (first.tag !== "expired") {
-    return first;
+  if (first.health.tag !== "expired") {
+    return first.health;
   }
   // Either clock may be wrong, so the Lease has expired only if it also stays unchanged.
   await sleep(RENEWAL_MS, reader.call.signal ?? new AbortController().signal);
   const second = await readByClock(reader, namespace);
-  return second.tag === "expired" && second.renewedAt !== first.renewedAt ? { tag: "alive" } : second;
+  const isRenewed = second.health.tag === "expired" && second.health.renewedAt !== first.health.renewedAt;
+  return isRenewed ? describeAlive(second.lease) : second.health;
 }
 
-async function readByClock(reader: ClusterReader, namespace: string): Promise<OperatorHealth> {
+async function readByClock(
+  reader: ClusterReader,
+  namespace: string,
+): Promise<{ readonly health: OperatorHealth; readonly lease?: Lease }> {
   const lease = await tryLookup(findObject<Lease>(reader, { kind: kinds.lease, namespace, name: OPERATOR_LEASE }));
-  if (lease.tag !== "known") {
-    return { tag: "unreadable", why: lease.tag === "absent" ? "it does not exist" : lease.why };
-  }
-  const renewedMs = Date.parse(lease.value.spec?.renewTime ?? "");
+  return lease.tag === "known"
+    ? { health: evaluateLease(lease.value), lease: lease.value }
+    : { health: { tag: "unreadable", why: lease.tag === "absent" ? "it does not exist" : lease.why } };
+}
+
+function evaluateLease(lease: Lease): OperatorHealth {
+  const renewedMs = Date.parse(lease.spec?.renewTime ?? "");
   if (Number.isNaN(renewedMs)) {
     return { tag: "unreadable", why: "it was never renewed" };
   }
   return Math.abs(Date.now() - renewedMs) < EXPIRED_AFTER_MS
-    ? { tag: "alive" }
+    ? describeAlive(lease)
     : { tag: "expired", renewedAt: encodeTime(renewedMs) };
+}
+
+function describeAlive(lease: Lease | undefined): OperatorHealth {
+  const text = lease?.metadata.annotations?.[QUORUM_REPORT_ANNOTATION];
+  const quorum = parseQuorumReport(text, lease?.spec?.holderIdentity);
+  return { tag: "alive", ...(quorum && { quorum }) };
 }
 
 export async function readOperatorOutage(

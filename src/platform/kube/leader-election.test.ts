@@ -7,7 +7,7 @@ afterEach(() => {
   jest.useRealTimers();
 });
 
-function startLeader() {
+function startLeader(annotate?: LeaderElectionOptions["annotate"]) {
   jest.useFakeTimers();
   const state = { latencyMs: 0, isLeading: false, lease: { metadata: { resourceVersion: "1" }, spec: {} } };
   const read = () => new Promise((resolve) => setTimeout(resolve, state.latencyMs, state.lease));
@@ -16,10 +16,10 @@ function startLeader() {
     if (metadata.resourceVersion !== state.lease.metadata.resourceVersion) {
       throw parseRefusal({ request: "PUT", status: 409, body: '{"reason":"Conflict"}' });
     }
-    return (state.lease = { metadata: { resourceVersion: `${metadata.resourceVersion}1` }, spec });
+    return (state.lease = { metadata: { ...metadata, resourceVersion: `${metadata.resourceVersion}1` }, spec });
   };
   const timing = { leaseMs: 7_000, renewMs: 5_000, retryMs: 1_000 };
-  const options = { cluster: { read, replace }, identity: "a", timing, clock: { nowMs: () => Date.now() } };
+  const options = { cluster: { read, replace }, identity: "a", annotate, timing, clock: { nowMs: () => Date.now() } };
   void new LeaderElection(options as unknown as LeaderElectionOptions).run(async ({ signal }) => {
     state.isLeading = true;
     await sleep(3_600_000, signal);
@@ -43,4 +43,13 @@ test("a leader steps down at its next renewal if the Lease has another holder", 
   state.lease = { metadata: { resourceVersion: "2" }, spec: { holderIdentity: "b" } };
   await jest.advanceTimersByTimeAsync(1_000);
   expect(state).toMatchObject({ isLeading: false, lease: { spec: { holderIdentity: "b" } } });
+});
+
+test("each renewal writes the present annotations", async () => {
+  let report = "first";
+  const state = startLeader(() => ({ report }));
+  await jest.advanceTimersByTimeAsync(100);
+  report = "second";
+  await jest.advanceTimersByTimeAsync(1_000);
+  expect(state.lease.metadata).toMatchObject({ annotations: { report: "second" } });
 });

@@ -29,6 +29,8 @@ export type LeaderElectionOptions = {
   readonly name: string;
   /** Unique per process: the name and uid of the pod. */
   readonly identity: string;
+  /** Returns annotations that are written with each renewal. */
+  readonly annotate?: (() => Readonly<Record<string, string>>) | undefined;
   readonly timing?: Partial<ElectionTiming> | undefined;
   readonly log?: Log | undefined;
   readonly clock?: Clock | undefined;
@@ -183,7 +185,11 @@ export class LeaderElection {
         options,
       );
     } else {
-      this.#written = await cluster.replace<Lease>({ ...lease, spec }, options);
+      const metadata = {
+        ...lease.metadata,
+        annotations: { ...lease.metadata.annotations, ...this.#options.annotate?.() },
+      };
+      this.#written = await cluster.replace<Lease>({ ...lease, metadata, spec }, options);
     }
     return true;
   }

@@ -5,13 +5,11 @@
  * the quorum agrees, so a power-off that takes the quorum also freezes the VMs that run on other servers.
  */
 import type { PairStoreData } from "../../api/pair-store.ts";
-import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
-import { componentOf } from "../../cluster/core/objects/workloads.ts";
-import { isTrue } from "../../api/conditions.ts";
-import type { Known } from "../../lib/known.ts";
+import { listQuorumMembers, type QuorumMember, type QuorumReport } from "../../cluster/core/objects/quorum-report.ts";
+import { known, type Known } from "../../lib/known.ts";
 import { findSoleSurvivor, findWitnessRemedy } from "../../replication/core/pair-survival.ts";
 import { formatNodeNames, viewControlPlane } from "./control-plane.ts";
 import { formatGuestName, type GuestOnNode, listGuestsOn, type NodeSnapshot } from "./node-guests.ts";
@@ -21,6 +19,8 @@ export type QuorumFacts = {
   readonly pods: Known<readonly PodView[]>;
   /** The operator's current report. It is needed only if the pods are those of a pair store. */
   readonly pairStore?: Known<PairStoreData> | undefined;
+  /** From the Lease of an operator that is alive. It takes the place of whichever of the above cannot be read. */
+  readonly report?: QuorumReport | undefined;
 };
 
 export type PowerOffFacts = NodeSnapshot & QuorumFacts;
@@ -128,7 +128,7 @@ const SEE_DOCTOR = "see what is wrong: kubectl twinrun doctor";
 
 /** The pods of one component of the quorum. */
 type Members = {
-  readonly all: readonly PodView[];
+  readonly all: readonly QuorumMember[];
   /** How many work on other servers. */
   readonly remainingCount: number;
   /** The server has one of them, or a replica of a running VM, which needs the quorum once the server is off. */
@@ -137,19 +137,17 @@ type Members = {
 
 /** Without any pods the quorum is external. Its evidence is that the engines reach it, which the check of each VM covers. */
 function listQuorumImpacts(facts: PowerOffFacts, guests: readonly GuestOnNode[]): readonly (Impact | undefined)[] {
-  const { node, pods } = facts;
-  if (pods.tag !== "known") {
-    return [describeUnread(pods, "Twinrun's pods")];
+  const members = readMembers(facts);
+  if (members.tag !== "known") {
+    return [describeUnread(members, "Twinrun's pods")];
   }
-  const { name } = node.metadata;
+  const { name } = facts.node.metadata;
   const others = facts.nodes.filter((each) => each.metadata.name !== name && isNodeReady(each));
-  const remains = (pod: PodView): boolean =>
-    others.some(({ metadata }) => metadata.name === pod.spec?.nodeName) &&
-    isTrue(pod.status?.conditions, "Ready") &&
-    !isTerminating(pod);
+  const remains = ({ node, isReady }: QuorumMember): boolean =>
+    isReady && others.some(({ metadata }) => metadata.name === node);
   const view = (component: string): Members => {
-    const all = pods.value.filter((pod) => componentOf(pod) === component);
-    const isNeeded = all.some(({ spec }) => spec?.nodeName === name) || guests.some(({ here }) => here !== "resting");
+    const all = members.value.filter((member) => member.component === component);
+    const isNeeded = all.some(({ node }) => node === name) || guests.some(({ here }) => here !== "resting");
     return { all, remainingCount: all.filter(remains).length, isAffected: all.length > 0 && isNeeded };
   };
   const [etcd, servers, pair] = [view("etcd"), view("quorum"), view("pair-store")];
@@ -161,6 +159,16 @@ function listQuorumImpacts(facts: PowerOffFacts, guests: readonly GuestOnNode[])
   ];
 }
 
+function readMembers({ pods, report }: QuorumFacts): Known<readonly QuorumMember[]> {
+  if (pods.tag === "known") {
+    return known(listQuorumMembers(pods.value));
+  }
+  return report === undefined ? pods : known(report.members);
+}
+
+const readPairStore = ({ pairStore = { tag: "absent" }, report }: QuorumFacts): Known<PairStoreData> =>
+  pairStore.tag === "known" || report?.pairStore === undefined ? pairStore : known(report.pairStore);
+
 function describeUnread(fact: Exclude<Known<unknown>, { tag: "known" }>, subject: string): Impact {
   if (fact.tag === "absent") {
     return { tag: "unknown", text: `${subject} cannot be found; ${SEE_DOCTOR}` };
@@ -170,11 +178,7 @@ function describeUnread(fact: Exclude<Known<unknown>, { tag: "known" }>, subject
     : { tag: "unknown", text: `${subject} cannot be read (${fact.why})` };
 }
 
-const hasStore = ({ all }: Members, kind: string): boolean =>
-  all.some(
-    ({ spec }) =>
-      spec?.containers?.some(({ args }) => args?.some((arg) => arg.startsWith(`--store=${kind}`)) === true) === true,
-  );
+const hasStore = ({ all }: Members, kind: string): boolean => all.some(({ store }) => store === kind);
 
 function findEtcdImpact({ all, remainingCount }: Members): Impact | undefined {
   const count = Math.max(ETCD_MEMBERS_COUNT, all.length);
@@ -195,7 +199,7 @@ function findServerImpact(servers: Members, etcd: Members): Impact | undefined {
 
 /** The report covers every kind of witness. It may lag, so the server that remains must also be seen to work. */
 function findPairStoreImpact(
-  { node, pairStore = { tag: "absent" } }: PowerOffFacts,
+  facts: PowerOffFacts,
   { remainingCount }: Members,
   guests: readonly GuestOnNode[],
 ): Impact | undefined {
@@ -203,6 +207,7 @@ function findPairStoreImpact(
     const text = `no server of the pair store is ready on another node, so VMs would be paused; ${SEE_DOCTOR}`;
     return { tag: "refused", text };
   }
+  const pairStore = readPairStore(facts);
   if (pairStore.tag !== "known") {
     return describeUnread(pairStore, "the report on the pair store");
   }
@@ -210,7 +215,7 @@ function findPairStoreImpact(
   if (reason !== "NotRedundant") {
     return reason === "Redundant" || reason === "AtRisk" ? undefined : { tag: "unknown", text: message };
   }
-  return findDegradedPairImpact(node.metadata.name, message, guests);
+  return findDegradedPairImpact(facts.node.metadata.name, message, guests);
 }
 
 function findDegradedPairImpact(name: string, message: string, guests: readonly GuestOnNode[]): Impact | undefined {

@@ -14,7 +14,10 @@ export async function readQuorumFacts(reader: Reader): Promise<QuorumFacts> {
   const scope = { namespace: reader.systemNamespace, labelSelector: "app.kubernetes.io/name=twinrun" };
   const pods = await tryLookup(listObjects<PodView>(reader, kinds.pod, scope));
   const hasPairStore = valueOr(pods, []).some((pod) => componentOf(pod) === "pair-store");
-  return { pods, pairStore: hasPairStore ? await readPairStoreState(reader) : undefined };
+  const pairStore = hasPairStore ? await readPairStoreState(reader) : undefined;
+  const isComplete = pods.tag === "known" && (pairStore ?? pods).tag === "known";
+  const operator = isComplete ? undefined : await readOperatorHealth(reader, reader.systemNamespace);
+  return { pods, pairStore, report: operator?.tag === "alive" ? operator.quorum : undefined };
 }
 
 export async function readPairStoreState(reader: Reader): Promise<Known<PairStoreData>> {

@@ -16,9 +16,11 @@ export function useQuorumFacts(): QuorumFacts {
   const pods = useFeed<PodView>("SystemPod");
   const reports = useFeed<{ readonly data?: PairStoreData }>("PairStore");
   const operator = useFeed<OperatorState>("OperatorHealth");
-  const isOperatorAlive = operator.phase === "live" && operator.objects[0]?.health.tag === "alive";
+  const health = operator.phase === "live" ? operator.objects[0]?.health : undefined;
+  const isOperatorAlive = health?.tag === "alive";
   return {
     pods: readFeed(pods, pods.objects),
     pairStore: readFeed(reports, readPairStoreReport(reports.objects[0] ?? {}, isOperatorAlive)),
+    report: isOperatorAlive ? health.quorum : undefined,
   };
 }

@@ -1,5 +1,6 @@
 {{- include "twinrun.prepareValues" . -}}
-# The CLI and the console read this Lease as the user, to find out whether a status is current. It holds a pod name and timestamps.
+# The CLI and the console read this Lease as the user, to find out whether a status is current. It holds a pod name, timestamps,
+# and the nodes and readiness of the quorum's members.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

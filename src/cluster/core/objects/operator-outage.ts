@@ -5,10 +5,11 @@
 import type { Condition } from "../../../api/conditions.ts";
 import { OPERATOR_LEASE } from "../../../api/custom-resource.ts";
 import type { DisasterRecoveryStatus } from "../../../api/recovery-schemas.ts";
+import type { QuorumReport } from "./quorum-report.ts";
 import type { ProtectedVmView } from "./vm-views.ts";
 
 export type OperatorHealth =
-  | { readonly tag: "alive" }
+  | { readonly tag: "alive"; readonly quorum?: QuorumReport }
   | { readonly tag: "expired"; readonly renewedAt: string }
   | { readonly tag: "unreadable"; readonly why: string };
 

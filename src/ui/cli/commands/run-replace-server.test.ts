@@ -273,6 +273,28 @@ describe("a power-off that would take the quorum", () => {
     });
   });
 
+  test("is known from the operator's Lease to a user who may read neither pods nor ConfigMaps", async () => {
+    api.forbidden.add("pods").add("configmaps");
+    const report = (holder: string, pairStore: object, isReady = true): void => {
+      const members = ["node-b", "node-e"].map((node) => ({ component: "pair-store", node, isReady }));
+      const annotations = { "twinrun.dev/quorum": JSON.stringify({ holder, members, pairStore }) };
+      const metadata = { namespace: "twinrun", name: "twinrun-operator", annotations };
+      const spec = { holderIdentity: "leader", renewTime: new Date().toISOString() };
+      api.put({ apiVersion: "coordination.k8s.io/v1", kind: "Lease", metadata, spec } as FakeObject);
+    };
+    const message = "The pair survives the loss of node-b, but not of node-e.";
+    report("leader", { reason: "NotRedundant", message });
+    expect(await twinrun("maintenance node-e begin --yes")).toEqual(failure("the pair store could not decide"));
+    const redundant = { reason: "Redundant", message: "" };
+    report("leader", redundant);
+    await twinrun("maintenance node-e begin --yes --no-wait");
+    expect(await readVerdict()).toMatchObject({ mayBeSwitchedOff: true });
+    report("leader", redundant, false);
+    expect(await readVerdict()).toMatchObject({ mayBeSwitchedOff: false });
+    report("former leader", redundant);
+    expect(await readVerdict()).toMatchObject({ mayBeSwitchedOff: false });
+  });
+
   test("cannot be ruled out by a user who may not list pods, whose evacuation still ends", async () => {
     api.forbidden.add("pods");
     const text = expect.stringContaining("no VM needs node-e, but it is unknown whether the quorum works without it");
