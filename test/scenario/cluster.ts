@@ -865,10 +865,13 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return this.doFetchesHang ? 0 : Number(status?.["restartCount"] ?? -1) + 1;
   }
 
-  #isFilling({ metadata: { namespace }, spec }: Stored): boolean {
+  /** No pod is scheduled while one of its claims is missing or is being filled. */
+  #awaitsVolume({ metadata: { namespace }, spec }: Stored): boolean {
     return readObjects(spec, "volumes").some((volume) => {
       const found = this.get("DataVolume", { namespace, name: readText(volume, "dataVolume", "name") ?? "" });
-      return readText(found?.status, "phase") === "ImportInProgress";
+      const name = readText(volume, "dataVolume", "name") ?? readText(volume, "persistentVolumeClaim", "claimName");
+      const isMissing = name !== undefined && this.get("PersistentVolumeClaim", { namespace, name }) === undefined;
+      return isMissing || readText(found?.status, "phase") === "ImportInProgress";
     });
   }
 
@@ -942,7 +945,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
 
   /** Undefined while no node has what it needs. */
   #schedule(vmi: Stored): string | undefined {
-    return this.#isFilling(vmi) ? undefined : this.#chooseNode(vmi);
+    return this.#awaitsVolume(vmi) ? undefined : this.#chooseNode(vmi);
   }
 
   #chooseNode(vmi: Stored): string | undefined {
