@@ -92,6 +92,7 @@ export const hardwareStatus = struct({
   disks: atomicList(
     struct({
       name: text(253).describe("The name of the disk."),
+      claimName: objectName().optional().describe("The claim that spec.hardware has attached as this disk."),
       bytes: counter().optional().describe("The size as last reported; absent for a disk that cannot grow."),
     }),
     { max: 256 },

@@ -204,21 +204,22 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager", "helm"], impo
         { name: "leaving", claimName: "leaving", state: "Absent" },
       ];
       const protectedVm = edit(protection, { spec: { hardware: { disks } } });
-      const names = ["system", "attached", "cd", "detached", "leaving", "other"];
+      const names = ["system", "attached", "cd", "detached", "leaving", "omitted", "other"];
       const claims = await Promise.all(names.map((name) => create(edit(claim, { metadata: { name } }))));
       await Promise.all([protectedVm, ...(machine === undefined ? [] : [machine])].map(create));
-      const hardware = { phase: "RestartRequired", cpus: 1, disks: [{ name: "system" }, { name: "leaving" }] };
+      const applied = ["leaving", "omitted"].map((name) => ({ name, claimName: name }));
+      const hardware = { phase: "RestartRequired", cpus: 1, disks: [{ name: "system" }, ...applied] };
       const patch = { body: { status: { hardware } }, type: "application/merge-patch+json" };
       expect((await plane.admin.send("PATCH", `${pathOfObject(refOf(protectedVm))}/status`, patch)).status).toBe(200);
 
-      const resize = { applied: { disks: [{ name: "leaving", claimName: "leaving" }] } };
+      const resize = { applied: { disks: applied } };
       const annotations = { [NOTES_ANNOTATION]: JSON.stringify({ first: "node-a", resize }) };
       const listed = listVmDisks({
         protectedVm,
         pair: { metadata: { name: "web", annotations } },
         findVirtualMachine: () => machine,
       }).map((disk) => disk.claim);
-      expect(listed.toSorted()).toEqual(["attached", "cd", "leaving", "logs", "system"]);
+      expect(listed.toSorted()).toEqual(["attached", "cd", "leaving", "logs", "omitted", "system"]);
       await Promise.all(claims.filter(({ metadata }) => listed.includes(metadata.name)).map(waitForDenial));
       expect(await Promise.all(claims.map(isDenied))).toEqual(names.map((name) => listed.includes(name)));
     },

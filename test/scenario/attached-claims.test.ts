@@ -202,6 +202,14 @@ describe.each(Object.entries(SOURCES))("a disk of a VM (%s)", (_, source) => {
     },
   );
 
+  test("stays in the status until the VM has run without it", async () => {
+    const site = await Site.start(source);
+    await site.play(`${ATTACH}; wait 40; spec web {"hardware":{"disks":[]}}; wait 10`);
+    expect(site.hardware.disks?.flatMap(({ claimName }) => claimName ?? [])).toEqual(["mine", "iso"]);
+    await site.play("twinrun restart web; wait 40");
+    expect(site.hardware.disks?.flatMap(({ claimName }) => claimName ?? [])).toEqual([]);
+  });
+
   test("can be a CD of both", async () => {
     expect(await attachToOther('{"cds":{"tools":"iso"},"restartAt":"NOW"}')).toMatchObject({ phase: "Applied" });
   });
@@ -244,4 +252,46 @@ test.each<[Json, string]>([
   await site.reach("Refused");
   await site.play("wait 10");
   expect([site.hardware.message, site.stopsCount]).toEqual([expect.stringContaining(message), 0]);
+});
+
+describe.each([
+  [
+    "a template",
+    "apply db select=zone=red claim",
+    (spec: Json) => `spec db ${JSON.stringify({ virtualMachineTemplate: spec })}`,
+  ],
+  [
+    "a VirtualMachine",
+    "vm db stopped lan; apply db ref=db select=zone=red",
+    (spec: Json) => `edit vm shop/db ${JSON.stringify(spec)}`,
+  ],
+])("a new VM from %s", (_, apply, edit) => {
+  async function create(site: Site, claimName: string): Promise<string> {
+    const volumes = [{ name: "system", persistentVolumeClaim: { claimName } }];
+    await site.play(`${apply}; ${edit({ spec: { template: { spec: { volumes } } } })}; wait 20`);
+    expect(site.cluster.listPairs()).toHaveLength(1);
+    return JSON.stringify(site.cluster.get("ProtectedVM", { namespace: "shop", name: "db" })?.status);
+  }
+
+  test("is refused while it names a disk of a protected VM", async () => {
+    const site = await Site.start(SOURCES.adopted);
+    expect(await create(site, "web-disk")).toContain("claim web-disk is a disk of VM web");
+    await site.play("delete web; wait 90");
+    expect(site.readCondition("Ready")).toMatchObject({ status: "True" });
+  });
+
+  test("is refused if it names the volume of another VM's replica", async () => {
+    const site = await Site.start(TEMPLATE);
+    const claim = String(site.readClaims("system")["node-a"]);
+    expect(await create(site, claim)).toContain(`claim ${claim} is a disk of VM web`);
+  });
+});
+
+test("of two new VMs that name one claim, only one starts", async () => {
+  const site = new Site();
+  const volumes = [{ name: "system", persistentVolumeClaim: { claimName: "web-disk" } }];
+  const edit = JSON.stringify({ virtualMachineTemplate: { spec: { template: { spec: { volumes } } } } });
+  await site.play(`node node-a zone=red; node node-b zone=red; ${TEMPLATE} claim`);
+  await site.play(`apply db select=zone=red claim; spec db ${edit}; wait 20`);
+  expect(site.cluster.listPairs()).toHaveLength(1);
 });

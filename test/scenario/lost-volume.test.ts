@@ -82,6 +82,16 @@ describe.each([
     expect([countClaims(scenario), countBoots(scenario)]).toEqual([2, 1]);
   });
 
+  test("needs no start once the agents of an earlier release are upgraded", async () => {
+    const scenario = new PresetScenario(false);
+    await scenario.play(`engines earlier; node node-a; node node-b; ${apply}; wait 20`);
+    scenario.edit("ProtectedVM", { runState: "Stopped" });
+    await scenario.play("wait 20; delete web; wait 20");
+    expect(countClaims(scenario)).toBe(2);
+    await scenario.play("engines current; wait 60");
+    expect([scenario.readCondition("Ready"), countClaims(scenario), countBoots(scenario)]).toEqual([undefined, 1, 1]);
+  });
+
   test("can skip a check whose pod does not start", async () => {
     const scenario = await stop();
     await scenario.play("fail-starts no image; delete web; wait 20");
@@ -97,5 +107,32 @@ describe.each([
     scenario.edit("ProtectedVM", { runState: "Running" });
     await scenario.play("wait 60");
     expect(countBoots(scenario)).toBe(2);
+  });
+});
+
+describe("ending the protection of a VM that has booted without its standby", () => {
+  async function bootAlone(engines: string): Promise<PresetScenario> {
+    const scenario = new PresetScenario(false);
+    await scenario.play(`engines ${engines}; node node-a; node node-b; apply web nodes=node-a,node-b claim; wait 20`);
+    scenario.edit("ProtectedVM", { runState: "Stopped" });
+    await scenario.play("wait 20");
+    [scenario.cluster.startFailure, scenario.cluster.startFailureNode] = ["no image", "node-b"];
+    scenario.edit("ProtectedVM", { runState: "Running" });
+    await scenario.play("wait 60; delete web; wait 40");
+    return scenario;
+  }
+  const listKinds = ({ cluster }: PresetScenario): readonly number[] =>
+    ["ProtectedVM", "PersistentVolumeClaim"].map((kind) => cluster.listKind(kind).length);
+
+  test("deletes a standby that reports older content", async () => {
+    expect(listKinds(await bootAlone("current"))).toEqual([0, 1]);
+  });
+
+  test("keeps a standby that reports no content until it is in sync", async () => {
+    const scenario = await bootAlone("earlier");
+    expect(listKinds(scenario)).toEqual([1, 2]);
+    scenario.cluster.startFailure = undefined;
+    await scenario.play("wait 90");
+    expect(listKinds(scenario)).toEqual([0, 1]);
   });
 });

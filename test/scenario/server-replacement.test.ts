@@ -329,13 +329,43 @@ test("the claim that a VM runs from is replaced, although an edit names another"
   expect(listStates()).toEqual(["Protected", "Protected"]);
 });
 
-test("the plan marks a claim that a VM names, but has left", async () => {
+test("a protection can end while the new standby has yet to start", async () => {
   await begin();
-  await run('node node-c; spec db {"placement":{"nodes":["node-b","node-c"]}}; wait 60');
-  bindClaims();
-  expect(readOffer("node-a").confirmation.explains.join("\n")).toMatch(
-    /^Claim shop\/db-disk .* is deleted. shop\/db names it, but has left it/m,
-  );
+  [scenario.cluster.startFailure, scenario.cluster.startFailureNode] = ["no image", "node-b"];
+  await replace("node-b");
+  await run("delete db; wait 60");
+  expect(listVms().map(({ metadata }) => metadata.name)).toEqual(["web"]);
+});
+
+describe("a claim that a VM names, but has left, is not deleted", () => {
+  const place = (nodes: string): string =>
+    `spec db {"placement":{"nodes":${JSON.stringify(nodes.split(","))}}}; wait 60`;
+  const RETURN = place("node-b,node-a");
+
+  test.each([
+    ["while it runs elsewhere", "wait 0", "Protected"],
+    ["while it is stopped elsewhere", "twinrun stop db; wait 20", "Stopped"],
+    ["after its return", RETURN, "Protected"],
+    ["after its return and a stop", `${RETURN}; twinrun stop db; wait 20`, "Stopped"],
+  ])("%s", async (_, commands, state) => {
+    await begin();
+    const { uid } =
+      scenario.cluster.get("PersistentVolumeClaim", { namespace: "shop", name: "db-disk" })?.metadata ?? {};
+    await run(`node node-c; ${place("node-b,node-c")}; ${commands}`);
+    bindClaims();
+    const plan = await replace("node-a");
+    expect(listClaimUids()).toContain(uid);
+    expect(plan).toMatch(/^Claim shop\/db-disk .* It is not deleted/m);
+    expect(listStates()).toEqual([state, "Protected"]);
+  });
+});
+
+test("a claim that only has the name of a DataVolume in a template is not deleted", async () => {
+  await begin();
+  const [template] = readObjects(listVms()[1], "spec", "virtualMachineTemplate", "spec", "dataVolumeTemplates");
+  const uid = addClaim(String(readObject(template, "metadata")["name"]), "node-a");
+  await replace("node-a");
+  expect(listClaimUids()).toContain(uid);
 });
 
 test("the request to power off names what Twinrun cannot check", async () => {

@@ -5527,6 +5527,12 @@ spec:
                             minLength: 1
                             maxLength: 253
                             description: The name of the disk.
+                          claimName:
+                            description: The claim that spec.hardware has attached as this disk.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                           bytes:
                             description: The size as last reported; absent for a disk that cannot grow.
                             type: integer
@@ -7693,7 +7699,8 @@ rules:
     verbs: [get]
 ---
 # Source: twinrun/templates/operator/lease-reader.yaml
-# The CLI and the console read this Lease as the user, to find out whether a status is current. It holds a pod name and timestamps.
+# The CLI and the console read this Lease as the user, to find out whether a status is current. It holds a pod name, timestamps,
+# and the nodes and readiness of the quorum's members.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

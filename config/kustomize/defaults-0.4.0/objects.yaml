@@ -66,8 +66,9 @@ spec:
       expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
     - name: isAttached
       expression: variables.vm.spec.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') ==
-        variables.target.name && (each.?state.orValue('') != 'Absent' ||
-        variables.vm.?status.?hardware.?disks.orValue([]).exists(disk, disk.name == each.name)))
+        variables.target.name && each.?state.orValue('') != 'Absent') ||
+        variables.vm.?status.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') ==
+        variables.target.name)
     - name: risksData
       expression: request.resource.resource == 'namespaces' || !has(variables.target.ownerReferences) &&
         !variables.target.?labels[?'twinrun.dev/guest'].hasValue() &&
@@ -151,8 +152,9 @@ spec:
       expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
     - name: isAttached
       expression: variables.vm.spec.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') ==
-        variables.target.name && (each.?state.orValue('') != 'Absent' ||
-        variables.vm.?status.?hardware.?disks.orValue([]).exists(disk, disk.name == each.name)))
+        variables.target.name && each.?state.orValue('') != 'Absent') ||
+        variables.vm.?status.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') ==
+        variables.target.name)
     - name: risksData
       expression: request.resource.resource == 'namespaces' || !has(variables.target.ownerReferences) &&
         !variables.target.?labels[?'twinrun.dev/guest'].hasValue() &&

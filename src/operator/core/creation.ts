@@ -23,6 +23,7 @@ import {
 } from "../../cluster/core/pair/pair-spec.ts";
 import { listOwnQuorums, listQuorumsOf } from "../../cluster/core/pair/pair-quorum.ts";
 import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
+import { findCreationConflict } from "../../cluster/core/guest/claim-users.ts";
 import { listFaults } from "../../cluster/core/guest/pair-view.ts";
 import { planLeftoverCleanup } from "../../cluster/core/sides/rebound-volume.ts";
 import { decidePlacement, type PlacementInput } from "../../cluster/core/pair/placement.ts";
@@ -39,6 +40,10 @@ export type PartialPlan = {
 
 export function planCreation(context: GuestContext): PartialPlan {
   const { observed, source, identity } = context;
+  const conflict = findCreationConflict(observed);
+  if (conflict !== undefined) {
+    return planUnprotectable(context, { reason: "StorageUnusable", message: conflict });
+  }
   const unmanagedVmi = findUnmanagedVmi(observed, source, identity.guest);
   if (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && !mayRestart(observed)) {
     const restartNeeded = findPreviousRestartNeeded(observed, unmanagedVmi);

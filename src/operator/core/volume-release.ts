@@ -130,7 +130,9 @@ function advance(observed: Observed, view: PairView | undefined, retired: readon
     const message = "none of the volumes is retired any more";
     return { release: { ...release, phase: "Succeeded", message }, actions: [] };
   }
-  const blocker = view === undefined ? "the VM's GuestPair" : findReleaseBlocker(observed, view);
+  const blocker = remaining
+    .map(({ reason }) => (view === undefined ? "the VM's GuestPair" : findReleaseBlocker(observed, view, reason)))
+    .find((each) => each !== undefined);
   const actions = remaining
     .flatMap(({ namespace, claim }) => findStoredVolume(observed, { namespace, name: claim }) ?? [])
     .filter(({ isManaged }) => isManaged && blocker === undefined)

@@ -10,7 +10,6 @@ import { decideMaintenanceStart } from "./node-maintenance.ts";
 import { evaluatePowerOff, type PowerOffFacts } from "./power-off.ts";
 import {
   findReplacementBlocker,
-  hasReplicaThere,
   isInDisputeThere,
   listUncheckedVms,
   listUnreleased,
@@ -100,15 +99,10 @@ function explainServer(facts: ServerFacts, server: OldServer): readonly string[]
   ];
 }
 
-/** Nothing records the claim that a VM has left, so an edit may have put another one in its place. */
-function explainDoubt(facts: ServerFacts, { vm, use, retired }: ServerVolume): string {
-  if (retired !== undefined) {
-    return needsDecision(retired) ? ` It is retired (${retired.reason}), and may have data that the VM LACKS.` : "";
-  }
-  return use === "userClaim" && vm !== undefined && !hasReplicaThere(facts, vm)
-    ? ` ${formatObjectName(vm)} names it, but has left it: data that was put there since has NO copy.`
+const explainDoubt = ({ retired }: ServerVolume): string =>
+  retired !== undefined && needsDecision(retired)
+    ? ` It is retired (${retired.reason}), and may have data that the VM LACKS.`
     : "";
-}
 
 function explainVolumes(facts: ServerFacts, { node, removable, foreign }: OldServer): readonly string[] {
   const nameOf = ({ claim, volume }: ServerVolume): string =>
@@ -116,8 +110,7 @@ function explainVolumes(facts: ServerFacts, { node, removable, foreign }: OldSer
       ? `Volume ${volume.metadata.name}`
       : `Claim ${formatObjectName(claim)} (volume ${volume.metadata.name})`;
   const explainRemoval = (each: ServerVolume): string =>
-    `${nameOf(each)} is deleted${needsSuccessor(facts, each) ? ", and created again empty" : ""}.` +
-    explainDoubt(facts, each);
+    `${nameOf(each)} is deleted${needsSuccessor(facts, each) ? ", and created again empty" : ""}.` + explainDoubt(each);
   return [
     ...removable.map(explainRemoval),
     ...foreign.map(

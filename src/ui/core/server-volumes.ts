@@ -3,7 +3,7 @@ import type { RetiredVolume } from "../../api/retired-volumes.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { hasSideSuffix, parseSideSuffix } from "../../api/guest-names.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
-import { listVmDisks, type VmDisk } from "../../cluster/core/guest/vm-disks.ts";
+import { hasLeftClaim, listVmDisks, namesRealClaim, type VmDisk } from "../../cluster/core/guest/vm-disks.ts";
 import { type ClusterObject, isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { type DeletionPermit, formatDeletionProof } from "../../cluster/core/objects/deletion-rule.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
@@ -41,7 +41,7 @@ export type ServerVolume = {
   readonly claim: ClusterObject | undefined;
   readonly vm?: ProtectedVmView;
   readonly retired?: RetiredVolume | undefined;
-  /** Set if the VM's spec names the claim. */
+  /** Set if the VM's spec names the claim, and a replica uses it or is about to. */
   readonly disk?: VmDisk | undefined;
   /** `userClaim`: a disk that neither Twinrun nor KubeVirt creates. `foreign`: no replica replaces its data, so it stays. */
   readonly use: "generated" | "userClaim" | "released" | "foreign";
@@ -123,8 +123,11 @@ function classifyClaim(facts: VolumeFacts, claim: ClusterObject): Omit<ServerVol
   const uses = facts.vms.flatMap((vm) => {
     const retired = listRetired(vm).find((each) => each.uid === uid);
     const disks = namespace === vm.metadata.namespace ? listDisksOf(facts, vm) : [];
-    const disk = disks.find((each) => each.claim === name);
-    const use = isReplicaClaim(facts, vm, claim) ? "generated" : (findDiskUse(disk) ?? (retired && "generated"));
+    const named = disks.find((each) => each.claim === name && namesRealClaim(vm, each));
+    const disk = named && hasLeftClaim(findPairOf(facts, vm), named) ? undefined : named;
+    // A claim that the VM has left is known to have only its former data while it is retired.
+    const diskUse = retired === undefined ? findDiskUse(disk) : (findDiskUse(named) ?? "generated");
+    const use = isReplicaClaim(facts, vm, claim) ? "generated" : diskUse;
     return use === undefined ? [] : [{ vm, retired, disk, use } as const];
   });
   // A claim that one VM has retired may be a disk of another.

@@ -161,4 +161,20 @@ export const KNOWN_CASES = {
       "twinrun stop db; wait 15; replace S; replace-members; wait 9; replace P; wait 1",
     ],
   },
+  "a server is replaced while the standby's VMI waits for it": {
+    setup: { source: "template", hasLocalVolumes: true },
+    steps: [
+      'spec db {"storage":{"first":{"storageClassName":"sata"}}}; wait 0',
+      "move S; wait 14",
+      "attach now; wait 4; replace P; wait 80",
+    ],
+  },
+  "a former standby is released during a resize, and the VM is stopped before it has run": {
+    setup: { source: "adopted", nodesCount: 3, hasLocalVolumes: true },
+    steps: ["quota; wait 6", "attach now; wait 4; replace S; wait 14", "release; wait 14", "twinrun stop db; wait 15"],
+  },
+  "a server is replaced after the VM has moved away from an attached claim there": {
+    setup: { source: "template", nodesCount: 3, hasLocalVolumes: true },
+    steps: ["attach now; wait 30", "maintain node-a; wait 40; resume node-a", "replace node-a"],
+  },
 } satisfies Readonly<Record<string, TestCase>>;

@@ -80,7 +80,7 @@ async function installServer(world: World, name: string): Promise<void> {
   await world.play("wait 10");
   const attached = readObjects(world.vm, "spec", "hardware", "disks").map((disk) => readText(disk, "claimName"));
   for (const { kind, metadata } of cluster.servers.listClaimsOn(name)) {
-    if (attached.includes(metadata.name)) {
+    if (attached.includes(metadata.name) && !hasMovedFrom(world, metadata.uid)) {
       oracle.report(
         "disk left behind",
         `${metadata.name} is a disk of the VM, and still has its volume on the old ${name}`,
@@ -94,6 +94,13 @@ async function installServer(world: World, name: string): Promise<void> {
   agents.reinstall(name);
   cluster.servers.lostMembers.add(name);
   await scenario.run(`power ${name} on\nnode ${name} pool=x`);
+}
+
+/** True if the VM has the attached disk on other volumes by now, so that it does not need this claim. */
+function hasMovedFrom({ pair, scenario: { agents } }: World, uid: string | undefined): boolean {
+  const { guest = "", sides = [] } = pair?.spec ?? {};
+  const volumes = sides.flatMap(({ node }) => agents.replicaOf(guest, node).volumes);
+  return volumes.some(({ disk }) => disk === ARCHIVE) && volumes.every((volume) => volume.uid !== uid);
 }
 
 /** Attaches a claim with data, which is first created on the node of the first replica. */

@@ -1976,6 +1976,12 @@ spec:
                             minLength: 1
                             maxLength: 253
                             description: The name of the disk.
+                          claimName:
+                            description: The claim that spec.hardware has attached as this disk.
+                            type: string
+                            minLength: 1
+                            maxLength: 253
+                            pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                           bytes:
                             description: The size as last reported; absent for a disk that cannot grow.
                             type: integer

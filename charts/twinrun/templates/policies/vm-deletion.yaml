@@ -80,12 +80,13 @@ spec:
     {{- if $params }}
     - name: spec
       expression: variables.vm.spec.?virtualMachineTemplate.?spec.orValue(variables.vm.spec)
-    # A claim that is being detached counts for as long as the VM has its disk.
+    # The status has the claims that the VM still has, whatever an edit has put into the spec. Other policies deny such edits of a
+    # template or a VirtualMachine.
     - name: isAttached
       expression: >-
-        variables.vm.spec.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') == variables.target.name
-        && (each.?state.orValue('') != 'Absent'
-        || variables.vm.?status.?hardware.?disks.orValue([]).exists(disk, disk.name == each.name)))
+        variables.vm.spec.?hardware.?disks.orValue([]).exists(each,
+        each.?claimName.orValue('') == variables.target.name && each.?state.orValue('') != 'Absent')
+        || variables.vm.?status.?hardware.?disks.orValue([]).exists(each, each.?claimName.orValue('') == variables.target.name)
     # No tool prunes a volume that Twinrun, KubeVirt or CDI has created, and users delete those to replace a lost one.
     - name: risksData
       expression: >-

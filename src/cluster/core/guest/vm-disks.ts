@@ -7,7 +7,7 @@ import { parsePin } from "../../../api/pinned-machine.ts";
 import { virtualMachineNameOf } from "../../../api/recover-from.ts";
 import { type Json, readText } from "../../../lib/json-merge.ts";
 import type { ClusterObject } from "../objects/cluster-objects.ts";
-import { parseNotes } from "../objects/guest-notes.ts";
+import { parseNotes, readHeldClaims } from "../objects/guest-notes.ts";
 import type { PairLike } from "../objects/pair-summary.ts";
 import { readItemName } from "../objects/vm-hardware.ts";
 import type { ProtectedVmView } from "../objects/vm-views.ts";
@@ -48,6 +48,19 @@ export function listVmDisks({ protectedVm, pair, findVirtualMachine }: VmObjects
     ...(running ?? []).map((disk) => ({ ...disk, isNew: false })),
   ];
   return disks.filter((disk) => disk === disks.find(isSameDisk(disk)));
+}
+
+/** Only KubeVirt creates claims under the names in `dataVolumeTemplates`. The replicas of a template have names of their own. */
+export const namesRealClaim = (protectedVm: VmObjects["protectedVm"], { isGenerated }: VmDisk): boolean =>
+  !isGenerated || protectedVm.spec?.virtualMachineTemplate === undefined;
+
+/** True if the replica that used this claim has moved. The spec still names it, but nothing shows what it contains by now. */
+export function hasLeftClaim(pair: PairLike | undefined, { name, claim, isNew }: VmDisk): boolean {
+  const [notes, sides] = [pair && parseNotes(pair), pair?.spec?.sides ?? []];
+  const isUsed = sides.some(
+    ({ node, vmi }) => node === notes?.origin || readHeldClaims(notes, vmi.name)?.get(name) === claim,
+  );
+  return notes !== undefined && !isNew && !isUsed;
 }
 
 type SpecDisk = Omit<VmDisk, "isNew">;

@@ -23,7 +23,6 @@ test.each<[string, DeletionEvidence, string]>([
   ],
   ["that was being refilled", { named: { ...named, writtenUid: "former" }, survivor: running }, "SurvivorInUse"],
   ["whose survivor was inspected", { named, survivor: inspected }, "SurvivorInspected"],
-  ["that the VM has left", { named: { ...named, writtenUid: undefined }, survivor: inspected }, "SurvivorInspected"],
 ])("a volume %s may be deleted", (_, evidence, proof) => {
   expect(decideDeletion(evidence)).toEqual({ tag: "permitted", proof });
 });
@@ -40,6 +39,11 @@ test.each<[string, DeletionEvidence, string]>([
   ],
   ["that an edit has just named", { named: { ...named, isNew: true }, survivor: running }, "DiskNotCopied"],
   ["without any record of claims", { named, survivor: { ...inspected, writtenUids: undefined } }, "DiskNotCopied"],
+  [
+    "whose identity is not recorded",
+    { named: { ...named, uid: undefined, writtenUid: undefined }, survivor: inspected },
+    "DiskNotCopied",
+  ],
   ["that was exchanged after the stop", { named: { ...named, uid: "new" }, survivor: inspected }, "DiskNotCopied"],
   ["whose running survivor loses a claim", { survivor: { ...running, intactUids: ["s"] } }, "OtherClaims"],
   ["whose survivor has new claims", { survivor: { ...inspected, intactUids: ["x", "y"] } }, "OtherClaims"],

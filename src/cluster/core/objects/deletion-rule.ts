@@ -75,11 +75,9 @@ export function decideDeletion({ named, isUnused, isGivenUp, survivor }: Deletio
 }
 
 /** A claim can be attached or exchanged at any time. It has a copy only once the VM has run with it. */
-function isCopied(
-  { disk, uid, writtenUid = uid, isNew }: NamedClaim,
-  { disks, isInUse, writtenUids }: Survivor,
-): boolean {
-  return !isNew && disks.includes(disk) && (isInUse || (writtenUids?.[disk] !== undefined && writtenUid === uid));
+function isCopied({ disk, uid, writtenUid, isNew }: NamedClaim, { disks, isInUse, writtenUids }: Survivor): boolean {
+  const isRecorded = writtenUids?.[disk] !== undefined && writtenUid !== undefined && writtenUid === uid;
+  return !isNew && disks.includes(disk) && (isInUse || isRecorded);
 }
 
 function decideBySurvivor({ isInUse, disks, writtenUids, intactUids, inspection }: Survivor): DeletionVerdict {

@@ -9,8 +9,7 @@ import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Action, Observed } from "../guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, isPoweredOff } from "../guest/power-view.ts";
 import { readAppliedOverrides } from "../guest/resized-spec.ts";
-import { listSpecDisks, listVmDisks } from "../guest/vm-disks.ts";
-import type { ProtectedVmView } from "../objects/vm-views.ts";
+import { findAttachConflict } from "../guest/claim-users.ts";
 import { readDisplacedOrigin } from "../objects/guest-notes.ts";
 import { type Claim, isTerminating } from "../objects/cluster-objects.ts";
 import { readHardware } from "../objects/vm-hardware.ts";
@@ -57,7 +56,7 @@ export function planAttachedClaims(context: GuestContext, view: PairView, next: 
     }
     const problem =
       findUnfitClaim(observed, claim, next) ??
-      findOtherUser(observed, attached) ??
+      findAttachConflict(observed, { claim: attached.claim, isWritable: !attached.isCdrom }) ??
       findUnfitHolder(observed, view, holder, claim) ??
       findTakenName(observed, view, side, { ...attached, uid: claim.metadata.uid });
     const action = planDiskVolume(observed, { source: next, identity, side, peer: holder }, attached.disk);
@@ -77,25 +76,6 @@ function findUnfitClaim(observed: Observed, claim: Claim, next: GuestSource): st
     return `claim ${name} is the volume of a replica, which Twinrun may delete; export it, and import it into a new claim`;
   }
   return findUnfilledClaim(observed, claim);
-}
-
-/** Several VMs may read a claim, but a VM that writes to one needs it alone. */
-function findOtherUser(observed: Observed, { claim, isCdrom }: AttachedClaim): string | undefined {
-  const { protectedVms, machines } = observed.listNamespaceVms();
-  const { findVirtualMachine, protectedVm: own, virtualMachine } = observed;
-  const others = [
-    ...protectedVms
-      .filter(({ protectedVm }) => protectedVm.metadata.uid !== own.metadata.uid)
-      .map(({ protectedVm, pair }) => ({
-        name: protectedVm.metadata.name,
-        disks: listVmDisks({ protectedVm: protectedVm as ProtectedVmView, pair, findVirtualMachine }),
-      })),
-    ...machines
-      .filter(({ metadata }) => metadata.name !== virtualMachine?.metadata.name)
-      .map(({ metadata, spec }) => ({ name: metadata.name, disks: listSpecDisks(spec) })),
-  ];
-  const user = others.find(({ disks }) => disks.some((disk) => disk.claim === claim && (disk.isWritable || !isCdrom)));
-  return user && `claim ${claim} is a disk of VM ${user.name}; detach it there first, or attach a copy`;
 }
 
 function findUnfilledClaim(observed: Observed, claim: Claim): string | undefined {

@@ -2,6 +2,7 @@
 import type { HardwareStatus } from "../../../api/hardware-spec.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { listAttachedClaims } from "../guest/claim-overrides.ts";
 import { listWritableVolumes } from "../guest/guest-source.ts";
 import type { PairView } from "../guest/pair-view.ts";
 import { type Action, patchesVm, type PlannedEvent } from "../guest/plan-types.ts";
@@ -149,10 +150,12 @@ function describeHardware(context: GuestContext, view: PairView): Omit<HardwareS
     source.expansion && readText(buildResizedSpec(observed, view.notes.resize?.applied), "instancetype", "name");
   const bytesOf = (name: string): number | undefined =>
     growable.includes(name) ? readDiskBytes(context, view, name) : undefined;
+  const attached = listAttachedClaims(view.notes.resize?.applied);
+  const claimOf = (name: string): string | undefined => attached.find(({ disk }) => disk === name)?.claim;
   return {
     cpus,
     ...omitUndefined({ memory: memory === "" ? undefined : memory, instancetype }),
-    disks: disks.map(({ name }) => ({ name, ...omitUndefined({ bytes: bytesOf(name) }) })),
+    disks: disks.map(({ name }) => ({ name, ...omitUndefined({ claimName: claimOf(name), bytes: bytesOf(name) }) })),
     interfaces: [...nics],
   };
 }

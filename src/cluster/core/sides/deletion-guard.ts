@@ -97,7 +97,8 @@ export function findUnprovenPeer(observed: Observed, view: PairView): string | u
   const { node } = peerOf(view, owner);
   return (
     `the replica on ${node} may have newer data than the disks on ${owner.node}, which are retained: waiting for the agents on ` +
-    `both nodes to report; or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard that replica`
+    `both nodes to report, or for that replica to be in sync; or annotate the ProtectedVM with ` +
+    `${DISCARD_DISKS_ANNOTATION}=true to discard that replica`
   );
 }
 

@@ -77,12 +77,20 @@ export const planVolumeDeletion = (
   reason?: string,
 ): readonly Action[] => objects.flatMap((object) => deleteVolume(object, evidence, reason));
 
-/** Names an operation that may be about to take a retired volume back into use. */
-export function findReleaseBlocker({ protectedVm }: Observed, { notes }: PairView): string | undefined {
+/**
+ * Names an operation that may be about to take a retired volume back into use. A resize that is rolled back takes only detached
+ * disks back, which may have no record.
+ */
+export function findReleaseBlocker(
+  { protectedVm }: Observed,
+  { notes }: PairView,
+  reason: RetiredVolume["reason"],
+): string | undefined {
   if (protectedVm.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined) {
     return "the end of the override";
   }
-  return notes.resize?.step === undefined ? undefined : "the VM to run with its new hardware";
+  const mayReturn = notes.resize?.step !== undefined && ["Detached", "Unknown"].includes(reason);
+  return mayReturn ? "the VM to run with its new hardware; start it if it is stopped" : undefined;
 }
 
 /** Three names of the greatest length fit into the message of a status. */

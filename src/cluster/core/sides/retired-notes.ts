@@ -8,7 +8,6 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findRunningSide } from "../guest/power-view.ts";
-import { isDisputedPair } from "../guest/replica-conflict.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { isRequestedDisk, listDetachedVolumes } from "./detached-volumes.ts";
 import { findReleaseBlocker } from "./retired-list.ts";
@@ -23,7 +22,7 @@ import {
   parseDiskName,
   type StoredVolume,
 } from "./stored-volumes.ts";
-import { continuesPeer, isNewerThanRun, isStillContinued, readContinuation } from "./volume-disposal.ts";
+import { continuesPeer, isEmptyOrNew, isNewerThanRun, isStillContinued, readContinuation } from "./volume-disposal.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
 import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
 
@@ -39,7 +38,9 @@ export function planRetiredNote(
   const { observed } = context;
   const known = (view.notes.retired ?? []).flatMap((note) => updateNote(observed, view, noteSerial(view, note)) ?? []);
   const detached = listDetachedVolumes(context, view)
-    .filter(({ volume }) => !known.some((note) => isNoteOf(note, volume)) && !isGivenBack(observed, view, volume))
+    .filter(
+      ({ volume }) => !known.some((note) => isNoteOf(note, volume)) && !isGivenBack(observed, view, volume, "Detached"),
+    )
     .map(({ side, isNewest, ...each }) =>
       encodeNote(observed, side, each, {
         reason: "Detached",
@@ -96,12 +97,6 @@ function readContent({ report }: PairSide): RetiredNote["content"] {
   return content && { state: content.state, ...omitUndefined({ time: content.time }) };
 }
 
-/** In a dispute, what this run has copied to a volume may since have been damaged on the primary. */
-const isEmptyOrNew = (view: PairView, volume: StoredVolume): boolean =>
-  volume.claim === undefined ||
-  volume.claim.status?.phase === "Pending" ||
-  (isNewerThanRun(view, volume) && !isDisputedPair(view.pair));
-
 function listAttachedVolumes(context: GuestContext, side: PairSide): readonly DiskVolume[] {
   const { observed, source, identity } = context;
   return [
@@ -116,7 +111,7 @@ function listAttachedVolumes(context: GuestContext, side: PairSide): readonly Di
 /** Returns undefined if the volume is no longer retired. */
 function updateNote(observed: Observed, view: PairView, note: RetiredNote): RetiredNote | undefined {
   const volume = findNotedVolume(observed, note);
-  if (volume === undefined || isGivenBack(observed, view, volume)) {
+  if (volume === undefined || isGivenBack(observed, view, volume, note.reason)) {
     return undefined;
   }
   if (note.reason === "Detached") {
@@ -135,10 +130,15 @@ function updateNote(observed: Observed, view: PairView, note: RetiredNote): Reti
 }
 
 /** The release of a user's own claim deletes nothing but its note. */
-function isGivenBack(observed: Observed, view: PairView, { uid, isManaged }: StoredVolume): boolean {
+function isGivenBack(
+  observed: Observed,
+  view: PairView,
+  { uid, isManaged }: StoredVolume,
+  reason: RetiredNote["reason"],
+): boolean {
   const release = observed.previous?.volumeRelease;
   const isReleased = release?.phase === "Deleting" && release.uids.includes(uid);
-  return !isManaged && isReleased && findReleaseBlocker(observed, view) === undefined;
+  return !isManaged && isReleased && findReleaseBlocker(observed, view, reason) === undefined;
 }
 
 /** The note stays until the VM has run with the disk, because the resize may be rolled back before that. */

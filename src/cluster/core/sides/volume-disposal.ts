@@ -18,10 +18,17 @@ import { findGenerationConflict, isDisputedPair } from "../guest/replica-conflic
 import { explainStaleReport } from "../guest/stale-report.ts";
 import type { ClusterObject } from "../objects/cluster-objects.ts";
 import { decideDeletion, type DeletionEvidence } from "../objects/deletion-rule.ts";
+import { hasUserClaims } from "../pair/claim-holder.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOutdatedRecord } from "./last-copy.ts";
 import { isForced, readSurvivorClaims } from "./owner-volumes.ts";
-import { chooseSuccessorSuffix, findRetiredNote, isNamedForSide, type StoredVolume } from "./stored-volumes.ts";
+import {
+  chooseSuccessorSuffix,
+  findRetiredNote,
+  isNamedForSide,
+  listManagedVolumes,
+  type StoredVolume,
+} from "./stored-volumes.ts";
 import { isReplicaVolume } from "./volumes.ts";
 
 type Continuation = NonNullable<RetiredNote["continuedBy"]>;
@@ -64,7 +71,7 @@ export function continuesPeer(observed: Observed, view: PairView): boolean {
   if (view.isInSync || (hasTakenOver(primary) && !isForced(view, primary))) {
     return true;
   }
-  return hasSeenBoot(view, primary) && reportsNoConflict(view, primary) && !isReverted(view, primary);
+  return hasSeenBoot(view, primary) && reportsNoConflict(observed, view, primary) && !isReverted(view, primary);
 }
 
 const findDoubt = (observed: Observed, view: PairView): unknown =>
@@ -88,9 +95,10 @@ function hasSeenBoot(view: PairView, primary: PairSide): boolean {
   );
 }
 
-/** Agents of earlier releases report no content. Their engines accept any override as consent to be overwritten. */
-function reportsNoConflict(view: PairView, primary: PairSide): boolean {
-  const { content, isRetired } = peerOf(view, primary).report ?? {};
+/** Without both generations, the peer has to be empty. Earlier agents report no content, whatever the volumes have. */
+function reportsNoConflict(observed: Observed, view: PairView, primary: PairSide): boolean {
+  const peer = peerOf(view, primary);
+  const { content, isRetired } = peer.report ?? {};
   const { content: primaryContent, override } = primary.report ?? {};
   if (isRetired === true) {
     return false;
@@ -98,8 +106,21 @@ function reportsNoConflict(view: PairView, primary: PairSide): boolean {
   if (content?.generation !== undefined && primaryContent?.generation !== undefined) {
     return findPeerConflict(content.generation, primaryContent.generation, override) === undefined;
   }
-  return isAllEmpty(content) || !isForced(view, primary);
+  return isAllEmpty(content) || (hasOnlyNewVolumes(observed, view, peer) && !isForced(view, primary));
 }
+
+/** A new replica reports no content before it has a QEMU. */
+const hasOnlyNewVolumes = (observed: Observed, view: PairView, side: PairSide): boolean =>
+  !hasUserClaims(side) &&
+  listManagedVolumes(observed)
+    .filter((volume) => isNamedForSide(volume, side))
+    .every((volume) => isEmptyOrNew(view, volume));
+
+/** In a dispute, what this run has copied to a volume may since have been damaged on the primary. */
+export const isEmptyOrNew = (view: PairView, volume: StoredVolume): boolean =>
+  volume.claim === undefined ||
+  volume.claim.status?.phase === "Pending" ||
+  (isNewerThanRun(view, volume) && !isDisputedPair(view.pair));
 
 /** A replica is Empty as soon as one of its volumes is. */
 const isAllEmpty = (content: ReplicaContent | undefined): boolean =>
