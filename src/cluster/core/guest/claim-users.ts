@@ -42,7 +42,9 @@ export function findAttachConflict(observed: Observed, use: ClaimUse): string | 
     .machines.filter(({ metadata }) => metadata.name !== observed.virtualMachine?.metadata.name)
     .find(({ spec }) => listSpecDisks(spec).some(conflictsWith(use)));
   const user = findProtectedUser(observed, listOtherVms(observed), use) ?? machine?.metadata.name;
-  return user && `claim ${use.claim} is a disk of VM ${user}; detach it there first, or attach a copy`;
+  return user === undefined
+    ? undefined
+    : `claim ${use.claim} is a disk of VM ${user}; detach it there first, or attach a copy`;
 }
 
 /**
