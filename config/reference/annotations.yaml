@@ -320,6 +320,9 @@ Managed annotations:
     quorum-record:
       - JSON
       - On a Lease. A VM's quorum record, with `quorum.store=lease`.
+    quorum:
+      - JSON
+      - On the operator's Lease. The nodes and readiness of the quorum's members, for `maintenance`.
     user:
       - USER
       - On a Lease. The user who has a VM's VNC or serial console open.
