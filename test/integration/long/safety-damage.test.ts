@@ -102,11 +102,23 @@ test.each([
       await waitUntilOn(hosts, primary);
       expect(hasWrites(hosts, good)).toBe(true);
 
-      // The standby can get this write only together with the damage, so it gets nothing.
-      await reboot(hosts, good, () => request(hosts, primary, `write -P 7 ${DAMAGED_AT - 4096} 4k`));
+      // This write is in the same 64 KiB as the damage.
+      const besideAt = DAMAGED_AT - 4096;
+      const goodData = readDisk(hosts, good).fill(9, besideAt, DAMAGED_AT);
+      await reboot(hosts, good, () => request(hosts, primary, `write -P 9 ${besideAt} 4k`));
+      await waitUntilOn(hosts, primary);
+      await expectDispute(hosts, primary);
+      expect(readDisk(hosts, good).equals(goodData)).toBe(true);
+
+      // After the loss of a mirror, QEMU's bitmap shows only the granule of a write. So the standby gets nothing.
+      await request(hosts, primary, `write -P 9 ${besideAt} 4k`);
+      expect(await runHmp(hosts, primary, "block_job_cancel -f twinrun-mirror-1")).toBe("");
       await cluster.waitForProblem(primary, guest.name, { type: "InSync", names: ["would overwrite"] }, waitTimeoutMs);
       const { sides } = await cluster.readGuest(guest.name);
-      expect([hasWrites(hosts, good), sides[good]?.report?.content?.state]).toEqual([true, "Consistent"]);
+      expect([readDisk(hosts, good).equals(goodData), sides[good]?.report?.content?.state]).toEqual([
+        true,
+        "Consistent",
+      ]);
       await keepPrimary(hosts, primary);
     }),
   TIMEOUT_MS,

@@ -1,5 +1,5 @@
 /** Two guards that exchange their messages, with real change records. */
-import { expect, test } from "@jest/globals";
+import { expect, jest, test } from "@jest/globals";
 import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { present } from "../../../lib/assert.ts";
 import { silentLog } from "../../../platform/telemetry/log.ts";
@@ -33,11 +33,12 @@ function createReplica(revision = PROTOCOL_REVISION) {
     positions: [{ ...position, isWriter: false }],
     disks: IDS.map((id) => ({ id, changed: own, doubt: "BlockDevice", missingWrites })),
   });
+  const primaryDisks = { sizes: IDS.map((id) => ({ id })), changes };
   const parts = {
     side: { state: { tag: "alone" } as object },
     volumes,
-    attached: { primaryDisks: { sizes: IDS.map((id) => ({ id })), changes }, standbyDisks: [] },
-    changes: { standby: { describe } },
+    attached: { primaryDisks, standbyDisks: [], waitUntilReady: jest.fn(() => Promise.resolve()) },
+    changes: { primary: { completeDisks: primaryDisks as object | undefined }, standby: { describe } },
     provenance: { isStandbyLegacy: false },
     resync: { isFullRequested: false },
     links: {
@@ -45,7 +46,7 @@ function createReplica(revision = PROTOCOL_REVISION) {
       send: (_link: string, message: Message) => sent.push(message),
       closeLink: (link: string) => closed.push(link),
     },
-    problems: { recordRefusal: () => undefined },
+    problems: { recordRefusal: jest.fn() },
     log: silentLog,
   };
   const guard = new OverwriteGuard(parts as unknown as ConstructorParameters<typeof OverwriteGuard>[0]);
@@ -152,6 +153,25 @@ test.each<[string, (primary: Replica, standby: Replica) => void]>([
   expect(primary.guard.beginResync(true).map(({ proof }) => proof)).toEqual(["Requested", "Requested"]);
   deliver(primary, standby);
   expect([primary.guard.disputed, standby.guard.disputed]).toEqual([undefined, undefined]);
+});
+
+test("in a dispute no session makes the standby Inconsistent before QEMU's bitmaps are read", () => {
+  const [primary, standby] = createDispute();
+  const { attached, changes, problems } = primary.parts;
+  changes.primary.completeDisks = undefined;
+  attached.waitUntilReady.mockRejectedValue(new Error("the mirrors did not start"));
+  expect([connect(primary, standby), primary.closed]).toEqual([false, ["link"]]);
+  expect(attached.waitUntilReady).toHaveBeenCalled();
+  expect(problems.recordRefusal).not.toHaveBeenCalled();
+  changes.primary.completeDisks = attached.primaryDisks;
+  expect(connect(primary, standby)).toBe(true);
+});
+
+test("a session does not wait for the bitmaps without a dispute, or for a full resync", () => {
+  const [undisputed, [requested, standby]] = [createReplica(), createDispute()];
+  undisputed.parts.changes.primary.completeDisks = requested.parts.changes.primary.completeDisks = undefined;
+  requested.parts.resync.isFullRequested = true;
+  expect([connect(undisputed, createReplica()), connect(requested, standby)]).toEqual([true, true]);
 });
 
 test("a dispute that release 0.4.0 has stored lasts until every disk was compared", () => {

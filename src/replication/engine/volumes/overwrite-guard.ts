@@ -31,8 +31,12 @@ type GuardParts = {
   readonly attached: {
     readonly primaryDisks: Pick<PrimaryDisks, "sizes" | "changes"> | undefined;
     readonly standbyDisks: readonly StandbyDisk[];
+    waitUntilReady(): Promise<void>;
   };
-  readonly changes: { readonly standby: { describe(disks: readonly StandbyDisk[]): StandbyRecords } };
+  readonly changes: {
+    readonly primary: { readonly completeDisks: PrimaryDisks | undefined };
+    readonly standby: { describe(disks: readonly StandbyDisk[]): StandbyRecords };
+  };
   readonly provenance: { readonly isStandbyLegacy: boolean };
   readonly resync: { readonly isFullRequested: boolean };
   readonly links: {
@@ -135,15 +139,25 @@ export class OverwriteGuard implements OverwritePermits {
 
   /** This comes before the session, so that the standby stays Consistent and can still be selected. */
   #refuseResync(link: string, welcome: Welcome): boolean {
-    const { links, problems, resync } = this.#parts;
+    const { attached, links, problems, resync } = this.#parts;
     this.#standby = welcome.evidence;
     this.#reported = welcome.disputed ?? (welcome.proof === "Disputed" ? [] : undefined);
-    if (this.#mayResync(resync.isFullRequested)) {
+    if (this.#isTooEarly) {
+      // Without a session, nothing else restarts mirrors that have failed to start. The next welcome repeats the attempt.
+      attached.waitUntilReady().catch(() => undefined);
+    } else if (this.#mayResync(resync.isFullRequested)) {
       return false;
+    } else {
+      problems.recordRefusal("NotStandby", new DisputedCopyFailure().message);
     }
-    problems.recordRefusal("NotStandby", new DisputedCopyFailure().message);
     links.closeLink(link);
     return true;
+  }
+
+  /** After each start of the mirrors, QEMU's bitmaps may have a write in a disputed range that the change record still lacks. */
+  get #isTooEarly(): boolean {
+    const { changes, resync } = this.#parts;
+    return this.disputed !== undefined && !resync.isFullRequested && changes.primary.completeDisks === undefined;
   }
 
   #mayResync(isRequested: boolean): boolean {
