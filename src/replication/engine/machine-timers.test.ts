@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "@jest/globals";
 import { startSide } from "../core/side.ts";
 import type { LinkLossCause, SideEvent } from "../core/side-state.ts";
-import { planTiming } from "../core/timing.ts";
+import { planTiming, timerMs } from "../core/timing.ts";
 import { MachineTimers } from "./machine-timers.ts";
 
 const timing = planTiming(600);
@@ -78,6 +78,17 @@ test("a standby waits out the primary's lease from its last contact, however the
   expect(readGrace("silent", { isLeased: true, peerSilentMs: standbySilenceMs })).toBe(graceSilentMs);
   expect(readGrace("silent", { isLeased: false, peerSilentMs: 20 })).toBe(graceSilentMs);
 });
+
+test.each([
+  ["closed", false, timing.graceClosedMs],
+  ["closed", true, timing.graceClosedImpairedMs],
+  ["silent", true, timing.graceSilentImpairedMs],
+] as const)(
+  "without a lease, the grace period depends on the link (%s) and on an impairment (%s)",
+  (lostBy, isImpaired, ms) => {
+    expect(timerMs(timing, "grace", { attempt: 0, lostBy, isImpaired })).toBe(ms);
+  },
+);
 
 test("retries back off, and a cancelled timer does not fire", () => {
   const timers = openTimers();

@@ -79,3 +79,32 @@ test("too many or too large writes are marked without their sectors, and those i
   expect([16_000, 19_999, 200_000, 116_000, 120_000].map(isExact)).toEqual([true, false, false, true, false]);
   expect(record.readMarks(0).dirtyCount).toBe(1_001 + 2 * 20_000 + 1);
 });
+
+test("a write of up to 2 MiB has its sectors recorded, and a larger one only in each range that is in dispute", () => {
+  const record = new DiskChangeRecord([DISK_BYTES]);
+  record.setDisputed(0, [sectorOf(131), sectorOf(500)]);
+  record.recordWrite(0, { offset: 0, bytes: 32 * GRANULE_BYTES });
+  record.recordWrite(0, { offset: 100 * GRANULE_BYTES, bytes: 33 * GRANULE_BYTES });
+  expect([31, 130, 131, 132, 133].map((granule) => record.listWritten(0, granule)?.length)).toEqual([
+    1,
+    undefined,
+    1,
+    undefined,
+    0,
+  ]);
+});
+
+test.each([
+  ["outside a dispute", 0, 16_384],
+  ["in a dispute", DISK_BYTES, 32_768],
+])("%s the number of granules with sectors is limited", (_where, disputedBytes, limit) => {
+  const record = new DiskChangeRecord([DISK_BYTES]);
+  record.setDisputed(0, [{ offset: 0, bytes: disputedBytes }]);
+  for (let granule = 0; granule <= limit; granule += 1) {
+    record.recordWrite(0, sectorOf(granule));
+  }
+  expect([limit - 1, limit].map((granule) => record.listWritten(0, granule))).toEqual([
+    [sectorOf(limit - 1)],
+    undefined,
+  ]);
+});

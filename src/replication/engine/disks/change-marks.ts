@@ -54,6 +54,7 @@ export class ChangeMarks {
   recordWrite(write: ByteRange, disputed: readonly ByteRange[]): void {
     const end = write.offset + write.bytes;
     const hasRoom = this.#masks.size < MASKS_MAX && write.bytes <= EXACT_BYTES_MAX;
+    // Stryker disable next-line ConditionalExpression,BlockStatement: the loop has the same result, but takes longer
     if (!hasRoom && !overlapsAny(write, disputed)) {
       this.mark(write);
       return;

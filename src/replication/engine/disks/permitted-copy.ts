@@ -35,10 +35,10 @@ export function limitCopy(
     const isPermitted = (granule: ByteRange): boolean => permit(granule.offset, "Granule") !== undefined;
     const listSectors = (granule: ByteRange): readonly ByteRange[] => {
       const written = changes.listWritten(disk, granule.offset / GRANULE_BYTES);
-      if (written === undefined) {
+      if (written === undefined || permit(granule.offset, "Sectors") === undefined) {
         throw new DisputedCopyFailure();
       }
-      return written.filter((sectors) => permit(sectors.offset, "Sectors") !== undefined);
+      return written;
     };
     return granules.every(isPermitted)
       ? undefined

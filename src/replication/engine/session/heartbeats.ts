@@ -158,9 +158,7 @@ export class Heartbeats {
     this.#recordContact();
     this.#liveness = recordLinkHeartbeat(this.#liveness, link, heartbeat, this.#lastSeenAtMs);
     const { timeoutMs } = heartbeat;
-    if (timeoutMs !== this.#peerTiming?.timeoutMs) {
-      this.#changeInterval(() => (this.#peerTiming = timeoutMs === undefined ? undefined : planTiming(timeoutMs)));
-    }
+    this.#changeInterval(() => (this.#peerTiming = timeoutMs === undefined ? undefined : planTiming(timeoutMs)));
     if (sinceMs !== undefined) {
       this.#options.onEchoed(sinceMs, this.#peerTiming?.leaseMs ?? Infinity);
     }

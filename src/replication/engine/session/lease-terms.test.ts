@@ -1,10 +1,11 @@
 /** Two replicas whose detection timeouts differ, because a change has reached only one. Heartbeats, lease and timers are real. */
-import { expect, test } from "@jest/globals";
+import { expect, jest, test } from "@jest/globals";
 import { buildSide, holding, session } from "../../../../test/fixtures/replication/protocol-side.ts";
 import { Clock } from "../../../../test/sim/clock.ts";
 import type { AvailabilityMode } from "../../core/messages.ts";
 import type { SideState } from "../../core/side-state.ts";
 import { planTiming } from "../../core/timing.ts";
+import { downgradeMessage } from "../../core/revision.ts";
 import { type Gate, GuestOutput } from "../guest/guest-output.ts";
 import { MachineTimers } from "../machine-timers.ts";
 import { Heartbeats, limitsOf } from "./heartbeats.ts";
@@ -13,7 +14,13 @@ const epochs = { first: 1, captured: 1, acked: 1 };
 const protectedState = { role: "primary", tag: "protected", session, link: "one", epochs } as SideState;
 const nothing = (): void => undefined;
 
-function startPair(timeoutMs: number, mode: AvailabilityMode = "HighAvailability") {
+type Heartbeat = Parameters<Heartbeats["receive"]>[1];
+
+function startPair(
+  timeoutMs: number,
+  mode: AvailabilityMode = "HighAvailability",
+  transmit = (sent: Heartbeat) => sent,
+) {
   const clock = new Clock();
   const after = (delayMs: number, run: () => void): (() => void) => {
     const task = clock.after(delayMs, run);
@@ -31,7 +38,7 @@ function startPair(timeoutMs: number, mode: AvailabilityMode = "HighAvailability
   const createHeartbeats = (peer: "primary" | "standby"): Heartbeats =>
     new Heartbeats({
       time,
-      send: (link, heartbeat) => after(1, () => seen.isCut || heartbeats[peer].receive(link, heartbeat)),
+      send: (link, heartbeat) => after(1, () => seen.isCut || heartbeats[peer].receive(link, transmit(heartbeat))),
       onSilent: () => (seen.silentCount += 1),
       onEchoed: peer === "standby" ? (sinceMs, leaseMs) => output.renewLease(sinceMs, leaseMs) : nothing,
       onPeerAlive: nothing,
@@ -49,7 +56,10 @@ function startPair(timeoutMs: number, mode: AvailabilityMode = "HighAvailability
     post: () => (seen.askedAtMs = clock.nowMs),
   });
   const pass = (ms: number): void => {
-    for (const { atMs } = clock.after(ms, nothing); clock.nowMs < atMs; clock.step());
+    const { atMs } = clock.after(ms, nothing);
+    while (clock.nowMs < atMs) {
+      clock.step();
+    }
   };
   const setTimeoutOf = (role: "primary" | "standby", ms: number): void => {
     timings[role] = planTiming(ms);
@@ -115,4 +125,49 @@ test.each([
   const { askedMs } = startPair(500, mode).cut();
   expect(askedMs).toBeGreaterThan(min);
   expect(askedMs).toBeLessThanOrEqual(max);
+});
+
+test("with a standby of release 0.4.0, which names no timeout, the primary's own sets the lease", () => {
+  const transmit = jest.fn((sent: Heartbeat) => downgradeMessage(sent, 9) as Heartbeat);
+  expect(startPair(20_000, "HighAvailability", transmit).cut().leaseMs).toBeGreaterThan(6_000);
+  expect(transmit).toHaveLastReturnedWith(expect.objectContaining({ timeoutMs: undefined }));
+});
+
+test("a heartbeat that echoes nothing grants no lease", () => {
+  const { seen } = startPair(2_000, "HighAvailability", (sent) => ({ ...sent, echo: 0 }));
+  expect([seen.leasedUntilMs, seen.silentCount]).toEqual([0, 0]);
+});
+
+test("limits that are set again and again do not delay the heartbeats", () => {
+  const { seen, pass, setTimeoutOf } = startPair(2_000);
+  for (let count = 0; count < 50; count += 1) {
+    setTimeoutOf("primary", 2_000);
+    pass(100);
+  }
+  expect(seen.silentCount).toBe(0);
+});
+
+test.each([
+  ["a later echo shortens the lease", 1_001, 1_301],
+  ["so does a repeated one", 1_000, 1_300],
+  ["an earlier one from a slower link changes nothing", 999, 2_200],
+])("%s", (_what, sentAtMs, untilMs) => {
+  const permitUntil = jest.fn();
+  const output = new GuestOutput(
+    () => ({ mode: "leased", permitUntil }) as unknown as Gate,
+    () => 5_000,
+  );
+  output.renewLease(1_000, 1_200);
+  output.renewLease(sentAtMs, 300);
+  expect(permitUntil).toHaveBeenLastCalledWith(untilMs);
+});
+
+test.each([undefined, "held"])("an echo does not open a gate that is %s", (mode) => {
+  const permitUntil = jest.fn();
+  const output = new GuestOutput(
+    () => (mode === undefined ? undefined : ({ mode, permitUntil } as unknown as Gate)),
+    () => 5_000,
+  );
+  output.renewLease(1_000, 1_200);
+  expect(permitUntil).not.toHaveBeenCalled();
 });

@@ -86,6 +86,8 @@ test("a link that is not being read does not hide the stall", () => {
 test("a silence that began during the copy counts in full once clients wait", () => {
   const { heartbeats, lostAtMs, enter, pass } = start(syncing);
   pass(1_000);
+  enter(syncing);
+  expect(heartbeats.isPeerStalled).toBe(true);
   enter(declaring);
   expect(heartbeats.isPeerStalled).toBe(false);
   pass(timing.heartbeatMs);
