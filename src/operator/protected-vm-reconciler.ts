@@ -15,6 +15,7 @@ import { planProtectedVm } from "./core/protected-vm.ts";
 import { decideStatusWrite, withoutMetrics } from "../cluster/core/objects/status-write.ts";
 import { planInvalid } from "./core/invalid-vm.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
+import { isSameJson } from "../lib/json-merge.ts";
 import { KubeFailure } from "../platform/kube/kube-failure.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
@@ -72,11 +73,14 @@ type ReconcileState = {
   status: ProtectedVmStatus | undefined;
   statusAtMs: number | undefined;
   refusal: string | undefined;
+  isRefusalFresh?: boolean | undefined;
   webhookOutage?: string | undefined;
   expansion?: CachedExpansion | undefined;
   pendingExpansion?: CachedExpansion | undefined;
   readonly recordedEvents: Map<string, number>;
 };
+
+type Planned = { readonly observed: Observed; readonly plan: Plan };
 
 const emptyState = (uid: string | undefined): ReconcileState => ({
   uid,
@@ -131,7 +135,7 @@ export class ProtectedVmReconciler {
   async #plan(
     key: string,
     isReduced: boolean,
-  ): Promise<{ readonly observed: Observed; readonly plan: Plan } | undefined> {
+  ): Promise<Planned | undefined> {
     try {
       const observed = await this.#observeExpanded(key, isReduced);
       return observed && { observed, plan: planProtectedVm(observed) };
@@ -141,12 +145,16 @@ export class ProtectedVmReconciler {
   }
 
   async #planAndAct(key: string, isReduced: boolean): Promise<number | undefined> {
-    const { cluster, log } = this.#options;
     const planned = await this.#plan(key, isReduced);
     if (planned === undefined) {
       this.#state.delete(key);
       return undefined;
     }
+    return this.#act(key, isReduced, planned);
+  }
+
+  async #act(key: string, isReduced: boolean, planned: Planned): Promise<number | undefined> {
+    const { cluster, log } = this.#options;
     const [{ observed, plan }, state] = [planned, this.#getState(key)];
     const statusAfterMs = await this.#report(observed, state, plan);
     state.webhookOutage = undefined;
@@ -162,7 +170,7 @@ export class ProtectedVmReconciler {
         return OUTDATED_RECHECK_MS;
       }
       state.webhookOutage = findWebhookOutage(error); // The retry reports it.
-      return await this.#refuse(key, isReduced, error);
+      return await this.#refuse(key, isReduced, error, planned);
     }
     state.refusal = undefined;
     // The status that was just written still names an outage that has ended.
@@ -196,6 +204,7 @@ export class ProtectedVmReconciler {
           expansion: state.expansion?.result,
           pendingExpansion: state.pendingExpansion?.result,
           webhookOutage: state.webhookOutage,
+          isRefusalFresh: state.isRefusalFresh,
         });
       }
     }
@@ -253,17 +262,26 @@ export class ProtectedVmReconciler {
     }
   }
 
-  async #refuse(key: string, isReduced: boolean, error: unknown): Promise<number> {
+  /** A plan that avoids the refusal with another GuestPair is carried out at once, while the refusal is known to hold. */
+  async #refuse(key: string, isReduced: boolean, error: unknown, refused: Planned): Promise<number | undefined> {
     const refusal = await this.#options.cluster.explainRefusal(error);
     if (refusal === undefined) {
       throw error;
     }
     this.#options.log.warn({ protectedVm: key, refusal }, "an action was refused");
-    const state = Object.assign(this.#getState(key), { refusal });
-    const planned = await this.#plan(key, isReduced);
+    const state = Object.assign(this.#getState(key), { refusal, isRefusalFresh: true });
+    const planned = await this.#plan(key, isReduced).finally(() => (state.isRefusalFresh = false));
+    if (planned !== undefined && refused.observed.isRefusalFresh !== true && changesPair(refused, planned)) {
+      return this.#act(key, isReduced, planned);
+    }
     const laterMs = planned && (await this.#report(planned.observed, state, planned.plan));
     return Math.min(REFUSED_RECHECK_MS, laterMs ?? Infinity);
   }
+}
+
+function changesPair(before: Planned, after: Planned): boolean {
+  const [refused, next] = [before, after].map(({ plan }) => plan.actions.find(({ tag }) => tag === "applyPair"));
+  return next !== undefined && !isSameJson(refused, next);
 }
 
 const findWebhookOutage = (error: unknown): string | undefined =>

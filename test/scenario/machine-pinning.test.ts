@@ -486,6 +486,41 @@ describe("a failing edit of a template", () => {
     expect(scenario.hardware).toMatchObject({ phase: "Applied" });
   });
 
+  const freeze = 'refuse VirtualMachineInstance admission webhook "freeze.example" denied the request: change freeze';
+
+  test.each([
+    ...[121, 122, 123, 124, 125, 135, 150, 245, 400].map((seconds) => ["kill node-a", seconds] as const),
+    ...[70, 100, 160].map((seconds) => [restart.replace("40", "1"), seconds] as const),
+  ])("is not assumed if every VMI is denied after %s, for %d s", async (commands, seconds) => {
+    const [labels, tolerations] = [{ tier: "quarantine" }, [{ key: "a" }]];
+    const scenario = await startEdited({ tolerations }, { labels });
+    scenario.reconcilesEverySecond = false;
+    await scenario.play(`wait 2; ${freeze}; ${commands}; wait ${seconds}; allow VirtualMachineInstance; wait 70`);
+    scenario.expectProtected();
+    expect(scenario.hardware).toMatchObject({ phase: "Applied" });
+    expect(scenario.replicas.at(-1)).toMatchObject({ metadata: { labels }, spec: { tolerations } });
+  });
+
+  test("is not assumed if every pod exceeds a quota for a while", async () => {
+    const tolerations = [{ key: "a" }];
+    const scenario = await startEdited({ tolerations });
+    scenario.cluster.overQuota = "shop/web";
+    scenario.cluster.syncError = 'pods "virt-launcher-web-x7k2p" is forbidden: exceeded quota';
+    await scenario.play("wait 2; kill node-b; wait 100");
+    scenario.cluster.syncError = 'pods "virt-launcher-web-9qd4m" is forbidden: exceeded quota';
+    await scenario.play("wait 70");
+    scenario.cluster.overQuota = undefined;
+    await scenario.play("wait 40");
+    scenario.expectProtected();
+    expect(scenario.replicas.at(-1)).toMatchObject({ spec: { tolerations } });
+  });
+
+  test("is still found once a denial of every VMI has ended", async () => {
+    const scenario = await startEdited({}, { labels: { version: "bogus" } });
+    await scenario.play(`wait 2; ${freeze}; kill node-b; wait 150; allow VirtualMachineInstance; wait 130`);
+    expectRolledBack(scenario, "bogus is invalid");
+  });
+
   test("of labels restores the latest ones with which a replica has started", async () => {
     const scenario = await startEdited({}, { labels: { version: "2" } });
     await scenario.play("wait 1; kill node-b; wait 20");

@@ -8,6 +8,9 @@
  * VMI. A VM that runs is never stopped, and a fixed part with which it has run is never rolled back.
  *
  * Services and NetworkPolicies select by labels, so those are rolled back last, and only after an error that they can cause.
+ *
+ * A denial may concern every VMI, and end at any time. The edit is therefore left out only right after it was denied, and is back as
+ * soon as the replica gets the same denial without it.
  */
 import { type EditFallback, editFallback, type MachinePin, parsePin } from "../../../api/pinned-machine.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -45,6 +48,9 @@ const START_TIMEOUT_MS = 300_000;
 const DOUBLINGS_MAX = 3;
 /** Validation, admission control and the scheduler. */
 const LABEL_ERROR = /metadata\.labels|denied (the )?request|anti-affinity/;
+/** Admission control of the launcher pod. Unlike other errors of a VMI, it does not end because the VMI gets more time. */
+const POD_DENIAL = /denied (the )?request|is forbidden/;
+const CAUSE_LENGTH_MAX = 768;
 
 type Attempt = {
   readonly context: GuestContext;
@@ -172,7 +178,7 @@ function rollBack(attempt: Attempt, fallback: EditFallback, cause: string, resto
   const fields = listEdits(attempt).filter((field) => restoresLabels ?? !isLabelField(field));
   const failure =
     `the edit of the template's ${fields.join(", ").slice(0, 256)} is left out, because a replica could not start ` +
-    `with it: ${cause.slice(0, 768)}`;
+    `with it: ${cause.slice(0, CAUSE_LENGTH_MAX)}`;
   return { ...beginAttempt(attempt.view, fallback, fields.length === 0 ? undefined : failure), restoresLabels };
 }
 
@@ -204,9 +210,20 @@ function checkReplica(attempt: Attempt, fallback: EditFallback): EditFallback {
     return fallback;
   }
   const { failingSince = new Date(observed.nowMs).toISOString() } = fallback;
-  return measureWaitMs(observed, failingSince) >= decideTimeoutMs(view, fallback)
+  const isCurrent = error !== observed.refusal || observed.isRefusalFresh === true;
+  const isOverdue = isCurrent && measureWaitMs(observed, failingSince) >= decideTimeoutMs(view, fallback);
+  return isOverdue || repeatsDenial(fallback, side, error)
     ? abandonAttempt(attempt, fallback, error)
     : { ...fallback, failingSince };
+}
+
+/** Each attempt has a pod with another name. */
+const omitPodName = (message: string): string => message.replaceAll(/virt-launcher-[\w.-]*/g, "");
+
+/** True if a replica without the edit gets the denial for which the edit was left out. */
+function repeatsDenial(fallback: EditFallback, side: PairSide, error: string): boolean {
+  const isDenial = side.vmi === undefined || (!isOlder(fallback, side) && POD_DENIAL.test(error));
+  return isDenial && omitPodName(fallback.failure ?? "").endsWith(omitPodName(error.slice(0, CAUSE_LENGTH_MAX)));
 }
 
 function decideTimeoutMs(view: PairView, { failure, retriesCount = 0 }: EditFallback): number {
