@@ -11,6 +11,8 @@ const time = z.iso.datetime({ offset: true });
 
 const shutdownRequest = z.object({
   at: time,
+  /** When the servers may power off. Without it, the VMs have to be off by `until`. */
+  deadline: time.optional(),
   /** When the VM starts again if its nodes have not rebooted. */
   until: time,
   /** `status.nodeInfo.bootID` of the VM's nodes. */

@@ -44,6 +44,12 @@ describe.each([
     expect(readStates()).toEqual(PROTECTED);
   }
 
+  /** No run strategy restarts db after a shutdown from inside. */
+  async function beginManual(): Promise<void> {
+    await begin();
+    await run('spec db {"runStrategy":"Manual"}; wait 2');
+  }
+
   function send<Change extends SiteChange>(change: Change): Change {
     for (const { vm, patch } of change.patches) {
       scenario.cluster.patch("ProtectedVM", { namespace: "shop", name: vm.metadata.name }, patch);
@@ -51,10 +57,34 @@ describe.each([
     return change;
   }
 
-  function requestShutdown(): SiteChange {
+  function offer(timeoutMs?: number): ReturnType<typeof offerShutdown> {
     const nodes = scenario.cluster.listKind("Node") as readonly Node[];
-    return send(offerShutdown(listVms(), nodes, { nowMs: scenario.cluster.nowMs, forMs: 900_000, isForced: false }));
+    const vmis = scenario.cluster.listKind("VirtualMachineInstance");
+    const { nowMs } = scenario.cluster;
+    return offerShutdown(listVms(), nodes, { nowMs, forMs: 900_000, isForced: false, timeoutMs, vmis });
   }
+
+  const requestShutdown = (timeoutMs?: number): SiteChange => send(offer(timeoutMs));
+
+  /** The guest OS of each VM takes its whole grace period. */
+  async function beginSlow(graceSeconds: Readonly<Record<string, number>>): Promise<void> {
+    scenario = new OperatorScenario(crashes);
+    await run("node node-a; node node-b");
+    for (const [order, [name, terminationGracePeriodSeconds]] of Object.entries(graceSeconds).entries()) {
+      const virtualMachineTemplate = { spec: { template: { spec: { terminationGracePeriodSeconds } } } };
+      await run(`apply ${name} nodes=node-a,node-b order=${order}`);
+      await run(`spec ${name} ${JSON.stringify({ virtualMachineTemplate })}`);
+    }
+    await run("wait 45; grace 3600");
+    scenario.reconcilesEverySecond = false;
+  }
+
+  const listUnasked = (): string =>
+    scenario.cluster
+      .listPairs()
+      .flatMap(({ metadata, spec }) => (spec.power === undefined ? (metadata.name.split("-")[0] ?? "") : []))
+      .toSorted()
+      .join("+");
 
   /** Returns the successive sets of running VMs. */
   async function watch(seconds: number): Promise<readonly string[]> {
@@ -145,6 +175,84 @@ describe.each([
     expect(listVms()[0]?.status?.power?.message).toContain("kubectl twinrun start db");
     await run(`${BLACKOUT}; ${RETURN}; wait 35`);
     expect(readStates()).toEqual({ db: "Stopped", web: "Protected" });
+  });
+
+  test.each([
+    ["while it waits for its turn", "grace 25; wait 4; shutdown node-a; wait 45"],
+    ["before an operator has seen the request", "operator off; shutdown node-a; wait 5; operator on; wait 30"],
+  ])("a VM that shuts itself down %s starts again", async (_name, commands) => {
+    await beginManual();
+    const { evaluate } = requestShutdown();
+    await run(commands);
+    expect(evaluate(listVms()).tag).toBe("done");
+    expect(listRunning()).toBe("");
+    await run(`${BLACKOUT}; ${RETURN}; wait 60`);
+    expect(readStates()).toEqual(PROTECTED);
+  });
+
+  test("a VM that shuts itself down while its request is on its way starts again", async () => {
+    await beginManual();
+    const change = offer();
+    await run("shutdown node-a; wait 5");
+    send(change);
+    await run(`wait 40; ${BLACKOUT}; ${RETURN}; wait 60`);
+    expect(readStates()).toEqual(PROTECTED);
+  });
+
+  test("a VM that shuts itself down starts again if an operator sees that only when the time is up", async () => {
+    await beginManual();
+    requestShutdown();
+    await run("operator off; shutdown node-a; wait 5; skip 900; operator on; wait 80");
+    expect(readStates()).toEqual(PROTECTED);
+  });
+
+  test("a VM that had shut itself down before stays off, also if an old request comes back", async () => {
+    await beginManual();
+    const old = offer();
+    await run("skip 1000; shutdown node-a; wait 40");
+    const before = readStates();
+    expect(before).toMatchObject({ db: "Stopped" });
+    send(old);
+    await run("wait 20");
+    await shutDown();
+    await run(`${BLACKOUT}; ${RETURN}; wait 60`);
+    expect(readStates()).toEqual(before);
+  });
+
+  test.each([
+    [{ db: 30, web: 3600 }, { 185: "db", 205: "" }],
+    [{ db: 180, web: 3600 }, { 35: "db", 55: "" }],
+    [{ db: 3600, web: 3600 }, { 100: "db", 115: "" }],
+    [{ db: 60, app: 60, web: 3600 }, { 80: "app+db", 100: "db", 150: "db", 175: "" }],
+  ])("with the grace periods %j, every VM is asked in time for a timeout of 4m", async (graceSeconds, unasked) => {
+    await beginSlow(graceSeconds);
+    const { warnings } = send(offer(240_000));
+    expect(warnings).toEqual([expect.stringMatching(/shop.*web 3600s.*have 240s.*--timeout/)]);
+    const since = scenario.cluster.seconds;
+    for (const [seconds, names] of Object.entries(unasked)) {
+      await run(`wait ${since + Number(seconds) - scenario.cluster.seconds}`);
+      expect([seconds, listUnasked()]).toEqual([seconds, names]);
+    }
+  });
+
+  test("grace periods that fit keep the order, without a warning", async () => {
+    await beginSlow({ db: 60, web: 120 });
+    const { warnings, evaluate } = send(offer(240_000));
+    await run("wait 118");
+    expect([warnings, listUnasked()]).toEqual([[], "db"]);
+    await run("wait 122");
+    expect(evaluate(listVms()).tag).toBe("done");
+  });
+
+  test("the other server's later command does not postpone the deadline", async () => {
+    await beginSlow({ db: 30, web: 3600 });
+    requestShutdown(240_000);
+    await run("wait 100");
+    requestShutdown(240_000);
+    await run("wait 85");
+    expect(listUnasked()).toBe("db");
+    await run("wait 20");
+    expect(listUnasked()).toBe("");
   });
 
   test("a VM is stopped although it could not start again now", async () => {

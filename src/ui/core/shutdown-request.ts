@@ -1,11 +1,13 @@
 /** `stop --all` and `start --all`: the requests of a site shutdown, their prompt and their progress. */
 import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../api/requests.ts";
-import { hasShutdownRequest, isStoppedUntilReboot, type ShutdownRequest } from "../../api/site-shutdown.ts";
-import type { Node } from "../../cluster/core/objects/object-views.ts";
+import { hasShutdownRequest, isStoppedUntilReboot, readShutdownRequest, type ShutdownRequest } from "../../api/site-shutdown.ts";
+import { vmiAnnotations } from "../../api/vmi-contract.ts";
+import { listSlowestStops, readGraceSeconds, sumStopSeconds } from "../../cluster/core/objects/grace-period.ts";
+import type { Node, ObjectHead } from "../../cluster/core/objects/object-views.ts";
 import type { ProtectedVmView } from "../../cluster/core/objects/vm-views.ts";
 import { formatAge } from "../../lib/age.ts";
 import type { ConfirmationPrompt } from "../../lib/confirmation.ts";
-import type { Json } from "../../lib/json-merge.ts";
+import { isSameJson, type Json, readPath } from "../../lib/json-merge.ts";
 import { listReplicaViews } from "./content-text.ts";
 import { explainStop, findUnmanaged, offerPower } from "./power-changes.ts";
 import type { WaitStep } from "./requests.ts";
@@ -20,7 +22,15 @@ export type SiteChange = {
 
 type ShutdownOffer = SiteChange & { readonly warnings: readonly string[]; readonly confirmation: ConfirmationPrompt };
 
-type ShutdownOptions = { readonly nowMs: number; readonly forMs: number; readonly isForced: boolean };
+type ShutdownOptions = {
+  readonly nowMs: number;
+  readonly forMs: number;
+  readonly isForced: boolean;
+  /** After this time the servers may power off. */
+  readonly timeoutMs?: number | undefined;
+  /** They have the grace periods. Empty if the user may not list them. */
+  readonly vmis?: readonly Pick<ObjectHead, "metadata">[] | undefined;
+};
 
 const orderOf = ({ spec }: ProtectedVmView): number => spec?.start?.order ?? 0;
 const countVms = ({ length }: readonly unknown[]): string => `${length} VM${length === 1 ? "" : "s"}`;
@@ -35,10 +45,7 @@ export function offerShutdown(
   // One that is down has nothing to shut down, and its lost node would never confirm the stop.
   const awaited = managed.filter((vm) => findVmState(vm) !== "Down");
   return {
-    warnings: vms.flatMap((vm) => {
-      const problem = findUnmanaged(vm);
-      return problem === undefined ? [] : [`${formatObjectName(vm)} is not stopped, because it ${problem}`];
-    }),
+    warnings: [...vms.flatMap(warnOfUnmanaged), ...warnOfGracePeriods(awaited, options)],
     confirmation: {
       explains: [
         `The VMs stop in reverse start order. ${explainStop(options.isForced)}`,
@@ -53,21 +60,58 @@ export function offerShutdown(
   };
 }
 
-function encodeShutdown(
-  vm: ProtectedVmView,
-  nodes: readonly Node[],
-  { nowMs, forMs, isForced }: ShutdownOptions,
-): Json {
+function warnOfUnmanaged(vm: ProtectedVmView): readonly string[] {
+  const problem = findUnmanaged(vm);
+  return problem === undefined ? [] : [`${formatObjectName(vm)} is not stopped, because it ${problem}`];
+}
+
+/** Each namespace has its own start order. */
+function warnOfGracePeriods(vms: readonly ProtectedVmView[], options: ShutdownOptions): readonly string[] {
+  const { timeoutMs = Infinity, isForced, vmis = [] } = options;
+  const vmisByVm = Map.groupBy(vmis, ({ metadata }) => metadata.annotations?.[vmiAnnotations.protectedVm]);
+  const running = isForced ? [] : vms.filter((vm) => vm.status?.power?.phase !== "Stopped");
+  return [...Map.groupBy(running, ({ metadata }) => metadata.namespace ?? "")].flatMap(([namespace, members]) => {
+    const stops = members.map((vm) => {
+      const template = readPath(vm.spec, "virtualMachineTemplate", "spec", "template");
+      const graceSeconds = readGraceSeconds(vmisByVm.get(formatObjectName(vm)) ?? [template]);
+      return { name: vm.metadata.name, order: orderOf(vm), graceSeconds };
+    });
+    const neededSeconds = sumStopSeconds(stops);
+    const slowest = listSlowestStops(stops).map(({ name, graceSeconds }) => `${name} ${graceSeconds}s`);
+    return neededSeconds * 1_000 <= timeoutMs
+      ? []
+      : `the VMs in ${namespace} may take ${neededSeconds}s to stop (${slowest.join(", ")}), but have ${timeoutMs / 1_000}s, ` +
+          "so they may stop out of order, or not in time: raise --timeout, or lower terminationGracePeriodSeconds";
+  });
+}
+
+/** Each server's script runs the command. The first one to power off sets the deadline, so a later request does not postpone it. */
+function retainEarlierTimes(vm: ProtectedVmView, request: ShutdownRequest): ShutdownRequest {
+  const before = readShutdownRequest(vm);
+  if (before === undefined || !isSameJson(before.bootIds, request.bootIds)) {
+    return request;
+  }
+  const atMs = Date.parse(request.at);
+  const [deadline] = [before, request]
+    .flatMap((each) => each.deadline ?? [])
+    .toSorted((one, other) => Date.parse(one) - Date.parse(other));
+  const isOpen = Date.parse(before.at) <= atMs && atMs < Date.parse(before.until);
+  return isOpen ? { ...request, at: before.at, deadline } : request;
+}
+
+function encodeShutdown(vm: ProtectedVmView, nodes: readonly Node[], options: ShutdownOptions): Json {
+  const { nowMs, forMs, timeoutMs, isForced } = options;
   const own = nodes.filter(({ metadata }) => listReplicaViews(vm).some(({ node }) => node === metadata.name));
   const request: ShutdownRequest = {
     at: new Date(nowMs).toISOString(),
+    deadline: timeoutMs === undefined ? undefined : new Date(nowMs + Math.min(timeoutMs, forMs)).toISOString(),
     until: new Date(nowMs + forMs).toISOString(),
     bootIds: Object.fromEntries(own.map(({ metadata, status }) => [metadata.name, status?.nodeInfo?.bootID ?? ""])),
   };
   const annotations = {
     [POWER_ERROR_ANNOTATION]: null,
     [requestAnnotations.start]: null,
-    [powerAnnotations.stopUntilReboot]: JSON.stringify(request),
+    [powerAnnotations.stopUntilReboot]: JSON.stringify(retainEarlierTimes(vm, request)),
     ...(isForced ? { [powerAnnotations.forceStop]: "true" } : {}),
   };
   return { metadata: { uid: vm.metadata.uid, annotations } };

@@ -92,9 +92,9 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
   const autoRestart = planAutoRestart(observed, view);
   const requested = { ...readPowerInput(observed, view, limits), autoRestart: autoRestart.pending };
   const shutdown = planShutdownHold(requested);
-  const { until } = shutdown;
+  const { until, isStoppedForSite } = shutdown;
   const hold = until === undefined ? requested.hold : `until its nodes have rebooted, or else until ${until}`;
-  const input = { ...requested, hold };
+  const input = { ...requested, hold, isStoppedForSite };
   const stepped = stepPower(input);
   const isStopping = stepped.state !== "Running";
   const pause = isStopping ? { actions: [] } : planPause(input);

@@ -14,6 +14,7 @@ import { elapsedSince } from "../../../lib/elapsed.ts";
 import type { PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findCondition } from "../objects/cluster-objects.ts";
+import { readGraceSeconds } from "../objects/grace-period.ts";
 import type { KubevirtRequest } from "./kubevirt-requests.ts";
 import {
   findOwnerSide,
@@ -45,10 +46,10 @@ export type PowerInput = {
   /** A requested restart has to wait, because the VM could not start again where it runs. */
   readonly isDeferred: boolean;
   readonly autoRestart?: PendingRestart | undefined;
+  /** The guest OS has shut down after the request of a site shutdown, which therefore counts as the cause. */
+  readonly isStoppedForSite?: boolean | undefined;
 };
 
-/** KubeVirt's default. */
-const GRACE_SECONDS_DEFAULT = 30;
 /** `virtctl stop --force` sets the VMI's grace period to 0, and `virtctl restart --force` to 1. */
 const FORCED_SECONDS_MAX = 1;
 /** A VM that has not started by then is down. */
@@ -101,14 +102,17 @@ function decideStoppedBy(input: PowerInput): PairPower["stoppedBy"] {
     return "VirtualMachine";
   }
   const isStarted = request.action === "start" || hasPowerRequest(observed, requestAnnotations.start);
-  if (isStarted || isRestartRequested(input) || input.autoRestart?.isDue === true) {
+  if (isStarted || isRestartRequested(input) || startsByItself(input)) {
     return undefined;
   }
   return hasShutItselfDown(view) ? "GuestOS" : readPower(view).stoppedBy;
 }
 
+const startsByItself = ({ autoRestart, isStoppedForSite = false }: PowerInput): boolean =>
+  isStoppedForSite || autoRestart?.isDue === true;
+
 /** A guest OS that was shut down with its node has to boot with it. The kubelet marks the node as not Ready beforehand. */
-function hasShutItselfDown(view: PairView): boolean {
+export function hasShutItselfDown(view: PairView): boolean {
   const { state, cycle } = readPower(view);
   const owner = findOwnerSide(view);
   const { report } = owner;
@@ -163,12 +167,11 @@ function isGraceOver({ observed, view }: PowerInput): boolean {
   );
 }
 
-/** The VMIs have the value with the preference applied, and virtctl shortens it only on the VirtualMachine's own. */
-function findGraceSeconds(view: PairView): number {
-  const given = view.sides.map(({ vmi }) => vmi?.spec?.["terminationGracePeriodSeconds"]);
-  const known = [...given, readPower(view).gracePeriodSeconds].filter((each) => typeof each === "number");
-  return known.length === 0 ? GRACE_SECONDS_DEFAULT : Math.min(...known);
-}
+const findGraceSeconds = (view: PairView): number =>
+  readGraceSeconds(
+    view.sides.map(({ vmi }) => vmi),
+    readPower(view).gracePeriodSeconds,
+  );
 
 /** Includes the time that the VM may wait for those before it in the start order. */
 export function findStartTimeoutSeconds({ protectedVm }: Observed): number {

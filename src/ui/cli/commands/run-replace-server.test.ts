@@ -322,6 +322,27 @@ describe("stop --all", () => {
     expect(JSON.stringify(listVms())).not.toContain("bootIds");
   });
 
+  test.each([
+    ["--timeout 4m", 240_000],
+    ["--timeout 4m --for 2m", 120_000],
+    ["", 600_000],
+    ["--no-wait", NaN],
+  ])("the request of %j has the deadline", async (flags, afterMs) => {
+    await twinrun(`stop --all -A --yes ${flags}`.trim(), reportStopped);
+    const { at = "", deadline = "" } = readShutdownRequest(findSample(api, "ProtectedVM", "web") as never) ?? {};
+    expect(Date.parse(deadline) - Date.parse(at)).toBe(afterMs);
+  });
+
+  test("waits on while the API server fails, and needs no permission for VMIs", async () => {
+    let failuresCount = 0;
+    api.admit = ({ method, path }) => {
+      const isPoll = method === "GET" && api.requests.some(isWrite);
+      return path.includes("/virtualmachineinstances") || (isPoll && failuresCount++ === 0) ? "denied" : undefined;
+    };
+    expect((await twinrun("stop --all -A --yes", reportStopped)).text).toMatch(/^\d VMs stopped$/m);
+    expect(failuresCount).toBeGreaterThan(1);
+  });
+
   test("a request that fails does not keep the other VMs running", async () => {
     api.admit = (request) => (isWrite(request) && request.path.includes("/ledger") ? "denied" : undefined);
     expect(await twinrun("stop --all -A --yes", reportStopped)).toEqual(failure("the request for bank/ledger failed"));

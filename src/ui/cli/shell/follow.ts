@@ -111,13 +111,17 @@ async function decideVerified(
   return step.tag === "waiting" && outage !== undefined ? { tag: "waiting", message: outage.message } : step;
 }
 
-type PollOptions = Pick<VmWaitOptions, "timeoutHint"> & { readonly poll: () => Promise<WaitStep> };
+type PollOptions = Pick<VmWaitOptions, "timeoutHint"> & {
+  readonly poll: () => Promise<WaitStep>;
+  /** The value of `performance.now()` from which the timeout counts. */
+  readonly startedAtMs?: number;
+};
 
 /** Waits for a condition that spans several objects: calls `poll` once a second, also during API server outages. */
-export async function waitUntil(session: Session, { timeoutHint, poll }: PollOptions): Promise<string> {
+export async function waitUntil(session: Session, { timeoutHint, poll, startedAtMs }: PollOptions): Promise<string> {
   const { terminal, signal } = session;
   const timeoutMs = readWaitTimeoutMs(session);
-  const untilMs = performance.now() + timeoutMs;
+  const untilMs = (startedAtMs ?? performance.now()) + timeoutMs;
   for (;;) {
     signal.throwIfAborted();
     const step = await poll().catch((error: unknown): WaitStep => {

@@ -37,7 +37,8 @@ export const POWER_COMMANDS = {
       "With a name, sets spec.runState to Stopped. The VM stays off when its nodes reboot.",
       SHUTDOWN,
       "--all is for a UPS. It stops the VMs in reverse start order, and they start by themselves when their nodes have " +
-        "rebooted, or else after --for. It changes no spec, never extends the timeout, and needs permission to list nodes.",
+        "rebooted, or else after --for. It gives up the order in time for --timeout, which it never extends. It changes no " +
+        "spec, and needs permission to list nodes.",
     ],
     examples: [
       { line: "stop web", summary: "ask for confirmation, and shut the guest OS down" },
