@@ -132,10 +132,7 @@ export class ProtectedVmReconciler {
     }
   }
 
-  async #plan(
-    key: string,
-    isReduced: boolean,
-  ): Promise<Planned | undefined> {
+  async #plan(key: string, isReduced: boolean): Promise<Planned | undefined> {
     try {
       const observed = await this.#observeExpanded(key, isReduced);
       return observed && { observed, plan: planProtectedVm(observed) };

@@ -139,9 +139,9 @@ function readHelm(...args: string[]): unknown {
   return parse(runHelm(...args, "--namespace=twinrun", "--kubeconfig", plane.kubeconfigPath, "--output=json").stdout);
 }
 
-function writeValues(text: string): string[] {
-  writeFileSync(join(directory, "values.yaml"), text);
-  return ["--values", join(directory, "values.yaml")];
+function writeValues(text: string, name = "values.yaml"): string[] {
+  writeFileSync(join(directory, name), text);
+  return ["--values", join(directory, name)];
 }
 
 describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install, as the cluster grows", () => {
@@ -218,9 +218,24 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("install,
     expect(other).toMatchObject(ended(3, "already installed in the namespace twinrun"));
   });
 
+  test("asks before the quorum loses its third vote, which the flag decides over the values", async () => {
+    const flags = ["--witness", "none", ...writeValues("quorum: { store: etcd }")];
+    expect(await install([...flags, "--dry-run"])).toMatchObject(ended(0, "to the pair store without a witness"));
+    expect(await install(flags)).toMatchObject(ended(3, "pass --yes"));
+    expect(readHelm("history", "twinrun")).toHaveLength(1);
+  });
+
   test("adds values to the installed ones, but not from a chart with other images", async () => {
-    await install(writeValues("agent: { logLevel: debug }"));
-    expect(readHelm("get", "values", "twinrun")).toMatchObject({ agent: { surge: false, logLevel: "debug" } });
+    const volumes = "extraVolumes: [{ name: a, secret: { secretName: a, defaultMode: 0440 } }]";
+    const { errors } = await install([
+      ...writeValues(`# Saved with carriage returns\ragent: { logLevel: warn, ${volumes} }\r---\r`, "first.yaml"),
+      ...writeValues("agent: { logLevel: debug }"),
+      ...writeValues("", "empty.yaml"),
+    ]);
+    expect(errors).toContain("empty.yaml has no values");
+    expect(readHelm("get", "values", "twinrun")).toMatchObject({
+      agent: { surge: false, logLevel: "debug", extraVolumes: [{ secret: { defaultMode: 0o440 } }] },
+    });
     const spec = { template: { spec: { containers: [{ name: "operator", image: "registry.example/twinrun:1" }] } } };
     await send("PATCH", "/apis/apps/v1/namespaces/twinrun/deployments/twinrun-operator", { spec });
     const refused = await install(writeValues("agent: { logLevel: warn }"));

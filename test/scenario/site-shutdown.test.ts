@@ -220,10 +220,22 @@ describe.each([
   });
 
   test.each([
-    [{ db: 30, web: 3600 }, { 185: "db", 205: "" }],
-    [{ db: 180, web: 3600 }, { 35: "db", 55: "" }],
-    [{ db: 3600, web: 3600 }, { 100: "db", 115: "" }],
-    [{ db: 60, app: 60, web: 3600 }, { 80: "app+db", 100: "db", 150: "db", 175: "" }],
+    [
+      { db: 30, web: 3600 },
+      { 185: "db", 205: "" },
+    ],
+    [
+      { db: 180, web: 3600 },
+      { 35: "db", 55: "" },
+    ],
+    [
+      { db: 3600, web: 3600 },
+      { 100: "db", 115: "" },
+    ],
+    [
+      { db: 60, app: 60, web: 3600 },
+      { 80: "app+db", 100: "db", 150: "db", 175: "" },
+    ],
   ])("with the grace periods %j, every VM is asked in time for a timeout of 4m", async (graceSeconds, unasked) => {
     await beginSlow(graceSeconds);
     const { warnings } = send(offer(240_000));

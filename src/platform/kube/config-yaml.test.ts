@@ -1,7 +1,9 @@
 import { afterAll, expect, test } from "@jest/globals";
+import { createPrivateKey, generateKeyPairSync } from "node:crypto";
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { readPemFile } from "../linux/config-text.ts";
 import { parseConfigYaml, readConfigYaml } from "./config-yaml.ts";
 import { parseYamlDocuments } from "./yaml-documents.ts";
 
@@ -46,6 +48,13 @@ test.each([
   ["a: 1\n---\nb: 2", /2 documents/],
 ])("%j is refused", (text, message) => {
   expect(() => parseConfigYaml(text)).toThrow(message);
+});
+
+test("a key whose lines end with carriage returns can be used", () => {
+  const { privateKey } = generateKeyPairSync("ed25519");
+  const path = join(directory, "key.pem");
+  writeFileSync(path, String(privateKey.export({ type: "pkcs8", format: "pem" })).replaceAll("\n", "\r"));
+  expect(createPrivateKey(readPemFile(path)).equals(privateKey)).toBe(true);
 });
 
 test("a large file is refused without reading all of it", () => {

@@ -1,5 +1,6 @@
 /** YAML with anchors and merge keys, and with limits on what they expand to. */
 import type * as Yaml from "yaml";
+import { isJson } from "../../lib/json-merge.ts";
 
 /** Resolving an alias takes time in proportion to their number. */
 const ALIASES_MAX = 10_000;
@@ -12,12 +13,61 @@ const YAML_1_1_BOOLEAN: Yaml.ScalarTag = {
   resolve: (text) => /^(y|on)/i.test(text),
 };
 
+/** As in Go: a leading zero means octal, and underscores do not count. What exceeds 64 bits is a string. */
+function parseGoNumber(text: string): number | string {
+  const digits = text.replace(/^[-+]|_/g, "").replace(/^0(?=[0-7]+$)/, "0o");
+  const value = Number(digits);
+  const isInRange = value < (/^0[box]/i.test(digits) ? 2 ** 64 : Infinity);
+  return isInRange ? (text.startsWith("-") ? -value : value) : text;
+}
+
+const GO_NUMBERS = ["int", "float"].map((type): Yaml.ScalarTag => ({
+  tag: `tag:yaml.org,2002:${type}`,
+  default: true,
+  test: /^[-+]?(?:0[box][\da-f_]+|(?:\.\d[\d_]*|\d[\d_]*(?:\.[\d_]*)?)(?:e[-+]?\d+)?)$/i,
+  resolve: parseGoNumber,
+}));
+
+const BINARY_TEXT: Yaml.ScalarTag = {
+  tag: "tag:yaml.org,2002:binary",
+  resolve: (text) => new TextDecoder().decode(Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0))),
+};
+
+/** What kubectl and Helm do not read as a string. As the option `compat`, it makes the library quote such strings. */
+export const KUBE_SCALARS: Yaml.Tags = [YAML_1_1_BOOLEAN, ...GO_NUMBERS];
+
+/** Unlike in the standard, a merge overrides the keys above it. */
+function buildMergeTag({ Scalar, isNode }: typeof Yaml): Yaml.ScalarTag {
+  const addToJSMap: Yaml.Scalar["addToJSMap"] = (context, map, value) => {
+    const sources: readonly unknown[] = [isNode(value) ? value.toJSON(null, context) : value].flat();
+    if (!sources.every(isJson)) {
+      throw new SyntaxError("Merge sources must be maps or map aliases");
+    }
+    sources.toReversed().forEach((source) => Object.defineProperties(map, Object.getOwnPropertyDescriptors(source)));
+  };
+  const resolve = (): unknown => Object.assign(new Scalar("<<"), { addToJSMap });
+  return { tag: "tag:yaml.org,2002:merge", default: "key", test: /^<<$/, resolve };
+}
+
 /**
- * Parses every document as kubectl does (sigs.k8s.io/yaml): `yes` and `off` are booleans, and of two equal keys the last counts.
- * The parser is loaded lazily. Throws like {@link parseBoundedYaml}.
+ * Parses every document as kubectl and Helm do (sigs.k8s.io/yaml): `yes` and `off` are booleans, `0440` is octal, and of two equal
+ * keys the last counts. The parser is loaded lazily. Throws like {@link parseBoundedYaml}.
  */
-export const parseYamlDocuments = async (text: string): Promise<readonly unknown[]> =>
-  parseBoundedYaml(await import("yaml"), text, { customTags: [YAML_1_1_BOOLEAN], uniqueKeys: false });
+export async function parseYamlDocuments(text: string): Promise<readonly unknown[]> {
+  const yaml = await import("yaml");
+  const isNumberTag = (tag: Yaml.Tags[number]): boolean => typeof tag !== "string" && /:(int|float)$/.test(tag.tag);
+  return parseBoundedYaml(yaml, text.replaceAll("\u0085", "\n"), {
+    schema: "core",
+    resolveKnownTags: false,
+    customTags: (core) => [
+      buildMergeTag(yaml),
+      ...core.filter((tag) => !isNumberTag(tag)),
+      ...KUBE_SCALARS,
+      BINARY_TEXT,
+    ],
+    uniqueKeys: false,
+  });
+}
 
 /** Throws a SyntaxError of one line. It has the position, but not the text there, which may be a secret. */
 export function parseBoundedYaml(
@@ -28,7 +78,8 @@ export function parseBoundedYaml(
   if (text.includes("\0")) {
     throw new SyntaxError("it is a binary file");
   }
-  const documents = yaml.parseAllDocuments(text, { ...options, merge: true });
+  // A lone carriage return ends a line in YAML, but not in the library, where a first comment would swallow the whole file.
+  const documents = yaml.parseAllDocuments(text.replace(/\r\n?/g, "\n"), { ...options, merge: true });
   try {
     return documents.map((document) => {
       const [error] = document.errors;

@@ -15,8 +15,8 @@ export function readConfigText(path: string): string {
   }
 }
 
-/** For libraries that take the bytes of a PEM file, and read only UTF-8. */
-export const readPemFile = (path: string): Buffer => Buffer.from(readConfigText(path));
+/** For libraries that take the bytes of a PEM file, and read only UTF-8 in lines that end with a line feed. */
+export const readPemFile = (path: string): Buffer => Buffer.from(readConfigText(path).replace(/\r(?!\n)/g, "\n"));
 
 export const readStandardInput = (): string => readToEnd(0);
 

@@ -92,6 +92,44 @@ describe("an existing installation", () => {
     );
   });
 
+  test("gets the witness of the flag, also with saved values that have another", () => {
+    expect(plan(installed, values, "192.0.2.9:7400")).toEqual({
+      tag: "install",
+      values: { ...values, quorum: { store: "pair", witness: { kind: "quorum", endpoint: "192.0.2.9:7400" } } },
+    });
+  });
+
+  const server = { store: "pair", witness: { kind: "quorum", endpoint: "192.0.2.9:7400" } };
+  const bucket = { store: "pair", witness: { kind: "s3", s3: { endpoint: "https://s3.example", bucket: "a" } } };
+  test.each<[Json, Json, string | undefined, RegExp | undefined]>([
+    [server, {}, "none", /from the pair store with the witness 192.0.2.9:7400 to .* without a witness.*split brain/],
+    [server, values, undefined, /to the pair store without a witness/],
+    [server, { quorum: server }, "none", /to the pair store without a witness/],
+    [server, {}, "192.0.2.8:7400", /to the pair store with the witness 192.0.2.8:7400/],
+    [bucket, {}, "192.0.2.8:7400", /from the pair store with the witness https:..s3.example.a to/],
+    [bucket, { quorum: { witness: { s3: { bucket: "b" } } } }, undefined, /to .*s3.example.b/],
+    [{}, {}, "none", /from the store etcd to the pair store/],
+    [values.quorum, { quorum: { store: null, witness: null } }, undefined, /to the store etcd/],
+    [server, {}, "192.0.2.9:7400", undefined],
+    [server, { quorum: { logLevel: "debug" } }, undefined, undefined],
+    [{}, { quorum: { store: "etcd" } }, undefined, undefined],
+  ])("with the quorum %j, %j and the witness %s, asks: %s", (quorum, given, witness, question) => {
+    const result = plan({ ...installed, release: { ...release, values: { quorum } } }, given, witness);
+    const change = question && { message: expect.stringMatching(question), removesVote: expect.any(Boolean) };
+    expect(result).toHaveProperty("quorumChange", change);
+  });
+
+  test.each<[Json, Json, boolean]>([
+    [server, values.quorum, true],
+    [{}, values.quorum, true],
+    [server, { store: "lease", witness: null }, true],
+    [server, bucket, false],
+    [{}, server, false],
+  ])("loses a vote from %j to %j: %s", (before, quorum, removesVote) => {
+    const result = plan({ ...installed, release: { ...release, values: { quorum: before } } }, { quorum });
+    expect(result).toMatchObject({ quorumChange: { removesVote } });
+  });
+
   const byFlux = { labels: { "helm.toolkit.fluxcd.io/name": "twinrun" } };
   test.each<[string, Partial<InstallFacts>, string]>([
     ["of another release", { ...installed, release: { ...release, version: "0.3.0" } }, "docs/guides/upgrade.md"],

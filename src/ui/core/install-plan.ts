@@ -22,9 +22,9 @@ export type InstallFacts = {
 };
 
 export type InstallRequest = {
-  /** The user's values, which override all others. */
+  /** The user's values, which override the derived and the installed ones. */
   readonly values: Json;
-  /** HOST:PORT or `none`. */
+  /** HOST:PORT or `none`. As with Helm's `--set`, it overrides the values. */
   readonly witness: string | undefined;
 };
 
@@ -33,7 +33,11 @@ export type InstallPlan = {
   readonly values: Json;
   /** The feature gate to enable, if the user agrees. */
   readonly gate: string | undefined;
+  readonly quorumChange: QuorumChange | undefined;
 };
+
+/** A change of the installed store or witness. `removesVote`: the witness or etcd goes, and no witness takes its place. */
+type QuorumChange = { readonly message: string; readonly removesVote: boolean };
 
 type InstallRefusal = { readonly tag: "refused"; readonly message: string };
 
@@ -47,7 +51,7 @@ export const listVmNodes = (nodes: readonly Node[]): readonly Node[] =>
 
 /** Nothing is derived for an existing installation: a node that joins or fails must not change its quorum. */
 export function planInstall(facts: InstallFacts, request: InstallRequest): InstallPlan | InstallRefusal {
-  const given = mergeValues(encodeWitness(request.witness), request.values);
+  const given = mergeValues(request.values, encodeWitness(request.witness));
   const refusal = validateExisting(facts) ?? (facts.release === undefined ? validateNew(facts, given) : undefined);
   if (refusal !== undefined) {
     return refuse(refusal);
@@ -56,11 +60,41 @@ export function planInstall(facts: InstallFacts, request: InstallRequest): Insta
   const gate = findMissingGate(facts.kubevirt, values);
   return gate !== undefined && isManaged(facts.kubevirt)
     ? refuse(`KubeVirt lacks the feature gate ${gate}: ${adviseGate(facts.kubevirt, gate)}`)
-    : { tag: "install", values, gate };
+    : { tag: "install", values, gate, quorumChange: facts.release && findQuorumChange(facts.release.values, values) };
+}
+
+const readStore = (values: Json): string => readText(values, "quorum", "store") ?? "etcd";
+
+function readWitness(values: Json): string | undefined {
+  const read = (...path: readonly string[]): string => readText(values, "quorum", "witness", ...path) ?? "";
+  const bucket = ["endpoint", "bucket", "prefix"].map((field) => read("s3", field)).filter((part) => part !== "");
+  return { quorum: read("endpoint"), s3: bucket.join("/") }[read("kind")];
+}
+
+function describeQuorum(values: Json): string {
+  const [store, witness] = [readStore(values), readWitness(values)];
+  return store === "pair"
+    ? `the pair store ${witness === undefined ? "without a witness" : `with the witness ${witness}`}`
+    : `the store ${store}`;
+}
+
+const risksSplitBrain = (values: Json): boolean => readStore(values) === "pair" && readWitness(values) === undefined;
+
+/** A first witness takes nothing away, so it needs no consent. */
+function findQuorumChange(installed: Json, values: Json): QuorumChange | undefined {
+  const [before, after] = [describeQuorum(installed), describeQuorum(values)];
+  if (before === after || (risksSplitBrain(installed) && readStore(values) === "pair")) {
+    return undefined;
+  }
+  const risk = risksSplitBrain(values) ? " Cutting all links between the servers then causes split brain." : "";
+  return {
+    message: `The quorum changes from ${before} to ${after}.${risk}`,
+    removesVote: risk !== "" || (readWitness(installed) !== undefined && readWitness(values) === undefined),
+  };
 }
 
 /** As in Helm, `null` is retained, because it removes a default. */
-function mergeValues(base: Json, overrides: Json): Json {
+export function mergeValues(base: Json, overrides: Json): Json {
   const merged = Object.entries(overrides).map(([name, value]): [string, unknown] => {
     const before = base[name];
     return [name, isJson(before) && isJson(value) ? mergeValues(before, value) : value];
@@ -114,7 +148,7 @@ function validateNew(facts: InstallFacts, given: Json): string | undefined {
 function needsOwnEtcd(values: Json): boolean {
   const endpoints = readPath(values, "quorum", "etcd", "endpoints");
   return (
-    (readText(values, "quorum", "store") ?? "etcd") === "etcd" &&
+    readStore(values) === "etcd" &&
     readPath(values, "quorum", "install") !== false &&
     !(Array.isArray(endpoints) && endpoints.length > 0)
   );

@@ -1,6 +1,11 @@
 /** `stop --all` and `start --all`: the requests of a site shutdown, their prompt and their progress. */
 import { POWER_ERROR_ANNOTATION, powerAnnotations, requestAnnotations } from "../../api/requests.ts";
-import { hasShutdownRequest, isStoppedUntilReboot, readShutdownRequest, type ShutdownRequest } from "../../api/site-shutdown.ts";
+import {
+  hasShutdownRequest,
+  isStoppedUntilReboot,
+  readShutdownRequest,
+  type ShutdownRequest,
+} from "../../api/site-shutdown.ts";
 import { vmiAnnotations } from "../../api/vmi-contract.ts";
 import { listSlowestStops, readGraceSeconds, sumStopSeconds } from "../../cluster/core/objects/grace-period.ts";
 import type { Node, ObjectHead } from "../../cluster/core/objects/object-views.ts";

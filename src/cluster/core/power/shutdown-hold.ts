@@ -102,7 +102,8 @@ const isOnBattery = ({ sides }: PairView): boolean =>
 function findEarlierStop({ observed, view }: HoldInput, shutdown: ShutdownRequest): string | undefined {
   const { order, waitSeconds } = observed.protectedVm.spec.start;
   const running = observed.neighbours.filter(
-    ({ protectedVm, pair }) => hasShutdownRequest(protectedVm) && pair !== undefined && pair.spec?.power?.state !== "Off",
+    ({ protectedVm, pair }) =>
+      hasShutdownRequest(protectedVm) && pair !== undefined && pair.spec?.power?.state !== "Off",
   );
   const others = running.map((neighbour) => readStop(observed, neighbour));
   const own = readStop(observed, { protectedVm: observed.protectedVm, pair: view.pair });

@@ -1,4 +1,5 @@
 /** `install`: reads the cluster, prints the planned values, installs the chart with Helm, and runs doctor. */
+import { existsSync } from "node:fs";
 import { REPLICATION_LINKS_ANNOTATION } from "../../../api/requests.ts";
 import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
 import type { KubeVirt, Node } from "../../../cluster/core/objects/object-views.ts";
@@ -19,6 +20,7 @@ import {
   type InstallPlan,
   type InstallRequest,
   listVmNodes,
+  mergeValues,
   planInstall,
 } from "../../core/install-plan.ts";
 import { checkCluster } from "../../doctor/core/cluster-checks.ts";
@@ -39,6 +41,11 @@ type Links = ReadonlyMap<string, string>;
 const readDeclaredLinks = ({ metadata }: Node): string | undefined =>
   metadata.annotations?.[REPLICATION_LINKS_ANNOTATION];
 
+const readWitnessServer = (values: Json | undefined): string | undefined =>
+  readText(values, "quorum", "witness", "kind") === "quorum"
+    ? readText(values, "quorum", "witness", "endpoint")
+    : undefined;
+
 export async function runInstall(session: Session): Promise<number> {
   const { terminal, invocation } = session;
   const request = await parseRequest(session);
@@ -52,6 +59,7 @@ export async function runInstall(session: Session): Promise<number> {
     ...[...links].map(([node, value]) => `# kubectl annotate node ${node} ${REPLICATION_LINKS_ANNOTATION}=${value}`),
     encodeOutput(plan.values, "yaml"),
   ]);
+  await confirmQuorumChange(session, plan);
   if (invocation.switches.has("dry-run")) {
     if (plan.gate !== undefined) {
       terminal.log(`KubeVirt lacks the feature gate ${plan.gate}, which the installation would offer to enable.`);
@@ -63,7 +71,7 @@ export async function runInstall(session: Session): Promise<number> {
   await waitForWorkloads(session);
   const log = (lines: readonly string[]): void => lines.forEach((line) => terminal.log(line));
   // Only an installation can invite its witness, so that check cannot pass yet.
-  const awaitsWitness = facts.release === undefined && readText(plan.values, "quorum", "witness", "kind") === "quorum";
+  const awaitsWitness = ![undefined, readWitnessServer(facts.release?.values)].includes(readWitnessServer(plan.values));
   const status = await runDoctor(
     { ...session, terminal: { ...terminal, paint: terminal.stderrPaint, print: log } },
     awaitsWitness ? "QuorumStore" : undefined,
@@ -74,7 +82,7 @@ export async function runInstall(session: Session): Promise<number> {
   return status;
 }
 
-async function parseRequest({ invocation: { texts } }: Session): Promise<Request> {
+async function parseRequest({ invocation: { texts }, terminal }: Session): Promise<Request> {
   if (texts.has("namespace")) {
     throw usageError("install takes no --namespace: name Twinrun's namespace with --system-namespace");
   }
@@ -87,18 +95,27 @@ async function parseRequest({ invocation: { texts } }: Session): Promise<Request
   if (error !== undefined) {
     throw usageError(error);
   }
-  const path = texts.get("values");
-  return { witness, subnets, values: path === undefined ? {} : await readValues(path) };
+  const files = await Promise.all(listValuesPaths(texts.get("values")).map((path) => readValues(terminal, path)));
+  return { witness, subnets, values: files.reduce(mergeValues, {}) };
 }
 
-async function readValues(path: string): Promise<Json> {
+/** As in Helm, the flag can be repeated, or have several files with commas. One file's name may have a comma too. */
+const listValuesPaths = (text: string | undefined): readonly string[] =>
+  text !== undefined && existsSync(text) ? [text] : (text?.split(",") ?? []);
+
+async function readValues(terminal: Session["terminal"], path: string): Promise<Json> {
   let documents: readonly unknown[];
   try {
-    documents = await parseYamlDocuments(readConfigText(path));
+    documents = (await parseYamlDocuments(readConfigText(path))).filter((document) => document !== null);
   } catch (error) {
     throw usageError(`--values ${path}: ${messageOf(error)}`);
   }
+  if (documents.length === 0) {
+    // A shell empties the file before the command starts, if the output is redirected to it.
+    terminal.log(`Warning: --values ${path} has no values`);
+  }
   const values = documents[0] ?? {};
+  // Helm 3 ignores all documents but the first, and Helm 4 merges them.
   if (!isJson(values) || documents.length > 1) {
     throw usageError(`--values ${path} must be one YAML map of chart values`);
   }
@@ -169,6 +186,19 @@ async function chooseLinks(session: Session, facts: Facts, values: Json, subnets
     throw new CliFailure("Refused", plan.message);
   }
   return plan.annotations;
+}
+
+/** A script needs `--yes` only to remove a vote: another witness is as safe as the installed one. */
+async function confirmQuorumChange(session: Session, { quorumChange }: InstallPlan): Promise<void> {
+  const { terminal, invocation } = session;
+  if (quorumChange === undefined) {
+    return;
+  }
+  if (!invocation.switches.has("dry-run") && (quorumChange.removesVote || terminal.isInteractive)) {
+    await confirm(session, { explains: [quorumChange.message], asks: "Change the quorum?" });
+  } else {
+    terminal.log(quorumChange.message);
+  }
 }
 
 async function enableGate(session: Session, kubevirt: KubeVirt, gate: string | undefined): Promise<void> {

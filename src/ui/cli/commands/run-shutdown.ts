@@ -77,7 +77,9 @@ async function submitSiteChange(session: Session, scope: string | undefined, cha
       : { tag: "waiting", message: vms.tag === "unknown" ? vms.why : "the API server does not list the VMs" };
   };
   const timeoutHint = "it continues in the background; check with: kubectl twinrun status -A";
-  terminal.print([shouldWait(session) ? await waitUntil(session, { timeoutHint, poll, startedAtMs }) : `requested; ${timeoutHint}`]);
+  terminal.print([
+    shouldWait(session) ? await waitUntil(session, { timeoutHint, poll, startedAtMs }) : `requested; ${timeoutHint}`,
+  ]);
   if (failed.length > 0) {
     throw new CliFailure("Failed", `the request for ${failed.join(", ")} failed: repeat the command`);
   }

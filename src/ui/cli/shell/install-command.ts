@@ -1,7 +1,12 @@
 /** The command `install` of the command table. */
 
 export const INSTALL_FLAGS = {
-  values: { value: "FILE", help: "chart values, which override the derived or installed ones", completes: "file" },
+  values: {
+    value: "FILE",
+    multiple: true,
+    help: "chart values, which override the derived or installed ones, and those of earlier files",
+    completes: "file",
+  },
   links: {
     value: "SUBNET,...",
     help: "the subnets of the replication links, the fastest first (default: derived from the nodes)",
@@ -19,7 +24,7 @@ export const INSTALL_COMMAND = {
   flags: ["values", "links", "witness", "dry-run", "yes", "timeout"],
   redefinedFlags: {
     "dry-run": { help: "only run the checks, and print the values" },
-    yes: { short: "y", help: "enable a missing feature gate of KubeVirt without asking" },
+    yes: { short: "y", help: "enable a missing feature gate of KubeVirt, or change the quorum, without asking" },
   },
   waits: { isDefault: true, until: "the pods are ready", timeoutMs: 600_000 },
   details: [
@@ -28,8 +33,9 @@ export const INSTALL_COMMAND = {
     "A new installation gets etcd on three or more nodes; two nodes need --witness. A short-lived pod reads each node's " +
       "addresses, also with --dry-run. If the nodes share one network besides their own, both become replication links. " +
       "Nodes that are annotated with links retain them.",
-    "The command asks before it enables a feature gate of KubeVirt. If you repeat it, the installed values and links " +
-      "are retained. It does not upgrade another release.",
+    "The command asks before it enables a feature gate of KubeVirt, and before it replaces or removes the installed " +
+      "witness or store. --witness overrides --values. If you repeat the command, the installed values and links are " +
+      "retained. It does not upgrade another release.",
   ],
   examples: [
     { line: "install > values.yaml", summary: "install, and keep the values" },

@@ -1,6 +1,7 @@
 /** A YAML viewer with a copy button, for kubectl apply or Git. */
 import { type ReactNode, useState } from "react";
 import { stringify } from "yaml";
+import { KUBE_SCALARS } from "../../../platform/kube/yaml-documents.ts";
 import { Button } from "./button.tsx";
 
 export function ManifestBox({
@@ -12,7 +13,7 @@ export function ManifestBox({
 }): ReactNode {
   const [result, setResult] = useState("");
   const text = objects
-    .map((object) => stringify(object, { aliasDuplicateObjects: false, version: "1.1" }))
+    .map((object) => stringify(object, { aliasDuplicateObjects: false, version: "1.1", compat: KUBE_SCALARS }))
     .join("---\n");
   return (
     <div className="tw-manifest">

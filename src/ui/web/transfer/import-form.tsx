@@ -1,6 +1,7 @@
 /** Import form. Files are inspected as soon as they are chosen, and a dry run precedes the copy. */
 import { type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
 import { stringify } from "yaml";
+import { KUBE_SCALARS } from "../../../platform/kube/yaml-documents.ts";
 import type { ImportRequest, ImportResult } from "../../api/transfer-protocol.ts";
 import { summarizeNode } from "../../core/node-summary.ts";
 import type { Node } from "../../../cluster/core/objects/object-views.ts";
@@ -203,7 +204,7 @@ function CheckOutcome({ check }: { readonly check: Check | undefined }): ReactNo
           <details className="tw-transfer__created">
             <summary>Objects to create</summary>
             <pre className="tw-yaml" tabIndex={0} aria-label="Objects to create">
-              {result.objects.map((object) => stringify(object)).join("---\n")}
+              {result.objects.map((object) => stringify(object, { compat: KUBE_SCALARS })).join("---\n")}
             </pre>
           </details>
         </AlertBox>
