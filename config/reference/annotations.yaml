@@ -134,6 +134,11 @@ Other objects:
     recovery-secrets:
       - NAME,...
       - Namespace annotation. The Secrets that the monitoring probes of VMs recovered into this namespace may use.
+    expand-claims:
+      - true or false
+      - >-
+        StorageClass annotation. With `false`, disks on Filesystem volumes grow without their claims. That is the default only for
+        local-path. See docs/guides/resize.md.
     speedups:
       - "off"
       - Annotation of a VM's template. Turns the shim's speed-ups off from the next restart. See docs/troubleshooting/symptoms.md.

@@ -94,6 +94,12 @@ export const hardwareStatus = struct({
       name: text(253).describe("The name of the disk."),
       claimName: objectName().optional().describe("The claim that spec.hardware has attached as this disk."),
       bytes: counter().optional().describe("The size as last reported; absent for a disk that cannot grow."),
+      limit: struct({
+        bytes: counter().describe("The largest size that fits the claims."),
+        message: text(1_024).describe("Why a claim cannot be expanded, and the fix."),
+      })
+        .optional()
+        .describe("The limit of the disk's growth; absent unless a storage class sets one."),
     }),
     { max: 256 },
   )

@@ -433,6 +433,7 @@ async function waitForPolicies(): Promise<void> {
       ["creates second replicas", "POST", `${vmis("twinrun-guests")}?dryRun=All`, vmi("web-2", guestMarks)],
       ["reads nodes", "GET", "/api/v1/nodes"],
       ["reads where volumes can be used", "GET", "/api/v1/persistentvolumes"],
+      ["reads which claims can be expanded", "GET", "/apis/storage.k8s.io/v1/storageclasses"],
       ["reads pods of agents", "GET", `/api/v1/namespaces/${systemNamespace}/pods`],
       ["reads why pods of guests do not start", "GET", "/api/v1/pods?labelSelector=twinrun.dev/guest"],
       ["reads addresses of etcd", "GET", `/api/v1/namespaces/${systemNamespace}/services`],

@@ -17,6 +17,7 @@ export type ManifestOptions = {
   readonly disks?: "volume" | "pod";
   /** The volume mode of the PVC. */
   readonly volumeMode?: "Filesystem" | "Block";
+  readonly storageClassName?: string;
   readonly detectionTimeoutMs?: number;
   readonly mode?: "FaultTolerant" | "HighAvailability";
   /** Prints kernel boot messages on the serial console. By default it is silent until the guest's services are up. */
@@ -59,10 +60,12 @@ function buildProtectedVm(
     hasDefaultIsolation,
     group,
     order = 0,
+    storageClassName = DEFAULT_CLASS,
   }: ProtectionOptions,
   source: object,
   extraMetadata: { readonly annotations?: Readonly<Record<string, string>> } = {},
 ): KubeObject {
+  const storage = { first: { storageClassName }, second: { storageClassName } };
   const failover = {
     ...(hasDefaultIsolation === true ? {} : { isolateAfterFaults: 16 }),
     ...(detectionTimeoutMs === undefined ? {} : { detectionTimeoutMs }),
@@ -78,7 +81,7 @@ function buildProtectedVm(
 
 export type ProtectionOptions = Pick<
   ManifestOptions,
-  "name" | "placement" | "mode" | "detectionTimeoutMs" | "hasDefaultIsolation" | "group" | "order"
+  "name" | "placement" | "mode" | "detectionTimeoutMs" | "hasDefaultIsolation" | "group" | "order" | "storageClassName"
 >;
 
 /** Builds a ProtectedVM that adopts an existing VirtualMachine and allows a restart. */
@@ -106,7 +109,7 @@ export function buildMachine(options: Omit<ManifestOptions, "placement">): KubeO
   } as KubeObject;
 }
 
-const storage = { first: { storageClassName: "lab-local" }, second: { storageClassName: "lab-local" } };
+const DEFAULT_CLASS = "lab-local";
 
 /** Under QEMU 10's emulation a CPU can hang while another configures PCI devices, so init.sh starts the others afterwards. */
 const busyboxOptions = "rdinit=/init maxcpus=1";
@@ -118,7 +121,7 @@ function formatKernelArguments({ kind, address, isVerbose = false, role }: Omit<
 }
 
 function buildMachineSpec(options: Omit<ManifestOptions, "placement">): object {
-  const { name, kind, graceSeconds = 0, disks = "volume", volumeMode } = options;
+  const { name, kind, graceSeconds = 0, disks = "volume", volumeMode, storageClassName = DEFAULT_CLASS } = options;
   const volumes = disks === "pod" ? podVolumes : [{ name: "disk", dataVolume: { name: `${name}-disk` } }];
   const source = kind === "debian" ? { http: { url: "lab://debian" } } : { blank: {} };
   const request = { requests: { storage: String(options.diskBytes ?? defaultDiskBytes[kind]) } };
@@ -126,7 +129,7 @@ function buildMachineSpec(options: Omit<ManifestOptions, "placement">): object {
     dataVolumeTemplates: [
       {
         metadata: { name: `${name}-disk` },
-        spec: { source, storage: { storageClassName: "lab-local", volumeMode, resources: request } },
+        spec: { source, storage: { storageClassName, volumeMode, resources: request } },
       },
     ].slice(disks === "pod" ? 1 : 0),
     template: {

@@ -14,6 +14,7 @@ import { buildReportedSide } from "../fixtures/api/guest-pair-rows.ts";
 import { buildGuestPair } from "../fixtures/cluster/resources.ts";
 import { type ControlPlane, startControlPlane } from "../lab/kubernetes/control-plane.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
+import { LOCAL_PATH, UNEXPANDABLE_CLAIM } from "../scenario/storage.ts";
 
 const root = join(import.meta.dirname, "../..");
 const startMsMax = 180_000;
@@ -82,6 +83,23 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       expect(failure).toMatchObject({ detail: { fields: [{ field: "metadata.name" }] } });
       expect(await codeOf(cluster.create({ apiVersion: "no.such/v1", kind: "A", metadata: { name: "a" } }))).toBe(
         "NotFound",
+      );
+    });
+
+    test("the refusal to expand a claim is that of the scenarios, and does not blame a permission", async () => {
+      const [namespace, name] = ["default", "fixed"];
+      const storageClass = { apiVersion: "storage.k8s.io/v1", kind: "StorageClass", provisioner: LOCAL_PATH };
+      await cluster.create({ ...storageClass, metadata: { name } });
+      const request = (storage: string) => ({ resources: { requests: { storage } } });
+      const spec = { ...request("1Gi"), storageClassName: name, accessModes: ["ReadWriteOnce"] };
+      await cluster.create({ apiVersion: "v1", kind: "PersistentVolumeClaim", metadata: { namespace, name }, spec });
+      await plane.admin.send("PATCH", `/api/v1/namespaces/${namespace}/persistentvolumeclaims/${name}/status`, {
+        type: "application/merge-patch+json",
+        body: { status: { phase: "Bound", capacity: { storage: "1Gi" } } },
+      });
+      const ref = { kind: kindOf("v1", "PersistentVolumeClaim"), namespace, name };
+      await expect(cluster.patch(ref, { spec: request("2Gi") })).rejects.toThrow(
+        `${UNEXPANDABLE_CLAIM}; the claim's storage class needs allowVolumeExpansion`,
       );
     });
 

@@ -438,6 +438,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
       findClaim: (each) => this.#trim("PersistentVolumeClaim", each, trimClaim),
       listStateClaims: (vmi) => claims.filter((claim) => stateKeysOf(claim).includes(`${vmi.namespace}/${vmi.name}`)),
       findVolume: (each) => this.#trim("PersistentVolume", { name: each }, trimVolume),
+      findStorageClass: this.storage.isListed ? this.storage.findClass : undefined,
       findDataVolume: (each) => this.#trim("DataVolume", each, trimDataVolume),
       findAttachment: this.findAttachment,
       signRestoreGrant: (terms) => JSON.stringify(terms),
@@ -748,7 +749,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
       this.#validatePatch({ tag: "patchObject", kind, ...dryRunFirst });
     }
     this.#refuse(`patch-${kind}-${name.name}`);
-    const error = kind === "PersistentVolumeClaim" ? findRequestError(this.get(kind, name), patch) : undefined;
+    const error =
+      kind === "PersistentVolumeClaim" ? findRequestError(this.get(kind, name), patch, this.storage) : undefined;
     if (error !== undefined) {
       throw new RefusedBySimulation(error);
     }

@@ -422,6 +422,13 @@ patches:
               - list
               - watch
           - apiGroups:
+              - storage.k8s.io
+            resources:
+              - storageclasses
+            verbs:
+              - list
+              - watch
+          - apiGroups:
               - events.k8s.io
             resources:
               - events

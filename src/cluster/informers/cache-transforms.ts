@@ -29,6 +29,7 @@ import { DISRUPTIVE_REQUESTS } from "../core/objects/request-time.ts";
 import { claimNameOf } from "../core/guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../core/guest/original-spec.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
+import { BETA_CLASS_ANNOTATION } from "../core/resize/claim-expansion.ts";
 import { PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
@@ -226,7 +227,7 @@ export function trimClaim(object: RawObject): Trimmed<Claim> {
     metadata: {
       ...trimToTwinrunKeys(object, {
         labels: [STATE_CLAIM_LABEL],
-        annotations: [PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION],
+        annotations: [PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION, SELECTED_NODE_ANNOTATION, BETA_CLASS_ANNOTATION],
       }),
       ...trimOwners(object),
     },

@@ -17,6 +17,7 @@ import type {
   DataVolume,
   LauncherPod,
   Pod,
+  StorageClass,
   VirtualMachine,
   Vmi,
   Volume,
@@ -67,6 +68,7 @@ export const cachedKinds = {
   dataVolume: kindOf("cdi.kubevirt.io/v1beta1", "DataVolume"),
   claim: kindOf("v1", "PersistentVolumeClaim"),
   volume: kindOf("v1", "PersistentVolume"),
+  storageClass: kindOf("storage.k8s.io/v1", "StorageClass"),
   node: kindOf("v1", "Node"),
   pod: kindOf("v1", "Pod"),
   event: kindOf("v1", "Event"),
@@ -120,6 +122,7 @@ export class ObjectCaches {
   readonly scheduling: SchedulingCaches;
   readonly #attachments: Reflector<RawObject, Pick<RawObject, "spec">>;
   readonly #podWarnings: Reflector<RawObject, PodWarning>;
+  readonly #storageClasses: Reflector<KubeObject & StorageClass>;
   #isStopped = false;
   #hasDataVolumes = false;
 
@@ -178,12 +181,7 @@ export class ObjectCaches {
       indexes: { ...perGuest.indexes, state: stateKeysOf },
       onChange: this.#claimChanged,
     });
-    // Volume changes are observed through their claims.
-    this.volumes = this.#open<RawObject, Volume>({
-      kind: cachedKinds.volume,
-      transform: trimVolume,
-      onChange: () => undefined,
-    });
+    this.volumes = this.#openVolumes();
     this.nodes = this.#open<RawObject, ClusterNode>({
       kind: cachedKinds.node,
       transform: trimNode,
@@ -193,6 +191,21 @@ export class ObjectCaches {
     this.scheduling = new SchedulingCaches((config) => this.#open({ ...config, onChange: () => undefined }));
     this.#attachments = this.#openAttachments();
     this.#podWarnings = this.#openPodWarnings();
+    this.#storageClasses = this.#openStorageClasses();
+  }
+
+  /** Volume changes are observed through their claims. */
+  #openVolumes(): Reflector<RawObject, Volume> {
+    return this.#open<RawObject, Volume>({ kind: cachedKinds.volume, transform: trimVolume, onChange: () => undefined });
+  }
+
+  #openStorageClasses(): Reflector<KubeObject & StorageClass> {
+    return this.#open<KubeObject & StorageClass, KubeObject & StorageClass>({
+      kind: cachedKinds.storageClass,
+      transform: stripApplyMetadata,
+      // A VM's status has the size to which its classes let its disks grow.
+      onChange: () => this.#enqueue(this.protectedVms.list()),
+    });
   }
 
   #openAttachments(): Reflector<RawObject, Pick<RawObject, "spec">> {
@@ -248,8 +261,13 @@ export class ObjectCaches {
     required.forEach((each) => each.start());
     const started = optional.flatMap(([, { reflector }], index) => (present[index] === true ? [reflector] : []));
     // Launcher pods and their events only improve messages, so the start does not wait for their caches.
-    // Nor for namespaces, which an earlier chart does not let the operator list.
-    const skipped: readonly Startable[] = [this.launchers, this.#podWarnings, this.scheduling.namespaces];
+    // Nor for namespaces and storage classes, which an earlier chart does not let the operator list.
+    const skipped: readonly Startable[] = [
+      this.launchers,
+      this.#podWarnings,
+      this.scheduling.namespaces,
+      this.#storageClasses,
+    ];
     const awaited = [...required, ...started].filter((each) => !skipped.includes(each));
     await Promise.all(awaited.map((each) => each.synced()));
   }
@@ -265,6 +283,11 @@ export class ObjectCaches {
   /** Undefined if the cluster has no Multus. */
   get findAttachment(): FindAttachment | undefined {
     return this.#attachments.isSynced ? (key) => this.#attachments.get(key) : undefined;
+  }
+
+  /** Undefined until the classes are listed. */
+  get findStorageClass(): ((name: string) => StorageClass | undefined) | undefined {
+    return this.#storageClasses.isSynced ? (name) => this.#storageClasses.get(name) : undefined;
   }
 
   /** The pods of a VM's replicas, each with its kubelet's latest warning. */

@@ -84,6 +84,16 @@ type ParsedRefusal = {
 };
 type MessageFormatter = (remedy: string) => string;
 
+/** Admission plug-ins use the same status as RBAC, but no permission helps against them. */
+function adviseOnForbidden(says: string): string {
+  if (says.includes("must support resize")) {
+    return "the claim's storage class needs allowVolumeExpansion: set that if its driver supports it, or use another class";
+  }
+  return says.includes("exceeded quota")
+    ? "raise the namespace's ResourceQuota, or request less"
+    : "grant the permission through RBAC (the chart's roles have what Twinrun needs), or contact the policy's owner";
+}
+
 function failureOf(refusal: ParsedRefusal, formatMessage: MessageFormatter): KubeFailure {
   const { status, says, apiStatus, retryAfterMs } = refusal;
   switch (status) {
@@ -93,12 +103,7 @@ function failureOf(refusal: ParsedRefusal, formatMessage: MessageFormatter): Kub
         formatMessage("the token or certificate is not valid any more: renew it, and check the clock of this machine"),
       );
     case 403:
-      return new KubeFailure(
-        { code: "Forbidden", says },
-        formatMessage(
-          "grant the permission through RBAC (the chart's roles have what Twinrun needs), or contact the policy's owner",
-        ),
-      );
+      return new KubeFailure({ code: "Forbidden", says }, formatMessage(adviseOnForbidden(says)));
     case 404:
       return new KubeFailure(
         { code: "NotFound", says },

@@ -4,4 +4,8 @@ import { formatSize } from "../../lib/size.ts";
 export const formatShortVolume = (node: string, capacity: number, bytes: number): string =>
   `the volume on ${node} has space for ${formatSize(capacity)}, and the disk needs ${formatSize(bytes)}: expand it`;
 
-export const reportsShortVolume = (growth = ""): boolean => /^the volume on \S+ has space for /.test(growth);
+/** Returns the node, and the report without its remedy. Undefined for any other text. */
+export function parseShortVolume(growth = ""): { readonly node: string; readonly cause: string } | undefined {
+  const [cause, node] = /^the volume on (\S+) has space for [^:]*/.exec(growth) ?? [];
+  return cause === undefined || node === undefined ? undefined : { node, cause };
+}

@@ -58,6 +58,14 @@ function checkSize(bytes: number | undefined, currentBytes = 0): string | undefi
   return bytes < currentBytes ? `must be over ${formatQuantity(currentBytes)}: a disk cannot shrink` : undefined;
 }
 
+function checkDisk(hardware: HardwareStatus, disk: string, size: string): string | undefined {
+  const bytes = resolveBytes(size, findDiskBytes(hardware, disk));
+  const limit = hardware.disks?.find(({ name }) => name === disk)?.limit;
+  return limit !== undefined && (bytes ?? 0) > limit.bytes
+    ? `must be at most ${formatQuantity(limit.bytes)}, because ${limit.message}`
+    : checkSize(bytes, findDiskBytes(hardware, disk));
+}
+
 function checkRestartTime(text: string, nowMs: number): string | undefined {
   const atMs = parseDateTime(text);
   if (atMs === undefined) {
@@ -74,8 +82,6 @@ const checkNewName = (name: string, devices: readonly { readonly name: string }[
 
 export function validateResizeFields(hardware: HardwareStatus, fields: ResizeFields, nowMs: number): FieldErrors {
   const { cpus, memory, instancetype, newDisk, newDiskSize, newNic, newNicNetwork, restart, restartAt } = fields;
-  const checkDisk = (disk: string, size: string): string | undefined =>
-    checkSize(resolveBytes(size, findDiskBytes(hardware, disk)), findDiskBytes(hardware, disk));
   return {
     ...(hardware.instancetype === undefined
       ? {
@@ -84,7 +90,7 @@ export function validateResizeFields(hardware: HardwareStatus, fields: ResizeFie
         }
       : { instancetype: instancetype === "" ? "is required" : undefined }),
     ...Object.fromEntries(
-      listEdits(hardware, fields, "size").map(([name, size]) => [`size ${name}`, checkDisk(name, size)]),
+      listEdits(hardware, fields, "size").map(([name, size]) => [`size ${name}`, checkDisk(hardware, name, size)]),
     ),
     ...Object.fromEntries(
       listEdits(hardware, fields, "network").map(([name, network]) => [

@@ -169,7 +169,10 @@ function listDeviceProblems(request: ResizeRequest, { disks, interfaces }: Hardw
       .filter((name, index) => findNamed(disks, name) !== undefined || added.indexOf(name) < index)
       .map((name) => `the VM has a disk ${name} already: choose another name`),
     ...Object.entries(growDisks).flatMap(([name, size]) => {
-      const bytes = findNamed(disks, name)?.bytes ?? 0;
+      const { bytes = 0, limit } = findNamed(disks, name) ?? {};
+      if (limit !== undefined && bytesOf(size) > limit.bytes) {
+        return [`disk ${name} cannot grow beyond ${Math.floor(limit.bytes / MIB)}Mi, because ${limit.message}`];
+      }
       return bytesOf(size) > 0 && bytesOf(size) < bytes
         ? [`disk ${name} has ${formatSize(bytes)}, and cannot shrink to ${size}`]
         : [];

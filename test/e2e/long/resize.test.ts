@@ -1,9 +1,10 @@
-/** `kubectl twinrun resize` beyond the acceptance suite: a rollback, and block volumes. */
+/** `kubectl twinrun resize` beyond the acceptance suite: a rollback, block volumes, and claims that cannot be expanded. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mergeJson } from "../../../src/lib/json-merge.ts";
 import type { KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { formatDial, queryGuest } from "../../lab/guest-commands.ts";
 import { guestPorts } from "../../lab/guests.ts";
+import { unsizedStorageClass } from "../../lab/kubernetes/storage.ts";
 import { buildMachine, buildProtection } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { type Platform, sharePlatform, tenantNamespace } from "../platform.ts";
@@ -13,6 +14,7 @@ const placement = { nodes: ["node-a", "node-b"] };
 const common = { kind: "busybox", placement, detectionTimeoutMs: 5_000 } as const;
 const adopted = { ...common, name: "adopted", address: "10.77.0.81" };
 const block = { ...common, name: "block", address: "10.77.0.82", volumeMode: "Block" } as const;
+const unsized = { ...common, name: "unsized", address: "10.77.0.83", storageClassName: unsizedStorageClass } as const;
 const MIB = 2 ** 20;
 
 type Guest = { readonly name: string; readonly address: string };
@@ -83,6 +85,30 @@ describeOnCluster(import.meta.filename)("resize", () => {
     "a block volume grows under a counting client, and the failover after it loses nothing",
     async () => {
       await growAndFailOver(block, await ClusterWitness.start(platform, block), 256);
+    },
+    faultMsMax,
+  );
+
+  test(
+    "on local-path a disk grows without its claims, and only as far as the file system has space",
+    async () => {
+      await platform.lab.storage.addClass(unsizedStorageClass);
+      const witness = await ClusterWitness.start(platform, unsized);
+      const annotate = (change: string): Promise<string> =>
+        kubectl(platform, "annotate", "storageclass", unsizedStorageClass, `twinrun.dev/expand-claims${change}`);
+      const waitForLimit = (hasLimit: boolean): Promise<unknown> =>
+        platform.waitForProtectedVm(
+          unsized.name,
+          ({ status }) => (status?.hardware?.disks?.[0]?.limit !== undefined) === hasLimit,
+          faultMsMax / 4,
+        );
+      await annotate("=true");
+      await waitForLimit(true);
+      await expect(run("resize unsized --disk disk=256Mi")).rejects.toThrow(/cannot be resized.*not allow expansion/);
+      await annotate("-");
+      await waitForLimit(false);
+      await expect(run("resize unsized --disk disk=60Ti")).rejects.toThrow(/has space for .* free space/);
+      await growAndFailOver(unsized, witness, 256);
     },
     faultMsMax,
   );

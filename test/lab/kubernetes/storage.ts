@@ -1,5 +1,5 @@
 /**
- * The storage classes of a lab, which are alike: a claim becomes a directory on the disk of the node that the scheduler chose for the
+ * The storage classes of a lab, which are nearly alike: a claim becomes a directory on the disk of the node that the scheduler chose for the
  * first pod that uses it, bound to that node. Deleting the claim deletes the directory.
  *
  * A Block volume is a loop device on a file there, as large as it was claimed. It stays when the node loses power, as a disk
@@ -15,7 +15,9 @@ import { detachLoops, runCommand } from "../hosts.ts";
 
 export const storageClass = "lab-local";
 export const otherStorageClass = "lab-other";
-const classes = [storageClass, otherStorageClass];
+/** As in k3s: it has local-path's provisioner name, and the API server refuses to expand its claims. */
+export const unsizedStorageClass = "lab-unsized";
+const classes = [storageClass, otherStorageClass, unsizedStorageClass];
 
 const provisioner = "twinrun.dev/lab";
 /** Path of a claim's volume on its node. */
@@ -71,8 +73,8 @@ export class LabStorage {
           name,
           annotations: { "storageclass.kubernetes.io/is-default-class": String(name === storageClass) },
         },
-        provisioner,
-        allowVolumeExpansion: true,
+        provisioner: name === unsizedStorageClass ? "rancher.io/local-path" : provisioner,
+        allowVolumeExpansion: name !== unsizedStorageClass,
         volumeBindingMode: "WaitForFirstConsumer",
       },
     });

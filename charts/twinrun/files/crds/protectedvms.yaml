@@ -1986,6 +1986,22 @@ spec:
                             description: The size as last reported; absent for a disk that cannot grow.
                             type: integer
                             minimum: 0
+                          limit:
+                            description: The limit of the disk's growth; absent unless a storage class sets one.
+                            type: object
+                            properties:
+                              bytes:
+                                type: integer
+                                minimum: 0
+                                description: The largest size that fits the claims.
+                              message:
+                                type: string
+                                minLength: 1
+                                maxLength: 1024
+                                description: Why a claim cannot be expanded, and the fix.
+                            required:
+                              - bytes
+                              - message
                         required:
                           - name
                       x-kubernetes-list-type: atomic

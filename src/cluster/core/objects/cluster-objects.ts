@@ -164,6 +164,11 @@ export type Claim = ObjectHead & {
 /** A PersistentVolume. */
 export type Volume = ObjectHead & { readonly spec?: { readonly nodeAffinity?: Json | undefined } | undefined };
 
+export type StorageClass = ObjectHead & {
+  readonly provisioner?: string | undefined;
+  readonly allowVolumeExpansion?: boolean | undefined;
+};
+
 export type DataVolume = ObjectHead & {
   readonly status?: {
     readonly phase?: string | undefined;

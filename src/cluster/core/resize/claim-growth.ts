@@ -6,14 +6,16 @@
  * switchover would compare the whole disk. If its file system then lacks space, the claim gets more; KubeVirt counts only usable
  * space, so it still leaves the image alone. A claim that a user has expanded keeps its size, and the disk grows less.
  *
- * An expansion that the storage has not carried out follows the request down again, as far as Kubernetes allows.
+ * An expansion that the storage has not carried out follows the request down again, as far as Kubernetes allows. Some claims need no
+ * expansion, and some allow none (claim-expansion.ts).
  */
 import { DISK_BYTES_MAX } from "../../../api/hardware-limits.ts";
+import type { HardwareStatus } from "../../../api/hardware-spec.ts";
 import { readPath, readText } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
 import { formatSize } from "../../../lib/size.ts";
 import type { DiskSize } from "../../../replication/core/assignment.ts";
-import { reportsShortVolume } from "../../../replication/core/short-volume.ts";
+import { parseShortVolume } from "../../../replication/core/short-volume.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Action } from "../guest/plan-types.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
@@ -28,6 +30,7 @@ import {
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import { type DiskClaim, listDiskClaims } from "./added-claims.ts";
+import { findExpansionBlocker, isUnsized } from "./claim-expansion.ts";
 
 /** On a claim: the request that the operator has set. Any other value is a user's. */
 const REQUESTED_ANNOTATION = "twinrun.dev/requested-storage";
@@ -39,19 +42,34 @@ export type GrowthPlan = {
   readonly actions: readonly Action[];
   /** One for each disk that is smaller than requested. */
   readonly messages: readonly string[];
+  /** Why a disk cannot reach its size until a user acts. */
+  readonly problem: string | undefined;
+  /** By disk. */
+  readonly limits: ReadonlyMap<string, GrowthLimit | undefined>;
 };
+
+type GrowthLimit = NonNullable<NonNullable<HardwareStatus["disks"]>[number]["limit"]>;
 
 type Disk = {
   readonly id: string;
   /** The standby's claim comes first. */
   readonly claims: readonly DiskClaim[];
+  /** Those that have to be large enough for the disk. */
+  readonly sizedClaims: readonly DiskClaim[];
+  /** Those of them that cannot be expanded, each with the reason. */
+  readonly fixedClaims: readonly (DiskClaim & { readonly message: string })[];
   /** As last reported by a primary; 0 if unknown. */
   readonly bytes: number;
   /** The primary has found too little space on a volume. */
-  readonly lacksSpace: boolean;
+  readonly shortage: ReturnType<typeof parseShortVolume>;
 };
 
-type DiskPlan = { readonly isReady?: true; readonly action?: Action; readonly waitsFor?: string };
+type DiskPlan = {
+  readonly isReady?: true;
+  readonly action?: Action;
+  readonly waitsFor?: string;
+  readonly problem?: string;
+};
 
 const findReport = ({ report }: PairSide, id: string): PairReport["disks"][number] | undefined =>
   report?.disks.find((disk) => disk.id === id);
@@ -71,19 +89,37 @@ const capacityOf = ({ object }: DiskClaim): number =>
 const isOwnRequest = (claim: DiskClaim): boolean =>
   parseQuantity(claim.object?.metadata.annotations?.[REQUESTED_ANNOTATION] ?? "") === requestOf(claim);
 const modeOf = ({ object }: DiskClaim): string | undefined => object?.spec?.volumeMode;
-const neededBytesOf = ({ lacksSpace }: Disk, claim: DiskClaim, requested: number): number =>
-  (lacksSpace ? claimBytesFor : tightClaimBytesFor)(requested, modeOf(claim));
+const neededBytesOf = ({ shortage }: Disk, claim: DiskClaim, requested: number): number =>
+  (shortage === undefined ? tightClaimBytesFor : claimBytesFor)(requested, modeOf(claim));
+/** What a claim has, or will have without another request. */
+const promisedBytesOf = (claim: DiskClaim): number => Math.max(capacityOf(claim), requestOf(claim));
+
+function readDisk(context: GuestContext, view: PairView, id: string, claims: readonly DiskClaim[]): Disk {
+  const { observed } = context;
+  const sizedClaims = claims.filter(({ object }) => !isUnsized(observed, object));
+  const fixedClaims = sizedClaims.flatMap((claim) => {
+    const message = claim.object && capacityOf(claim) > 0 ? findExpansionBlocker(observed, claim.object) : undefined;
+    return message === undefined ? [] : { ...claim, message };
+  });
+  const shortage = parseShortVolume(findReport(findOwnerSide(view), id)?.growth);
+  return { id, claims, sizedClaims, fixedClaims, bytes: readDiskBytes(context, view, id) ?? 0, shortage };
+}
+
+const findLimit = ({ fixedClaims, bytes }: Disk): GrowthLimit | undefined =>
+  fixedClaims
+    .map((claim) => ({
+      bytes: Math.max(bytes, tightDiskBytesFor(promisedBytesOf(claim), modeOf(claim))),
+      message: claim.message,
+    }))
+    // By name, so that the status does not change with the roles.
+    .toSorted((one, other) => one.bytes - other.bytes || one.message.localeCompare(other.message))[0];
 
 export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
   const owner = findOwnerSide(view);
   const claims = [peerOf(view, owner), owner].flatMap((side) => listDiskClaims(context, side));
   const plans = [...new Set(claims.map(({ volume }) => volume))].map((id) => {
-    const disk = {
-      id,
-      claims: claims.filter(({ volume }) => volume === id),
-      bytes: readDiskBytes(context, view, id) ?? 0,
-      lacksSpace: reportsShortVolume(findReport(owner, id)?.growth),
-    };
+    const own = claims.filter(({ volume }) => volume === id);
+    const disk = readDisk(context, view, id, own);
     const specified = readSpecifiedBytes(context, id);
     const noted = Number(readPath(view.notes.resize, "expanded", id) ?? 0);
     const expanded = decideExpandedBytes(disk, noted, specified);
@@ -91,7 +127,8 @@ export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
     // A size that was reached outlives its override: a replica that missed it, or was recreated from the template, needs it.
     const requested = Math.max(specified, expanded, given <= disk.bytes ? given : 0, findOutgrownBytes(disk));
     const plan = planLowering(disk, requested, planDisk(disk, requested));
-    return { ...plan, id, expanded, requested, bytes: plan.isReady === true ? requested : Math.min(given, requested) };
+    const bytes = plan.isReady === true ? requested : Math.min(given, requested);
+    return { ...plan, id, expanded, requested, bytes, limit: findLimit(disk) };
   });
   const expanded = plans.filter((plan) => plan.expanded > 0).map((plan) => [plan.id, plan.expanded] as const);
   return {
@@ -101,6 +138,10 @@ export function planGrowth(context: GuestContext, view: PairView): GrowthPlan {
     messages: plans.flatMap(({ id, requested, waitsFor }) =>
       waitsFor === undefined ? [] : `disk ${id} grows to ${formatSize(requested)}: ${waitsFor}`,
     ),
+    problem: plans.flatMap(({ id, requested, problem }) =>
+      problem === undefined ? [] : `disk ${id} cannot grow to ${formatSize(requested)}: ${problem}`,
+    )[0],
+    limits: new Map(plans.map(({ id, limit }) => [id, limit])),
   };
 }
 
@@ -135,7 +176,7 @@ function decideExpandedBytes(disk: Disk, noted: number, specified: number): numb
   const reduced = diskBytesFor(requestOf(original), modeOf(original));
   // The report ends once the size is reduced, so the note has to retain that decision, even if the disk is larger.
   const limit =
-    disk.lacksSpace || noted === reduced
+    disk.shortage !== undefined || noted === reduced
       ? reduced
       : Math.max(disk.bytes, tightDiskBytesFor(requestOf(original), modeOf(original)));
   return Math.min(Math.max(noted, findExpandedBytes(disk, specified)), limit);
@@ -175,25 +216,44 @@ function requestStorage({ claim }: DiskClaim, bytes: number): Extract<Action, { 
 }
 
 function planDisk(disk: Disk, requested: number): DiskPlan {
-  const { id, claims, bytes } = disk;
+  const { id, claims, fixedClaims, bytes } = disk;
   const reports = claims.map(({ side }) => findReport(side, id));
   if (reports.every((report) => (report?.bytes ?? bytes) >= requested)) {
     return { isReady: true };
+  }
+  const fixed = fixedClaims.find((claim) => promisedBytesOf(claim) < neededBytesOf(disk, claim, requested));
+  // A disk whose size is not known yet may be large enough.
+  if (fixed !== undefined && bytes > 0) {
+    return { problem: fixed.message };
   }
   // KubeVirt would resize the disk of a QEMU with an older shim as soon as its claim is expanded.
   const unable = claims.find(({ side }, index) => side.isUnresponsive || reports[index]?.bytes === undefined);
   if (unable !== undefined) {
     return { waitsFor: explainUnable(unable.side) };
   }
+  const waitsFor = reports.at(-1)?.growth ?? "waiting for both replicas, which have to be in sync";
+  return findFullFileSystem(disk) ?? planExpansion(disk, requested) ?? { isReady: true, waitsFor };
+}
+
+/** No larger claim helps there. The engines retain the size, so the disk grows once there is space. */
+function findFullFileSystem({ claims, sizedClaims, shortage }: Disk): DiskPlan | undefined {
+  const isUnsizedShort = claims.some((claim) => claim.side.node === shortage?.node && !sizedClaims.includes(claim));
+  return shortage !== undefined && isUnsizedShort
+    ? { isReady: true, problem: `${shortage.cause}: free space on that node's file system, or request less` }
+    : undefined;
+}
+
+/** Undefined if the claims are large enough. */
+function planExpansion(disk: Disk, requested: number): DiskPlan | undefined {
   const neededFor = (claim: DiskClaim): number => neededBytesOf(disk, claim, requested);
-  const short = claims.find((claim) => capacityOf(claim) < neededFor(claim));
+  const short = disk.sizedClaims.find((claim) => capacityOf(claim) < neededFor(claim));
   if (short === undefined) {
-    return { isReady: true, waitsFor: reports.at(-1)?.growth ?? "waiting for both replicas, which have to be in sync" };
+    return undefined;
   }
   const storage = encodeMebibytes(Math.max(neededFor(short), requestOf(short)));
   const waitsFor = `waiting for the storage to expand claim ${short.claim.name} to ${storage}`;
-  const [first, second] = claims
-    .filter((claim) => capacityOf(claim) > 0 && Math.max(capacityOf(claim), requestOf(claim)) < neededFor(claim))
+  const [first, second] = disk.sizedClaims
+    .filter((claim) => capacityOf(claim) > 0 && promisedBytesOf(claim) < neededFor(claim))
     .map((claim) => requestStorage(claim, neededFor(claim)));
   // A claim cannot shrink if the other's expansion is refused, and in the shared namespace no tenant's quota limits it.
   return first?.name === short.claim ? { waitsFor, action: { ...first, dryRunFirst: second } } : { waitsFor };

@@ -63,7 +63,11 @@ export function planResize(context: GuestContext, view: PairView): ResizePlan {
     note: parseResizeNote(note),
     diskSizes: growth.diskSizes.length === 0 ? undefined : [...growth.diskSizes],
     actions: listActions(input, growth),
-    status: { phase, ...omitUndefined({ message: message?.slice(0, 2_048) }), ...describeHardware(context, view) },
+    status: {
+      phase,
+      ...omitUndefined({ message: message?.slice(0, 2_048) }),
+      ...describeHardware(context, view, growth),
+    },
   };
 }
 
@@ -90,7 +94,8 @@ function reportFailedEdit(
   growth: GrowthPlan,
 ): Progress | undefined {
   const failure = pin.fallback?.failure;
-  const isResizing = pending.changes.length + growth.messages.length > 0 || pending.problem !== undefined;
+  const isResizing =
+    pending.changes.length + growth.messages.length > 0 || (pending.problem ?? growth.problem) !== undefined;
   if (failure === undefined || (isResizing && note.failed === undefined)) {
     return undefined;
   }
@@ -117,9 +122,14 @@ function reportRestart(view: PairView, { step, since, failed }: ResizeNote): Pro
   return { phase: "Restarting", message };
 }
 
+const findProblem = (input: RestartInput, growth: GrowthPlan): string | undefined =>
+  input.pending.problem ??
+  growth.problem ??
+  (listActions(input, growth).length > 0 ? input.observed.refusal : undefined);
+
 function reportRequest({ pendingEdit }: GuestContext, input: RestartInput, growth: GrowthPlan): Progress {
-  const { observed, pending } = input;
-  const problem = pending.problem ?? (listActions(input, growth).length > 0 ? observed.refusal : undefined);
+  const { pending } = input;
+  const problem = findProblem(input, growth);
   if (problem !== undefined) {
     return { phase: "Refused", message: problem };
   }
@@ -142,7 +152,11 @@ function formatRestartTime({ observed, note }: RestartInput): string {
     : "the VM restarts as soon as both replicas are ready";
 }
 
-function describeHardware(context: GuestContext, view: PairView): Omit<HardwareStatus, keyof Progress> {
+function describeHardware(
+  context: GuestContext,
+  view: PairView,
+  { limits }: GrowthPlan,
+): Omit<HardwareStatus, keyof Progress> {
   const { observed, source } = context;
   const { cpus, memory, disks, nics } = readHardware({ template: { spec: source.spec } });
   const growable = listWritableVolumes(source).map(readItemName);
@@ -155,7 +169,7 @@ function describeHardware(context: GuestContext, view: PairView): Omit<HardwareS
   return {
     cpus,
     ...omitUndefined({ memory: memory === "" ? undefined : memory, instancetype }),
-    disks: disks.map(({ name }) => ({ name, ...omitUndefined({ claimName: claimOf(name), bytes: bytesOf(name) }) })),
+    disks: disks.map(({ name }) => ({ name, ...omitUndefined({ claimName: claimOf(name), bytes: bytesOf(name), limit: limits.get(name) }) })),
     interfaces: [...nics],
   };
 }
