@@ -1,5 +1,5 @@
 /**
- * The storage classes of a lab, which are nearly alike: a claim becomes a directory on the disk of the node that the scheduler chose for the
+ * The storage classes of a lab, which are alike: a claim becomes a directory on the disk of the node that the scheduler chose for the
  * first pod that uses it, bound to that node. Deleting the claim deletes the directory.
  *
  * A Block volume is a loop device on a file there, as large as it was claimed. It stays when the node loses power, as a disk

@@ -122,7 +122,7 @@ const readStop = (observed: Observed, neighbour: Neighbour): OrderedStop => ({
 
 /**
  * Returns how long after the request a VM may still wait, so that it and the lower orders get their grace periods. One that exceeds
- * the whole time, such as an hour for Windows, does not show what the VM needs. Its order gets an equal share, or what its other VMs need.
+ * the whole time, such as an hour for Windows, does not show what the VM needs. It counts as an equal share of that time.
  */
 function findSpareSeconds(shutdown: ShutdownRequest, own: OrderedStop, others: readonly OrderedStop[]): number {
   const totalSeconds = (Date.parse(shutdown.deadline ?? shutdown.until) - Date.parse(shutdown.at)) / 1_000;
