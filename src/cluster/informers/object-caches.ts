@@ -196,7 +196,11 @@ export class ObjectCaches {
 
   /** Volume changes are observed through their claims. */
   #openVolumes(): Reflector<RawObject, Volume> {
-    return this.#open<RawObject, Volume>({ kind: cachedKinds.volume, transform: trimVolume, onChange: () => undefined });
+    return this.#open<RawObject, Volume>({
+      kind: cachedKinds.volume,
+      transform: trimVolume,
+      onChange: () => undefined,
+    });
   }
 
   #openStorageClasses(): Reflector<KubeObject & StorageClass> {

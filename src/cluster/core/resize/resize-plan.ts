@@ -169,7 +169,10 @@ function describeHardware(
   return {
     cpus,
     ...omitUndefined({ memory: memory === "" ? undefined : memory, instancetype }),
-    disks: disks.map(({ name }) => ({ name, ...omitUndefined({ claimName: claimOf(name), bytes: bytesOf(name), limit: limits.get(name) }) })),
+    disks: disks.map(({ name }) => ({
+      name,
+      ...omitUndefined({ claimName: claimOf(name), bytes: bytesOf(name), limit: limits.get(name) }),
+    })),
     interfaces: [...nics],
   };
 }
