@@ -8,6 +8,7 @@
 #   busybox_guest  the small guest image
 #   debian_guest   the guest image with PostgreSQL and Redis
 #   windows_guest  the Linux guest image for the machine that Windows gets: Secure Boot and a TPM
+#   debian_host    the root file system of the lab's hosts with systemd
 #   qemu10         a newer QEMU in addition to the host's, for the tests that run against both
 #   ovn            OVN and Open vSwitch of Debian 13, unpacked and not installed
 #   control_plane  the control plane of Kubernetes, kubectl and Helm (test/lab/kubernetes/build.sh)
@@ -46,6 +47,7 @@ list_members() {
     for-lab) echo for-hosts for-api iptables npm curl syslinux mtools pages kubernetes launcher ;;
     for-debian-guest) echo for-hosts postgresql-client postgresql-contrib debian_guest ;;
     for-windows) echo for-hosts swtpm strace xorriso windows_guest ;;
+    for-debian-hosts) echo for-lab iputils-ping debian_host ;;
     for-qemu10) echo qemu10 ;;
     for-ovn) echo for-hosts for-api ovn ;;
     for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin strace qemu10 glibc launcher ;;
@@ -59,7 +61,7 @@ list_members() {
     for-demo) echo for-lab for-debian-guest ;;
     for-bench) echo for-demo for-windows for-qemu10 for-browser for-prometheus strace redis-server iputils-ping ;;
     for-kubevirt-upgrade) echo older_launcher ;;
-    for-all) echo for-kubevirt-upgrade for-ovn for-bench for-lint for-system for-contract for-s3 for-minio for-oldest-api helm4 ;;
+    for-all) echo for-{kubevirt-upgrade,ovn,bench,lint,system,contract,s3,minio,oldest-api,debian-hosts} helm4 ;;
     host-tools) echo modules shim git iproute2 nftables procps util-linux mount e2fsprogs openssl qemu-system-x86 qemu-utils ovmf ;;
     libvirt) echo libvirt-clients libvirt-daemon-driver-qemu libxml2-utils ;;
     bootstrap) echo debootstrap debian-archive-keyring ca-certificates xz-utils ;;
@@ -69,7 +71,7 @@ list_members() {
     stryker) echo modules npm ;;
     busybox_guest) echo modules debian-archive-keyring cpio xz-utils ;;
     windows_guest) echo modules debian-archive-keyring cpio xz-utils openssl binutils sbsigntool mtools fdisk swtpm-tools ;;
-    debian_guest | launcher | older_launcher) echo modules bootstrap ;;
+    debian_guest | debian_host | launcher | older_launcher) echo modules bootstrap ;;
     qemu10 | ovn) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
     control_plane | kubernetes | oldest_api | helm | helm4 | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
@@ -367,7 +369,7 @@ build_guest() {
   local line
   "$node" test/lab/images.ts "$1" | while IFS= read -r line; do
     case $line in
-      busybox:* | debian:* | windows:*) ;;
+      busybox:* | debian:* | windows:* | host:*) ;;
       *) report "$line" ;;
     esac
   done
@@ -375,6 +377,7 @@ build_guest() {
 
 setup_busybox_guest() { build_guest busybox; }
 setup_debian_guest() { build_guest debian; }
+setup_debian_host() { build_guest host; }
 setup_windows_guest() { build_guest windows; }
 
 setup_qemu10() {
@@ -511,4 +514,4 @@ if is_needed modules && ! has_modules; then
   run_step modules
 fi
 run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
-run_in_parallel older_launcher kvm ovn windows_guest helm helm4 actionlint stryker
+run_in_parallel older_launcher debian_host kvm ovn windows_guest helm helm4 actionlint stryker

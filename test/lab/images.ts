@@ -1,5 +1,5 @@
 /**
- * Guest image cache, outside the checkout ($TWINRUN_CACHE, default ~/.cache/twinrun).
+ * Cache of the guests' and the Debian hosts' images, outside the checkout ($TWINRUN_CACHE, default ~/.cache/twinrun).
  *
  * An image is named by the hash of its recipe directory, so a changed recipe never reuses an old image. It is built in
  * a temporary directory and renamed when complete; the next build removes the remains of a killed one. Concurrent runs
@@ -17,8 +17,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Failure } from "../../src/lib/failure.ts";
 import type { GuestImage, GuestKind } from "./guests.ts";
 
-/** The image `windows` is a variant of the busybox guest; see windows-guest.ts. */
-type ImageName = GuestKind | "windows";
+/** The image `windows` is a variant of the busybox guest; see windows-guest.ts. The image `host` is for debian/host.ts. */
+type ImageName = GuestKind | "windows" | "host";
 
 export class ImageBuildFailure extends Failure<{ readonly code: "ImageBuildFailed"; readonly image: ImageName }> {}
 
@@ -30,7 +30,19 @@ export function cachePath(): string {
 }
 
 /** Returns the image, building it if it is not cached. `log` receives progress lines. */
-export async function provideImage(kind: ImageName, log: (line: string) => void): Promise<GuestImage> {
+export async function provideImage(kind: Exclude<ImageName, "host">, log: (line: string) => void): Promise<GuestImage> {
+  const directory = await provideDirectory(kind, log);
+  const rootDisk = join(directory, "root.raw");
+  const kernel = { kernel: join(directory, "vmlinuz"), initrd: join(directory, "initrd.img") };
+  return existsSync(rootDisk) ? { ...kernel, rootDisk } : kernel;
+}
+
+/** Returns the root file system of a Debian host, which the caller must not change. */
+export async function provideHostRoot(log: (line: string) => void): Promise<string> {
+  return join(await provideDirectory("host", log), "root");
+}
+
+async function provideDirectory(kind: ImageName, log: (line: string) => void): Promise<string> {
   const directory = join(cachePath(), "images");
   await mkdir(directory, { recursive: true });
   const final = join(directory, `${kind}-${await hashRecipe(kind)}`);
@@ -44,9 +56,7 @@ export async function provideImage(kind: ImageName, log: (line: string) => void)
       await unlock();
     }
   }
-  const rootDisk = join(final, "root.raw");
-  const kernel = { kernel: join(final, "vmlinuz"), initrd: join(final, "initrd.img") };
-  return existsSync(rootDisk) ? { ...kernel, rootDisk } : kernel;
+  return final;
 }
 
 async function hashRecipe(kind: ImageName): Promise<string> {
@@ -65,19 +75,19 @@ async function hashRecipe(kind: ImageName): Promise<string> {
 async function buildImage(kind: ImageName, final: string, log: (line: string) => void): Promise<void> {
   const building = `${final}.building`;
   const startedAtMs = Date.now();
-  log(`building the ${kind} guest image (once; cached in ${final})`);
+  log(`building the ${kind} image (once; cached in ${final})`);
   await rm(building, { recursive: true, force: true });
   await mkdir(building);
   const status = await runRecipe(join(recipesPath, kind, "recipe.sh"), building, log);
   if (status !== 0) {
     throw new ImageBuildFailure(
       { code: "ImageBuildFailed", image: kind },
-      `the ${kind} guest image could not be built (status ${status}, see above and the logs in ${building}). ` +
+      `the ${kind} image could not be built (status ${status}, see above and the logs in ${building}). ` +
         `It needs debootstrap, cpio and e2fsprogs and a Debian mirror (TWINRUN_DEBIAN_MIRROR names another one).`,
     );
   }
   await rename(building, final);
-  log(`built the ${kind} guest image in ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
+  log(`built the ${kind} image in ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
 }
 
 function runRecipe(recipe: string, target: string, log: (line: string) => void): Promise<number> {
@@ -133,8 +143,9 @@ if (import.meta.main) {
   const log = (line: string): void => {
     process.stdout.write(`${line}\n`);
   };
-  for (const kind of (["busybox", "debian", "windows"] as const).filter((each) => each === (process.argv[2] ?? each))) {
-    const image = await provideImage(kind, log);
-    log(`${kind}: ${image.rootDisk ?? image.initrd}`);
+  const kinds = ["busybox", "debian", "windows", "host"] as const;
+  for (const kind of kinds.filter((each) => each === (process.argv[2] ?? each))) {
+    const image = kind === "host" ? undefined : await provideImage(kind, log);
+    log(`${kind}: ${image?.rootDisk ?? image?.initrd ?? (await provideHostRoot(log))}`);
   }
 }

@@ -48,6 +48,12 @@ async function killProcesses(netns: string, inode: number): Promise<void> {
   throw new Error(`processes in ${netns} do not exit: ${list().join(" ")} (in /proc, state D waits for a device)`);
 }
 
+/** Finds the first child of a process, such as the init of the PID namespace that `unshare --fork` has made. */
+export function findChild(pid: number): number | undefined {
+  const [child = ""] = attempt(() => readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"))?.split(" ") ?? [];
+  return child === "" ? undefined : Number(child);
+}
+
 const listPids = (): number[] =>
   readdirSync("/proc")
     .filter((name) => /^[0-9]+$/.test(name))

@@ -17,6 +17,7 @@ import { assert, present } from "../../../src/lib/assert.ts";
 import { Failure } from "../../../src/lib/failure.ts";
 import { collectOutput } from "../command-output.ts";
 import { type LabRecord, removeLeftovers, writeLabRecord } from "../hosts.ts";
+import { findChild } from "../namespace-processes.ts";
 import { addressPlans } from "./addresses.ts";
 import { busyboxImage, copyImageStore } from "./image-store.ts";
 import type { Certificate } from "./certificates.ts";
@@ -256,15 +257,6 @@ export class LabNode {
 function assertAlive({ exitCode, signalCode }: ChildProcess, name: string): void {
   if (exitCode !== null || signalCode !== null) {
     throw new NodeFailure({ code: "NodeNotReady" }, `node ${name} exited with ${signalCode ?? String(exitCode)}`);
-  }
-}
-
-function findChild(pid: number): number | undefined {
-  try {
-    const [child = ""] = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").split(" ");
-    return child === "" ? undefined : Number(child);
-  } catch {
-    return undefined; // The process has exited.
   }
 }
 
