@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
 # Makes a Debian host a node for Twinrun: its networks, k3s, Multus, KubeVirt and CDI, and the bundle that this script is in.
-# It needs root and internet access. A second run leaves a running k3s and existing add-ons as they are.
+# It needs root and internet access. A repeat applies other ports, refuses another place in the cluster, and leaves a running k3s and
+# existing add-ons as they are.
 #
-# The steps follow the manuals of k3s and KubeVirt. The project's tests cannot run k3s: see docs/reference/compatibility.md.
+# The steps follow the manuals of k3s and KubeVirt. The project's tests have a stand-in for k3s: see docs/reference/compatibility.md.
 set -euo pipefail
 k3s_version=v1.34.3+k3s1
 multus_version=v4.2.312
 kubevirt=https://github.com/kubevirt/kubevirt/releases/download/v1.9.0
 cdi=https://github.com/kubevirt/containerized-data-importer/releases/download/v1.66.0
 data=/var/lib/rancher/k3s
+interfaces=/etc/network/interfaces.d/twinrun
+helpers=/usr/local/lib/twinrun
 
 usage="usage: prepare-host.sh ROLE --address IP [--join IP] [--clients PORT] [--direct PORT=IP/LENGTH]
   ROLE        first, server or witness; without a witness node, single or agent
@@ -23,31 +26,84 @@ fail() {
 }
 
 parse_arguments() {
-  role=${1:-} address='' join='' clients='' direct=''
+  role=${1:-} address='' join='' clients='' direct='' service=k3s
   [[ $role =~ ^(first|server|witness|single|agent)$ ]] || fail "$usage"
+  [ "$role" != agent ] || service=k3s-agent
   shift
   while [ $# -gt 0 ]; do
     [[ $1 =~ ^--(address|join|clients|direct)$ && $# -gt 1 ]] || fail "$usage"
     printf -v "${1#--}" %s "$2"
     shift 2
   done
-  local ip='[0-9]+([.][0-9]+){3}'
+  local byte='(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])' length='(3[0-2]|[12]?[0-9])'
+  local ip="$byte([.]$byte){3}"
   [[ $address =~ ^$ip$ ]] || fail "--address must be an IPv4 address, such as 192.0.2.11"
-  [[ $direct =~ ^([-_.[:alnum:]]+=$ip/[0-9]+)?$ ]] || fail "--direct must be PORT=IP/LENGTH, such as eno2=198.51.100.11/24"
+  [[ $direct =~ ^([-_.[:alnum:]]+=$ip/$length)?$ ]] || fail "--direct must be PORT=IP/LENGTH, such as eno2=198.51.100.11/24"
   case $role in
     first | single) [ "$join" = "" ] || fail "the role $role starts a new cluster: omit --join" ;;
-    *) [[ $join =~ ^$ip$ ]] || fail "the role $role needs --join with the IPv4 address of a running server" ;;
+    *) [[ $join =~ ^$ip$ && $join != "$address" ]] || fail "the role $role needs --join with the IPv4 address of another server" ;;
   esac
   [[ $role = witness || $clients != "" ]] || fail "the role $role needs --clients, such as --clients eno1"
   [[ $role != witness || $clients$direct = "" ]] || fail "the witness runs no VMs: omit --clients and --direct"
 }
 
-# A port that carries another address may be the one through which the administrator is connected.
+# Prints the arguments of this script that k3s runs with, or nothing until it has joined a cluster. Until then they may be corrected.
+read_k3s_arguments() {
+  local unit=$service other flags
+  [ -e $data/agent/client-kubelet.crt ] || systemctl is-active --quiet k3s k3s-agent || return 0
+  for other in k3s-agent k3s; do
+    ! systemctl is-enabled --quiet $other 2>/dev/null || unit=$other
+  done
+  flags=$(systemctl show $unit --property ExecStart --value)
+  case $flags in
+    '') return 0 ;;
+    *' agent '*) printf agent ;;
+    *' --disable-apiserver'*) printf witness ;;
+    *' --server'*) printf server ;;
+    *) printf first ;;
+  esac
+  [[ $flags =~ --node-ip[\ =]([0-9.]+) ]] && printf ' --address %s' "${BASH_REMATCH[1]}" || printf ' --address %s' "$address"
+  [[ ! $flags =~ --server[\ =]https://([^:\ ]+) ]] || printf ' --join %s' "${BASH_REMATCH[1]}"
+}
+
+check_k3s() {
+  joined_as=$(read_k3s_arguments)
+  # The roles first and single differ only in the add-ons.
+  if [[ $joined_as != "" && $joined_as != "${role/single/first} --address $address${join:+ --join $join}" ]]; then
+    fail "k3s was set up with: $joined_as. Use these arguments, or see \"Correct a mistake\" in docs/guides/two-servers.md"
+  fi
+  # k3s would wait forever.
+  if [[ $joined_as = "" && $join != "" ]] && ! timeout 10 bash -c ": </dev/tcp/$join/6443" 2>/dev/null; then
+    fail "--join: no k3s server responds at $join: check the address, and prepare that server first"
+  fi
+}
+
+list_addresses() {
+  ip -oneline -4 address show dev "$1" scope global | awk '{ print $4 }'
+}
+
+# A port that carries another address, or is part of a bond, may be the one through which the administrator is connected.
 # usage: require_free_port FLAG PORT [ITS_ADDRESS]
 require_free_port() {
-  local addresses
-  addresses=$(ip -oneline -4 address show dev "$2" scope global | awk '{ print $4 }') || fail "$1: there is no port $2"
-  [[ $addresses = "" || $addresses = "${3:-}" ]] || fail "$1: $2 has the address $addresses: name an unused port"
+  local addresses master
+  addresses=$(list_addresses "$2" 2>/dev/null) || fail "$1: there is no port $2"
+  if [[ $2 = "$management" || $addresses != "" && $addresses != "${3:-}" && "$2=$addresses" != "$earlier_direct" ]]; then
+    fail "$1: $2 has the address $addresses: name an unused port"
+  fi
+  master=$(ip -oneline link show dev "$2" | sed -n 's/.* master \([^ ]*\).*/\1/p')
+  [[ $master = "" || $master = br1 ]] || fail "$1: $2 is a part of $master: name an unused port"
+}
+
+check_networks() {
+  earlier_direct=''
+  [ ! -e $interfaces ] || earlier_direct=$(awk '$1 == "iface" { port = $2 } $1 == "address" { print port "=" $2 }' $interfaces)
+  if [[ $direct = "" && $earlier_direct != "" ]]; then
+    fail "this host has --direct $earlier_direct: pass it again, or run ifdown ${earlier_direct%%=*} and remove it from $interfaces"
+  fi
+  [ "$clients" != "${direct%%=*}" ] || fail "--clients and --direct must name different ports"
+  require_free_port --clients "$clients"
+  [ "$direct" = "" ] || require_free_port --direct "${direct%%=*}" "${direct#*=}"
+  [ "$(list_addresses br1 2>/dev/null)" = "" ] || fail "br1 is only for the VMs: move its address to another port"
 }
 
 check_host() {
@@ -55,22 +111,64 @@ check_host() {
   management=$(ip -oneline address show to "$address" | awk 'NR == 1 { print $2 }')
   [ "$management" != "" ] || fail "--address: no port of this host has $address"
   [ "$role" != witness ] || return 0
-  [ "$clients" != "${direct%%=*}" ] || fail "--clients and --direct must name different ports"
-  require_free_port --clients "$clients"
-  [ "$direct" = "" ] || require_free_port --direct "${direct%%=*}" "${direct#*=}"
+  check_networks
   grep --quiet --word-regexp --extended-regexp 'vmx|svm' /proc/cpuinfo || fail "KVM needs virtualization: enable it in the firmware"
   # On the kubelet's file system, growing disk images would make both servers evict their pods at the same time.
   mountpoint --quiet $data/storage || fail "mount a separate file system for the VMs' disks at $data/storage, also in /etc/fstab"
 }
 
-configure_networks() {
-  local file=/etc/network/interfaces.d/twinrun port=${direct%%=*}
-  printf '%s\n' 'auto br1' 'iface br1 inet manual' "    bridge_ports $clients" '    bridge_stp off' >$file
-  ifup br1
-  if [ "$direct" != "" ]; then
-    printf '%s\n' "auto $port" "iface $port inet static" "    address ${direct#*=}" >>$file
-    ifup "$port"
+install_packages() {
+  local installed package missing=()
+  installed=$(dpkg-query --show --showformat '${db:Status-Status} ${Package} ${Provides}\n' | grep '^installed ')
+  for package in curl ca-certificates openssl dbus ifupdown bridge-utils nftables; do
+    grep --quiet "^installed $package " <<<"$installed" || missing+=("$package")
+  done
+  # systemd-timesyncd would replace chrony or ntpsec.
+  grep --quiet --word-regexp time-daemon <<<"$installed" || missing+=(systemd-timesyncd)
+  if [ ${#missing[@]} != 0 ]; then
+    apt-get update --quiet
+    apt-get install --yes --quiet "${missing[@]}"
   fi
+}
+
+# usage: write_file PATH MODE, with the content on standard input
+write_file() {
+  mkdir -p "${1%/*}"
+  cat >"$1.new~"
+  chmod "$2" "$1.new~"
+  mv "$1.new~" "$1"
+}
+
+# A repeat changes the bridge in place, because ifdown would take the VMs' ports off it.
+configure_networks() {
+  local port
+  write_file $helpers/close-bridge 755 <<'END'
+#!/bin/sh
+# Creates br1 so that it carries only the VMs' traffic. Clients could otherwise reach the API server and the kubelet, and use this
+# host as a router.
+set -e
+[ -e /sys/class/net/br1 ] || ip link add br1 type bridge
+nft 'table netdev twinrun; delete table netdev twinrun
+  table netdev twinrun { chain clients { type filter hook ingress device br1 priority 0; policy drop; }; }'
+# These keep the host silent, also after a firewall has flushed that rule.
+echo 8 >/proc/sys/net/ipv4/conf/br1/arp_ignore
+[ ! -e /proc/sys/net/ipv6 ] || echo 1 >/proc/sys/net/ipv6/conf/br1/disable_ipv6
+END
+  $helpers/close-bridge
+  if [[ $earlier_direct != "" && $earlier_direct != "$direct" ]]; then
+    ifdown "${earlier_direct%%=*}"
+    echo "If Twinrun is installed, give it the new address of the direct cable: see docs/guides/replication-network.md"
+  fi
+  for port in $(ip -oneline link show master br1 | awk -F '[:@ ]+' '$2 !~ /^(veth|tap|vnet)/ { print $2 }'); do
+    [ "$port" = "$clients" ] || ip link set "$port" nomaster down
+  done
+  port=${direct%%=*}
+  {
+    printf '%s\n' 'auto br1' 'iface br1 inet manual' "    pre-up $helpers/close-bridge" "    bridge_ports $clients" '    bridge_stp off'
+    [ "$direct" = "" ] || printf '%s\n' "auto $port" "iface $port inet static" "    address ${direct#*=}"
+  } | write_file $interfaces 644
+  ifup br1 ${port:+"$port"}
+  ip link set "$clients" master br1 up
 }
 
 # Without this, a shutdown stops the network while the pods still run, and then kills the VMs.
@@ -83,8 +181,47 @@ enable_graceful_shutdown() {
   systemctl restart systemd-logind
 }
 
+enable_certificate_renewal() {
+  local unit=twinrun-k3s-certificates
+  write_file $helpers/renew-k3s-certificates 755 <<END
+#!/bin/sh
+# k3s's certificates last a year. It renews them only when it starts in their last 90 days, and its CAs never. A restart of k3s
+# leaves the pods running.
+for file in $data/agent/*.crt $data/server/tls/*.crt $data/server/tls/etcd/*.crt; do
+  case \$file in *-ca.*crt | */'*.crt') continue ;; esac
+  if ! openssl x509 -checkend $((60 * 86400)) -in "\$file" >/dev/null; then
+    echo "Restarting k3s, because \$file expires within 60 days"
+    exec systemctl try-restart 'k3s*.service'
+  fi
+done
+END
+  write_file /etc/systemd/system/$unit.service 644 <<END
+[Unit]
+Description=Renewal of k3s's certificates
+
+[Service]
+Type=oneshot
+ExecStart=$helpers/renew-k3s-certificates
+END
+  write_file /etc/systemd/system/$unit.timer 644 <<END
+[Timer]
+OnCalendar=weekly
+# The hosts' certificates expire together, and etcd needs two of the hosts.
+RandomizedDelaySec=6d
+Persistent=true
+
+[Install]
+WantedBy=timers.target
+END
+  systemctl enable --quiet --now $unit.timer
+}
+
+download() {
+  curl --silent --show-error --fail --location "$1"
+}
+
 install_k3s() {
-  local flags=(--node-ip "$address" --flannel-iface "$management") server=(--server "https://$join:6443")
+  local unit flags=(--node-ip "$address" --flannel-iface "$management") server=(--server "https://$join:6443")
   case $role in
     first | single) flags=(server --cluster-init "${flags[@]}") ;;
     server | agent) flags=("$role" "${server[@]}" "${flags[@]}") ;;
@@ -98,12 +235,19 @@ install_k3s() {
     [ "$K3S_TOKEN" != "" ] || fail "the token is missing: enter it, or set K3S_TOKEN"
     export K3S_TOKEN
   fi
+  # An attempt with other arguments may still be trying to join.
+  for unit in k3s k3s-agent; do
+    [ ! -e /etc/systemd/system/$unit.service ] || systemctl disable --quiet --now $unit
+  done
+  # Traefik would take the ports 80 and 443 from every other Service. Unlike --disable, this does not remove it from a cluster that
+  # has it.
+  [ "$role" = agent ] || write_file $data/server/manifests/traefik.yaml.skip 644 </dev/null
   # A k3s that is installed but stopped may be newer than this script's.
   if command -v k3s >/dev/null; then
     export INSTALL_K3S_SKIP_DOWNLOAD=true
   fi
-  curl --silent --show-error --fail --location https://get.k3s.io |
-    INSTALL_K3S_VERSION=$k3s_version INSTALL_K3S_FORCE_RESTART=true sh -s - "${flags[@]}"
+  download https://get.k3s.io | INSTALL_K3S_VERSION=$k3s_version INSTALL_K3S_FORCE_RESTART=true sh -s - "${flags[@]}" ||
+    fail "k3s has not started: check the internet access and the token, see journalctl --unit $service, and run this again"
 }
 
 # usage: retry WHAT COMMAND...
@@ -114,6 +258,18 @@ retry() {
     [ $SECONDS -lt $deadline ] || fail "timed out waiting for $1: see journalctl --unit 'k3s*', and run this again"
     sleep 2
   done
+}
+
+# k3s creates each volume with a pod, whose image it would pull only then.
+pin_volume_helper() {
+  local version images image pinned=io.cri-containerd.pinned
+  images=$(k3s ctr --namespace k8s.io images list --quiet "labels.\"$pinned\"==pinned")
+  [[ $images != */rancher/*busybox:* ]] || return 0
+  version=$(k3s --version | awk 'NR == 1 { print $3 }')
+  image=$(download "https://github.com/k3s-io/k3s/releases/download/${version/+/%2B}/k3s-images.txt" | grep busybox:) ||
+    fail "cannot read which images k3s $version uses: check the internet access, and run this again"
+  k3s crictl pull "$image"
+  k3s ctr --namespace k8s.io images label "$image" $pinned=pinned >/dev/null
 }
 
 # Applying an add-on again would revert its later settings and upgrades. An operator's resource is created last.
@@ -163,24 +319,55 @@ spec:
 END
   retry KubeVirt kubectl wait kubevirt/kubevirt --namespace kubevirt --for condition=Available
   retry CDI kubectl wait cdi/cdi --for condition=Available
+  retry "Multus's resources" kubectl get network-attachment-definitions.k8s.cni.cncf.io
+  retry "the storage class" kubectl wait deployment/local-path-provisioner --namespace kube-system --for condition=Available
+}
+
+# Only a server has the administrator's credentials, but every kubelet may read its own node and pods.
+# usage: node_has JSONPATH VALUE
+node_has() {
+  [ "$(k3s kubectl --kubeconfig $data/agent/kubelet.kubeconfig get node "$node" --output "jsonpath={$1}")" = "$2" ]
+}
+
+# A pod is pending until its images have been pulled.
+has_system_pods() {
+  local pending
+  node_has '.status.conditions[?(@.type=="Ready")].status' True &&
+    pending=$(k3s kubectl --kubeconfig $data/agent/kubelet.kubeconfig get pods --namespace kube-system --output name \
+      --field-selector "spec.nodeName=$node,status.phase=Pending") && [ "$pending" = "" ]
+}
+
+wait_for_node() {
+  node=$(uname --nodename | tr '[:upper:]' '[:lower:]')
+  retry "the system pods of this node" has_system_pods
+  [ "$role" != witness ] || return 0
+  retry "Multus on this node" compgen -G "$data/agent/etc/cni/net.d/00-multus.conf*"
+  retry "KubeVirt on this node" node_has '.metadata.labels.kubevirt\.io/schedulable' true
 }
 
 parse_arguments "$@"
 check_host
-apt-get update --quiet
-apt-get install --yes --quiet curl ca-certificates dbus ifupdown bridge-utils
+check_k3s
+install_packages
 [ "$role" = witness ] || configure_networks
-if ! systemctl is-active --quiet k3s k3s-agent; then
+if [ "$joined_as" = "" ]; then
   enable_graceful_shutdown
   install_k3s
 fi
+systemctl start $service
+enable_certificate_renewal
 retry containerd k3s ctr version
 "$(dirname "$0")/load.sh"
+pin_volume_helper
 if [[ $role != witness && $role != agent ]]; then
   export KUBECONFIG=/etc/rancher/k3s/k3s.yaml
   mkdir -p ~/.kube
   [ -e ~/.kube/config ] || ln -sf $KUBECONFIG ~/.kube/config
   # With two servers the add-ons wait for the second one, so that their pods are spread over both.
   [ "$role" = first ] || install_add_ons
+fi
+[ "$role" = first ] || wait_for_node
+if [ "$(timedatectl show --property NTPSynchronized --value)" != yes ]; then
+  echo "prepare-host.sh: warning: the clock is not synchronized, so certificates may be refused: give this host a time server" >&2
 fi
 echo "This host is ready. Another one joins with the token in $data/server/token on a server."

@@ -28,10 +28,17 @@ export type KubeCertificateRequest = {
 export class LabCa {
   readonly #directory: string;
   readonly #name: string;
+  readonly #issuedDirectory: string;
 
-  private constructor(directory: string, name: string) {
+  private constructor(directory: string, name: string, issuedDirectory = directory) {
     this.#directory = directory;
     this.#name = name;
+    this.#issuedDirectory = issuedDirectory;
+  }
+
+  /** A CA that {@link create} has made. It writes what it issues to `issuedDirectory`. */
+  static open(directory: string, name: string, issuedDirectory: string): LabCa {
+    return new LabCa(directory, name, issuedDirectory);
   }
 
   get certPath(): string {
@@ -53,7 +60,7 @@ export class LabCa {
   }
 
   async issue({ name, subject, hosts = [] }: KubeCertificateRequest): Promise<Certificate> {
-    const base = join(this.#directory, name);
+    const base = join(this.#issuedDirectory, name);
     const names = hosts.map((host) => `${isIP(host) === 0 ? "DNS" : "IP"}:${host}`).join(",");
     await writeFile(
       `${base}.extensions`,
@@ -74,12 +81,18 @@ export class LabCa {
   }
 }
 
-/** Creates the key pair that signs service account tokens. */
-export async function createTokenKey(directory: string): Promise<{ privatePath: string; publicPath: string }> {
-  const [privatePath, publicPath] = [join(directory, "tokens.key"), join(directory, "tokens.pub")];
+/** The key pair that signs service account tokens. */
+export type TokenKey = { readonly privatePath: string; readonly publicPath: string };
+
+export const tokenKeyIn = (directory: string): TokenKey => ({
+  privatePath: join(directory, "tokens.key"),
+  publicPath: join(directory, "tokens.pub"),
+});
+
+export async function createTokenKey(directory: string): Promise<void> {
+  const { privatePath, publicPath } = tokenKeyIn(directory);
   await openssl(["genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", privatePath]);
   await openssl(["pkey", "-in", privatePath, "-pubout", "-out", publicPath]);
-  return { privatePath, publicPath };
 }
 
 async function openssl(args: readonly string[]): Promise<void> {

@@ -1,19 +1,25 @@
 /** The certificates and kubeconfigs of a control plane for tests. */
 import { writeFileSync } from "node:fs";
 import { primaryPlan } from "./addresses.ts";
-import { type Certificate, createTokenKey, LabCa } from "./certificates.ts";
+import { type Certificate, createTokenKey, LabCa, type TokenKey, tokenKeyIn } from "./certificates.ts";
 
 export type ControlPlaneCertificates = Readonly<
   Record<"admin" | "controllerManager" | "scheduler" | "kubeletClient" | "frontClient", Certificate>
-> & { readonly authority: LabCa; readonly tokenKey: Awaited<ReturnType<typeof createTokenKey>> };
+> & { readonly authority: LabCa; readonly tokenKey: TokenKey };
 
-/** RBAC knows the users and groups in these subjects. */
 export async function createControlPlaneCertificates(directory: string): Promise<ControlPlaneCertificates> {
-  const [ca, frontCa, tokenKey] = await Promise.all([
-    LabCa.create(directory, "ca"),
-    LabCa.create(directory, "front-ca"),
-    createTokenKey(directory),
-  ]);
+  await Promise.all([LabCa.create(directory, "ca"), LabCa.create(directory, "front-ca"), createTokenKey(directory)]);
+  return openControlPlaneCertificates(directory, directory);
+}
+
+/** Issues new certificates with the CAs in `directory`. RBAC knows the users and groups in these subjects. */
+export async function openControlPlaneCertificates(
+  directory: string,
+  issuedDirectory: string,
+): Promise<ControlPlaneCertificates> {
+  const ca = LabCa.open(directory, "ca", issuedDirectory);
+  const frontCa = LabCa.open(directory, "front-ca", issuedDirectory);
+  const tokenKey = tokenKeyIn(directory);
   const [admin, controllerManager, scheduler, kubeletClient, frontClient] = await Promise.all([
     ca.issue({ name: "admin", subject: "/O=system:masters/CN=admin" }),
     ca.issue({ name: "kube-controller-manager", subject: "/CN=system:kube-controller-manager" }),

@@ -217,18 +217,12 @@ export class ControlPlaneHost {
     const peerUrlOf = ({ address }: ControlPlaneHostOptions): string =>
       this.#isReplicated ? `https://${formatHostPort({ host: address, port: 2380 })}` : "unix://peers:2380";
     const [clients, peers] = [`unix://${storeSocket}`, peerUrlOf(this.#settings)];
-    const replication = [
-      ...[`--peer-cert-file=${server.certPath}`, `--peer-key-file=${server.keyPath}`],
-      ...[`--peer-trusted-ca-file=${server.authorityPath}`, "--peer-client-cert-auth"],
-      // The timing of k3s.
-      ...["--heartbeat-interval=500", "--election-timeout=5000"],
-    ];
     return [
       ...[`--data-dir=${dataDirectory}`, `--name=${name}`, "--logger=zap", "--log-level=warn"],
       ...[`--listen-client-urls=${clients}`, `--advertise-client-urls=${clients}`],
       ...[`--listen-peer-urls=${peers}`, `--initial-advertise-peer-urls=${peers}`],
       `--initial-cluster=${members.map((member) => `${member.name}=${peerUrlOf(member)}`).join()}`,
-      ...(this.#isReplicated ? replication : []),
+      ...(this.#isReplicated ? listPeerArguments(server) : []),
     ];
   }
 
@@ -250,30 +244,18 @@ export class ControlPlaneHost {
   #listApiServerArguments(): string[] {
     const { directory, address, port, findsServicesByName = false, oidc, hasMutatingPolicies = false } = this.#settings;
     const { server, certificates } = this.#settings;
-    const { authority: ca, kubeletClient, frontClient, tokenKey } = certificates;
     return [
       `--etcd-servers=unix://${join(directory, storeSocket)}`,
       ...[`--bind-address=${address}`, `--advertise-address=${address}`, `--secure-port=${port}`],
       // A loopback address is not a valid endpoint of the `kubernetes` Service, and would log an error every ten seconds.
       ...(address.startsWith("127.") ? ["--endpoint-reconciler-type=none"] : []),
-      ...[`--tls-cert-file=${server.certPath}`, `--tls-private-key-file=${server.keyPath}`],
-      ...[`--client-ca-file=${ca.certPath}`, `--service-cluster-ip-range=${serviceRanges}`],
-      ...["--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction", "--allow-privileged"],
-      ...["--service-account-issuer=https://kubernetes.default.svc"],
-      ...[`--service-account-key-file=${tokenKey.publicPath}`],
-      ...[`--service-account-signing-key-file=${tokenKey.privatePath}`],
-      ...[`--kubelet-client-certificate=${kubeletClient.certPath}`, `--kubelet-client-key=${kubeletClient.keyPath}`],
-      "--kubelet-preferred-address-types=InternalIP",
+      ...listAccessArguments(server, certificates),
       ...this.#writeAuditPolicy(),
       ...(hasMutatingPolicies
         ? ["--feature-gates=MutatingAdmissionPolicy=true", "--runtime-config=admissionregistration.k8s.io/v1beta1=true"]
         : []),
       // Webhooks and aggregated API servers are reached at their endpoints: there is no kube-proxy beside the API server.
       `--enable-aggregator-routing=${String(!findsServicesByName)}`,
-      ...[`--requestheader-client-ca-file=${frontClient.authorityPath}`],
-      ...["--requestheader-allowed-names=front-proxy-client", "--requestheader-username-headers=X-Remote-User"],
-      ...["--requestheader-group-headers=X-Remote-Group", "--requestheader-extra-headers-prefix=X-Remote-Extra-"],
-      ...[`--proxy-client-cert-file=${frontClient.certPath}`, `--proxy-client-key-file=${frontClient.keyPath}`],
       ...(oidc === undefined
         ? []
         : [
@@ -286,14 +268,50 @@ export class ControlPlaneHost {
   }
 
   #listControllerManagerArguments(): string[] {
-    const { authority: ca, controllerManager, tokenKey } = this.#settings.certificates;
+    const { certificates } = this.#settings;
     return [
-      ...this.#listClientArguments("kube-controller-manager", controllerManager),
-      "--use-service-account-credentials",
-      ...[`--root-ca-file=${ca.certPath}`, `--service-account-private-key-file=${tokenKey.privatePath}`],
-      ...[`--cluster-signing-cert-file=${ca.certPath}`, `--cluster-signing-key-file=${ca.keyPath}`],
+      ...this.#listClientArguments("kube-controller-manager", certificates.controllerManager),
+      ...listSigningArguments(certificates),
     ];
   }
+}
+
+/** The flags of an etcd member that has peers. */
+export function listPeerArguments(server: Certificate): string[] {
+  return [
+    ...[`--peer-cert-file=${server.certPath}`, `--peer-key-file=${server.keyPath}`],
+    ...[`--peer-trusted-ca-file=${server.authorityPath}`, "--peer-client-cert-auth"],
+    // The timing of k3s.
+    ...["--heartbeat-interval=500", "--election-timeout=5000"],
+  ];
+}
+
+/** The API server's flags for authentication, authorization and the Service range. */
+export function listAccessArguments(server: Certificate, certificates: ControlPlaneCertificates): string[] {
+  const { authority: ca, kubeletClient, frontClient, tokenKey } = certificates;
+  return [
+    ...[`--tls-cert-file=${server.certPath}`, `--tls-private-key-file=${server.keyPath}`],
+    ...[`--client-ca-file=${ca.certPath}`, `--service-cluster-ip-range=${serviceRanges}`],
+    ...["--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction", "--allow-privileged"],
+    ...["--service-account-issuer=https://kubernetes.default.svc"],
+    ...[`--service-account-key-file=${tokenKey.publicPath}`],
+    ...[`--service-account-signing-key-file=${tokenKey.privatePath}`],
+    ...[`--kubelet-client-certificate=${kubeletClient.certPath}`, `--kubelet-client-key=${kubeletClient.keyPath}`],
+    "--kubelet-preferred-address-types=InternalIP",
+    ...[`--requestheader-client-ca-file=${frontClient.authorityPath}`],
+    ...["--requestheader-allowed-names=front-proxy-client", "--requestheader-username-headers=X-Remote-User"],
+    ...["--requestheader-group-headers=X-Remote-Group", "--requestheader-extra-headers-prefix=X-Remote-Extra-"],
+    ...[`--proxy-client-cert-file=${frontClient.certPath}`, `--proxy-client-key-file=${frontClient.keyPath}`],
+  ];
+}
+
+/** The controller manager's flags for the tokens and certificates that it issues. */
+export function listSigningArguments({ authority: ca, tokenKey }: ControlPlaneCertificates): string[] {
+  return [
+    "--use-service-account-credentials",
+    ...[`--root-ca-file=${ca.certPath}`, `--service-account-private-key-file=${tokenKey.privatePath}`],
+    ...[`--cluster-signing-cert-file=${ca.certPath}`, `--cluster-signing-key-file=${ca.keyPath}`],
+  ];
 }
 
 /** Starts a process that dies with this one. All those of a control group together get the CPU share of one lab node. */

@@ -187,12 +187,12 @@ function removeOldStores(storesDirectory: string): void {
 }
 
 /** Busybox as a docker-archive in `directory`. */
-function writeBusyboxArchive(directory: string): string {
+export function writeBusyboxArchive(directory: string, name = busyboxImage): string {
   const layer = join(directory, "layer.tar");
   writeTar(layer, requireDebianRoot(), ["bin/busybox"]);
   const sha256 = createHash("sha256").update(readFileSync(layer)).digest("hex");
   const config = { Cmd: ["/bin/busybox", "sleep", "2147483647"], Env: ["PATH=/bin"] };
   const archive = join(directory, "busybox.tar");
-  writeDockerArchive(archive, [{ name: busyboxImage, config }], [{ path: layer, sha256 }]);
+  writeDockerArchive(archive, [{ name, config }], [{ path: layer, sha256 }]);
   return archive;
 }

@@ -13,7 +13,7 @@ type Definition = {
 };
 
 export const customResourceDefinitions: readonly object[] = [
-  ...define(
+  ...defineResources(
     "kubevirt.io",
     ["v1", "v1alpha3"],
     [
@@ -51,7 +51,7 @@ export const customResourceDefinitions: readonly object[] = [
       },
     ],
   ),
-  ...define(
+  ...defineResources(
     "instancetype.kubevirt.io",
     ["v1beta1"],
     ["Instancetype", "Preference"].flatMap((name): Definition[] => [
@@ -59,8 +59,8 @@ export const customResourceDefinitions: readonly object[] = [
       { kind: `VirtualMachineCluster${name}`, plural: `virtualmachinecluster${name.toLowerCase()}s`, scope: "Cluster" },
     ]),
   ),
-  ...define("plugin.kubevirt.io", ["v1alpha1"], [{ kind: "Plugin", plural: "plugins", scope: "Cluster" }]),
-  ...define(
+  ...defineResources("plugin.kubevirt.io", ["v1alpha1"], [{ kind: "Plugin", plural: "plugins", scope: "Cluster" }]),
+  ...defineResources(
     "cdi.kubevirt.io",
     ["v1beta1"],
     [
@@ -74,7 +74,7 @@ export const customResourceDefinitions: readonly object[] = [
       { kind: "DataSource", plural: "datasources", hasStatus: true },
     ],
   ),
-  ...define(
+  ...defineResources(
     "k8s.cni.cncf.io",
     ["v1"],
     [
@@ -88,7 +88,11 @@ export const customResourceDefinitions: readonly object[] = [
 ];
 
 /** The first version is the stored one. */
-function define(group: string, versions: readonly string[], definitions: readonly Definition[]): object[] {
+export function defineResources(
+  group: string,
+  versions: readonly string[],
+  definitions: readonly Definition[],
+): object[] {
   return definitions.map(({ kind, plural, shortNames, hasStatus, scope = "Namespaced", columns = {} }) => ({
     apiVersion: "apiextensions.k8s.io/v1",
     kind: "CustomResourceDefinition",

@@ -1,0 +1,19 @@
+#!/bin/sh
+# Stand-in for the k3s command. Its programs are those of upstream Kubernetes and Debian, which the lab shares in /opt/k3s.
+set -eu
+export PATH="/opt/k3s/bin:/opt/k3s/debian/usr/bin:/opt/k3s/debian/usr/sbin:$PATH"
+export CONTAINERD_ADDRESS=/run/k3s/containerd/containerd.sock CONTAINERD_NAMESPACE=k8s.io
+
+[ "${0##*/}" = k3s ] || set -- "${0##*/}" "$@"
+case "$*" in
+  --version) echo "k3s version v1.34.3+k3s1 (lab)" ;;
+  "ctr "*) exec "$@" ;;
+  "kubectl "*) KUBECONFIG=${KUBECONFIG:-/etc/rancher/k3s/k3s.yaml} exec "$@" ;;
+  # The lab's internet has an archive for each image, and no registry.
+  "crictl pull "*) curl --silent --show-error --fail "https://$3" | ctr images import - ;;
+  "server "* | "agent "*) exec node --no-warnings /opt/k3s/checkout/test/lab/debian/k3s/service.ts "$@" ;;
+  *)
+    echo "k3s: the lab's stand-in does not know: $*" >&2
+    exit 1
+    ;;
+esac

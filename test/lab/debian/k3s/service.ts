@@ -1,0 +1,40 @@
+/**
+ * Stand-in for `k3s server` and `k3s agent` on a Debian host: upstream Kubernetes with k3s's flags, paths and etcd timing.
+ *
+ * It has no controllers, kubelet or tunnel.
+ */
+import { existsSync, mkdirSync } from "node:fs";
+import { runCommand } from "../../hosts.ts";
+import { ApiClient } from "../../kubernetes/api-client.ts";
+import { LabCa } from "../../kubernetes/certificates.ts";
+import { openControlPlaneCertificates } from "../../kubernetes/control-plane-certificates.ts";
+import { startAgent } from "./agent.ts";
+import { listBalancerArguments, retry, startComponent } from "./components.ts";
+import { localUrl, startServer } from "./server.ts";
+import { clusterToken, dataPath, readSettings, sharedNames } from "./settings.ts";
+
+const settings = readSettings(process.argv.slice(2));
+const { joinAddress, hasEtcd, hasApiServer } = settings;
+const [pkiPath, agentPath] = [`/opt/lab/${sharedNames.pki}`, `${dataPath}/agent`];
+const tlsPath = hasEtcd ? `${dataPath}/server/tls` : "/run/k3s/tls";
+[tlsPath, agentPath].forEach((path) => mkdirSync(path, { recursive: true }));
+// Each start renews the certificates, and nothing else does.
+const certificates = await openControlPlaneCertificates(pkiPath, tlsPath);
+
+if (joinAddress !== undefined && !existsSync(`${agentPath}/client-kubelet.crt`)) {
+  const server = new ApiClient(`https://${joinAddress}:6443`, certificates.admin);
+  await retry(() => server.exists("/readyz"));
+  if (process.env["K3S_TOKEN"] !== clusterToken) {
+    throw new Error("not authorized: the token is not that of the cluster");
+  }
+}
+if (hasEtcd) {
+  await startServer(settings, certificates);
+}
+if (!hasApiServer) {
+  startComponent("node", listBalancerArguments());
+}
+const admin = new ApiClient(localUrl, certificates.admin);
+await retry(() => admin.exists("/readyz"));
+await startAgent(settings, LabCa.open(pkiPath, "ca", agentPath));
+runCommand(["systemd-notify", "--ready"]);
