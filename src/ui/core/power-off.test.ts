@@ -3,6 +3,7 @@ import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
 import { buildNode, buildPod } from "../../../test/fixtures/ui/doctor-facts.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
+import { listQuorumMembers, type QuorumReport } from "../../cluster/core/objects/quorum-report.ts";
 import type { GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
 import { known } from "../../lib/known.ts";
@@ -247,6 +248,30 @@ describe("the pair store", () => {
     expect(decide({ pods, pairStore: known(silent) })).toEqual(unknown(silent.message));
     expect(decide({ pods, pairStore: known({}) })).toEqual(unknown("the pair store has no report"));
     expect(decide({ pods })).toEqual(unknown(`the report on the pair store cannot be found; ${SEE_DOCTOR}`));
+  });
+});
+
+describe("the report in the operator's Lease", () => {
+  const denied = { tag: "unknown", why: "forbidden", isDenied: true } as const;
+  const reportOn = (pods: readonly PodView[], pairStore?: QuorumReport["pairStore"]): QuorumReport => ({
+    holder: "operator",
+    members: listQuorumMembers(pods),
+    pairStore,
+  });
+
+  test("counts only in place of pods that cannot be read", () => {
+    const [whole, degraded] = [listPods("etcd", "node-a node-b node-c"), listPods("etcd", "node-a node-b")];
+    expect(decide({ pods: denied, report: reportOn(whole) })).toEqual(allowed());
+    expect(decide({ pods: denied, report: reportOn(degraded) }).tag).toBe("refused");
+    expect(decide({ pods: known(degraded), report: reportOn(whole) }).tag).toBe("refused");
+  });
+
+  test("counts only in place of a report on the pair store that cannot be read", () => {
+    const pods = listPods("pair-store", "node-a node-b");
+    const report = reportOn(pods, { reason: "Redundant", message: "paired" });
+    expect(decide({ pods: denied, pairStore: denied, report })).toEqual(allowed());
+    expect(decide({ pods: denied, pairStore: known({}), report }).tag).toBe("unknown");
+    expect(decide({ pods: denied, pairStore: denied, report: reportOn(pods) })).toMatchObject({ isDenied: true });
   });
 });
 
