@@ -295,3 +295,11 @@ test("of two new VMs that name one claim, only one starts", async () => {
   await site.play(`apply db select=zone=red claim; spec db ${edit}; wait 20`);
   expect(site.cluster.listPairs()).toHaveLength(1);
 });
+
+test("a refused request to attach a VM's disk does not keep that VM from being protected", async () => {
+  const site = await Site.start(TEMPLATE);
+  await site.play('vm db stopped lan; twinrun resize web {"attachDisks":{"data":"db-disk"}}; wait 10');
+  await site.play("apply db ref=db select=zone=red; wait 40");
+  expect(site.cluster.listPairs()).toHaveLength(2);
+  expect(site.hardware).toMatchObject({ phase: "Refused", message: expect.stringContaining("is a disk of VM db") });
+});

@@ -47,15 +47,22 @@ export function findAttachConflict(observed: Observed, use: ClaimUse): string | 
     : `claim ${use.claim} is a disk of VM ${user}; detach it there first, or attach a copy`;
 }
 
+/** A VM that has replicas gets a claim of `spec.hardware` only once its request has passed {@link findAttachConflict}. */
+function omitRequests(vm: NamespaceVm): NamespaceVm {
+  const { protectedVm, pair } = vm;
+  const spec = { ...protectedVm.spec, hardware: undefined };
+  return pair === undefined ? vm : { pair, protectedVm: { ...protectedVm, spec } };
+}
+
 /**
  * Explains why a new VM cannot have its claims. Of two new VMs, the earlier one gets them. A VirtualMachine without protection does
  * not count, because a template may be its successor.
  */
 export function findCreationConflict(observed: Observed): string | undefined {
   const { protectedVm: own } = observed;
-  const rivals = listOtherVms(observed).filter(
-    ({ protectedVm, pair }) => pair !== undefined || isEarlierObject(protectedVm.metadata, own.metadata),
-  );
+  const rivals = listOtherVms(observed)
+    .filter(({ protectedVm, pair }) => pair !== undefined || isEarlierObject(protectedVm.metadata, own.metadata))
+    .map(omitRequests);
   return listNamedClaims(observed, { protectedVm: own, pair: undefined }).flatMap((disk) => {
     const user = findProtectedUser(observed, rivals, disk);
     return user === undefined
