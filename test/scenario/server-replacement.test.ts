@@ -360,6 +360,42 @@ describe("a claim that a VM names, but has left, is not deleted", () => {
   });
 });
 
+test("a claim that the VM leaves during the replacement stays, as the plan and the result say", async () => {
+  await begin();
+  const { confirmation, basis } = readOffer("node-a");
+  expect(confirmation.explains.join("\n")).toContain("moves to another node first, your own claims of it stay");
+  expect(readOffer("node-b").confirmation.explains.join("\n")).not.toContain("your own claims");
+  await run('node node-c; spec db {"placement":{"nodes":["node-b","node-c"]}}; wait 60; power node-a off; wait 15');
+  const step = (): ReplacementStep => decideReplacementStep(readFacts("node-a"), basis, "admin");
+  step().actions.forEach(perform);
+  step().actions.forEach(perform);
+  expect(step()).toMatchObject({ tag: "done", message: expect.stringContaining("not deleted: shop/db-disk, ") });
+});
+
+test("a CD on a user's claim is not deleted while its former replica is retired", async () => {
+  await begin();
+  const uid = addClaim("iso", "node-a");
+  await run('twinrun resize db {"cds":{"tools":"iso"},"restartAt":"NOW"}; wait 50; node node-c; power node-a off');
+  [scenario.cluster.startFailure, scenario.cluster.startFailureNode] = ["no image", "node-c"];
+  await run('wait 15; spec db {"placement":{"nodes":["node-b","node-c"]}}; wait 60');
+  expect(listVms()[0]?.status?.retiredVolumes).toContainEqual(expect.objectContaining({ uid, reason: "Replaced" }));
+  expect(await replace("node-a")).toMatch(/^Claim shop\/iso .* It is not deleted/m);
+  expect(listClaimUids()).toContain(uid);
+});
+
+test("a standby's claim that was exchanged is deleted only after the plan has said that it has no copy", async () => {
+  await begin();
+  await run("annotate db twinrun.dev/switchover-to node-b; wait 20");
+  const { confirmation, basis } = readOffer("node-a");
+  expect(confirmation.explains.join("\n")).not.toContain("NO copy");
+  await run("twinrun stop db; wait 20");
+  scenario.cluster.erase("PersistentVolumeClaim", { namespace: "shop", name: "db-disk" });
+  addClaim("db-disk", "node-a");
+  await run("foreign-volume node-a; twinrun start db; wait 60; power node-a off; wait 15");
+  expect(decideReplacementStep(readFacts("node-a"), basis, "admin")).toMatchObject({ tag: "refused", actions: [] });
+  expect(await replace("node-a")).toMatch(/^Claim shop\/db-disk .* is deleted, .* has NO copy/m);
+});
+
 test("a claim that only has the name of a DataVolume in a template is not deleted", async () => {
   await begin();
   const [template] = readObjects(listVms()[1], "spec", "virtualMachineTemplate", "spec", "dataVolumeTemplates");
@@ -391,13 +427,19 @@ test("a claim that one VM has retired and another is about to get has no copy", 
 
 test("a replica in dispute blocks a working server, and is marked on a lost one", async () => {
   await begin();
+  const { basis } = readOffer("node-b");
   for (const node of ["node-a", "node-b"]) {
     scenario.agents.replicaOf(listVms()[0]?.status?.guest ?? "", node).isDisputed = true;
   }
   await run("wait 3");
   expect(readRefusal("node-b")).toContain("kubectl twinrun resync db");
   await run("power node-b off; wait 15");
-  expect(readOffer("node-b").confirmation.explains.join()).toContain("the one on node-b may be the only GOOD copy");
+  expect(decideReplacementStep(readFacts("node-b"), basis, "admin")).toEqual({
+    tag: "refused",
+    message: "the replicas of shop/db were found to differ meanwhile: start again, to see what would be lost",
+    actions: [],
+  });
+  expect(await replace("node-b")).toContain("the one on node-b may be the only GOOD copy");
 });
 
 test("a server that is cut off from the API server is not removed while it replicates", async () => {

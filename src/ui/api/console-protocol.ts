@@ -117,6 +117,8 @@ const replacementBasis = z.strictObject({
   nodeUid: z.string().max(253),
   /** The claims of the retired volumes that may be deleted. */
   retiredUids: z.array(uid).max(10_000),
+  /** The VMs in dispute and the exchanged claims that the plan has marked. */
+  doubtUids: z.array(uid).max(10_000).optional(),
   at: z.iso.datetime(),
 });
 export type ReplacementBasis = z.output<typeof replacementBasis>;

@@ -17,6 +17,7 @@ import {
   type EvidenceFacts,
   findOtherNode,
   isCheckRequested,
+  isExchangedClaim,
 } from "./server-evidence.ts";
 import {
   findPairOf,
@@ -90,6 +91,25 @@ export const needsSuccessor = (facts: ServerFacts, { use, vm }: ServerVolume): b
 /** The retired volumes there that may have data which no replica has. */
 export const listUnreleased = ({ removable }: OldServer): readonly RetiredVolume[] =>
   removable.flatMap(({ retired }) => (retired !== undefined && needsDecision(retired) ? [retired] : []));
+
+/** What else the deletion may cost. The plan marks each of these, and one that arises later needs a new confirmation. */
+export function listDoubts(
+  facts: ServerFacts,
+  { vms, removable }: OldServer,
+): readonly { readonly uid: string; readonly event: string }[] {
+  const disputed = vms.filter((vm) => isInDisputeThere(facts, vm));
+  const exchanged = removable.filter((each) => isExchangedClaim(facts, each)).flatMap(({ claim }) => claim ?? []);
+  return [
+    ...disputed.map((vm) => ({
+      uid: vm.metadata.uid ?? "",
+      event: `the replicas of ${formatObjectName(vm)} were found to differ`,
+    })),
+    ...exchanged.map((claim) => ({
+      uid: claim.metadata.uid ?? "",
+      event: `claim ${formatObjectName(claim)} was exchanged`,
+    })),
+  ];
+}
 
 /** A patch of `spec.placement` that names the new server instead of the old one; undefined if nothing changes. */
 export function renamePlacement({ name, to }: ServerFacts, { spec }: ProtectedVmView): Json | undefined {
@@ -214,7 +234,7 @@ function findDisputeBlocker(facts: ServerFacts, { isUp, vms }: OldServer): strin
   const vm = vms.find((each) => isUp && isInDisputeThere(facts, each));
   return (
     vm &&
-    `the replicas of ${formatObjectName(vm)} differ, and either may be the only good copy: ${formatDisputeCommands(vm.metadata)}`
+    `the replicas of ${formatObjectName(vm)} differ, and either may be the only good copy: while the VM runs, ${formatDisputeCommands(vm.metadata)}`
   );
 }
 

@@ -103,6 +103,12 @@ function readNamedClaim(facts: EvidenceFacts, { vm, claim, disk }: ServerVolume)
   return { disk: disk.name, uid: claim?.metadata.uid, writtenUid: writtenUids?.[disk.name], isNew: disk.isNew };
 }
 
+/** True for a user's claim with which the VM has never been in sync. It is being refilled, or its engine refuses its other data. */
+export function isExchangedClaim(facts: EvidenceFacts, volume: ServerVolume): boolean {
+  const named = readNamedClaim(facts, volume);
+  return named !== undefined && named.uid !== named.writtenUid;
+}
+
 /** `confirmedUids`: the retired volumes whose loss the user has accepted. */
 export function decideVolumeDeletion(
   facts: EvidenceFacts,

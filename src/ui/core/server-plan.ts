@@ -11,6 +11,7 @@ import { evaluatePowerOff, type PowerOffFacts } from "./power-off.ts";
 import {
   findReplacementBlocker,
   isInDisputeThere,
+  listDoubts,
   listUncheckedVms,
   listUnreleased,
   needsSuccessor,
@@ -19,7 +20,7 @@ import {
   type ServerFacts,
   viewOldServer,
 } from "./server-checks.ts";
-import { decideReplicaDeletion, findOtherNode } from "./server-evidence.ts";
+import { decideReplicaDeletion, findOtherNode, isExchangedClaim } from "./server-evidence.ts";
 import { formatObjectName, isDeletedWithNode, type ServerVolume } from "./server-volumes.ts";
 
 export type ReplacementOffer =
@@ -39,10 +40,11 @@ export function offerReplacement(facts: ServerFacts): ReplacementOffer {
       ]
     : [...explainServer(facts, server), ...explainVolumes(facts, server), ...explainSuccessor(facts, server)];
   const retiredUids = listUnreleased(server).map(({ uid }) => uid);
+  const doubtUids = listDoubts(facts, server).map(({ uid }) => uid);
   return {
     tag: "possible",
     confirmation: { explains, asks: `Replace ${name}?`, word: name },
-    basis: { nodeUid: server.node?.metadata.uid ?? "", retiredUids, at: new Date(nowMs).toISOString() },
+    basis: { nodeUid: server.node?.metadata.uid ?? "", retiredUids, doubtUids, at: new Date(nowMs).toISOString() },
   };
 }
 
@@ -99,10 +101,21 @@ function explainServer(facts: ServerFacts, server: OldServer): readonly string[]
   ];
 }
 
-const explainDoubt = ({ retired }: ServerVolume): string =>
-  retired !== undefined && needsDecision(retired)
-    ? ` It is retired (${retired.reason}), and may have data that the VM LACKS.`
+function explainDoubt(facts: ServerFacts, volume: ServerVolume): string {
+  const { retired } = volume;
+  if (retired !== undefined && needsDecision(retired)) {
+    return ` It is retired (${retired.reason}), and may have data that the VM LACKS.`;
+  }
+  return isExchangedClaim(facts, volume)
+    ? " The VM has never been in sync with it: data that you have put there has NO copy."
     : "";
+}
+
+/** The operator may move a replica at any time. Twinrun then no longer knows what the user's claims of the former one contain. */
+const explainMove = (removable: readonly ServerVolume[]): readonly string[] =>
+  removable.some(({ disk, retired }) => disk !== undefined || retired?.isUserOwned === true)
+    ? ["If a replica moves to another node first, your own claims of it stay, and are named at the end."]
+    : [];
 
 function explainVolumes(facts: ServerFacts, { node, removable, foreign }: OldServer): readonly string[] {
   const nameOf = ({ claim, volume }: ServerVolume): string =>
@@ -110,9 +123,11 @@ function explainVolumes(facts: ServerFacts, { node, removable, foreign }: OldSer
       ? `Volume ${volume.metadata.name}`
       : `Claim ${formatObjectName(claim)} (volume ${volume.metadata.name})`;
   const explainRemoval = (each: ServerVolume): string =>
-    `${nameOf(each)} is deleted${needsSuccessor(facts, each) ? ", and created again empty" : ""}.` + explainDoubt(each);
+    `${nameOf(each)} is deleted${needsSuccessor(facts, each) ? ", and created again empty" : ""}.` +
+    explainDoubt(facts, each);
   return [
     ...removable.map(explainRemoval),
+    ...explainMove(removable),
     ...foreign.map(
       (each) =>
         `${nameOf(each)} is not replicated by Twinrun. ` +

@@ -18,6 +18,7 @@ import { evaluatePowerOff } from "./power-off.ts";
 import type { WaitStep } from "./requests.ts";
 import {
   findReplacementBlocker,
+  listDoubts,
   listUncheckedVms,
   listUnreleased,
   needsSuccessor,
@@ -43,6 +44,12 @@ const waiting = (message: string, actions: readonly ServerAction[] = []): Replac
   actions,
 });
 
+const refuseUnconfirmed = (event: string): ReplacementStep => ({
+  tag: "refused",
+  message: `${event} meanwhile: start again, to see what would be lost`,
+  actions: [],
+});
+
 export function decideReplacementStep(facts: ServerFacts, basis: ReplacementBasis, by: string): ReplacementStep {
   const server = viewOldServer(facts, basis.nodeUid);
   if (server.hasSuccessor) {
@@ -50,12 +57,15 @@ export function decideReplacementStep(facts: ServerFacts, basis: ReplacementBasi
   }
   const unconfirmed = listUnreleased(server).find(({ uid }) => !basis.retiredUids.includes(uid));
   if (unconfirmed !== undefined) {
-    const message = `${unconfirmed.claim} on ${facts.name} was retired meanwhile: start again, to see what would be lost`;
-    return { tag: "refused", message, actions: [] };
+    return refuseUnconfirmed(`${unconfirmed.claim} on ${facts.name} was retired`);
   }
   const blocker = findReplacementBlocker(facts, server);
   if (blocker !== undefined) {
     return waiting(blocker); // It may pass by itself, as during a switchover.
+  }
+  const doubt = listDoubts(facts, server).find(({ uid }) => basis.doubtUids?.includes(uid) !== true);
+  if (doubt !== undefined) {
+    return refuseUnconfirmed(doubt.event);
   }
   if (server.isUp) {
     return decideEvacuation(facts, server, by);
@@ -179,7 +189,8 @@ function planPlacement(facts: ServerFacts, vm: ProtectedVmView): readonly Server
     : [{ tag: "patch", target: { kind: "protectedVm", namespace, name }, patch, done }];
 }
 
-function decideCleanup({ name, to = name }: ServerFacts, { pending, hasSuccessor }: OldServer): ReplacementStep {
+function decideCleanup({ name, to = name }: ServerFacts, server: OldServer): ReplacementStep {
+  const { pending, foreign, hasSuccessor } = server;
   const held = pending.find(({ claim }) => claim !== undefined)?.claim;
   if (pending.length > 0) {
     const message =
@@ -189,5 +200,7 @@ function decideCleanup({ name, to = name }: ServerFacts, { pending, hasSuccessor
     return waiting(message, pending.flatMap(planVolumeRemoval));
   }
   const next = hasSuccessor ? "" : `; its VMs are protected again once ${to} is in the cluster, or another node fits`;
-  return { tag: "done", message: `the old ${name} is removed${next}`, actions: [] };
+  const claims = foreign.flatMap(({ claim }) => (claim === undefined ? [] : formatObjectName(claim)));
+  const rest = claims.length === 0 ? "" : `; its claims that were not deleted: ${claims.join(", ")}`;
+  return { tag: "done", message: `the old ${name} is removed${next}${rest}`, actions: [] };
 }

@@ -126,7 +126,8 @@ function classifyClaim(facts: VolumeFacts, claim: ClusterObject): Omit<ServerVol
     const named = disks.find((each) => each.claim === name && namesRealClaim(vm, each));
     const disk = named && hasLeftClaim(findPairOf(facts, vm), named) ? undefined : named;
     // A claim that the VM has left is known to have only its former data while it is retired.
-    const diskUse = retired === undefined ? findDiskUse(disk) : (findDiskUse(named) ?? "generated");
+    const retiredUse = named === undefined ? "generated" : findDiskUse(named);
+    const diskUse = retired === undefined ? findDiskUse(disk) : retiredUse;
     const use = isReplicaClaim(facts, vm, claim) ? "generated" : diskUse;
     return use === undefined ? [] : [{ vm, retired, disk, use } as const];
   });
