@@ -165,7 +165,7 @@ describe.each(Object.entries(SOURCES))("%s", (_, source) => {
     await site.play('twinrun resize web {"growDisks":{"data":"12Gi"}}; wait 20');
     await site.play('twinrun resize web {"removeDisks":["data"]}; wait 3; twinrun resize web {"cancel":true}');
     await site.expectAttached();
-    expect(site.hardware.disks).toContainEqual({ name: "data", bytes: 12 * 2 ** 30 });
+    expect(site.hardware.disks).toContainEqual({ name: "data", claimName: "mine", bytes: 12 * 2 ** 30 });
   });
 });
 
