@@ -87,6 +87,11 @@ export class Oracle {
     this.acceptVolumes();
   }
 
+  /** True if the VM has written to this disk since it was last attached. */
+  hasRunWith(disk: string): boolean {
+    return this.#attachedAt.has(disk);
+  }
+
   /** To be called just before a person switches a node off because the plugin has allowed it. */
   watchPowerOff(node: string): void {
     if (readText(this.running, "status", "nodeName") === node) {

@@ -96,11 +96,12 @@ async function installServer(world: World, name: string): Promise<void> {
   await scenario.run(`power ${name} on\nnode ${name} pool=x`);
 }
 
-/** True if the VM has the attached disk on other volumes by now, so that it does not need this claim. */
-function hasMovedFrom({ pair, scenario: { agents } }: World, uid: string | undefined): boolean {
+/** True if the VM has run with the attached disk, and has it on other volumes by now. Before that run, those are blank. */
+function hasMovedFrom({ pair, oracle, scenario: { agents } }: World, uid: string | undefined): boolean {
   const { guest = "", sides = [] } = pair?.spec ?? {};
   const volumes = sides.flatMap(({ node }) => agents.replicaOf(guest, node).volumes);
-  return volumes.some(({ disk }) => disk === ARCHIVE) && volumes.every((volume) => volume.uid !== uid);
+  const isElsewhere = volumes.some(({ disk }) => disk === ARCHIVE) && volumes.every((volume) => volume.uid !== uid);
+  return isElsewhere && oracle.hasRunWith(ARCHIVE);
 }
 
 /** Attaches a claim with data, which is first created on the node of the first replica. */
