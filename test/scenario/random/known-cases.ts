@@ -169,6 +169,14 @@ export const KNOWN_CASES = {
       "attach now; wait 4; replace P; wait 80",
     ],
   },
+  "the replica that has an attached claim moves to another class, and the other server is replaced": {
+    setup: { source: "template", hasLocalVolumes: true },
+    steps: [
+      'spec db {"storage":{"first":{"storageClassName":"sata"}}}; wait 30',
+      "annotate db twinrun.dev/switchover-to S; wait 20; attach now; wait 40",
+      "replace P; wait 80",
+    ],
+  },
   "a former standby is released during a resize, and the VM is stopped before it has run": {
     setup: { source: "adopted", nodesCount: 3, hasLocalVolumes: true },
     steps: ["quota; wait 6", "attach now; wait 4; replace S; wait 14", "release; wait 14", "twinrun stop db; wait 15"],

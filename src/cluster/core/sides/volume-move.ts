@@ -86,7 +86,9 @@ function findReplicaInOtherClass(context: GuestContext, view: PairView): Replica
   }
   const suffix = chooseSuccessorSuffix(observed, view, old);
   const vmiName = { namespace: old.vmiName.namespace, name: sideName(identity.name, suffix) };
-  const successor = viewSuccessor(context, { ...old, suffix, isOrigin: false, isVirtualMachine: false }, vmiName);
+  // The successor gets a new volume for every disk, also for those that the old replica has on the user's claims.
+  const fresh = { ...old, suffix, isOrigin: false, isVirtualMachine: false, heldClaims: undefined };
+  const successor = viewSuccessor(context, fresh, vmiName);
   const { storageClassName = "" } = observed.protectedVm.spec.storage[old.slot];
   return { old, successor, reason: `the replica on ${old.node} moves to the storage class ${storageClassName}` };
 }
