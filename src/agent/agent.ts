@@ -152,8 +152,14 @@ export class Agent implements NodeControl {
       heartbeatPort === undefined
         ? undefined
         : new NodeHeartbeats({ node: settings.node, port: heartbeatPort, credentials, log });
-    const { node } = settings;
-    const watched = { node, runners: this.#guests.runners, heartbeats: this.#heartbeats, faults: this.#faults };
+    const { node, runDirectory } = settings;
+    const watched = {
+      node,
+      runDirectory,
+      runners: this.#guests.runners,
+      heartbeats: this.#heartbeats,
+      faults: this.#faults,
+    };
     this.#watch = new NodeWatch({ ...watched, meter: this.#linkMeter });
     this.#uplinks = new UplinkMonitor({ ...options, ...watched, onChanged: (guest) => this.onGuestChanged(guest) });
     this.#hardware = this.#createHardwareWatch();

@@ -1,5 +1,6 @@
 /** Network interfaces as sysfs shows them: those of this host, and those through which a QEMU is attached to it. */
 import { existsSync, readdirSync, readFileSync, readlinkSync, statfsSync } from "node:fs";
+import type { Bridge, ObservedPort } from "./core/port-watch.ts";
 import { type NetInterface, POD_PORT, type ReadInterface, type UplinkPath } from "./core/uplink-derivation.ts";
 
 const HOST = "/sys/class/net";
@@ -20,6 +21,9 @@ const readText = (path: string): string => attempt(() => readFileSync(path, "lat
 const listFiles = (path: string): readonly string[] => attempt(() => readdirSync(path)) ?? [];
 const readLink = (path: string): string | undefined => attempt(() => readlinkSync(path));
 
+const readMaster = (base: string, name: string): string | undefined =>
+  readLink(`${base}/${name}/master`)?.split("/").at(-1);
+
 const findByIndex = (base: string, index: string): string | undefined =>
   listFiles(base).find((name) => readText(`${base}/${name}/ifindex`) === index);
 
@@ -29,7 +33,7 @@ function readInterface(base: string, name: string): NetInterface | undefined {
   if (files.length === 0) {
     return undefined;
   }
-  const master = readLink(`${path}/master`)?.split("/").at(-1);
+  const master = readMaster(base, name);
   const lowers = files.filter((file) => file.startsWith(LOWER)).map((file) => file.slice(LOWER.length));
   const marks = { physical: "device", bridge: "bridge", tap: "tun_flags" } as const;
   const kind = (["physical", "bridge", "tap"] as const).find((each) => files.includes(marks[each]));
@@ -83,14 +87,49 @@ function listPorts(): readonly string[] {
   return physical.length > 0 ? physical : names.filter((name) => readInterface(HOST, name)?.kind === "linked");
 }
 
-/** A NIC's interface on this host, or why it is unknown. */
-export type Attachment = { readonly name: string } | { readonly problem: string };
+/** A NIC's interface on this host, or why it is unknown. `isOnHost`: QEMU runs in the host's namespace, not in a pod. */
+export type Attachment =
+  | (Omit<ObservedPort, "master"> & { readonly isOnHost: boolean })
+  | { readonly problem: string }
+  /** QEMU holds a tap that no longer exists. A new one of the same name is not connected to it. */
+  | { readonly isDeleted: true };
+
+/** A text that changes with each port's existence and bridge. It is cheap enough for every check. */
+export const identifyPorts = (attachments: readonly Attachment[]): string =>
+  attachments
+    .filter((each) => "name" in each)
+    .map(({ name }) => `${readText(`${HOST}/${name}/ifindex`)} ${readMaster(HOST, name) ?? ""}`)
+    .join();
+
+/** With `port`, that port's own settings count too. */
+export function readBridge(name: string, port?: string): Bridge | undefined {
+  const settings = [
+    `${name}/bridge/vlan_filtering`,
+    ...(port === undefined ? [] : [`${port}/brport/isolated`, `${port}/brport/locked`]),
+  ];
+  const isPlain = settings.every((path) => readText(`${HOST}/${path}`) !== "1");
+  const index = readText(`${HOST}/${name}/ifindex`);
+  return existsSync(`${HOST}/${name}/bridge`) ? { name, index, isPlain } : undefined;
+}
+
+/** Leaves out ports that no longer exist, and those whose bridge is being deleted at this moment. */
+export function observePorts(attachments: readonly Attachment[]): readonly ObservedPort[] {
+  return attachments
+    .filter((each) => "name" in each)
+    .flatMap(({ nic, name }): readonly ObservedPort[] => {
+      const before = readMaster(HOST, name);
+      const master = before === undefined ? "none" : (readBridge(before, name) ?? "other");
+      return existsSync(`${HOST}/${name}`) && readMaster(HOST, name) === before ? [{ nic, name, master }] : [];
+    });
+}
 
 /** Lists where the NICs of a QEMU enter this host's network. NICs behind a pod's NAT are left out. */
 export function listAttachments(pid: number): readonly Attachment[] {
   if (readLink(`/proc/${pid}/ns/net`) === readLink("/proc/self/ns/net")) {
     // The lower interface of a macvtap is its parent.
-    return listTaps(pid, HOST).map((tap) => ({ name: readInterface(HOST, tap)?.lowers[0] ?? tap }));
+    return listTaps(pid, HOST).map((nic) =>
+      nic === "" ? { isDeleted: true } : { nic, name: readInterface(HOST, nic)?.lowers[0] ?? nic, isOnHost: true },
+    );
   }
   const pod = `/proc/${pid}/root${HOST}`;
   // Files that a pod has made itself could block this process.
@@ -98,6 +137,7 @@ export function listAttachments(pid: number): readonly Attachment[] {
     return [{ problem: "the VM's pod has no /sys" }];
   }
   return listTaps(pid, pod)
+    .filter((tap) => tap !== "")
     .flatMap((tap) => {
       const { kind, master } = readInterface(pod, tap) ?? {};
       const ports = master === undefined ? [] : (readInterface(pod, master)?.lowers ?? []);
@@ -106,11 +146,13 @@ export function listAttachments(pid: number): readonly Attachment[] {
     .map((port) => {
       const isLinked = readInterface(pod, port)?.kind === "linked";
       const name = isLinked ? findByIndex(HOST, readText(`${pod}/${port}/iflink`)) : undefined;
-      return name === undefined ? { problem: `${port} of the VM's pod is not linked to the node` } : { name };
+      return name === undefined
+        ? { problem: `${port} of the VM's pod is not linked to the node` }
+        : { nic: port, name, isOnHost: false };
     });
 }
 
-/** The device of a macvtap is named after the interface's index. */
+/** The device of a macvtap is named after the interface's index. A tap that was deleted has an empty name. */
 function listTaps(pid: number, base: string): readonly string[] {
   const names = listFiles(`/proc/${pid}/fd`).flatMap((fd) => {
     const target = readLink(`/proc/${pid}/fd/${fd}`) ?? "";
@@ -118,7 +160,9 @@ function listTaps(pid: number, base: string): readonly string[] {
     if (index !== undefined) {
       return findByIndex(base, index) ?? [];
     }
-    return target.includes("/net/tun") ? (/^iff:\s(\S+)$/m.exec(readText(`/proc/${pid}/fdinfo/${fd}`))?.[1] ?? []) : [];
+    return target.includes("/net/tun")
+      ? (/^iff:\t?(\S*)$/m.exec(readText(`/proc/${pid}/fdinfo/${fd}`))?.[1] ?? [])
+      : [];
   });
   return [...new Set(names)];
 }

@@ -1,22 +1,26 @@
 /**
  * Uplink monitor: while an uplink of a guest is down, the guest switches over to a peer where its uplinks work.
  *
- * Configured uplinks apply to every guest of the node. Without any, each guest has those of its own bridges.
+ * Configured uplinks apply to every guest of the node. Without any, each guest has those of its own bridges. In both cases a
+ * port of the guest that has left its bridge counts as one more uplink, which is down.
  */
 import { isTrue } from "../api/conditions.ts";
+import { LOST_PORT_PREFIX } from "../api/fault.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { isUsableForPeer, needsUplinkHandOver } from "./core/uplink-hand-over.ts";
 import { evaluateUplinks, stepUplinks, type UplinkHealth, type UplinkWatch } from "./core/uplink-watch.ts";
-import { DerivedUplinks } from "./derived-uplinks.ts";
+import { DerivedUplinks, type GuestNetwork } from "./derived-uplinks.ts";
 import type { FaultRecorder } from "./fault-recorder.ts";
 import type { GuestRunner } from "./guest-runner.ts";
 import { isFailureLocal } from "./net-interfaces.ts";
 import type { NodeHeartbeats } from "./node-heartbeat.ts";
+import { repairPort } from "./port-repair.ts";
 import { type GuestUplinks, readUplinks, type UplinkStatus } from "./uplinks.ts";
 
 export type UplinkMonitorOptions = {
   readonly node: string;
+  readonly runDirectory: string;
   /** The agent's configured uplinks, used while no assignment names any. */
   readonly uplinks: readonly string[];
   readonly derivesUplinks: boolean;
@@ -40,19 +44,24 @@ type WatchedGuest = {
   sinceMs: number;
   /** The time of the last switchover request. */
   requestedAtMs: number;
+  /** The last time at which no port needed a repair, or one was attempted. */
+  repairedAtMs: number;
 };
 
 const CHECK_MS = 250;
+/** Leaves time for the host to finish configuring a new bridge, which may include the port. */
+const REPAIR_DELAY_MS = 5_000;
 
 export class UplinkMonitor {
   readonly #options: UplinkMonitorOptions;
-  readonly #derived = new DerivedUplinks();
+  readonly #derived: DerivedUplinks;
   readonly #guests = new WeakMap<GuestRunner, WatchedGuest>();
   #uplinks: readonly UplinkStatus[] = [];
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: UplinkMonitorOptions) {
     this.#options = options;
+    this.#derived = new DerivedUplinks(options.runDirectory, options.log);
   }
 
   start(): void {
@@ -80,41 +89,55 @@ export class UplinkMonitor {
     const assigned = [...runners.values()].flatMap(({ assignment }) => assignment.uplinks ?? []);
     const configured = readUplinks(assigned.length === 0 ? uplinks : [...new Set(assigned)]);
     const isDerived = derivesUplinks && configured.length === 0;
-    const pids = isDerived
-      ? [...runners].map(([guest, runner]) => [guest, runner.readStatus().qemu?.pid] as const)
-      : [];
+    const pids = [...runners].map(([guest, runner]) => [guest, runner.readStatus().qemu?.pid] as const);
     const derived = this.#derived.read(new Map(pids), nowMs);
-    const all = [...configured, ...[...derived.values()].flatMap((each) => each.uplinks)];
-    this.#uplinks = [...new Map(all.map((uplink) => [uplink.name, uplink])).values()];
+    const all = [...configured];
     const unusable: string[] = [];
     for (const [guest, runner] of runners) {
-      const seen = isDerived ? derived.get(guest) : { uplinks: configured };
+      const network = derived.get(guest);
+      const seen = mergeUplinks(isDerived ? network : { uplinks: configured }, network);
       const watched = this.#guests.get(runner) ?? {
         watch: [],
         isUp: true,
         sinceMs: -Infinity,
         requestedAtMs: -Infinity,
+        repairedAtMs: nowMs,
       };
       this.#guests.set(runner, watched);
       if (seen !== undefined) {
-        this.#updateHealth(runner, watched, seen);
+        all.push(...seen.uplinks);
+        const paths = isDerived ? this.#derived.listPaths(guest) : undefined;
+        updateHealth(
+          runner,
+          watched,
+          evaluateUplinks(seen.uplinks, () => isFailureLocal(paths ?? configured.map(({ name }) => [name]))),
+        );
         this.#record(runner, watched, seen, nowMs);
         this.#handOverIfNeeded(runner, watched, nowMs);
+        this.#repairIfDue(runner, watched, { network, nowMs });
       }
       if (!isUsableForPeer(watched.isUp, nowMs - watched.sinceMs)) {
         unusable.push(guest);
       }
     }
+    this.#uplinks = [...new Map(all.map((uplink) => [uplink.name, uplink])).values()];
     heartbeats?.setGuestsWithoutUplink(unusable);
   }
 
-  #updateHealth(runner: GuestRunner, watched: WatchedGuest, { uplinks }: GuestUplinks): void {
-    const health = evaluateUplinks(uplinks, () =>
-      isFailureLocal(this.#derived.listPaths(runner.assignment.guest) ?? uplinks.map(({ name }) => [name])),
-    );
-    if (health !== (watched.health ?? "up")) {
-      watched.health = health;
-      runner.setHealth(health);
+  #repairIfDue(
+    runner: GuestRunner,
+    watched: WatchedGuest,
+    { network, nowMs }: { network: GuestNetwork | undefined; nowMs: number },
+  ): void {
+    const ports = network?.lostPorts.filter(({ repair }) => repair !== undefined) ?? [];
+    if (ports.length > 0 && nowMs - watched.repairedAtMs < REPAIR_DELAY_MS) {
+      return;
+    }
+    watched.repairedAtMs = nowMs;
+    const { heartbeats, log } = this.#options;
+    const { guest, peerNode } = runner.assignment;
+    for (const port of ports) {
+      repairPort(runner, port, { isPeerReachable: heartbeats?.readPeerUplinks(peerNode, guest) !== undefined, log });
     }
   }
 
@@ -163,5 +186,17 @@ export class UplinkMonitor {
         }
       });
     }
+  }
+}
+
+function mergeUplinks(watched: GuestUplinks | undefined, network: GuestNetwork | undefined): GuestUplinks | undefined {
+  const ports = (network?.lostPorts ?? []).map(({ name }) => ({ name: `${LOST_PORT_PREFIX}${name}`, up: false }));
+  return watched && { uplinks: [...watched.uplinks, ...ports], problem: watched.problem };
+}
+
+function updateHealth(runner: GuestRunner, watched: WatchedGuest, health: UplinkHealth): void {
+  if (health !== (watched.health ?? "up")) {
+    watched.health = health;
+    runner.setHealth(health);
   }
 }

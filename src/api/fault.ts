@@ -7,6 +7,9 @@
 import type { z } from "zod";
 import { counter, oneOf, atomicList, shortName, struct, text, time } from "./fields.ts";
 
+/** Begins the name of a failed uplink that is the VM's own port on the host. No interface has a colon in its name. */
+export const LOST_PORT_PREFIX = "port:";
+
 const COMPONENT_PATTERN = /^(host|agent|engine|qemu|devices|memory|(disk|link|uplink)\/[^\s]+)$/;
 
 const commonFields = {

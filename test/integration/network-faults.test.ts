@@ -3,7 +3,9 @@ import { expect, test, jest } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
 import type { LinkStats } from "../../src/replication/core/assignment.ts";
+import type { FaultRecord } from "../../src/cluster/core/faults/fault-log.ts";
 import { waitForReplies } from "../lab/load.ts";
+import { otherHost, type PairHost } from "../lab/placement.ts";
 import {
   type Scenario,
   waitTimeoutMs,
@@ -75,6 +77,35 @@ test("[uplink-lost] a guest whose clients cannot reach it any more moves to the 
     ),
   ));
 
+test("a guest keeps its connections and is protected again when the bridge is recreated on either host, or on both", () =>
+  withPair((pair) =>
+    expectUnnoticed(
+      pair,
+      async (witnesses) => {
+        const { lab, cluster, primary, standby } = pair;
+        const recreateBridges = async (hosts: readonly PairHost[], options = {}): Promise<void> => {
+          const sinceMs = Date.now() - 1_000;
+          hosts.forEach((host) => lab.recreateBridge(host, options));
+          await Promise.all(hosts.map((host) => waitForPortRepair(pair, host, sinceMs)));
+          await cluster.waitUntilProtected(waitTimeoutMs);
+          await waitForReplies(witnesses, 20, waitTimeoutMs);
+        };
+        await recreateBridges([primary]);
+        await waitForPrimary(pair, standby);
+        await recreateBridges([primary, standby]);
+        await recreateBridges([primary, standby], { taps: true });
+
+        // The failover proves that the standby's new QEMU has a port.
+        const running = present((await cluster.readGuest(pair.guest.name)).primary, "a primary");
+        await recreateBridges([otherHost(running)]);
+        await recreateBridges([otherHost(running)], { taps: true });
+        await cluster.powerOff(running);
+        await waitForPrimary(pair, otherHost(running));
+      },
+      { connectionsCount: 4, thinkMs: 10, stallMs: waitTimeoutMs },
+    ),
+  ));
+
 // A new standby's pod has the guest's MAC address before its QEMU is there, and switches learn the wrong port from it.
 test("[announce-while-waiting] a silent guest that waits for its standby gets its clients' packets back from the other host", () =>
   withPair(async (pair) => {
@@ -105,6 +136,21 @@ test("[announce-while-waiting] a silent guest that waits for its standby gets it
     expect(await runInGuest(pair, "devices")).toBe("vda vdb eth0 1");
     expect(countBoots(guest)).toBe(1);
   }));
+
+/** Waits until the host's agent has reported a lost port, and its end. */
+async function waitForPortRepair({ cluster }: Scenario, host: PairHost, sinceMs: number): Promise<void> {
+  await cluster.waitFor(
+    `${host} has lost a port, and has it back`,
+    ([view]) => {
+      const { faults = [] } = (view?.sides[host] ?? {}) as { faults?: readonly FaultRecord[] };
+      const ports = faults.filter(({ component }) => component.startsWith("uplink/port:"));
+      return (
+        ports.some(({ lastAt }) => Date.parse(lastAt) >= sinceMs) && ports.every(({ state }) => state === "InService")
+      );
+    },
+    waitTimeoutMs,
+  );
+}
 
 /** Cuts the link, and waits until both sides report it down. */
 async function loseLink(scenario: Scenario, network: (typeof links)[number]): Promise<void> {

@@ -274,6 +274,17 @@ export class Lab {
     this.#setCable(network, host, "up");
   }
 
+  /** Recreates the host's bridge with only its cable, as `systemctl restart networking` does. With `taps`, those are new too. */
+  recreateBridge(host: HostName, { taps = false } = {}): void {
+    const netns = this.namespaceOf(host);
+    const cable = deviceName.guest;
+    runBatch(netns, [`link set ${cable} down`, `link delete ${guestBridge}`, ...listHostCommands(host, "guest")]);
+    for (const [tap, queuesCount] of (taps ? this.#taps.get(host) : undefined) ?? []) {
+      runBatch(netns, [`link delete ${tap}`]);
+      addTap(netns, tap, queuesCount);
+    }
+  }
+
   /** Stops or starts all of the host's interfaces from inside, as its network service does. */
   setInterfaces(host: HostName, state: "up" | "down"): void {
     const networks = networkNames.filter((name) => members[name].includes(host));

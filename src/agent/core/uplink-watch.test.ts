@@ -45,3 +45,9 @@ test.each([
 test("a node is not cut off by a failure that its peer may have caused", () => {
   expect(evaluateUplinks([{ name: "direct", up: false }], () => false)).toBe("degraded");
 });
+
+test("a lost port impairs a node, but only its other uplinks show whether it is cut off", () => {
+  const port = { name: "port:tap0", up: false };
+  const cases = [[port], [port, { name: "lan", up: true }], [port, { name: "lan", up: false }]];
+  expect(cases.map((uplinks) => evaluateUplinks(uplinks, () => true))).toEqual(["degraded", "degraded", "down"]);
+});

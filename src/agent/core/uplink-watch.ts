@@ -1,4 +1,5 @@
 /** Debounced fault detection for a guest's uplinks on this node. */
+import { LOST_PORT_PREFIX } from "../../api/fault.ts";
 import { FLAP_MS } from "./uplink-hand-over.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
 
@@ -29,16 +30,21 @@ export function stepUplinks(
 /** `down`: all of a guest's uplinks are down, for a cause at this node. `degraded`: any other failure of an uplink. */
 export type UplinkHealth = "up" | "degraded" | "down";
 
-export function evaluateUplinks(uplinks: readonly ObservedUplink[], isLocal: () => boolean): UplinkHealth {
-  if (uplinks.every(({ up }) => up)) {
+/** A lost port alone is never `down`, because it does not show that this node is cut off from its peer. */
+export function evaluateUplinks(all: readonly ObservedUplink[], isLocal: () => boolean): UplinkHealth {
+  if (all.every(({ up }) => up)) {
     return "up";
   }
-  return uplinks.some(({ up }) => up) || !isLocal() ? "degraded" : "down";
+  const uplinks = all.filter(({ name }) => !name.startsWith(LOST_PORT_PREFIX));
+  return uplinks.length === 0 || uplinks.some(({ up }) => up) || !isLocal() ? "degraded" : "down";
 }
 
 function encodeEvent(node: string, { name, up }: ObservedUplink): FaultEvent {
   const component = `uplink/${name}` as const;
+  const message = name.startsWith(LOST_PORT_PREFIX)
+    ? `the VM's port ${name.slice(LOST_PORT_PREFIX.length)} on ${node} has left its bridge`
+    : `${name} of ${node} is down`;
   return up
     ? { tag: "repaired", node, component, code: "UplinkDown" }
-    : { tag: "faulted", node, component, code: "UplinkDown", message: `${name} of ${node} is down` };
+    : { tag: "faulted", node, component, code: "UplinkDown", message };
 }

@@ -74,7 +74,8 @@ export const FAULTS: Readonly<Record<FaultCode, FaultEntry>> = {
   },
   UplinkDown: {
     done: "VMs that are in sync move to the node whose uplink works",
-    remedy: "check the cable, the switch and the interface of this uplink",
+    remedy:
+      "check the cable, the switch and the interface of this uplink; if a port stays outside its bridge, add it again",
     endsWith: "explicitRepair",
   },
 };
