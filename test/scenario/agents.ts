@@ -557,6 +557,7 @@ export class SimulatedAgents {
       return;
     }
     this.#watchPeer(pair, node, side);
+    this.#watchPort(pair, node, side);
     const record = this.#records.get(pair.spec.guest);
     this.#killWrongShape(pair, node, side);
     if (side.power?.state === "Off") {
@@ -699,6 +700,24 @@ export class SimulatedAgents {
     for (const { event } of events) {
       side.faults = stepFaults(side.faults, event, this.#cluster.nowMs).records;
     }
+  }
+
+  /** A pod's port is gone with its VMI, which may outlast its QEMU. */
+  #watchPort(pair: GuestPair, node: string, side: Side): void {
+    const name = this.#nameVmi(pair, node);
+    const isLost = this.#cluster.hostNetworks.hasLostPort(name && this.#cluster.get("VirtualMachineInstance", name));
+    const [component, code] = ["uplink/port:veth1", "UplinkDown"] as const;
+    if (isLost !== side.faults.some((each) => each.component === component && each.state === "OutOfService")) {
+      const message = `the VM's port veth1 on ${node} has left its bridge`;
+      const event = { tag: isLost ? "faulted" : "repaired", node, component, code, message } as const;
+      side.faults = stepFaults(side.faults, event, this.#cluster.nowMs).records;
+    }
+  }
+
+  /** See agent/core/uplink-hand-over.ts. */
+  #needsPeerPort(pair: GuestPair, node: string, peer: string): boolean {
+    const { hasLostPort } = this.#cluster.hostNetworks;
+    return hasLostPort(this.#findVmi(pair, node)) && !hasLostPort(this.#findVmi(pair, peer));
   }
 
   /** An engine retains the QEMU that runs its VM, whichever VMI the pair names; see agent/core/assignment-change.ts. */
@@ -963,7 +982,9 @@ export class SimulatedAgents {
     side: Side,
   ): void {
     const { roles } = pair.spec;
-    const isRequested = roles.term > record.term && roles.primary === peer && this.#acceptsRequest(pair, node);
+    const isPlanned = roles.term > record.term && roles.primary === peer;
+    const isRequested =
+      this.#acceptsRequest(pair, node) && [isPlanned, this.#needsPeerPort(pair, node, peer)].includes(true);
     const { request } = assign(pair, node);
     if (request.failoverFrom === node && !isRequestOutdated(request, record.term)) {
       this.#kill(pair, node);

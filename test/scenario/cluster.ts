@@ -68,6 +68,7 @@ import { stateKeysOf } from "../../src/cluster/informers/cache-indexes.ts";
 import { hasPersistentState } from "../../src/cluster/core/objects/persistent-state.ts";
 import { findStateClaim, planBackendClaim } from "../lab/kubernetes/kubevirt/backend-storage.ts";
 import type { Vmi as LabVmi } from "../lab/kubernetes/kubevirt/vmi.ts";
+import { SimulatedHostNetworks } from "./host-networks.ts";
 import { SimulatedDomainStarts } from "./domain-starts.ts";
 import { SimulatedPresets } from "./presets.ts";
 import { SimulatedScheduler } from "./scheduler.ts";
@@ -103,6 +104,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   readonly domainStarts = new SimulatedDomainStarts(this);
   readonly scheduler = new SimulatedScheduler(this);
   readonly servers = new SimulatedServers(this, SYSTEM);
+  readonly hostNetworks = new SimulatedHostNetworks(this);
   readonly presets = new SimulatedPresets();
   #counter = 0;
   readonly #protectedVmNames: string[] = [];

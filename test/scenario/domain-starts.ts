@@ -31,7 +31,8 @@ export class SimulatedDomainStarts {
     const attempt = this.#attempts.get(uid) ?? first;
     this.#attempts.set(uid, attempt);
     const isDue = seconds >= attempt.endsAtSeconds;
-    if (isDue && !this.isInterrupted(vmi, node)) {
+    const lacksLink = this.#cluster.hostNetworks.lacksNetworks(vmi, node);
+    if (isDue && !lacksLink && !this.isInterrupted(vmi, node)) {
       return true;
     }
     const phase = seconds - attempt.firstAtSeconds < TIMEOUT_SECONDS ? "Scheduled" : "Failed";
@@ -39,7 +40,8 @@ export class SimulatedDomainStarts {
     if (isDue) {
       const { delaySeconds } = attempt;
       this.#attempts.set(uid, { ...attempt, endsAtSeconds: seconds + delaySeconds, delaySeconds: delaySeconds * 2 });
-      const conditions = [{ type: "Synchronized", status: "False", message: "QEMU unexpectedly closed the monitor" }];
+      const message = lacksLink ? "pod link is missing" : "QEMU unexpectedly closed the monitor";
+      const conditions = [{ type: "Synchronized", status: "False", message }];
       this.#cluster.setStatus("VirtualMachineInstance", vmi.metadata, { conditions });
       this.#cluster.log("kubevirt", `retries the start of ${namespace}/${name} in ${delaySeconds} s`);
     }

@@ -1,5 +1,6 @@
 /** The condition Ready while the primary's last report has its standby in sync. */
 import { expect, test } from "@jest/globals";
+import { CREATED_BY_LABEL } from "../../src/api/vmi-contract.ts";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects } from "../../src/lib/json-merge.ts";
 import { OperatorScenario } from "./scenario.ts";
@@ -45,6 +46,33 @@ test("is False while the standby's uplink is down", async () => {
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "FailoverBlocked" });
   await run(scenario, "mend node-b uplink/eth0 UplinkDown; wait 3");
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True" });
+});
+
+test("is False while the standby's node shuts down, and the VM does not move there", async () => {
+  const scenario = await protectAndRun("begin-shutdown node-b; wait 15");
+  const message = "the standby on node-b ends, because its node is shutting down";
+  expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "Unprotected", message });
+  await run(scenario, "annotate web twinrun.dev/switchover-to node-b; wait 5; drain node-a; wait 10");
+  expect(scenario.lines.join()).toContain(message);
+  expect(scenario.lines.join()).not.toContain("hands over");
+});
+
+test("stays True if only the standby's kubelet has failed", async () => {
+  const scenario = await protectAndRun("wait 1");
+  scenario.cluster.markNotReady("node-b");
+  await run(scenario, "wait 15");
+  expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True" });
+});
+
+test("is False while the standby's pod is evicted or deleted, which leaves its VMI", async () => {
+  const scenario = await protectAndRun("wait 1");
+  const { cluster } = scenario;
+  const vmi = cluster.listKind("VirtualMachineInstance").find(({ status }) => status?.["nodeName"] === "node-b");
+  const { namespace, labels, uid = "" } = present(vmi, "a standby").metadata;
+  const metadata = { namespace, name: "launcher", labels: { ...labels, [CREATED_BY_LABEL]: uid } };
+  cluster.put({ apiVersion: "v1", kind: "Pod", metadata: { ...metadata, deletionTimestamp: cluster.iso() } });
+  await run(scenario, "wait 2");
+  expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "Unprotected" });
 });
 
 test.each([

@@ -82,7 +82,7 @@
  *   port-range LOW HIGH                          the operator gives engines other ports from here on
  *   ports                                        prints which guest has which
  *
- * data-commands.ts has more commands. The objects of a second replica have `second` in place of their NAMESPACE.
+ * data-commands.ts and host-networks.ts have more commands. The objects of a second replica have `second` in place of their NAMESPACE.
  */
 import {
   encodeOverrideRequest,
@@ -557,6 +557,7 @@ export class OperatorScenario {
         this.#agents.end(node);
       },
       ...this.#dataCommands,
+      ...this.#cluster.hostNetworks.listCommands(),
       ...listPowerCommands(this.#cluster, NAMESPACE),
       spoil: ([name = ""]) => {
         this.#tamperWithPair(name);

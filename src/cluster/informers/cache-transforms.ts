@@ -30,6 +30,8 @@ import { claimNameOf } from "../core/guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../core/guest/original-spec.ts";
 import { SELECTED_NODE_ANNOTATION } from "../core/pair/volume-affinity.ts";
 import { BETA_CLASS_ANNOTATION } from "../core/resize/claim-expansion.ts";
+import { NETWORK_STATUS_ANNOTATION, NETWORKS_ANNOTATION } from "../core/sides/missing-networks.ts";
+import { SHUTDOWN_MESSAGE } from "../core/objects/node-eligibility.ts";
 import { PREALLOCATED_ANNOTATION, PROVISIONER_ANNOTATION } from "../core/sides/volumes.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
@@ -189,7 +191,10 @@ export function trimLauncher(object: RawObject): Trimmed<LauncherPod> {
   return {
     apiVersion: object.apiVersion,
     kind: object.kind,
-    metadata: trimToTwinrunKeys(object, { labels: [CREATED_BY_LABEL] }),
+    metadata: trimToTwinrunKeys(object, {
+      labels: [CREATED_BY_LABEL],
+      annotations: [NETWORKS_ANNOTATION, NETWORK_STATUS_ANNOTATION],
+    }),
     status: {
       podIP,
       initContainerStatuses: initContainerStatuses?.map(trimContainer),
@@ -289,7 +294,12 @@ const trimConditions = (
 ): readonly AllFields<CachedCondition>[] =>
   (conditions ?? [])
     .filter((condition) => condition.type === "Ready" || shouldRetain(condition))
-    .map(({ type, status, lastTransitionTime }) => ({ type, status, lastTransitionTime }));
+    .map(({ type, status, lastTransitionTime, message }) => ({
+      type,
+      status,
+      lastTransitionTime,
+      message: message?.includes(SHUTDOWN_MESSAGE) === true ? SHUTDOWN_MESSAGE : undefined,
+    }));
 
 export const trimScheduledPod = ({ metadata, spec }: RawObject): ScheduledPod => ({
   namespace: metadata.namespace ?? "",

@@ -3,13 +3,13 @@ import { isTrue } from "../../api/conditions.ts";
 import { type ProberPod, SPEC_HASH_ANNOTATION } from "../core/probing/prober-pod.ts";
 import type { KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObjects, readText } from "../../lib/json-merge.ts";
+import { NETWORK_STATUS_ANNOTATION } from "../../cluster/core/sides/missing-networks.ts";
 import { findGuestAddress } from "../../cluster/informers/cache-transforms.ts";
 
 export type RawProberPod = KubeObject & {
   readonly status?: Json & { readonly conditions?: readonly { readonly type: string; readonly status: string }[] };
 };
 
-const NETWORK_STATUS = "k8s.v1.cni.cncf.io/network-status";
 const ERROR_LENGTH_MAX = 300;
 
 export function transformProberPod({ metadata, status = {} }: RawProberPod): ProberPod {
@@ -20,7 +20,7 @@ export function transformProberPod({ metadata, status = {} }: RawProberPod): Pro
     specHash: annotations[SPEC_HASH_ANNOTATION]?.slice(0, 64),
     hasEnded,
     host: !hasEnded && isTrue(status.conditions, "Ready") ? readText(status, "podIP") : undefined,
-    addresses: parseNetworkStatus(annotations[NETWORK_STATUS], namespace ?? ""),
+    addresses: parseNetworkStatus(annotations[NETWORK_STATUS_ANNOTATION], namespace ?? ""),
     error: findError(status)?.slice(0, ERROR_LENGTH_MAX),
   };
 }

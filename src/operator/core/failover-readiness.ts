@@ -5,8 +5,12 @@
 import { isTrue, type ReadyReason } from "../../api/conditions.ts";
 import { type PairSide, type PairView, peerOf } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
-import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
-import { findQuorumFailure, findUplinkFault, hasDispute } from "../../cluster/core/objects/switchover-preconditions.ts";
+import {
+  findLostPort,
+  findQuorumFailure,
+  findUplinkFault,
+  hasDispute,
+} from "../../cluster/core/objects/switchover-preconditions.ts";
 
 /** Returns the condition Ready if a failover would not work, and otherwise undefined. */
 export function findFailoverProblem(view: PairView, primary: PairSide): Verdict<ReadyReason> | undefined {
@@ -21,9 +25,9 @@ export function findFailoverProblem(view: PairView, primary: PairSide): Verdict<
     : { status: "False", reason: "FailoverBlocked", message: `the VM is in sync, but cannot fail over: ${blocker}` };
 }
 
-function explainLoss(primary: PairSide, { vmi, report }: PairSide): string | undefined {
-  if (vmi !== undefined && isTerminating(vmi)) {
-    return "is being deleted";
+function explainLoss(primary: PairSide, { ending, report }: PairSide): string | undefined {
+  if (ending !== undefined) {
+    return ending;
   }
   if (report === undefined) {
     return "has not reported yet";
@@ -41,5 +45,6 @@ const explainQuorumFailure = ({ node, report }: PairSide): string | undefined =>
 
 function explainUplinkFault({ node, report }: PairSide): string | undefined {
   const fault = findUplinkFault(report);
-  return fault && `clients could not reach it on ${node} (${fault.message}); repair that uplink`;
+  const remedy = fault === findLostPort(report) ? "that replica has to be replaced" : "repair that uplink";
+  return fault && `clients could not reach it on ${node} (${fault.message}); ${remedy}`;
 }

@@ -6,6 +6,7 @@ import { isPausedForFailback } from "../../api/failback.ts";
 import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
 import type { RecoveryReport } from "../../recovery/core/plan/recovery-report.ts";
+import { findLostPort } from "../../cluster/core/objects/switchover-preconditions.ts";
 import { findFailoverProblem } from "./failover-readiness.ts";
 import { decideRunning } from "./running-condition.ts";
 import type { Findings } from "./plan-findings.ts";
@@ -80,7 +81,19 @@ function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict
   }
   return view?.primary === undefined
     ? decideUnready(findings)
-    : decideReadyOf({ ...view, mode }, view.primary, findings);
+    : addLostPort(decideReadyOf({ ...view, mode }, view.primary, findings), view.primary);
+}
+
+/** No client reaches such a VM until it has switched over. */
+function addLostPort(ready: Verdict<ReadyReason>, { report }: PairSide): Verdict<ReadyReason> {
+  const lost = findLostPort(report);
+  if (lost === undefined) {
+    return ready;
+  }
+  const outage = `${lost.message}, so clients cannot reach the VM until it switches over`;
+  return ready.status === "True"
+    ? { status: "False", reason: "Unprotected", message: outage }
+    : { ...ready, message: `${outage}; ${ready.message}` };
 }
 
 /** Undefined while the guest runs, as it does during its shutdown. */

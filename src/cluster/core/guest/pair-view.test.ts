@@ -99,6 +99,7 @@ test.each([
       agents: [],
       nowMs,
       settings: { renewsLaunchers: true },
+      launchers: [],
       findVmi: () => ({ metadata: { name: "web", uid: "uid-1" }, status: { evacuationNodeName: "node-a" } }),
     } as unknown as Observed;
     const pair = parseGuestPair(buildGuestPair(), "pair");
@@ -120,6 +121,7 @@ test.each([
     protectedVm: { metadata: { namespace: "shop", uid: "u" }, spec: { failover: { isolateAfterFaults: 3 } } },
     nodes: [node],
     agents: [],
+    launchers: [],
     findVmi: () => vmi,
     nowMs,
     settings: { renewsLaunchers: renews },

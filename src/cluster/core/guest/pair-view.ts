@@ -4,7 +4,7 @@ import type { FaultStatus, ObservedFault } from "../../../api/fault.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { requestAnnotations } from "../../../api/requests.ts";
-import { OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
+import { CREATED_BY_LABEL, OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
 import { isTerminating, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
 import { mergeFaults } from "../faults/component-faults.ts";
@@ -12,7 +12,13 @@ import { type GuestNotes, parseNotes, readRecordedTerm, readHeldClaims } from ".
 import { sideSuffix, parseSideSuffix } from "../../../api/guest-names.ts";
 import { findUnmetSwitchoverCondition } from "../objects/switchover-preconditions.ts";
 import { findMaintenance } from "../objects/maintenance.ts";
-import { isNodeReady, LOSS_GRACE_MS, type NodeState, readNodeState } from "../objects/node-eligibility.ts";
+import {
+  isNodeReady,
+  isNodeShuttingDown,
+  LOSS_GRACE_MS,
+  type NodeState,
+  readNodeState,
+} from "../objects/node-eligibility.ts";
 import { readReplicaNodeState, type ReplicaNodeState } from "../objects/drain-taint.ts";
 import { listNodeFaults } from "../objects/node-problems.ts";
 import type { Observed } from "./plan-types.ts";
@@ -39,6 +45,8 @@ export type PairSide = {
   readonly isVirtualMachine: boolean;
   /** The agent has stopped reporting, so its last report is stale. */
   readonly isUnresponsive: boolean;
+  /** Why this side's QEMU is about to end, as a phrase that follows "the standby". */
+  readonly ending?: string | undefined;
   /** A drain is evicting this side's VMI, or its node has KubeVirt's drain taint. */
   readonly isEvacuated: boolean;
   /** A drain marked the VMI for eviction and was then cancelled. */
@@ -60,7 +68,7 @@ export type PairView = {
   /** The standby can take over. */
   readonly isInSync: boolean;
   /**
-   * The standby is in sync and not terminating. A deleted VMI keeps its QEMU for half a minute, but no guest may move there.
+   * The standby is in sync and not `ending`. It then keeps its QEMU for half a minute, but no guest may move there.
    */
   readonly isRedundant: boolean;
   /** The guest has never run on either side. */
@@ -93,9 +101,7 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
   const primary = sides.find((side) => isPrimaryInTerm(side, term));
   const isInSync = reportsInSync(primary);
   const isNew = Math.max(term, readRecordedTerm(notes)) === 0;
-  const isStandbyTerminating = sides.some(
-    (side) => side !== primary && side.vmi !== undefined && isTerminating(side.vmi),
-  );
+  const isStandbyEnding = sides.some((side) => side !== primary && side.ending !== undefined);
   const hasShutDown = primary === undefined && reports.some((report) => provesShutdown(report, pair, term));
   return {
     pair,
@@ -105,7 +111,7 @@ export function viewPair(observed: Observed, pair: GuestPair): PairView {
     primary,
     standby: primary === undefined ? undefined : findStandby(sides, primary, isInSync),
     isInSync,
-    isRedundant: isInSync && !isStandbyTerminating,
+    isRedundant: isInSync && !isStandbyEnding,
     isNew,
     hasShutDown,
     faults: listFaults(observed, sides),
@@ -217,13 +223,15 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
   const report = pair.status?.sides?.find((each) => each.node === node);
   const reportAgeMs = report === undefined ? 0 : elapsedSince(Date.parse(report.reportedAt), nowMs);
   const isOrigin = notes.origin === node;
+  const vmi = observed.findVmi(vmiName);
   return {
     node,
     slot: notes.first === node ? "first" : "second",
     suffix: suffixOf(protectedVm, node, vmiName),
     hashedNames: listHashedDisks(observed, notes),
     vmiName,
-    ...viewInstance(observed, { vmi: observed.findVmi(vmiName), state, drained: notes.drained }),
+    ...viewInstance(observed, { vmi, state, drained: notes.drained }),
+    ending: explainEnding(observed, vmi, state),
     report,
     state,
     isOrigin,
@@ -231,6 +239,18 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
     isVirtualMachine: isOrigin && protectedVm.spec.virtualMachineRef !== undefined,
     isUnresponsive: isUnavailableFor(state, nowMs, RECONNECT_GRACE_MS) && reportAgeMs > UNRESPONSIVE_AFTER_MS,
   };
+}
+
+/** Neither a node's shutdown nor the deletion of a pod deletes the VMI. */
+function explainEnding({ launchers }: Observed, vmi: Vmi | undefined, { node }: NodeState): string | undefined {
+  if (isNodeShuttingDown(node)) {
+    return "ends, because its node is shutting down";
+  }
+  if (vmi === undefined) {
+    return undefined;
+  }
+  const pods = launchers.filter(({ metadata }) => metadata.labels?.[CREATED_BY_LABEL] === vmi.metadata.uid);
+  return isTerminating(vmi) || (pods.length > 0 && pods.every(isTerminating)) ? "is being deleted" : undefined;
 }
 
 /** Views a replica that is about to become a side. A report of its node still describes the present one. */

@@ -25,6 +25,8 @@ type ReadyCondition = {
   readonly type: string;
   readonly status: string;
   readonly lastTransitionTime?: string | null | undefined;
+  /** Cached only as far as it reports a node's shutdown. */
+  readonly message?: string | undefined;
 };
 
 export type Taint = { readonly key: string; readonly value?: string | undefined; readonly effect: string };

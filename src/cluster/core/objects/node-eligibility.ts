@@ -40,6 +40,13 @@ export function readNodeState(name: string, nodes: readonly ClusterNode[], agent
 
 export const isNodeReady = (node: ClusterNode | undefined): boolean =>
   node !== undefined && findCondition(node, "Ready")?.status === "True";
+
+/** During a graceful shutdown the kubelet has this among its errors in the condition Ready. The reason is the usual one. */
+export const SHUTDOWN_MESSAGE = "node is shutting down";
+
+export const isNodeShuttingDown = (node: ClusterNode | undefined): boolean =>
+  node !== undefined && findCondition(node, "Ready")?.message?.includes(SHUTDOWN_MESSAGE) === true;
+
 const isOn = (pod: Pod, node: string): boolean => pod.spec?.nodeName === node;
 /** True if the agent pod is ready and not terminating. */
 export const isWorkingAgent = (pod: Pod): boolean =>

@@ -3,15 +3,26 @@
  *
  * An unmet precondition is returned as a phrase that follows "it waits for".
  */
+import { LOST_PORT_PREFIX } from "../../../api/fault.ts";
 import type { PairReport } from "./cluster-objects.ts";
 
 export const findQuorumFailure = (report: PairReport | undefined): PairReport["conditions"][number] | undefined =>
   report?.conditions.find(({ type, status }) => type === "QuorumReachable" && status === "False");
 
-export const findUplinkFault = (
-  report: PairReport | undefined,
-): NonNullable<PairReport["faults"]>[number] | undefined =>
-  report?.faults?.find(({ component, state }) => component.startsWith("uplink/") && state === "OutOfService");
+type ReportedFault = NonNullable<PairReport["faults"]>[number];
+
+const listUplinkFaults = (report: PairReport | undefined): readonly ReportedFault[] =>
+  (report?.faults ?? []).filter(({ component, state }) => component.startsWith("uplink/") && state === "OutOfService");
+
+const isLostPort = ({ component }: ReportedFault): boolean => component.startsWith(`uplink/${LOST_PORT_PREFIX}`);
+
+/** Finds a port of the VM that has left its bridge. */
+export const findLostPort = (report: PairReport | undefined): ReportedFault | undefined =>
+  listUplinkFaults(report).find(isLostPort);
+
+/** A lost port comes last, because a new one does not help while the node's own uplink is down. */
+export const findUplinkFault = (report: PairReport | undefined): ReportedFault | undefined =>
+  listUplinkFaults(report).find((fault) => !isLostPort(fault)) ?? findLostPort(report);
 
 /** Checks that the guest can survive the loss of either side, after which it is paused until the quorum agrees. */
 export const findUnmetFailoverCondition = (report: PairReport | undefined): string | undefined =>
