@@ -16,6 +16,7 @@ import type { Log } from "../platform/telemetry/log.ts";
 import { type Certificates, startCertificates } from "../cluster/certificates/certificates.ts";
 import { DrPolicyReconciler, NO_POLICY } from "../recovery/operator/dr-policy-reconciler.ts";
 import { runAgentRollout } from "./agent-rollout-controller.ts";
+import { OperatorSpread } from "./operator-spread-controller.ts";
 import { runEtcdRollout } from "./etcd-rollout-controller.ts";
 import { runReservations } from "./reservation-controller.ts";
 import { runDrainController } from "./released-vmi-drains.ts";
@@ -194,6 +195,7 @@ export class Operator {
       pairStore,
       this.#quorumReporter.run(shared),
       runEtcdRollout(shared),
+      new OperatorSpread({ ...shared, caches: this.#caches, identity }).run(),
       runExemptionSweep(shared),
       runAgentRollout({ ...shared, caches: this.#caches }),
       runReservations({ ...shared, caches: this.#caches }),

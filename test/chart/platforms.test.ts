@@ -61,6 +61,14 @@ const findObject = (objects: readonly ChartObject[], kind: string, name: string)
     });
   });
 
+  test("replaces the operators of a failed node after 15 s instead of Kubernetes' five minutes", () => {
+    const operator = listPodSpecs(renderChart()).find(({ name }) => name === "Deployment twinrun-operator");
+    const tolerations = ["not-ready", "unreachable"].map((state) =>
+      expect.objectContaining({ key: `node.kubernetes.io/${state}`, effect: "NoExecute", tolerationSeconds: 15 }),
+    );
+    expect(operator?.spec["tolerations"]).toEqual(expect.arrayContaining(tolerations));
+  });
+
   test.each(["etcd", "arbiter"])("puts only the quorum on a witness node with the role %s", (role) => {
     const key = `node-role.kubernetes.io/${role}`;
     const specs = listPodSpecs(renderChart());

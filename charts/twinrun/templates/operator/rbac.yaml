@@ -171,7 +171,7 @@ rules:
     resources: [pods]
     verbs: [create, delete]
   {{- end }}
-  # Rolling replacement of etcd members and agents. Agent pod names are not known in advance.
+  # Rolling replacement of etcd members and agents, and moving a spare operator. Pod names are not known in advance.
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets, controllerrevisions]
     verbs: [list]

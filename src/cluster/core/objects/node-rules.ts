@@ -72,7 +72,7 @@ function listHypervLabels(spec: Json): readonly string[] {
 }
 
 /** These repeat the node's state, which node-eligibility.ts reports in plainer words. */
-const STATE_TAINTS = ["not-ready", "unreachable", "unschedulable"].map((name) => `node.kubernetes.io/${name}`);
+export const STATE_TAINTS = ["not-ready", "unreachable", "unschedulable"].map((name) => `node.kubernetes.io/${name}`);
 
 /** With `includesSoft`, the effect PreferNoSchedule counts too. */
 export function findUntoleratedTaint(spec: Json, node: ClusterNode, { includesSoft = false } = {}): string | undefined {
