@@ -1117,6 +1117,7 @@ export class SimulatedAgents {
         dirtyBytes: 0,
       })),
       links: [],
+      clientNetwork: this.#cluster.hostNetworks.clientNetworks.get(node),
       traffic: this.#trafficOf(pair),
       takeoversCount: 0,
       ...(side.takeover === undefined ? {} : { lastTakeover: side.takeover }),

@@ -2,13 +2,15 @@
  * What a real host does to the pods of a simulated cluster. Further commands:
  *
  *   restart-network NODE   its bridge is recreated, so the pods that are there now lose their ports for good
+ *   bridge NODE isolated|connected   whether its bridge has a physical port
  *   multus NODE off|on     without Multus's configuration, new pods there start with only the pod network
  *   begin-shutdown NODE    its kubelet reports a graceful shutdown, and its pods still run
  *   cancel-shutdown NODE
  */
+import { deriveUplink } from "../../src/agent/core/uplink-derivation.ts";
 import { CREATED_BY_LABEL } from "../../src/api/vmi-contract.ts";
 import type { ClusterObject } from "../../src/cluster/core/objects/cluster-objects.ts";
-import { readText } from "../../src/lib/json-merge.ts";
+import { type Json, readText } from "../../src/lib/json-merge.ts";
 import { listNetworkSelections } from "../lab/kubernetes/kubevirt/interfaces.ts";
 import type { Vmi } from "../lab/kubernetes/kubevirt/vmi.ts";
 import type { SimulatedCluster } from "./cluster.ts";
@@ -19,6 +21,9 @@ export class SimulatedHostNetworks {
   /** The uids of VMIs. */
   readonly #withoutPort = new Set<string | undefined>();
   readonly #withoutNetworks = new Set<string | undefined>();
+
+  /** What each node's agent derives. */
+  readonly clientNetworks = new Map<string, Json>();
 
   constructor(cluster: SimulatedCluster) {
     this.#cluster = cluster;
@@ -57,6 +62,15 @@ export class SimulatedHostNetworks {
         this.#withoutPort.add(metadata.uid);
       }
       this.#cluster.log("person", `restarts the network of ${node}`);
+    },
+    bridge: ([node = "", state]) => {
+      const derived = deriveUplink("veth1", (name) => {
+        const lowers = state === "connected" ? ["veth1", "eno1"] : ["veth1"];
+        return name === "br1"
+          ? { kind: "bridge", lowers }
+          : { kind: name === "eno1" ? "physical" : "linked", master: "br1", lowers: [] };
+      });
+      this.clientNetworks.set(node, "name" in derived ? { uplinks: [derived.name] } : { uplinks: [], ...derived });
     },
     multus: ([node = "", state]) => void this.#nodesWithoutMultus[state === "off" ? "add" : "delete"](node),
     "cancel-shutdown": ([name = ""]) => {

@@ -48,6 +48,16 @@ test("is False while the standby's uplink is down", async () => {
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True" });
 });
 
+test("is False while only the standby's bridge has no physical port", async () => {
+  const scenario = await protectAndRun("bridge node-a isolated; bridge node-b isolated; wait 3");
+  expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True" });
+  await run(scenario, "bridge node-a connected; wait 3");
+  const message = expect.stringContaining("on node-b (br1 has no physical port)");
+  expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "FailoverBlocked", message });
+  await run(scenario, "bridge node-b connected; wait 3");
+  expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True" });
+});
+
 test("is False while the standby's node shuts down, and the VM does not move there", async () => {
   const scenario = await protectAndRun("begin-shutdown node-b; wait 15");
   const message = "the standby on node-b ends, because its node is shutting down";

@@ -10,6 +10,7 @@ import {
   findQuorumFailure,
   findUplinkFault,
   hasDispute,
+  isDeadEnd,
 } from "../../cluster/core/objects/switchover-preconditions.ts";
 
 /** Returns the condition Ready if a failover would not work, and otherwise undefined. */
@@ -19,7 +20,11 @@ export function findFailoverProblem(view: PairView, primary: PairSide): Verdict<
   if (loss !== undefined) {
     return { status: "False", reason: "Unprotected", message: `the standby on ${standby.node} ${loss}` };
   }
-  const blocker = explainQuorumFailure(primary) ?? explainQuorumFailure(standby) ?? explainUplinkFault(standby);
+  const blocker =
+    explainQuorumFailure(primary) ??
+    explainQuorumFailure(standby) ??
+    explainUplinkFault(standby) ??
+    explainDeadEnd(view, primary);
   return blocker === undefined
     ? undefined
     : { status: "False", reason: "FailoverBlocked", message: `the VM is in sync, but cannot fail over: ${blocker}` };
@@ -47,4 +52,18 @@ function explainUplinkFault({ node, report }: PairSide): string | undefined {
   const fault = findUplinkFault(report);
   const remedy = fault === findLostPort(report) ? "that replica has to be replaced" : "repair that uplink";
   return fault && `clients could not reach it on ${node} (${fault.message}); ${remedy}`;
+}
+
+/**
+ * The bridge plugin creates a missing bridge without any uplink. A routed network looks the same, so this counts only if the
+ * primary's node has derived an uplink for each of the same networks.
+ */
+function explainDeadEnd(view: PairView, primary: PairSide): string | undefined {
+  const { node, report } = peerOf(view, primary);
+  const { problem = "" } = report?.clientNetwork ?? {};
+  const own = primary.report?.clientNetwork;
+  const isConfigured = view.pair.spec.sides.some(({ uplinks }) => uplinks !== undefined);
+  return isDeadEnd(problem) && own !== undefined && own.problem === undefined && !isConfigured
+    ? `clients could not reach it on ${node} (${problem}); connect that bridge as on ${primary.node}`
+    : undefined;
 }

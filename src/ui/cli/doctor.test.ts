@@ -760,6 +760,13 @@ describe("of a ProtectedVM", () => {
       remedy: "kubectl twinrun faults clear web node-a/disk/system -n shop",
     },
     {
+      when: "a port that has left its bridge",
+      guest: { vm: buildVmView({ status: { faults: [buildSeenFault({ component: "uplink/port:veth1" })] } }) },
+      level: "failure",
+      check: "Faults",
+      message: ["uplink/port:veth1", "node-a"],
+    },
+    {
       when: "a disk that is out of service",
       guest: { vm: buildVmView({ status: { faults: [buildSeenFault()] } }) },
       level: "warning",
@@ -839,6 +846,20 @@ describe("of a ProtectedVM", () => {
       check: "Uplinks",
       message: ["node-a", "ovs-system"],
     },
+    ...["br1 has no physical port", "veth1 is not a port of a bridge"].map((problem) => ({
+      when: `a replica that clients may not reach, because ${problem}`,
+      guest: {
+        pair: known({
+          ...buildPairOn("web", {}),
+          status: {
+            sides: [{ ...buildReportedSide("node-a", buildReport()), clientNetwork: { uplinks: [], problem } }],
+          },
+        }),
+      },
+      level: "warning" as const,
+      check: "Uplinks",
+      message: ["node-a", "clients may not reach the VM there"],
+    })),
     {
       when: "a quorum that dies with the guest",
       cluster: {

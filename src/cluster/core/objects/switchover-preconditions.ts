@@ -14,7 +14,8 @@ type ReportedFault = NonNullable<PairReport["faults"]>[number];
 const listUplinkFaults = (report: PairReport | undefined): readonly ReportedFault[] =>
   (report?.faults ?? []).filter(({ component, state }) => component.startsWith("uplink/") && state === "OutOfService");
 
-const isLostPort = ({ component }: ReportedFault): boolean => component.startsWith(`uplink/${LOST_PORT_PREFIX}`);
+export const isLostPort = ({ component }: Pick<ReportedFault, "component">): boolean =>
+  component.startsWith(`uplink/${LOST_PORT_PREFIX}`);
 
 /** Finds a port of the VM that has left its bridge. */
 export const findLostPort = (report: PairReport | undefined): ReportedFault | undefined =>
@@ -58,3 +59,7 @@ export function findUnmetRequestCondition(
     (fault && `a working uplink on ${fault.node} (${fault.message})`)
   );
 }
+
+/** True for the problems of agent/core/uplink-derivation.ts that leave a bridged VM without any path to its clients. */
+export const isDeadEnd = (problem: string): boolean =>
+  /(has no physical port|is not a port of a bridge)$/.test(problem);

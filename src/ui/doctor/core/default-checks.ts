@@ -9,7 +9,7 @@ export function checkRetainedDefaults({ values, retained }: DefaultsRecord): rea
     return warning(
       "RetainedDefault",
       `${name} is ${earlier ?? ""}, as in an earlier release: ${readText(row, "effect") ?? ""}`,
-      `set this chart value; a new installation has ${current ?? ""} (docs/guides/upgrade.md#retained-defaults)`,
+      `set this chart value to ${current ?? ""}, as in a new installation (docs/guides/upgrade.md#retained-defaults)`,
     );
   });
   return findings.length === 0 ? [] : [{ subject: "Defaults", findings }];

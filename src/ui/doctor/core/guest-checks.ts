@@ -30,6 +30,7 @@ import { findVmCondition, isAdopted, type ProtectedVmView } from "../../../clust
 import { checkPlacement, checkQuorumPlacement } from "./placement-checks.ts";
 import { checkPreferredNode } from "./preferred-node-check.ts";
 import { checkTracking } from "./tracking-checks.ts";
+import { isLostPort } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { checkUplinks } from "./uplink-checks.ts";
 import { checkVolumeLocality } from "./volume-checks.ts";
 import { explainVmState, findVmState } from "../../core/vm-state.ts";
@@ -137,8 +138,10 @@ function checkFaults({ metadata, status }: ProtectedVmView): readonly Finding[] 
         const clear = `${remedy}; then ${formatClearFaultsCommand({ name, namespace }, `${node}/${component}`)}`;
         return [failure("Faults", `${component} of ${node} is isolated after repeated faults: ${message}`, clear)];
       }
-      case "OutOfService":
-        return [warning("Faults", `${component} of ${node} is out of service: ${message}`, remedy)];
+      case "OutOfService": {
+        const report = isLostPort({ component }) ? failure : warning;
+        return [report("Faults", `${component} of ${node} is out of service: ${message}`, remedy)];
+      }
       case "InService":
         return [];
     }

@@ -33,7 +33,8 @@ function checkShutdown(config: Json): Finding {
     : warning(
         "NodeShutdown",
         "the kubelet does not stop both the VMs and Twinrun before a shutdown, so a reboot without a drain can kill them",
-        "set shutdownGracePeriod: 180s and shutdownGracePeriodCriticalPods: 60s in the kubelet's configuration, and restart it",
+        "set shutdownGracePeriod: 180s and shutdownGracePeriodCriticalPods: 60s in the kubelet's configuration, and " +
+          "InhibitDelayMaxSec=180 in /etc/systemd/logind.conf.d/zz-kubelet.conf; then restart systemd-logind and the kubelet",
       );
 }
 
@@ -57,7 +58,7 @@ function checkFileSystems(stats: Json): readonly Finding[] {
       "VolumeFileSystem",
       `the kubelet's file system has the volume ${claim}${more.length === 0 ? "" : ` and ${more.length} more`}: ` +
         "when it fills up, the kubelet evicts VMs, and both replicas fill theirs at the same time",
-      "give the storage class a file system of its own; on k3s, mount one at /var/lib/rancher/k3s/storage",
+      "stop the node's VMs, and move their volumes to a file system of their own; on k3s, then mount it at /var/lib/rancher/k3s/storage",
     ),
   ];
 }

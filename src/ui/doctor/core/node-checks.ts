@@ -108,7 +108,7 @@ function checkNode(node: Node, pods: readonly PodView[], isBeforeInstallation: b
 function checkLinks({ metadata, status }: Node): Finding {
   const annotation = metadata.annotations?.[REPLICATION_LINKS_ANNOTATION];
   const address = status?.addresses?.find(({ type }) => type === "InternalIP")?.address;
-  const example = `${REPLICATION_LINKS_ANNOTATION}=ring=192.0.2.1,lan=198.51.100.1`;
+  const example = `${REPLICATION_LINKS_ANNOTATION}=ring=ADDRESS,lan=ADDRESS`;
   const advise = (message: string): Finding =>
     failure("ReplicationLinks", message, `kubectl annotate node ${metadata.name} --overwrite ${example}`);
   if (annotation !== undefined) {
@@ -162,7 +162,7 @@ function checkLinkCapacity(node: Node): readonly Finding[] {
         warning(
           "LinkCapacity",
           `the annotation ${LINK_CAPACITY_ANNOTATION} is "${declared}", which is not a number of MiB/s: no VM is limited to a share`,
-          `kubectl annotate node ${node.metadata.name} --overwrite ${LINK_CAPACITY_ANNOTATION}=1000`,
+          `declare what its links carry: kubectl annotate node ${node.metadata.name} --overwrite ${LINK_CAPACITY_ANNOTATION}=MIB_PER_SECOND`,
         ),
       ];
 }
