@@ -30,7 +30,7 @@ type Derived = {
   readonly problem: string | undefined;
 };
 
-export type GuestNetwork = GuestUplinks & { readonly lostPorts: readonly LostPort[] };
+export type DerivedNetwork = GuestUplinks & { readonly lostPorts: readonly LostPort[] };
 
 const DERIVE_MS = 5_000;
 const VERSION = 1;
@@ -47,7 +47,7 @@ export class DerivedUplinks {
   }
 
   /** Takes the pid of each guest's QEMU. A guest keeps its uplinks between two QEMUs, and is left out before its first. */
-  read(pids: ReadonlyMap<string, number | undefined>, nowMs: number): ReadonlyMap<string, GuestNetwork> {
+  read(pids: ReadonlyMap<string, number | undefined>, nowMs: number): ReadonlyMap<string, DerivedNetwork> {
     const isDue = nowMs - this.#derivedAtMs >= DERIVE_MS;
     this.#derivedAtMs = isDue ? nowMs : this.#derivedAtMs;
     const host = openHostInterfaces();

@@ -10,7 +10,7 @@ import { monotonicMs } from "../platform/telemetry/clock.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { isUsableForPeer, needsUplinkHandOver } from "./core/uplink-hand-over.ts";
 import { evaluateUplinks, stepUplinks, type UplinkHealth, type UplinkWatch } from "./core/uplink-watch.ts";
-import { DerivedUplinks, type GuestNetwork } from "./derived-uplinks.ts";
+import { DerivedUplinks, type DerivedNetwork } from "./derived-uplinks.ts";
 import type { FaultRecorder } from "./fault-recorder.ts";
 import type { GuestRunner } from "./guest-runner.ts";
 import { isFailureLocal } from "./net-interfaces.ts";
@@ -127,7 +127,7 @@ export class UplinkMonitor {
   #repairIfDue(
     runner: GuestRunner,
     watched: WatchedGuest,
-    { network, nowMs }: { network: GuestNetwork | undefined; nowMs: number },
+    { network, nowMs }: { network: DerivedNetwork | undefined; nowMs: number },
   ): void {
     const ports = network?.lostPorts.filter(({ repair }) => repair !== undefined) ?? [];
     if (ports.length > 0 && nowMs - watched.repairedAtMs < REPAIR_DELAY_MS) {
@@ -189,7 +189,10 @@ export class UplinkMonitor {
   }
 }
 
-function mergeUplinks(watched: GuestUplinks | undefined, network: GuestNetwork | undefined): GuestUplinks | undefined {
+function mergeUplinks(
+  watched: GuestUplinks | undefined,
+  network: DerivedNetwork | undefined,
+): GuestUplinks | undefined {
   const ports = (network?.lostPorts ?? []).map(({ name }) => ({ name: `${LOST_PORT_PREFIX}${name}`, up: false }));
   return watched && { uplinks: [...watched.uplinks, ...ports], problem: watched.problem };
 }

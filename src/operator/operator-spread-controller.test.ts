@@ -7,10 +7,7 @@ const readyAs = (status: string, lastTransitionTime = "2026-01-31T08:30:00Z"): o
   conditions: [{ type: "Ready", status, lastTransitionTime }],
 });
 
-const buildNode = (
-  name: string,
-  { labels = CONTROL_PLANE as object, ...rest } = {} as Record<string, object>,
-): object => ({
+const buildNode = (name: string, { labels = CONTROL_PLANE, ...rest }: Record<string, object> = {}): object => ({
   metadata: { name, labels },
   status: readyAs("True"),
   ...rest,

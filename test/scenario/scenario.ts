@@ -82,7 +82,8 @@
  *   port-range LOW HIGH                          the operator gives engines other ports from here on
  *   ports                                        prints which guest has which
  *
- * data-commands.ts and host-networks.ts have more commands. The objects of a second replica have `second` in place of their NAMESPACE.
+ * data-commands.ts and host-networks.ts have more commands. The objects of a second replica have `second` in place of their
+ * NAMESPACE.
  */
 import {
   encodeOverrideRequest,

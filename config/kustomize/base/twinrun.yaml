@@ -7779,7 +7779,7 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [create, delete]
-  # Rolling replacement of etcd members and agents. Agent pod names are not known in advance.
+  # Rolling replacement of etcd members and agents, and moving a spare operator. Pod names are not known in advance.
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets, controllerrevisions]
     verbs: [list]
@@ -8383,6 +8383,14 @@ spec:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
         operator: Exists
+      - effect: NoExecute
+        key: node.kubernetes.io/not-ready
+        operator: Exists
+        tolerationSeconds: 15
+      - effect: NoExecute
+        key: node.kubernetes.io/unreachable
+        operator: Exists
+        tolerationSeconds: 15
 ---
 # Source: twinrun/templates/quorum/deployment.yaml
 apiVersion: apps/v1

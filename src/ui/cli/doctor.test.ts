@@ -446,7 +446,7 @@ describe("of a node", () => {
       level: "warning",
       check: "LinkCapacity",
       message: '"10G"',
-      remedy: /replication-mib-per-second=1000/,
+      remedy: /replication-mib-per-second=MIB_PER_SECOND/,
     },
     {
       when: "its links are not written well",
