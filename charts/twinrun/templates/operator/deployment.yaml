@@ -214,7 +214,13 @@ spec:
         {{- with $operator.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- include "twinrun.scheduling" (list "operator" $operator "preferApart" "preferControlPlane") | nindent 6 }}
+      {{- /* Kubernetes uses the first toleration that matches, so the user's take precedence. Its own default is five minutes. */}}
+      {{- $placement := deepCopy $operator }}
+      {{- range list "not-ready" "unreachable" }}
+      {{- $toleration := dict "key" (print "node.kubernetes.io/" .) "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 15 }}
+      {{- $_ := set $placement "tolerations" (append ($placement.tolerations | default list) $toleration) }}
+      {{- end }}
+      {{- include "twinrun.scheduling" (list "operator" $placement "preferApart" "preferControlPlane") | nindent 6 }}
 {{- if gt (int $operator.replicas) 1 }}
 ---
 apiVersion: policy/v1
