@@ -46,7 +46,13 @@ test("a run is cut around the disputed data, and its parts do not share the buff
   expect(stream.sendDisk.mock.calls.map(([, offset, part]) => [offset, part.toString("latin1")])).toEqual(expected);
 });
 
-test("so is a run of zeros", () => {
+test("a run may begin anywhere", () => {
+  const { stream, copy } = openCopy();
+  copy.sendDisk(0, GRANULE_BYTES, Buffer.alloc(GRANULE_BYTES).fill(7, 1024, 1536));
+  expect(stream.sendDisk.mock.calls).toEqual([[0, WRITTEN.offset, Buffer.alloc(WRITTEN.bytes, 7)]]);
+});
+
+test("a run of zeros is cut in the same way", () => {
   const { stream, copy } = openCopy();
   copy.sendDiskZero(0, 0, DISK_BYTES);
   expect(stream.sendDiskZero.mock.calls.map(([, ...range]) => range)).toEqual(PERMITTED);

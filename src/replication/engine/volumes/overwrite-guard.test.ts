@@ -146,6 +146,7 @@ test.each<[string, (primary: Replica, standby: Replica) => void]>([
   expect(connect(primary, standby)).toBe(true);
   change(primary, standby);
   expect([connect(primary, standby), primary.closed]).toEqual([false, ["link"]]);
+  expect(primary.parts.problems.recordRefusal).toHaveBeenCalledWith("NotStandby", expect.stringContaining("override"));
   expect(() => primary.guard.beginResync(false)).toThrow(failureWith("DisksDisputed"));
 
   primary.parts.resync.isFullRequested = true;
@@ -183,6 +184,14 @@ test("a dispute that release 0.4.0 has stored lasts until every disk was compare
   expect(primary.guard.disputed).toEqual([]);
   primary.guard.report([], IDS);
   expect(primary.guard.disputed).toBeUndefined();
+});
+
+test("a standby of release 0.4.0 that reports a dispute without its places is not resynced", () => {
+  const [primary, standby] = [createReplica(), createReplica()];
+  standby.volumes.updateProvenance({ proof: "Disputed" });
+  const welcome = { tag: "welcome", version: 4, node: "b", term: 1, holds: null, disksKnown: false } as const;
+  const sent = transmit(standby.guard.complete({ ...welcome, proof: "Disputed" }), 9);
+  expect([primary.guard.receive("link", sent), primary.guard.disputed]).toEqual([true, []]);
 });
 
 test.each([
