@@ -195,8 +195,11 @@ export const aMessage = aVariant({
   changesEnd: { session: aName, knownDisks: aList(aNumber), doubts: optional(aList(orNull(aComparisonReason))) },
   /** All disks were compared, and every difference is on its way. */
   disksCompared: { session: aName },
-  /** The replicas differ in `ranges` without an explanation; see dispute.ts. Without `ranges`, the dispute has ended. */
-  disksDisputed: { session: aName, ranges: optional(aDisputedRanges) },
+  /**
+   * The replicas differ in `ranges` without an explanation; see dispute.ts. Without `ranges`, the dispute has ended. With `epoch`, the
+   * standby first stores a position that includes that epoch.
+   */
+  disksDisputed: { session: aName, ranges: optional(aDisputedRanges), epoch: optional(aNumber) },
   /** The sender has durably stored a replica record with this serial; see provenance.ts. */
   recordStored: { session: aName, serial: aPrimarySerial },
   /** The standby has synced its disks up to the end of `epoch`, and has stored that position. */

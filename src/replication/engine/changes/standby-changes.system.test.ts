@@ -299,3 +299,18 @@ test("a former primary's block device counts as modified if it has lost one of i
   writeFileSync(imagePath(), Buffer.alloc(BYTES));
   expect(await findDoubt()).toBe("Modified");
 });
+
+test("a position is stored on request, as soon as its epoch is committed", async () => {
+  const { changes, disk, sent } = await startEngine();
+  const progress = changes.beginSession("a", [disk]);
+  const storeThrough = (epoch: number) => new Promise<void>((resolve) => changes.afterStoring(epoch, resolve));
+  progress.onCommitted(5);
+  await storeThrough(4);
+  const stored = storeThrough(7);
+  progress.onCommitted(6);
+  await sleep(TICK_MS);
+  progress.onCommitted(7);
+  await stored;
+  expect(sent.at(-1)).toEqual({ tag: "durable", session: "a", epoch: 7 });
+  await changes.close(false);
+});

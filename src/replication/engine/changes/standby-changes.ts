@@ -43,6 +43,7 @@ type Session = {
   readonly lastWrites: Map<number, readonly WrittenSector[]>;
   /** Set from the first epoch on. */
   received?: ReceivedWrites;
+  awaited?: { readonly epoch: number; readonly callback: () => void } | undefined;
 };
 
 /** Shorter than any reboot, so that a write by someone else after a power loss is noticed. */
@@ -251,12 +252,21 @@ export class StandbyChanges {
   }
 
   #onCommitted(session: Session, epoch: number): void {
-    const isFirst = session.epoch === 0;
+    const awaitedEpoch = session.awaited?.epoch ?? 0;
+    const isDue = session.epoch === 0 || (session.epoch < awaitedEpoch && awaitedEpoch <= epoch);
     session.epoch = epoch;
     (session.received ??= new ReceivedWrites(epoch)).onCommitted(epoch);
     session.sizes = sizesOf(session.disks);
     this.#begin(session);
-    if (isFirst) {
+    if (isDue) {
+      this.refresh();
+    }
+  }
+
+  /** Stores a position that includes `epoch` as soon as possible, and then calls back. It replaces an earlier request. */
+  afterStoring(epoch: number, callback: () => void): void {
+    if (this.#session !== undefined) {
+      this.#session.awaited = { epoch, callback };
       this.refresh();
     }
   }
@@ -314,6 +324,11 @@ export class StandbyChanges {
       const isStored = await this.#write(session.stored);
       if (isStored && session === this.#session) {
         send({ tag: "durable", session: id, epoch });
+        const { awaited } = session;
+        if (awaited !== undefined && epoch >= awaited.epoch) {
+          session.awaited = undefined;
+          awaited.callback();
+        }
       }
       return isStored;
     } catch (error) {

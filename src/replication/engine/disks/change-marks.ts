@@ -1,8 +1,7 @@
 /**
  * The changes to a disk in one period. Every changed granule is marked. Its sectors are known too, unless the change came from a
- * bitmap or there are too many. A resync needs them to copy the VM's writes into a granule whose other data is in dispute.
- *
- * Sectors are recorded everywhere, because a dispute can begin in a granule that already has a mark.
+ * bitmap or there are too many. A resync needs them to copy the VM's writes into a granule whose other data is in dispute, and to
+ * tell whether a standby has lost a sector.
  */
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
 import { type ByteRange, maskOf } from "./sector-mask.ts";
@@ -68,6 +67,13 @@ export class ChangeMarks {
         this.mark(whole);
       }
     }
+  }
+
+  /** Forgets the sectors of the granules that match, and returns those granules. They stay marked. */
+  dropMasks(isMatch: (granule: number) => boolean): readonly number[] {
+    const granules = [...this.#masks.keys()].filter(isMatch);
+    granules.forEach((granule) => this.#masks.delete(granule));
+    return granules;
   }
 
   grow(diskBytes: number): void {

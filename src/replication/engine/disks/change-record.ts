@@ -8,13 +8,15 @@
 import { present } from "../../../lib/assert.ts";
 import type { ChangePosition } from "../../core/change-position.ts";
 import { ChangeMarks } from "./change-marks.ts";
-import { DirtyMap } from "./dirty-map.ts";
+import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
 import { type ByteRange, listMaskRanges } from "./sector-mask.ts";
 
 type RecordedDisk = {
   older: ChangeMarks;
   newer: ChangeMarks;
   disputed: readonly ByteRange[];
+  /** Disputed granules with writes from before their dispute, until the standby has confirmed `#unsettledEpoch`. */
+  unsettled: DirtyMap;
   /** `compared`: a session compares the whole disk, and its changes are known once the standby confirms an epoch. */
   state: "known" | "compared" | "unknown";
   /** The marks include every change that the VM has made since the positions, even if the disk has to be compared. */
@@ -31,12 +33,14 @@ export class DiskChangeRecord {
   #epoch = 0;
   #newerSinceEpoch = 0;
   #lastWriteEpoch = 0;
+  #unsettledEpoch = 0;
 
   constructor(diskBytes: readonly number[]) {
     this.#disks = diskBytes.map((bytes) => ({
       older: new ChangeMarks(bytes),
       newer: new ChangeMarks(bytes),
       disputed: [],
+      unsettled: new DirtyMap(bytes),
       state: "unknown",
       isComplete: false,
     }));
@@ -69,15 +73,30 @@ export class DiskChangeRecord {
   /** The sectors of a granule that were written since the positions; undefined if they are not known. */
   listWritten(disk: number, granule: number): readonly ByteRange[] | undefined {
     const { older, newer } = present(this.#disks[disk], "a recorded disk");
-    return older.inexact.has(granule) || newer.inexact.has(granule)
+    return this.listInexact(disk).some((map) => map.has(granule))
       ? undefined
       : listMaskRanges(granule, older.readMask(granule) | newer.readMask(granule));
   }
 
   /** The granules for which {@link listWritten} has no answer. */
   listInexact(disk: number): readonly DirtyMap[] {
-    const { older, newer } = present(this.#disks[disk], "a recorded disk");
-    return [older.inexact, newer.inexact];
+    const { older, newer, unsettled } = present(this.#disks[disk], "a recorded disk");
+    return [older.inexact, newer.inexact, unsettled];
+  }
+
+  /**
+   * Call it when the granules that match come into dispute. The sectors written so far may be the damaged ones, so they must never
+   * be copied. Returns the epoch from which the standby no longer needs them; undefined if there are none.
+   */
+  beginDispute(disk: number, isNew: (granule: number) => boolean): number | undefined {
+    const { older, newer, unsettled } = present(this.#disks[disk], "a recorded disk");
+    const granules = [...older.dropMasks(isNew), ...newer.dropMasks(isNew)];
+    if (granules.length === 0) {
+      return undefined;
+    }
+    granules.forEach((granule) => unsettled.mark(granule * GRANULE_BYTES, 1));
+    this.#unsettledEpoch = Math.max(1, this.#lastWriteEpoch);
+    return this.#unsettledEpoch;
   }
 
   /** Names the places whose written sectors matter most. */
@@ -155,8 +174,12 @@ export class DiskChangeRecord {
   }
 
   grow(disk: number, bytes: number): void {
-    this.#disks[disk]?.older.grow(bytes);
-    this.#disks[disk]?.newer.grow(bytes);
+    const recorded = this.#disks[disk];
+    if (recorded !== undefined) {
+      recorded.older.grow(bytes);
+      recorded.newer.grow(bytes);
+      recorded.unsettled = recorded.unsettled.grownTo(bytes);
+    }
   }
 
   /** Writes from now on belong to `epoch`. */
@@ -170,6 +193,7 @@ export class DiskChangeRecord {
     this.#epoch = 0;
     this.#newerSinceEpoch = 0;
     this.#lastWriteEpoch = 0;
+    this.#unsettledEpoch = 0;
     this.#positions = [...this.#positions, { session, epoch: 0, isWriter: true }].slice(-POSITIONS_MAX);
   }
 
@@ -212,6 +236,9 @@ export class DiskChangeRecord {
       }
       if (hasAll) {
         disk.older.clear();
+      }
+      if (epoch >= this.#unsettledEpoch) {
+        disk.unsettled.clearAll();
       }
     }
     this.#newerSinceEpoch = hasOlder ? this.#epoch : this.#newerSinceEpoch;

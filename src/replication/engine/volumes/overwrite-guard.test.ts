@@ -33,12 +33,13 @@ function createReplica(revision = PROTOCOL_REVISION) {
     positions: [{ ...position, isWriter: false }],
     disks: IDS.map((id) => ({ id, changed: own, doubt: "BlockDevice", missingWrites })),
   });
+  const afterStoring = jest.fn<(epoch: number, callback: () => void) => void>();
   const primaryDisks = { sizes: IDS.map((id) => ({ id })), changes };
   const parts = {
     side: { state: { tag: "alone" } as object },
     volumes,
     attached: { primaryDisks, standbyDisks: [], waitUntilReady: jest.fn(() => Promise.resolve()) },
-    changes: { primary: { completeDisks: primaryDisks as object | undefined }, standby: { describe } },
+    changes: { primary: { completeDisks: primaryDisks as object | undefined }, standby: { describe, afterStoring } },
     provenance: { isStandbyLegacy: false },
     resync: { isFullRequested: false },
     links: {
@@ -50,7 +51,7 @@ function createReplica(revision = PROTOCOL_REVISION) {
     log: silentLog,
   };
   const guard = new OverwriteGuard(parts as unknown as ConstructorParameters<typeof OverwriteGuard>[0]);
-  return { guard, parts, volumes, changes, own, missingWrites, sent, closed };
+  return { guard, parts, volumes, changes, own, missingWrites, afterStoring, sent, closed };
 }
 
 type Replica = ReturnType<typeof createReplica>;
@@ -117,12 +118,44 @@ test("a primary learns of a dispute from its standby, and stores it", () => {
   expect(primary.volumes.provenance).toEqual(standby.volumes.provenance);
 });
 
-test("a session begins although the VM has written into the range, also just before the dispute", () => {
+/** The VM writes the first sector of the range in epoch 7, and a verification then finds the difference. */
+function disputeLastWrite(): [Replica, Replica] {
   const [primary, standby] = [createReplica(), createReplica()];
   connect(primary, standby);
+  primary.changes.continueIn("1.a.1");
+  primary.changes.setEpoch(7);
   primary.changes.recordWrite(1, { offset: 5 * GRANULE_BYTES, bytes: 512 });
   primary.guard.report([rangeAt(5)], IDS);
   deliver(primary, standby);
+  return [primary, standby];
+}
+
+test("a write from before the dispute may be the damaged one, so no session begins until the standby has it durably", () => {
+  const [primary, standby] = disputeLastWrite();
+  primary.changes.confirm("1.a.1", 6);
+  expect([connect(primary, standby), primary.changes.listWritten(1, 5)]).toEqual([false, undefined]);
+  primary.changes.setEpoch(9);
+  primary.changes.recordWrite(1, { offset: 5 * GRANULE_BYTES + 512, bytes: 512 });
+  primary.changes.confirm("1.a.1", 7);
+  expect(primary.changes.listWritten(1, 5)).toEqual([{ offset: 5 * GRANULE_BYTES + 512, bytes: 512 }]);
+  // A later verification finds the same difference, and another one.
+  primary.guard.report([rangeAt(5), rangeAt(7)], IDS);
+  expect(primary.changes.listWritten(1, 5)).toEqual([{ offset: 5 * GRANULE_BYTES + 512, bytes: 512 }]);
+});
+
+test.each([false, true])("the standby stores its position before such a dispute (ended meanwhile: %s)", (hasEnded) => {
+  const [primary, standby] = disputeLastWrite();
+  const [epoch, onStored] = present(standby.afterStoring.mock.lastCall, "a request");
+  expect([epoch, standby.guard.disputed]).toEqual([7, undefined]);
+  primary.guard.report(hasEnded ? [] : [rangeAt(5)], IDS);
+  deliver(primary, standby);
+  onStored();
+  expect(standby.guard.disputed).toEqual(hasEnded ? undefined : [rangeAt(5)]);
+});
+
+test("a session begins although the VM has written into the range", () => {
+  const [primary, standby] = createDispute();
+  primary.changes.recordWrite(1, { offset: 5 * GRANULE_BYTES, bytes: 512 });
   // The standby is away while the VM writes all over the disk.
   for (let granule = 100; granule < 100_000; granule += 1) {
     primary.changes.recordWrite(1, { offset: granule * GRANULE_BYTES, bytes: 4096 });

@@ -35,7 +35,10 @@ type GuardParts = {
   };
   readonly changes: {
     readonly primary: { readonly completeDisks: PrimaryDisks | undefined };
-    readonly standby: { describe(disks: readonly StandbyDisk[]): StandbyRecords };
+    readonly standby: {
+      describe(disks: readonly StandbyDisk[]): StandbyRecords;
+      afterStoring(epoch: number, callback: () => void): void;
+    };
   };
   readonly provenance: { readonly isStandbyLegacy: boolean };
   readonly resync: { readonly isFullRequested: boolean };
@@ -49,6 +52,7 @@ type GuardParts = {
 };
 
 type RecordedDisk = { readonly id: string; readonly index: number; readonly changes: DiskChangeRecord };
+type Disputed = Extract<Message, { tag: "disksDisputed" }>;
 type Welcome = Extract<Message, { tag: "welcome" }>;
 
 const CONTENTS = { Consistent: "Recognized", Inconsistent: "Recognized", Empty: "Lost", none: "Unlisted" } as const;
@@ -66,6 +70,7 @@ export class OverwriteGuard implements OverwritePermits {
   #standby: Welcome["evidence"];
   /** A dispute that only the standby has stored so far. */
   #reported: readonly DisputedRange[] | undefined;
+  #lastReceived: Disputed | undefined;
 
   constructor(parts: GuardParts) {
     this.#parts = parts;
@@ -116,11 +121,22 @@ export class OverwriteGuard implements OverwritePermits {
         return session === undefined && this.#refuseResync(link, message);
       case "disksDisputed":
         if (message.session === session) {
-          this.#store(message.ranges);
+          this.#receiveDispute(message);
         }
         return true;
       default:
         return false;
+    }
+  }
+
+  /** Until the position is stored, a restart of this replica would get no resync. So it reports the dispute only afterwards. */
+  #receiveDispute(message: Disputed): void {
+    this.#lastReceived = message;
+    const store = (): void => (this.#lastReceived === message ? this.#store(message.ranges) : undefined);
+    if (message.epoch === undefined) {
+      store();
+    } else {
+      this.#parts.changes.standby.afterStoring(message.epoch, store);
     }
   }
 
@@ -196,7 +212,12 @@ export class OverwriteGuard implements OverwritePermits {
     const areAllCompared = this.#listDisks().every(({ id }) => comparedIds.includes(id));
     const isOpen = ranges.length > 0 || (before?.length === 0 && !areAllCompared);
     if (!isSameJson(isOpen ? ranges : undefined, before)) {
-      this.#publish(isOpen ? ranges : undefined);
+      const epochs = this.#listDisks().flatMap(({ id, index, changes }) => {
+        const isIn = (list: readonly DisputedRange[], granule: number): boolean =>
+          isInRanges(list, id, granule * GRANULE_BYTES);
+        return changes.beginDispute(index, (granule) => isIn(ranges, granule) && !isIn(before ?? [], granule)) ?? [];
+      });
+      this.#publish(isOpen ? ranges : undefined, epochs.at(-1));
     }
   }
 
@@ -236,7 +257,7 @@ export class OverwriteGuard implements OverwritePermits {
   }
 
   /** Stores the dispute, or its end, on both replicas. */
-  #publish(ranges: readonly DisputedRange[] | undefined): void {
+  #publish(ranges: readonly DisputedRange[] | undefined, epoch?: number): void {
     const { side, links } = this.#parts;
     const [session, link] = [sessionOf(side), linkOf(side) ?? ""];
     this.#store(ranges);
@@ -244,7 +265,7 @@ export class OverwriteGuard implements OverwritePermits {
       changes.setDisputed(index, ranges?.filter(({ disk }) => disk === id) ?? []);
     }
     if (session !== undefined && this.#isSupportedOn(link)) {
-      links.send(link, { tag: "disksDisputed", session, ranges });
+      links.send(link, { tag: "disksDisputed", session, ranges, epoch });
     }
   }
 
