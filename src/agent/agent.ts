@@ -3,7 +3,7 @@
  *
  * It is created once the agent lock is held (agent-lock.ts). At startup it kills engines left by a previous agent,
  * adopts or kills running QEMU processes, and then starts engines. At shutdown it stops every engine, with a switchover
- * unless a successor is waiting. Remaining QEMU processes keep running for the next agent.
+ * unless a successor is waiting. Remaining QEMU processes keep running for the next agent, unless a standalone host shuts down.
  */
 import { join } from "node:path";
 import type { HardwareFault } from "../api/hardware-fault.ts";
@@ -38,6 +38,7 @@ import { LinkMeter } from "./link-meter.ts";
 import type { CertificateUse } from "./host-renewal.ts";
 import { LocalEndpoint, type NodeControl } from "./local-endpoint.ts";
 import { killMarked } from "../platform/linux/linux-process.ts";
+import { isHostStopping } from "../platform/qemu/host-shutdown.ts";
 import { type MigrationDependencies, MIGRATOR_MARKER } from "./guest-migration.ts";
 import { NodeHeartbeats } from "./node-heartbeat.ts";
 import { NodeWatch } from "./node-watch.ts";
@@ -251,9 +252,9 @@ export class Agent implements NodeControl {
     });
   }
 
-  /** Switches guests over where possible, unless a successor is waiting. Leaves QEMU running. */
+  /** Switches guests over where possible, unless a successor is waiting. The others keep running, or shut down with the host. */
   async stop(): Promise<void> {
-    const { lock, stopTimeoutMs, log } = this.#options;
+    const { lock, launcher, stopTimeoutMs, log } = this.#options;
     this.#isStopping = true;
     clearInterval(this.#engineCheckTimer);
     this.#watch.close();
@@ -263,16 +264,22 @@ export class Agent implements NodeControl {
     this.#certificates.close();
     this.#options.source.close();
     this.#couriers.close();
-    const hasSuccessor = await lock.hasSuccessor();
+    // In a cluster, the kubelet shuts the VMs down.
+    const isLastAgent = launcher.ownsGuests && (await isHostStopping());
+    const hasSuccessor = !isLastAgent && (await lock.hasSuccessor());
     log.info(
       {},
       hasSuccessor
         ? "a successor is waiting, so VMs stay on this node"
         : "switching over the VMs whose standby is in sync",
     );
-    await Promise.all([...this.#guests.runners.values()].map((runner) => runner.stop(stopTimeoutMs, hasSuccessor)));
+    await Promise.all(
+      [...this.#guests.runners.values()].map((runner) =>
+        isLastAgent ? runner.stopWithHost(stopTimeoutMs) : runner.stop(stopTimeoutMs, hasSuccessor),
+      ),
+    );
     await Promise.all(this.#guests.removals.values());
-    this.#options.launcher.close();
+    launcher.close();
     await Promise.all([this.#heartbeats?.close(), this.#watchdogClient?.close()]);
     await this.#endpoint.close();
     this.#layerStats.close();

@@ -39,6 +39,7 @@ import { GuestFreezer } from "../recovery/freeze/guest-freezer.ts";
 import { GuestSupply } from "./launch/guest-supply.ts";
 import { GuestMigration } from "./guest-migration.ts";
 import { removeStateFile } from "../platform/linux/state-file.ts";
+import { shutDownGuest } from "../platform/qemu/host-shutdown.ts";
 import { SwitchoverRequests } from "./switchover-requests.ts";
 import type { Endpoint } from "../lib/endpoint.ts";
 import type { GuestStatus } from "./guest-status.ts";
@@ -320,6 +321,15 @@ export class GuestRunner {
   stop(timeoutMs: number, hasSuccessor = false): Promise<void> {
     const stays = hasSuccessor && this.#supervisor.report?.state === "protected";
     return this.#stop({ timeoutMs, guest: stays ? "stay" : "switchoverOrStay" });
+  }
+
+  /** Like {@link stop}, but a guest that could not move is then shut down. */
+  async stopWithHost(timeoutMs: number): Promise<void> {
+    await this.stop(timeoutMs);
+    const { found } = this.#supply;
+    if (found !== undefined) {
+      await shutDownGuest(found.qmpPath, this.#log);
+    }
   }
 
   #stop(stopOptions: EngineStopOptions): Promise<void> {

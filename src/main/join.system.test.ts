@@ -87,7 +87,10 @@ test.each([
 
 test("a running host starts a service only once it has its configuration", async () => {
   const calls: string[] = [];
-  const runSystemctl = (...args: string[]) => Promise.resolve(calls.push(args.join(" ")));
+  const runSystemctl = (...args: string[]): Promise<string> => {
+    calls.push(...(args[0] === "show" ? [] : [args.join(" ")]));
+    return Promise.resolve(`${process.ppid}\n`);
+  };
   const service = present(listSystemdServices(["node"], "/etc/twinrun/pki")[0], "the agent's service");
   await installSystemdService(service, { root, isRunning: true, runSystemctl });
   expect(calls.splice(0)).toEqual(["enable twinrun-agent.service"]);
@@ -95,4 +98,16 @@ test("a running host starts a service only once it has its configuration", async
   writeFileSync(join(root, "etc/twinrun/agent.yaml"), "");
   await installSystemdService(service, { root, isRunning: true, runSystemctl });
   expect(calls).toEqual(["enable twinrun-agent.service", "start twinrun-agent.service"]);
+});
+
+test.each([
+  ["has exited", [0, 0]],
+  ["exits after its start", [process.ppid, 0]],
+  ["is restarted after a crash", [process.ppid, 1]],
+])("a service that %s is reported", async (_, pids) => {
+  const runSystemctl = (verb: string): Promise<string> => Promise.resolve(verb === "show" ? `${pids.shift()}\n` : "");
+  const service = present(listSystemdServices(["witness"], "/var/lib/twinrun/witness/plant")[0], "a service");
+  await expect(installSystemdService(service, { root, isRunning: true, runSystemctl })).rejects.toThrow(
+    "twinrun-witness.service is enabled, but has exited",
+  );
 });

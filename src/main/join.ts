@@ -33,10 +33,15 @@ try {
   }
   if (host !== undefined) {
     for (const service of services) {
-      process.stderr.write(`${await installSystemdService(service, host)}\n`);
+      // An invitation cannot be used again, so one service must not keep the others from being installed.
+      await installSystemdService(service, host).then((message) => process.stderr.write(`${message}\n`), reportFailure);
     }
   }
 } catch (error) {
+  reportFailure(error);
+}
+
+function reportFailure(error: unknown): void {
   process.stderr.write(`${messageOf(error)}\n`);
   process.exitCode = 2;
 }

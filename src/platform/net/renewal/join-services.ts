@@ -3,8 +3,10 @@ import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { FlagFailure } from "../../../lib/flag-failure.ts";
+import { hasBusyThread } from "../../linux/linux-process.ts";
 import { isPeerName, type PeerService } from "../peer-identity.ts";
 
 export type SystemdService = {
@@ -18,7 +20,8 @@ export type SystemdHost = {
   readonly root: string;
   /** False for an image, whose services start when it boots. */
   readonly isRunning: boolean;
-  readonly runSystemctl: (...args: string[]) => Promise<unknown>;
+  /** Resolves with its output. */
+  readonly runSystemctl: (...args: string[]) => Promise<string>;
 };
 
 const SERVICES: Readonly<Partial<Record<PeerService, SystemdService>>> = {
@@ -34,6 +37,10 @@ const SERVICES: Readonly<Partial<Record<PeerService, SystemdService>>> = {
 const SHIPPED_PROGRAM = "/opt/twinrun/node_modules/.bin/twinrun";
 const WITNESS_DIRECTORY = "/var/lib/twinrun/witness";
 const CONFIG_DIRECTORY = "/etc/twinrun";
+
+const POLL_MS = 100;
+const IDLE_POLLS = 20;
+const POLLS_MAX = 300;
 
 const UNIT_DIRECTORY = "/etc/systemd/system";
 const packageRoot = resolve(import.meta.dirname, "../../../..");
@@ -66,11 +73,14 @@ export function openSystemdHost(root: string | undefined): SystemdHost {
   return {
     root: root ?? "/",
     isRunning: root === undefined,
-    runSystemctl: (...args) => promisify(execFile)("systemctl", [...options, ...args]),
+    runSystemctl: async (...args) => (await promisify(execFile)("systemctl", [...options, ...args])).stdout,
   };
 }
 
-/** Returns a message for the user. An existing unit is not changed, and a running service is not restarted. */
+/**
+ * Returns a message for the user, or throws a {@link FlagFailure} if the service exits. An existing unit is not changed, and a
+ * running service is not restarted.
+ */
 export async function installSystemdService({ unit, configPath }: SystemdService, host: SystemdHost): Promise<string> {
   const path = join(host.root, UNIT_DIRECTORY, unit);
   if (!existsSync(path)) {
@@ -87,7 +97,23 @@ export async function installSystemdService({ unit, configPath }: SystemdService
     return `${unit} is enabled`;
   }
   await host.runSystemctl("start", unit);
+  if (!(await keepsRunning(unit, host))) {
+    const remedy = `correct what journalctl --unit ${unit} reports, then run: systemctl restart ${unit}`;
+    throw new FlagFailure(`${unit} is enabled, but has exited: ${remedy}`);
+  }
   return `${unit} is enabled and started; its log: journalctl --unit ${unit}`;
+}
+
+/** systemd reports a start before the program has read its configuration. A program that has become idle is past that. */
+async function keepsRunning(unit: string, host: SystemdHost): Promise<boolean> {
+  const readPid = async (): Promise<number> =>
+    Number(await host.runSystemctl("show", "--property=MainPID", "--value", unit));
+  const pid = await readPid();
+  for (let [count, idleCount] = [0, 0]; count < POLLS_MAX && idleCount < IDLE_POLLS; count += 1) {
+    await sleep(POLL_MS);
+    idleCount += hasBusyThread(pid) ? 0 : 1;
+  }
+  return pid !== 0 && pid === (await readPid());
 }
 
 /** The command of this installation, quoted for a unit, in which `%` begins a specifier. */

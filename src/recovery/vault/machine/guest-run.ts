@@ -4,6 +4,7 @@
  */
 import { statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
+import { isHostStopping, shutDownGuest } from "../../../platform/qemu/host-shutdown.ts";
 import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import type { Log } from "../../../platform/telemetry/log.ts";
 import { sleep } from "../../../platform/telemetry/sleep.ts";
@@ -130,11 +131,14 @@ export class GuestRun {
     return this.#isOff;
   }
 
-  /** The guest keeps running without this process. */
+  /** The guest keeps running without this process. If the host is stopping, it shuts down, and boots again with the host. */
   async detach(): Promise<void> {
     this.#detached.abort();
     await this.#supervising;
     this.#qmp?.close();
+    if (await isHostStopping()) {
+      await shutDownGuest(join(this.#options.directory, MACHINE_FILES.monitor), this.#options.log);
+    }
   }
 
   async #supervise(started: QmpClient | undefined): Promise<void> {
