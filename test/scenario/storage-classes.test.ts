@@ -156,6 +156,16 @@ describe("a class that cannot grow", () => {
     scenario.expectDisk(9_677 * 2 ** 20, "Applied");
   });
 
+  test("refuses nothing while the disk's size is unknown, because it may be large enough", async () => {
+    const scenario = await GrowthScenario.start("fixed");
+    scenario.cluster.storage.reportsSizes = false;
+    await scenario.play("operator off; wait 2");
+    scenario.cluster.setStatus("ProtectedVM", { namespace: "shop", name: "web" }, { hardware: null });
+    await scenario.play("operator on");
+    await scenario.grow("10Gi");
+    expect(scenario.vm.status?.hardware).toMatchObject({ phase: "Growing" });
+  });
+
   test("is named if its claims are large enough, but their file systems are not", async () => {
     const scenario = await GrowthScenario.start("fixed");
     scenario.cluster.storage.usableShare = 0.92;
