@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { failureWith } from "../../test/fixtures/messages.ts";
 import { present } from "../lib/assert.ts";
 import { installSystemdService, listSystemdServices } from "../platform/net/renewal/join-services.ts";
 import { parseQuorumFlags } from "../replication/quorum/quorum-flags.ts";
@@ -107,7 +108,7 @@ test.each([
 ])("a service that %s is reported", async (_, pids) => {
   const runSystemctl = (verb: string): Promise<string> => Promise.resolve(verb === "show" ? `${pids.shift()}\n` : "");
   const service = present(listSystemdServices(["witness"], "/var/lib/twinrun/witness/plant")[0], "a service");
-  await expect(installSystemdService(service, { root, isRunning: true, runSystemctl })).rejects.toThrow(
-    "twinrun-witness.service is enabled, but has exited",
+  await expect(installSystemdService(service, { root, isRunning: true, runSystemctl })).rejects.toEqual(
+    failureWith("BadFlag", "twinrun-witness.service", "exited"),
   );
 });

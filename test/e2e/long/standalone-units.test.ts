@@ -31,7 +31,7 @@ const blocks = [...read("docs/guides/without-kubernetes.md").text.matchAll(/```s
 );
 const findBlock = (text: string): string =>
   present(
-    blocks.find((block) => block?.includes(text)),
+    blocks.find((block) => block?.includes(text) === true),
     text,
   );
 const runInPackage = (host: DebianHost, script: string): Promise<string> =>
