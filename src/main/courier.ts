@@ -8,6 +8,8 @@ import type { CourierConfig, FromCourier, ToCourier } from "../replication/core/
 import { GuestCourier } from "../recovery/courier/guest-courier.ts";
 import { FailbackCourier } from "../recovery/courier/failback-courier.ts";
 import { createLog } from "../platform/telemetry/log.ts";
+import { createKeyUpdater } from "../platform/memory/tls-key-update.ts";
+import { setKeyUpdater } from "../platform/net/key-limit.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import { RestoreCourier } from "../recovery/courier/restore-courier.ts";
 
@@ -50,6 +52,7 @@ if (process.send === undefined) {
   process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
+setKeyUpdater(createKeyUpdater());
 process.on("disconnect", () => {
   process.exit(0);
 });

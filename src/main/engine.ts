@@ -8,6 +8,8 @@ import type { AgentMessage, EngineMessage } from "../replication/core/assignment
 import { Engine } from "../replication/engine/engine.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import { createLog } from "../platform/telemetry/log.ts";
+import { createKeyUpdater } from "../platform/memory/tls-key-update.ts";
+import { setKeyUpdater } from "../platform/net/key-limit.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** Higher priority than guests: a heartbeat that waits for a busy guest looks like a dead host. */
@@ -53,6 +55,7 @@ if (process.send === undefined) {
   process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
+setKeyUpdater(createKeyUpdater());
 process.on("disconnect", () => {
   process.exit(0);
 });

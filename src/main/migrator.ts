@@ -11,6 +11,8 @@ import { TargetMigrator } from "../live-protection/migrator/target-migrator.ts";
 import { TlsCredentials } from "../platform/net/tls.ts";
 import type { MigratorConfig, ToMigrator } from "../replication/core/migration-spec.ts";
 import { createLog } from "../platform/telemetry/log.ts";
+import { createKeyUpdater } from "../platform/memory/tls-key-update.ts";
+import { setKeyUpdater } from "../platform/net/key-limit.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
 /** High priority: during the switch, any wait for a CPU lengthens the guest's pause. */
@@ -53,6 +55,7 @@ if (process.send === undefined) {
   process.stderr.write(`${USAGE}\n`);
   process.exit(2);
 }
+setKeyUpdater(createKeyUpdater());
 process.on("disconnect", () => {
   process.exit(0);
 });

@@ -12,6 +12,8 @@ import { VaultReader } from "../recovery/client/vault-reader.ts";
 import { updateToPoint } from "../recovery/client/point-change.ts";
 import { fillFromPoint } from "../recovery/client/point-fill.ts";
 import { serveVolume, type VolumeServerOptions } from "../transfer/volume/volume-server.ts";
+import { createKeyUpdater } from "../platform/memory/tls-key-update.ts";
+import { setKeyUpdater } from "../platform/net/key-limit.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 import { formatProgramUsage } from "../lib/usage-text.ts";
@@ -99,6 +101,7 @@ if (subcommand === "hold") {
   const owner = instance === undefined ? undefined : { instance, uuid };
   process.exitCode = (await serveFirmwareVolume(root, owner, onStandardStreams(FIRMWARE_IMAGE_PATH))) ? 0 : 1;
 } else if (subcommand === "fill") {
+  setKeyUpdater(createKeyUpdater());
   await fill(process.argv.slice(2)).catch(async (error: unknown) => {
     const message = messageOf(error);
     process.stderr.write(`${message}\n`);

@@ -6,6 +6,7 @@
  */
 import { connect, type PeerCertificate, type TLSSocket } from "node:tls";
 import { startLateTimer } from "../telemetry/late-timer.ts";
+import { openWithKeyLimit } from "./key-limit.ts";
 import { NetFailure, parseNetFailure, type Target } from "./net-failure.ts";
 import { parsePeerIdentity, type PeerIdentity, type PeerService } from "./peer-identity.ts";
 import { encodeServerName } from "./server-name.ts";
@@ -35,13 +36,15 @@ export function connectSecurely(options: SecureConnectOptions): Promise<SecureSo
   const servername =
     expected.service === "witness" ? encodeServerName(options.credentials.material().ca.toString()) : undefined;
   return new Promise((resolve, reject) => {
-    const socket = connect({
-      ...target,
-      ...options.credentials.options(),
-      ...omitUndefined({ localAddress: options.localHost, servername }),
-      ...(options.protocols === undefined ? {} : { ALPNProtocols: [...options.protocols] }),
-      checkServerIdentity: (_host, certificate) => verifyPeer(certificate, expected),
-    });
+    const socket = openWithKeyLimit(() =>
+      connect({
+        ...target,
+        ...options.credentials.options(),
+        ...omitUndefined({ localAddress: options.localHost, servername }),
+        ...(options.protocols === undefined ? {} : { ALPNProtocols: [...options.protocols] }),
+        checkServerIdentity: (_host, certificate) => verifyPeer(certificate, expected),
+      }),
+    );
     socket.setNoDelay(true);
     const finish = (failure?: NetFailure): void => {
       stopTimer();

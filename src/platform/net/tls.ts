@@ -8,7 +8,7 @@
  *
  * AES-128-GCM first, because every server CPU of the last ten years has AES-NI and at most ChaCha20 is as fast; measured
  * with 256 KiB writes between two namespaces of one 2-core machine: AES-128 970–1300 MiB/s, AES-256 1040, ChaCha20 930,
- * plain TCP 1700. The rest of the cost is Node's 16 KiB per read event, not the cipher.
+ * plain TCP 1700. The rest of the cost is Node's 16 KiB per read event, not the cipher. key-limit.ts limits the data under one key.
  */
 import { stat } from "node:fs/promises";
 import { X509Certificate } from "node:crypto";
