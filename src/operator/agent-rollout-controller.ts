@@ -27,7 +27,7 @@ import { listEtcdMembers } from "./etcd-rollout-controller.ts";
 import { cachedKinds, type ObjectCaches } from "../cluster/informers/object-caches.ts";
 
 export type AgentRolloutOptions = {
-  readonly cluster: Pick<Cluster, "list" | "createSubresource">;
+  readonly cluster: Pick<Cluster, "list" | "read" | "createSubresource">;
   readonly caches: Pick<ObjectCaches, "pairs" | "nodes" | "vmis" | "scheduling">;
   readonly namespace: string;
   readonly log: Log;

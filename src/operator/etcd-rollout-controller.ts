@@ -1,6 +1,9 @@
 /** etcd rollout controller: replaces outdated members of the chart's etcd one at a time. Runs only on the leader. */
 import { findCondition, isTerminating, type Pod } from "../cluster/core/objects/cluster-objects.ts";
-import { chooseOutdatedMember, type EtcdMember, type EtcdPod } from "./core/etcd-rollout.ts";
+import { chooseOutdatedMember, type EtcdMember, type EtcdPod, mayHaveEarlierCa } from "./core/etcd-rollout.ts";
+import { readSecretText, type SecretObject } from "../cluster/certificates/ca-secret.ts";
+import type { ValidityPeriod } from "../lib/certificate-expiry.ts";
+import { readCertificate } from "../platform/net/certificate.ts";
 import type { Cluster } from "../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
 import type { Log } from "../platform/telemetry/log.ts";
@@ -8,7 +11,7 @@ import { sleep } from "../platform/telemetry/sleep.ts";
 import { cachedKinds } from "../cluster/informers/object-caches.ts";
 
 export type EtcdRolloutOptions = {
-  readonly cluster: Pick<Cluster, "list" | "createSubresource">;
+  readonly cluster: Pick<Cluster, "list" | "read" | "createSubresource">;
   readonly namespace: string;
   readonly log: Log;
   readonly signal: AbortSignal;
@@ -41,7 +44,7 @@ export async function listEtcdMembers({
   namespace,
   signal,
 }: Pick<EtcdRolloutOptions, "namespace" | "signal"> & {
-  readonly cluster: Pick<Cluster, "list">;
+  readonly cluster: Pick<Cluster, "list" | "read">;
 }): Promise<readonly EtcdMember[]> {
   const scope = { namespace, labelSelector };
   const sets = await cluster.list<StatefulSet>(kindOf("apps/v1", "StatefulSet"), scope, { signal });
@@ -49,7 +52,12 @@ export async function listEtcdMembers({
     return [];
   }
   const pods = await cluster.list<KubeObject & Pod>(cachedKinds.pod, scope, { signal });
-  return sets.items.map((set) => readMember(set, pods.items));
+  const secret = await cluster.read<SecretObject>(
+    { kind: kindOf("v1", "Secret"), namespace, name: "twinrun-etcd-tls" },
+    { signal },
+  );
+  const ca = secret && readCertificate(readSecretText(secret, "ca.crt"));
+  return sets.items.map((set) => readMember(set, pods.items, ca));
 }
 
 async function stepEtcdRollout(options: EtcdRolloutOptions): Promise<void> {
@@ -63,22 +71,29 @@ async function stepEtcdRollout(options: EtcdRolloutOptions): Promise<void> {
   }
 }
 
-function readMember({ metadata, status }: StatefulSet, pods: readonly Pod[]): EtcdMember {
+function readMember(
+  { metadata, status }: StatefulSet,
+  pods: readonly Pod[],
+  ca: ValidityPeriod | undefined,
+): EtcdMember {
   const member = metadata.labels?.[memberLabel];
   const pod = pods.find((each) => each.metadata.labels?.[memberLabel] === member && !isTerminating(each));
   const revision = status?.updateRevision;
   return {
     name: metadata.name,
     isPending: revision === undefined || (status?.observedGeneration ?? 0) < (metadata.generation ?? 0),
-    pod: pod === undefined ? undefined : readPod(pod, revision),
+    pod: pod === undefined ? undefined : readPod(pod, revision, ca),
   };
 }
 
-function readPod(pod: Pod, revision: string | undefined): EtcdPod {
+function readPod(pod: Pod, revision: string | undefined, ca: ValidityPeriod | undefined): EtcdPod {
+  const startedAtMs = Date.parse(pod.status?.containerStatuses?.[0]?.state?.running?.startedAt ?? "");
   const ready = findCondition(pod, "Ready");
   return {
     name: pod.metadata.name,
-    isOutdated: pod.metadata.labels?.[revisionLabel] !== revision,
+    isOutdated:
+      pod.metadata.labels?.[revisionLabel] !== revision ||
+      (ca !== undefined && mayHaveEarlierCa(startedAtMs, ca, Date.now())),
     readySinceMs: ready?.status === "True" ? Date.parse(ready.lastTransitionTime ?? "") : undefined,
   };
 }

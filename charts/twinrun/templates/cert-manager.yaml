@@ -30,8 +30,8 @@ spec:
   isCA: true
   commonName: {{ . }}
   duration: {{ $.Values.certManager.duration }}
-  {{- /* Hosts outside the cluster accept a renewed CA only from a key that they know. */}}
-  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: {{ ternary "Never" "Always" (eq . "twinrun-ca") }} }
+  {{- /* Hosts outside the cluster accept a renewed CA only from a key that they know, and etcd reads its CA only at startup. */}}
+  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8, rotationPolicy: Never }
   usages: [cert sign, crl sign]
   issuerRef: { name: twinrun, kind: Issuer, group: cert-manager.io }
 {{- end }}

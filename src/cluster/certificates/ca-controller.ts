@@ -6,6 +6,7 @@
  * Concurrent operators are safe. The CA Secret is only created, or replaced by resourceVersion, so the loser of a race
  * reads the winner's CA. A certificate is applied together with its key, and the last write wins.
  */
+import { X509Certificate } from "node:crypto";
 import type { OwnerReference } from "../../api/object-meta.ts";
 import {
   isBackdatedBefore,
@@ -71,6 +72,8 @@ export type CaControllerOptions = {
   readonly listRevocations?: (() => Promise<readonly Revocation[]>) | undefined;
   /** If true, only cert-manager may create the CA. */
   readonly usesCertManager?: boolean | undefined;
+  /** If true, the CA is renewed with its key and name instead of being rotated, for servers that read it only at startup. */
+  readonly retainsKey?: boolean | undefined;
   readonly timing: CertificateTiming;
   readonly nowMs: () => number;
   /** How far the API server's clock is ahead of this one. */
@@ -191,7 +194,7 @@ export class CaController {
     const { current, next, previous, signingSinceMs, isRotationRequested } = ca;
     return {
       current: current.info,
-      next: next?.info,
+      next: this.#options.retainsKey === true ? undefined : next?.info,
       isNextPublished: next !== undefined && (await this.#isPublished(next.info.id)),
       signingSinceMs,
       hasPrevious:
@@ -222,7 +225,9 @@ export class CaController {
   async #change(ca: StoredCa, action: "announceNext" | "promoteNext" | "forgetPrevious"): Promise<StoredCa> {
     switch (action) {
       case "announceNext":
-        return { ...ca, next: await this.#createKeyPair(), isRotationRequested: false };
+        return this.#options.retainsKey === true
+          ? { ...ca, current: await this.#createKeyPair(ca.current), next: undefined, isRotationRequested: false }
+          : { ...ca, next: await this.#createKeyPair(), isRotationRequested: false };
       case "promoteNext": {
         const { current, next, previous } = ca;
         return {
@@ -239,9 +244,11 @@ export class CaController {
     }
   }
 
-  async #createKeyPair(): Promise<CaKeyPair> {
+  async #createKeyPair(renewed?: CaKeyPair): Promise<CaKeyPair> {
     const seconds = Math.round(this.#options.timing.caMs / 1_000);
-    return present(parseCaKeyPair(await generateCa(generateCaName(), seconds)), "a matching certificate and key");
+    const name =
+      renewed === undefined ? generateCaName() : new X509Certificate(renewed.certPem).subject.replace(/^CN=/, "");
+    return present(parseCaKeyPair(await generateCa(name, seconds, renewed?.keyPem)), "a matching certificate and key");
   }
 
   /** Returns undefined if another process stored a CA first. */

@@ -15,8 +15,8 @@
  *   Secret twinrun-prober-tls     for the probers, in each namespace that has guests with probes; see prober-controller.ts
  *
  * The Secrets twinrun-etcd-ca, twinrun-etcd-tls and twinrun-etcd-client-tls are the equivalents for etcd. Its CA signs
- * nothing else, so a node certificate grants no access to etcd. It is not rotated, because etcd reads it only at
- * startup.
+ * nothing else, so a node certificate grants no access to etcd. It is renewed with the same key, because etcd reads it only at
+ * startup. The etcd rollout then restarts the members before the CA that they have read expires.
  */
 import { FAILBACK_SECRET } from "../../api/failback.ts";
 import { FAILBACK_POLICY } from "../../api/failback-policy.ts";
@@ -112,9 +112,13 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
     timing,
     listRevocations: () => listRevocations(cluster, namespace, log),
   });
-  // This CA has no published bundle, so a next CA is never promoted.
   const etcdTiming = { ...timing, caMs: etcdCaMs };
-  const etcdCa = new CaController(cluster, { ...shared, secret: "twinrun-etcd-ca", timing: etcdTiming });
+  const etcdCa = new CaController(cluster, {
+    ...shared,
+    secret: "twinrun-etcd-ca",
+    timing: etcdTiming,
+    retainsKey: true,
+  });
   const requests = new NodeRequests(cluster, {
     rules: {
       agentUser: `system:serviceaccount:${namespace}:${agentAccount}`,

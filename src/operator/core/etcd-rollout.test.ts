@@ -1,5 +1,12 @@
 import { describe, expect, test } from "@jest/globals";
-import { chooseOutdatedMember, type EtcdMember, type EtcdPod, ETCD_SETTLE_MS, isEtcdChanging } from "./etcd-rollout.ts";
+import {
+  chooseOutdatedMember,
+  type EtcdMember,
+  type EtcdPod,
+  ETCD_SETTLE_MS,
+  isEtcdChanging,
+  mayHaveEarlierCa,
+} from "./etcd-rollout.ts";
 
 const nowMs = 100_000;
 const fine: EtcdPod = { name: "", isOutdated: false, readySinceMs: 0 };
@@ -52,4 +59,17 @@ describe("members of etcd are replaced", () => {
   test("not before it is known which are outdated", () => {
     expect(chooseOutdatedMember([member(0, old), member(1, fine, true), member(2, fine)], nowMs)).toBeUndefined();
   });
+});
+
+test.each([
+  ["before the renewal, while the files still spread", -9, 0.01, false],
+  ["before the renewal", -9, 1, true],
+  ["with the CA", 0, 900, false],
+  ["just after the renewal, in good time before the earlier CA expires", 0.001, 913, true],
+  ["after its replacement for that", 913, 2_400, false],
+  ["at an unknown time", NaN, 913, false],
+])("a member that started %s", (_, startedDay, today, isOutdated) => {
+  const dayMs = 86_400_000;
+  const ca = { notBeforeMs: 100 * dayMs, notAfterMs: 3_750 * dayMs };
+  expect(mayHaveEarlierCa((100 + startedDay) * dayMs, ca, (100 + today) * dayMs)).toBe(isOutdated);
 });

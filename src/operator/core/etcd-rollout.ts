@@ -2,6 +2,7 @@
  * etcd rollout planner: chooses the next member of the chart's etcd to replace. Each member is a separate StatefulSet
  * (see the chart), so only the operator can serialize restarts: with two of three members down, no guest can fail over.
  */
+import type { ValidityPeriod } from "../../lib/certificate-expiry.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type EtcdMember = {
@@ -14,7 +15,7 @@ export type EtcdMember = {
 
 export type EtcdPod = {
   readonly name: string;
-  /** The pod's revision differs from its StatefulSet's update revision. */
+  /** The pod's revision differs from its StatefulSet's update revision, or it may have an earlier CA. */
   readonly isOutdated: boolean;
   /** When the pod became ready; undefined while it is not ready. */
   readonly readySinceMs: number | undefined;
@@ -22,6 +23,24 @@ export type EtcdPod = {
 
 /** After a member has been ready for this long, it has caught up with what it missed while it was away. */
 export const ETCD_SETTLE_MS = 10_000;
+
+/** By then every kubelet has the renewed CA, and every node's clock has passed its start. */
+const CA_SETTLE_MS = 3_600_000;
+
+/**
+ * True if a member may have read the predecessor of `ca`. etcd reads its CA only at startup, and refuses everyone once that expires,
+ * which is after a third of the successor's lifetime. A member that started just after the renewal may still have got the earlier
+ * file, so those are replaced too, though only after a quarter.
+ */
+export function mayHaveEarlierCa(
+  startedAtMs: number,
+  { notBeforeMs, notAfterMs }: ValidityPeriod,
+  nowMs: number,
+): boolean {
+  const [ageMs, lifetimeMs] = [nowMs - notBeforeMs, notAfterMs - notBeforeMs];
+  const doubtMs = ageMs > lifetimeMs / 4 ? lifetimeMs / 8 : 0;
+  return ageMs > CA_SETTLE_MS && startedAtMs < notBeforeMs + doubtMs;
+}
 
 /** The pod to evict; undefined when all are up to date, or have to settle first. */
 export function chooseOutdatedMember(members: readonly EtcdMember[], nowMs: number): string | undefined {
