@@ -8,6 +8,7 @@
 import { join } from "node:path";
 import type { HardwareFault } from "../api/hardware-fault.ts";
 import type { NodeStats } from "../monitoring/api/node-stats.ts";
+import { LeftoverSweep } from "./leftover-sweep.ts";
 import { planAssignmentChange } from "./core/assignment-change.ts";
 import type { FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import { encodeNodeReport } from "../monitoring/watchdog/core/node-report.ts";
@@ -105,6 +106,7 @@ export class Agent implements NodeControl {
   readonly #couriers: CourierSupervisor;
   readonly #certificates: CertificateWatch;
   readonly #conntrack: ConntrackSetting;
+  #leftovers: LeftoverSweep | undefined;
   #watchdogClient: WatchdogClient | undefined;
   #isStopping = false;
 
@@ -240,6 +242,12 @@ export class Agent implements NodeControl {
     this.#mover?.start();
     this.#certificates.start();
     this.#watchdogClient = this.#createWatchdogClient();
+    this.#leftovers = new LeftoverSweep({
+      ...settings,
+      recoveryDirectory: source.recoveryDirectory,
+      areAssignmentsValid: () => this.#assignmentProblem === undefined,
+      log,
+    });
     source.watch({
       onAssignments: (assignments) => this.#applyAssignments(assignments),
       onProblem: (problem) => {
@@ -257,6 +265,7 @@ export class Agent implements NodeControl {
     const { lock, launcher, stopTimeoutMs, log } = this.#options;
     this.#isStopping = true;
     clearInterval(this.#engineCheckTimer);
+    this.#leftovers?.close();
     this.#watch.close();
     this.#uplinks.close();
     this.#hardware.close();
@@ -441,6 +450,7 @@ export class Agent implements NodeControl {
     }
     const running = [...this.#guests.runners.values()].map(({ assignment }) => assignment);
     this.#log.info({ guests: assignments.map(({ guest }) => guest) }, "applied assignments");
+    this.#leftovers?.setAssignments(assignments);
     this.#couriers.reconcile(assignments);
     for (const action of planAssignmentChange(running, assignments)) {
       this.#guests.apply(action);
