@@ -106,6 +106,23 @@ test.each<[string, readonly string[], Json, Json]>([
   expect(listProblems(...groups.filter(({ subject }) => subject === "Node node-a"))).toEqual(problems);
 });
 
+test("doctor reads a k3s node's clock from its Lease, and the expiry of its certificates from its events", async () => {
+  const expiry = { reason: "CertificateExpirationWarning", message: "CN=kubelet expired at 2020-01-01T00:00:00Z" };
+  const cluster = {
+    read: ({ namespace }: { namespace?: string }) =>
+      Promise.resolve(namespace === "kube-node-lease" ? { spec: { renewTime: "2020-01-01T00:00:00Z" } } : undefined),
+    readPath: () => Promise.resolve({ kubeletconfig: graceful }),
+    list: () => Promise.resolve({ items: [expiry] }),
+  };
+  const node = buildNode("node-a");
+  const nodeInfo = { ...node.status?.nodeInfo, kubeletVersion: "v1.34.4+k3s1" };
+  const status = { ...node.status, nodeInfo, daemonEndpoints: { kubeletEndpoint: { Port: 10_250 } } };
+  const facts = buildClusterFacts({ nodes: known([{ ...node, status }]) });
+  const groups = await runDoctorChecks({ ...context, cluster } as unknown as DoctorContext, facts, absent);
+  const problems = listProblems(...groups.filter(({ subject }) => subject === "Node node-a"));
+  expect(problems).toEqual(["Clock", "ClusterCertificates"]);
+});
+
 test.each([
   [1, {}, expect.stringContaining('{"spec":{"infra":{"nodePlacement":{}}}}')],
   [1, { infra: { nodePlacement: {} } }, undefined],

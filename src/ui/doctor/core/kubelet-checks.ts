@@ -2,9 +2,10 @@
 import { type Json, readObject, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import type { Known } from "../../../lib/known.ts";
 import { type Finding, ok, unknownFinding, warning } from "./findings.ts";
+import { checkHost, type HostFacts } from "./host-checks.ts";
 
-/** The responses to /configz and /stats/summary. */
-export type KubeletFacts = { readonly config: Known<Json>; readonly stats: Known<Json> };
+/** The responses to /configz and /stats/summary, and what the node has reported to the API server. */
+export type KubeletFacts = { readonly config: Known<Json>; readonly stats: Known<Json>; readonly host: HostFacts };
 
 export function checkKubelet(facts: KubeletFacts | undefined): readonly Finding[] {
   if (facts === undefined) {
@@ -18,6 +19,7 @@ export function checkKubelet(facts: KubeletFacts | undefined): readonly Finding[
     ...(stats.tag === "known"
       ? checkFileSystems(stats.value)
       : [unknownFinding("VolumeFileSystem", stats, "volume report of the kubelet")]),
+    ...checkHost(facts.host),
   ];
 }
 
