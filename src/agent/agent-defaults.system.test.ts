@@ -98,3 +98,12 @@ test("a host of 0.3.0 limits the slowdown to 50 %, until its configuration decid
   write("state/generations/web@a.1.replica", {});
   expect([await listSlowdownLimits(), await listSlowdownLimits(false)]).toEqual([[50], [undefined]]);
 });
+
+test.each([
+  ["0.3.0", { relaxConntrack: false, allowUserNetworking: true }],
+  ["0.4.0", { relaxConntrack: true, allowUserNetworking: false }],
+])("a host that began with %s has %j", async (version, expected) => {
+  mkdirSync(at("state"));
+  writeFileSync(at("state/agent-compatibility-version"), `${version}\n`);
+  expect(await resolveHostDefaults(buildHost(), silentLog)).toMatchObject(expected);
+});

@@ -15,16 +15,24 @@ import { type AgentConfig, KUBERNETES } from "./api/agent-config.ts";
 import { parseAssignments } from "./api/assignment-file.ts";
 import { LAST_ASSIGNMENTS_FILE } from "./assignments/file-assignment-source.ts";
 
-type HostDefaults = Readonly<Record<"deriveUplinks" | "limitSlowdown", boolean>>;
+type HostDefaults = Readonly<
+  Record<"deriveUplinks" | "limitSlowdown" | "relaxConntrack" | "allowUserNetworking", boolean>
+>;
 type Host = Pick<AgentConfig, "node" | "assignments" | "runDirectory" | keyof HostDefaults> & {
   readonly stateDirectory: string;
 };
 
 const CURRENT_VERSION = "0.4.0";
-const DEFAULTS: HostDefaults = { deriveUplinks: true, limitSlowdown: false };
+const DEFAULTS: HostDefaults = {
+  deriveUplinks: true,
+  limitSlowdown: false,
+  relaxConntrack: true,
+  allowUserNetworking: false,
+};
+const BEFORE_0_4_0 = { limitSlowdown: true, relaxConntrack: false, allowUserNetworking: true };
 const RETAINED = new Map<string, Partial<HostDefaults>>([
-  ["0.2.0", { deriveUplinks: false, limitSlowdown: true }], // Also stands for 0.1.0.
-  ["0.3.0", { limitSlowdown: true }],
+  ["0.2.0", { ...BEFORE_0_4_0, deriveUplinks: false }], // Also stands for 0.1.0.
+  ["0.3.0", BEFORE_0_4_0],
 ]);
 
 /** Call it before the agent starts, because its engines replace the evidence of an earlier release. */
@@ -37,7 +45,12 @@ export async function resolveHostDefaults(host: Host, log: Log): Promise<HostDef
     }
     return host[name] ?? retained ?? DEFAULTS[name];
   };
-  return { deriveUplinks: resolve("deriveUplinks"), limitSlowdown: resolve("limitSlowdown") };
+  return {
+    deriveUplinks: resolve("deriveUplinks"),
+    limitSlowdown: resolve("limitSlowdown"),
+    relaxConntrack: resolve("relaxConntrack"),
+    allowUserNetworking: resolve("allowUserNetworking"),
+  };
 }
 
 async function provideVersion(host: Host, log: Log): Promise<string> {
@@ -55,7 +68,7 @@ async function recordVersion(host: Host, path: string, log: Log): Promise<string
   } catch (error) {
     log.warn(
       { error, path },
-      "cannot record this host's defaults: make the path writable, or set deriveUplinks and limitSlowdown",
+      `cannot record this host's defaults: make the path writable, or set ${Object.keys(DEFAULTS).join(", ")}`,
     );
   }
   return version;

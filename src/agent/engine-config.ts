@@ -6,7 +6,15 @@ import type { GuestRunnerOptions } from "./guest-runner-options.ts";
 /** `runDirectory` is that of the guest. */
 export function encodeEngineConfig(
   assignment: GuestAssignment,
-  { node, tls, quorum, stateDirectory, traceDirectory, verifyWindow }: GuestRunnerOptions["settings"],
+  {
+    node,
+    tls,
+    quorum,
+    stateDirectory,
+    traceDirectory,
+    verifyWindow,
+    allowsUserNetworking,
+  }: GuestRunnerOptions["settings"],
   runDirectory: string,
 ): EngineConfig {
   return {
@@ -17,6 +25,7 @@ export function encodeEngineConfig(
     runDirectory,
     stateDirectory,
     verifyWindow,
+    allowsUserNetworking,
     traceFile: traceDirectory === undefined ? "" : join(traceDirectory, `${assignment.guest}.${node}.jsonl`),
   };
 }

@@ -20,6 +20,7 @@ export type NodeSettings = {
   readonly quorum: readonly Endpoint[];
   readonly tls: TlsFiles;
   readonly verifyWindow?: DailyWindow | undefined;
+  readonly allowsUserNetworking?: boolean | undefined;
   readonly traceDirectory?: string | undefined;
 };
 

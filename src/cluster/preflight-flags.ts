@@ -28,7 +28,7 @@ export const PREFLIGHT_PROGRAM = {
     },
     defaults: {
       required: ["namespace"],
-      help: "fail if the assumed defaults are stricter than the running operator's",
+      help: "fail if the chosen defaults would take something away from the running installation",
     },
     cleanup: { required: ["namespace"], help: "post-delete hook: delete leftovers, unless a ProtectedVM exists" },
     installation: {
@@ -44,6 +44,7 @@ export const PREFLIGHT_PROGRAM = {
     memory: { value: QUANTITY, default: "0", help: "the memory request of the second agent" },
     "no-surge": { help: "no second agent starts" },
     assumed: { value: ASSUMED, multiple: true, help: "a chart value with the default that a release introduced" },
+    reverted: { value: ASSUMED, multiple: true, help: "a chart value with the default from before a release" },
     remove: { value: "KIND/NAME", multiple: true, help: "an object that cleanup deletes" },
     "quorum-service": { value: "NAME", help: "the Service and Deployment of the quorum servers" },
     "pair-store": { help: "the quorum is a pair store, which runs as a DaemonSet" },

@@ -24,6 +24,12 @@ import { FlagFailure } from "../lib/flag-failure.ts";
 import { formatHostPort } from "../lib/host-port.ts";
 import { PREFLIGHT_PROGRAM } from "../cluster/preflight-flags.ts";
 import { explainLostDefaults, isOfFirstRelease } from "../cluster/core/objects/stricter-defaults.ts";
+import {
+  type ClusterUsage,
+  explainRevertedDefaults,
+  listInstalledDefaults,
+} from "../cluster/core/objects/reverted-defaults.ts";
+import { GUEST_LABEL } from "../api/vmi-contract.ts";
 import { listMissingCloneGrants } from "../operator/clone-authorization.ts";
 
 type CommandLine = ParsedSubcommand<typeof PREFLIGHT_PROGRAM>;
@@ -85,7 +91,7 @@ async function checkUpgrade(flags: Flags): Promise<Finding[]> {
   const operators = await listOperators(cluster, flags);
   return [
     ...(flags["no-surge"] === true ? [] : await checkSurge(cluster, flags)),
-    checkDefaults(operators, flags),
+    await checkDefaults(cluster, operators, flags),
     ...(operators.some(isOfFirstRelease) ? await checkClones(cluster) : []),
   ];
 }
@@ -96,9 +102,20 @@ async function listOperators(cluster: Cluster, { namespace }: Flags): Promise<re
   return (await cluster.list(kindOf("v1", "Pod"), scope)).items;
 }
 
-function checkDefaults(operators: readonly KubeObject[], { assumed }: Flags): Finding {
-  const problem = explainLostDefaults(operators, assumed);
+async function checkDefaults(cluster: Cluster, operators: readonly KubeObject[], flags: Flags): Promise<Finding> {
+  const installed = listInstalledDefaults(operators, flags.reverted);
+  const problem =
+    explainLostDefaults(operators, flags.assumed) ??
+    (installed.length === 0 ? undefined : explainRevertedDefaults(installed, await readUsage(cluster)));
   return { isOk: problem === undefined, message: problem ?? "no default becomes stricter" };
+}
+
+async function readUsage(cluster: Cluster): Promise<ClusterUsage> {
+  const pods: KubeObject[] = [];
+  for (const labelSelector of ["app.kubernetes.io/name=twinrun", GUEST_LABEL]) {
+    pods.push(...(await cluster.list(kindOf("v1", "Pod"), { labelSelector, fieldSelector: UNFINISHED_PODS })).items);
+  }
+  return { pods, nodes: (await cluster.list(kindOf("v1", "Node"))).items };
 }
 
 /** Release 0.1.0 let a tenant clone any claim, which no installation may retain. */
@@ -252,8 +269,10 @@ async function check({ command, flags }: CommandLine): Promise<Finding[]> {
       return await checkUninstall(flags);
     case "upgrade":
       return await checkUpgrade(flags);
-    case "defaults":
-      return [checkDefaults(await listOperators(openCluster(flags), flags), flags)];
+    case "defaults": {
+      const cluster = openCluster(flags);
+      return [await checkDefaults(cluster, await listOperators(cluster, flags), flags)];
+    }
     case "cleanup":
       return await cleanUp(flags);
     case "installation":

@@ -1,27 +1,17 @@
 /** The chart with the defaults of each release, rendered without a cluster. long/upgrade-behavior.test.ts runs the upgrades. */
 import { expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parse } from "yaml";
 import { listDefaultSets } from "../../config/release/default-sets.ts";
 import { listEarlierReleases } from "../../config/release/tags.ts";
 import { present } from "../../src/lib/assert.ts";
 import { mergeJson, readPath } from "../../src/lib/json-merge.ts";
-import { extractCommit } from "../e2e/releases.ts";
 import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
-import {
-  type ChartObject,
-  chartPath,
-  findPodSpec,
-  type Json,
-  optionalParts,
-  parseObjects,
-  renderChart,
-  runHelmWithValues,
-} from "./chart.ts";
+import { type ChartObject, chartPath, findPodSpec, type Json, optionalParts, renderChart } from "./chart.ts";
+import { renderRelease } from "./earlier-chart.ts";
 import { indexManifest, kustomizeBasePath, overlayPathOf, renderKustomizeBase } from "./kustomize.ts";
 
 /** Why an upgrade may add these policies without a row in files/stricter-defaults.yaml. */
@@ -33,18 +23,6 @@ const HARMLESS_POLICIES: Readonly<Record<string, string>> = {
   "twinrun-unprotected-migrations": "denies a migration that would stay pending forever",
   "twinrun-vault-commands": "restricts only the roles that were added with it",
 };
-
-function renderRelease(name: string, values: Json): readonly ChartObject[] {
-  const tree = mkdtempSync(join(tmpdir(), "twinrun-earlier-"));
-  try {
-    extractCommit(name, tree, "charts");
-    const { status, stdout, stderr } = runHelmWithValues(values, "template", "twinrun", join(tree, "charts/twinrun"));
-    expect({ status, stderr }).toMatchObject({ status: 0 });
-    return parseObjects(stdout);
-  } finally {
-    rmSync(tree, { recursive: true });
-  }
-}
 
 /** Kustomize adds empty lines to folded text, and drops the last newline of a patch. Those texts are JSON or CEL. */
 const normalize = (manifest: string): unknown =>
@@ -62,6 +40,9 @@ const listWildcardListeners = (objects: readonly ChartObject[]): readonly string
     .replaceAll('\\"', "")
     .match(/(=|host: )(\[?::\]?|0[.]0[.]0[.]0)(:|, port: )\d+/g) ?? [];
 
+const readQuorumTolerations = (objects: readonly ChartObject[]): unknown =>
+  ["Deployment twinrun-quorum", "StatefulSet twinrun-etcd-0"].map((name) => findPodSpec(objects, name)["tolerations"]);
+
 describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () => {
   test.each(listDefaultSets())("the overlay for %s equals the chart (make generate)", (version) => {
     const kubectl = present(requirePrograms(["kubectl"]).get("kubectl"), "kubectl");
@@ -76,7 +57,7 @@ describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () =
 
   // Of two commits with one version, the later one defines the defaults.
   test.each([...new Set(listEarlierReleases().map(({ version }) => version))])(
-    "those of %s listen where that release did, and add no denying policy without a reason",
+    "those of %s listen and run where that release did, and add no denying policy without a reason",
     (version) => {
       // Without a cluster, a chart from 0.4.0 on assumes the defaults of 0.3.0.
       const before = renderRelease(version, {
@@ -86,6 +67,8 @@ describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () =
       const after = renderChart({ ...optionalParts, compatibilityVersion: version });
       const known = [...listDenyingPolicies(before), ...Object.keys(HARMLESS_POLICIES)];
       expect(listDenyingPolicies(after).filter((name) => !known.includes(name))).toEqual([]);
+      expect(readQuorumTolerations(after)).toEqual(readQuorumTolerations(before));
+      expect(JSON.stringify(after).includes("--no-relax-conntrack")).toBe(version < "0.4.0");
       expect(listWildcardListeners(before)).not.toEqual([]);
       expect(listWildcardListeners(after).toSorted()).toEqual(listWildcardListeners(before).toSorted());
     },
@@ -101,7 +84,8 @@ describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () =
       present(findPodSpec(objects, "Deployment twinrun-operator").initContainers?.[0]?.args, "the guard");
     const objects = renderChart(optionalParts);
     expect(readRecord(objects)).toEqual(readRecord(renderChart({ ...optionalParts, compatibilityVersion: "0.3.0" })));
-    expect(readGuard(renderRelease("0.3.0", optionalParts))).toEqual(expect.arrayContaining([...readGuard(objects)]));
+    const demands = readGuard(objects).filter((flag) => !flag.startsWith("--reverted="));
+    expect(readGuard(renderRelease("0.3.0", optionalParts))).toEqual(expect.arrayContaining(demands));
   });
 
   test("each value can be set, so that an administrator can decide on it", () => {
@@ -115,6 +99,11 @@ describeWith(["helm", "kubectl"], import.meta.filename)("sets of defaults", () =
       "--show-only=templates/defaults-record.yaml",
     );
     expect(record).toMatchObject({ data: { retained: "{}\n" } });
+  });
+
+  test("null removes the quorum's tolerations", () => {
+    const objects = renderChart({ compatibilityVersion: "0.4.0", quorum: { tolerations: null } });
+    expect(JSON.stringify(readQuorumTolerations(objects))).not.toContain("node-role");
   });
 
   test("a dual-stack Service gets IPv6 listeners, also with the defaults of 0.2.0", () => {

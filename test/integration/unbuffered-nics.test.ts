@@ -1,29 +1,51 @@
 /** A VM with a NIC whose output cannot be buffered serves its clients, and is not reported as protected. */
 import { expect, jest, test } from "@jest/globals";
-import { readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createCluster } from "../lab/cluster.ts";
 import { waitForGuest } from "../lab/guest-health.ts";
-import { withLab } from "../lab/hosts.ts";
+import { type Lab, withLab } from "../lab/hosts.ts";
 import { provideImage } from "../lab/images.ts";
 import { pairHosts, placeGuest } from "../lab/placement.ts";
-import { countBoots, expectUnnoticed, runHmp, runWithClients, waitTimeoutMs } from "./guest-scenario.ts";
+import { countBoots, expectUnnoticed, runHmp, runWithClients, type Scenario, waitTimeoutMs } from "./guest-scenario.ts";
 
 jest.setTimeout(3 * waitTimeoutMs);
 
 const problem = { type: "InSync", names: ["netdev extra", "user"] } as const;
+
+function addUserNic(lab: Lab): void {
+  for (const host of pairHosts) {
+    const path = join(lab.diskDirectory(host), "etc/assignments.json");
+    const file = JSON.parse(readFileSync(path, "utf8")) as { guests: [{ qemu: { args: string[] } }] };
+    file.guests[0].qemu.args.push(
+      "-netdev",
+      "user,id=extra,restrict=on",
+      "-device",
+      "virtio-net-pci,netdev=extra,romfile=",
+    );
+    writeFileSync(path, JSON.stringify(file));
+  }
+}
+
+test("hosts that began with 0.3.0 still protect a VM with user networking", () => {
+  const prepare = ({ lab }: Scenario): void => {
+    addUserNic(lab);
+    for (const state of pairHosts.map((host) => join(lab.diskDirectory(host), "state"))) {
+      mkdirSync(state, { recursive: true });
+      writeFileSync(join(state, "agent-compatibility-version"), "0.3.0\n");
+    }
+  };
+  return runWithClients({ mode: "HighAvailability", prepare }, async ({ cluster, guest }) => {
+    expect(await cluster.readGuest(guest.name)).toMatchObject({ isProtected: true });
+  });
+});
 
 test("a VM that starts with such a NIC runs unprotected, and its status names the NIC", () =>
   withLab({}, async (lab) => {
     const image = await provideImage("busybox", () => undefined);
     const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
     const cluster = await createCluster(lab, { guests: [guest], firstPrimary: "a" });
-    for (const host of pairHosts) {
-      const path = join(lab.diskDirectory(host), "etc/assignments.json");
-      const file = JSON.parse(readFileSync(path, "utf8")) as { guests: [{ qemu: { args: string[] } }] };
-      file.guests[0].qemu.args.push("-netdev", "user,id=extra", "-device", "virtio-net-pci,netdev=extra,romfile=");
-      writeFileSync(path, JSON.stringify(file));
-    }
+    addUserNic(lab);
     cluster.start();
     await waitForGuest(guest, waitTimeoutMs);
     await expectUnnoticed({ lab, cluster, guest }, () =>

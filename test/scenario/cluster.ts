@@ -138,6 +138,8 @@ export class SimulatedCluster implements ProtectedVmCluster {
   limitsSlowdown = false;
   hasDurableCommits = false;
   hardwarePolicy: HardwarePolicy = "Report";
+  /** These replace the operator's settings above. */
+  settings: Partial<Observed["settings"]> = {};
   /** False if CDI's imports for second replicas cannot reach their URLs. */
   canFetch = true;
   /** A fetch that gets no answer waits for ever, and counts no failure. */
@@ -412,6 +414,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         limitsSlowdown: this.limitsSlowdown,
         hasDurableCommits: this.hasDurableCommits,
         hardwarePolicy: this.hardwarePolicy,
+        ...this.settings,
       },
       virtualMachine: this.#trim("VirtualMachine", vmName, trimVirtualMachine),
       findVirtualMachine: (each) => this.#trim("VirtualMachine", each, trimVirtualMachine),

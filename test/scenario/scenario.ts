@@ -215,14 +215,16 @@ export class OperatorScenario {
     throw error;
   };
   /** Another release's class takes effect with the next `operator on`. */
-  reconcilerClass = ProtectedVmReconciler;
-  #reconciler = this.#createReconciler();
+  reconcilerClass: typeof ProtectedVmReconciler;
+  #reconciler: ProtectedVmReconciler;
   #crashesAlways = false;
   #hasOperator = true;
 
   /** Dies after every action from the start, whatever the commands say. */
-  constructor(crashesAlways = false) {
+  constructor(crashesAlways = false, reconcilerClass = ProtectedVmReconciler) {
     this.#crashesAlways = crashesAlways;
+    this.reconcilerClass = reconcilerClass;
+    this.#reconciler = this.#createReconciler();
   }
 
   get cluster(): SimulatedCluster {

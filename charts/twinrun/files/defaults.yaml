@@ -77,7 +77,6 @@ agent:
     first: 7100
     last: 8099
   uplinks: []
-  relaxConntrack: true
   verifyWindow: ""
   handOverTimeoutMs: 20000
   surge: true
@@ -127,16 +126,6 @@ quorum:
     limits:
       memory: 256Mi
   nodeSelector: {}
-  tolerations:
-    - key: node-role.kubernetes.io/control-plane
-      operator: Exists
-      effect: NoSchedule
-    - key: node-role.kubernetes.io/etcd
-      operator: Exists
-      effect: NoSchedule
-    - key: node-role.kubernetes.io/arbiter
-      operator: Exists
-      effect: NoSchedule
   priorityClassName: system-cluster-critical
   podAnnotations: {}
   podLabels: {}

@@ -5,7 +5,8 @@
 #   when:        retained only if one of these values is set; otherwise the installation has nothing to lose
 #   unless:      not retained if one of these values is set, because they need `default`
 #   wasDefault:  `earlier` was in values.yaml, so --reuse-values passes it, which is no decision
-#   addedLater:  the release `since` applied `default` to every installation, and its record lacks this value
+#   addedLater:  the release `since` applied `default` to every installation, and its record lacks this value. An older
+#                installation that runs that release then gets `default` with `keep`, and `earlier` again with `restore`
 vault.requireConsent:
   since: 0.2.0
   default: true
@@ -114,13 +115,13 @@ admissionPolicies.denyStaleCopies:
   earlier: false
   effect: a backup tool may copy a stale replica's claim, and gets only a warning
   when: [admissionPolicies.enabled]
-  addedLater: true
+  addedLater: keep
 listenOnIPv6:
   since: 0.3.0
   default: true
   earlier: false
   unless: [vault.service.ipFamilyPolicy, console.service.ipFamilyPolicy, quorum.etcd.ipFamily]
-  addedLater: true
+  addedLater: keep
 vault.guardGiveBack:
   since: 0.3.0
   default: true
@@ -173,3 +174,37 @@ guests.switchBack:
   default: true
   earlier: false
   effect: protect leaves a running VM on its second node, where KubeVirt shows it as Paused
+guests.moveEitherReplica:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: an adopted VM stays unprotected while the node of its own volumes is down, even if a third node is eligible
+  addedLater: restore
+guests.uniqueHostnames:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: on OVN-Kubernetes 1.1 to 1.3, a VM's second replica has no network
+  addedLater: restore
+agent.relaxConntrack:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: kube-proxy's iptables mode or a firewall can drop the connections of a VM that returns to a node
+  addedLater: restore
+detectWindowsDisks:
+  since: 0.4.0
+  default: true
+  earlier: false
+  effect: an imported Windows disk gets virtio devices, and does not boot without their drivers
+  addedLater: restore
+quorum.tolerations:
+  since: 0.4.0
+  default:
+    - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
+    - { key: node-role.kubernetes.io/etcd, operator: Exists, effect: NoSchedule }
+    - { key: node-role.kubernetes.io/arbiter, operator: Exists, effect: NoSchedule }
+  earlier:
+    - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
+  wasDefault: true
+  addedLater: restore

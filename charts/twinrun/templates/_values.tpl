@@ -11,6 +11,10 @@ values.yaml, so `make generate` copies it to files/defaults.yaml.
   {{- $values := deepCopy .Values -}}
   {{- $_ := set . "Values" $values -}}
   {{- include "twinrun.addDefaults" (list $values .Defaults) -}}
+  {{- /* This default is not in values.yaml, so Helm does not remove it for a null. */ -}}
+  {{- if and (hasKey $values.quorum "tolerations") (not $values.quorum.tolerations) -}}
+    {{- $_ := set $values.quorum "tolerations" list -}}
+  {{- end -}}
   {{- include "twinrun.removeNulls" $values -}}
   {{- $_ := set . "Namespace" ($values.namespaceOverride | default .Release.Namespace) -}}
   {{- include "twinrun.applyStricterDefaults" . -}}

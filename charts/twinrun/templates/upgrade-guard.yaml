@@ -12,5 +12,5 @@
   {{- $requests := merge (dict) ($resources.requests | default dict) ($resources.limits | default dict) }}
   {{- $flags = list (printf "--cpu=%v" ($requests.cpu | default 0)) (printf "--memory=%v" ($requests.memory | default 0)) }}
 {{- end }}
-{{- $flags = concat $flags (list (print "--namespace=" .Namespace)) .StricterDefaults.assumed }}
+{{- $flags = concat $flags (list (print "--namespace=" .Namespace)) .StricterDefaults.assumed .StricterDefaults.reverted }}
 {{- include "twinrun.guard" (list . (dict "name" "upgrade" "hook" "pre-upgrade" "rules" $rules "flags" $flags)) }}

@@ -308,8 +308,10 @@ data:
       "admissionPolicies.restrictEdits": true,
       "agent.deriveUplinks": true,
       "agent.metricsPort": 9443,
+      "agent.relaxConntrack": false,
       "agent.reserveMemory": true,
       "confirmDecreases": true,
+      "detectWindowsDisks": false,
       "extendedStatus": true,
       "guests.allowNetworkLoss": false,
       "guests.durableCommits": false,
@@ -318,14 +320,23 @@ data:
       "guests.limitSlowdown": true,
       "guests.maxReplicasPerNode": 100,
       "guests.move": true,
+      "guests.moveEitherReplica": false,
       "guests.namespace": "",
       "guests.omitReadyWhenStopped": false,
       "guests.raiseMemoryLimits": false,
       "guests.shareNewReplicas": false,
       "guests.switchBack": false,
+      "guests.uniqueHostnames": false,
       "hook.allowedSidecarImages": [],
       "listenOnIPv6": true,
       "quorum.pair.minCpu": "500m",
+      "quorum.tolerations": [
+        {
+          "effect": "NoSchedule",
+          "key": "node-role.kubernetes.io/control-plane",
+          "operator": "Exists"
+        }
+      ],
       "useProxy": true,
       "vault.guardGiveBack": true,
       "vault.limitNamespaces": true,
@@ -337,6 +348,14 @@ data:
       "admissionPolicies.denyVmDeletion": {
         "default": true,
         "effect": "renaming or pruning a ProtectedVM, or deleting its namespace, can delete both copies of the VM's disks"
+      },
+      "agent.relaxConntrack": {
+        "default": true,
+        "effect": "kube-proxy's iptables mode or a firewall can drop the connections of a VM that returns to a node"
+      },
+      "detectWindowsDisks": {
+        "default": true,
+        "effect": "an imported Windows disk gets virtio devices, and does not boot without their drivers"
       },
       "guests.durableCommits": {
         "default": true,
@@ -350,6 +369,10 @@ data:
         "default": false,
         "effect": "a VM that dirties memory too fast is slowed by 50 % at most, and then loses its protection"
       },
+      "guests.moveEitherReplica": {
+        "default": true,
+        "effect": "an adopted VM stays unprotected while the node of its own volumes is down, even if a third node is eligible"
+      },
       "guests.omitReadyWhenStopped": {
         "default": true,
         "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
@@ -361,6 +384,10 @@ data:
       "guests.switchBack": {
         "default": true,
         "effect": "protect leaves a running VM on its second node, where KubeVirt shows it as Paused"
+      },
+      "guests.uniqueHostnames": {
+        "default": true,
+        "effect": "on OVN-Kubernetes 1.1 to 1.3, a VM's second replica has no network"
       }
     }
 ---
@@ -8088,6 +8115,7 @@ spec:
             - --quorum-service=twinrun-quorum
             - --heartbeat-port=7001
             - --metrics=[::]:9443
+            - --no-relax-conntrack
             - --stop-timeout-ms=20000
             - --log-level=info
             - --successor
@@ -8255,6 +8283,11 @@ spec:
             - --assumed=useProxy@0.2.0
             - --assumed=vault.guardGiveBack@0.3.0
             - --assumed=vault.requireConsent@0.2.0
+            - --reverted=agent.relaxConntrack@0.4.0
+            - --reverted=detectWindowsDisks@0.4.0
+            - --reverted=guests.moveEitherReplica@0.4.0
+            - --reverted=guests.uniqueHostnames@0.4.0
+            - --reverted=quorum.tolerations@0.4.0
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             limits:
@@ -8302,6 +8335,10 @@ spec:
             - name: TWINRUN_LIMIT_SLOWDOWN
               value: "true"
             - name: TWINRUN_DURABLE_COMMITS
+              value: "false"
+            - name: TWINRUN_MOVE_EITHER_REPLICA
+              value: "false"
+            - name: TWINRUN_UNIQUE_HOSTNAMES
               value: "false"
             - name: TWINRUN_GUARD_GIVE_BACK
               value: "true"
@@ -8507,12 +8544,6 @@ spec:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
         operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/etcd
-        operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/arbiter
-        operator: Exists
 ---
 # Source: twinrun/templates/quorum/etcd.yaml
 apiVersion: apps/v1
@@ -8639,12 +8670,6 @@ spec:
       tolerations:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
-        operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/etcd
-        operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/arbiter
         operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
@@ -8785,12 +8810,6 @@ spec:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
         operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/etcd
-        operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/arbiter
-        operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.
     - apiVersion: v1
@@ -8929,12 +8948,6 @@ spec:
       tolerations:
       - effect: NoSchedule
         key: node-role.kubernetes.io/control-plane
-        operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/etcd
-        operator: Exists
-      - effect: NoSchedule
-        key: node-role.kubernetes.io/arbiter
         operator: Exists
   volumeClaimTemplates:
     # The API server adds the type, and Argo CD would report that as drift.

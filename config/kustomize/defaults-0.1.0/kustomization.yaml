@@ -34,8 +34,10 @@ patches:
             "admissionPolicies.restrictEdits": false,
             "agent.deriveUplinks": false,
             "agent.metricsPort": 9443,
+            "agent.relaxConntrack": false,
             "agent.reserveMemory": false,
             "confirmDecreases": false,
+            "detectWindowsDisks": false,
             "extendedStatus": false,
             "guests.allowNetworkLoss": true,
             "guests.durableCommits": false,
@@ -44,16 +46,25 @@ patches:
             "guests.limitSlowdown": true,
             "guests.maxReplicasPerNode": 0,
             "guests.move": false,
+            "guests.moveEitherReplica": false,
             "guests.namespace": "twinrun-guests",
             "guests.omitReadyWhenStopped": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": true,
             "guests.switchBack": false,
+            "guests.uniqueHostnames": false,
             "hook.allowedSidecarImages": [
               "*"
             ],
             "listenOnIPv6": false,
             "quorum.pair.minCpu": "500m",
+            "quorum.tolerations": [
+              {
+                "effect": "NoSchedule",
+                "key": "node-role.kubernetes.io/control-plane",
+                "operator": "Exists"
+              }
+            ],
             "useProxy": false,
             "vault.guardGiveBack": false,
             "vault.limitNamespaces": true,
@@ -92,6 +103,10 @@ patches:
               "default": true,
               "effect": "a VM does not switch over when its bridge loses its uplink, unless uplinks are configured"
             },
+            "agent.relaxConntrack": {
+              "default": true,
+              "effect": "kube-proxy's iptables mode or a firewall can drop the connections of a VM that returns to a node"
+            },
             "agent.reserveMemory": {
               "default": true,
               "effect": "the scheduler does not count the engines' memory beyond agent.resources.requests"
@@ -99,6 +114,10 @@ patches:
             "confirmDecreases": {
               "default": true,
               "effect": "a script can reduce a VM's CPUs or memory with resize, without --yes"
+            },
+            "detectWindowsDisks": {
+              "default": true,
+              "effect": "an imported Windows disk gets virtio devices, and does not boot without their drivers"
             },
             "extendedStatus": {
               "default": true,
@@ -132,6 +151,10 @@ patches:
               "default": true,
               "effect": "second replicas stay in the shared namespace, outside their VM's Services, NetworkPolicies and quota"
             },
+            "guests.moveEitherReplica": {
+              "default": true,
+              "effect": "an adopted VM stays unprotected while the node of its own volumes is down, even if a third node is eligible"
+            },
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
@@ -151,6 +174,10 @@ patches:
             "guests.switchBack": {
               "default": true,
               "effect": "protect leaves a running VM on its second node, where KubeVirt shows it as Paused"
+            },
+            "guests.uniqueHostnames": {
+              "default": true,
+              "effect": "on OVN-Kubernetes 1.1 to 1.3, a VM's second replica has no network"
             },
             "hook.allowedSidecarImages": {
               "default": [],
@@ -573,6 +600,7 @@ patches:
           - --heartbeat-port=7001
           - --metrics=0.0.0.0:9443
           - --no-derive-uplinks
+          - --no-relax-conntrack
           - --stop-timeout-ms=20000
           - --log-level=info
           - --successor
@@ -588,8 +616,19 @@ patches:
           quorum.pair.minCpu
           vault.limitNamespaces
           vault.lockExtendsRetention
-      - op: remove
-        path: /spec/template/spec/initContainers
+      - op: replace
+        path: /spec/template/spec/initContainers/0/args
+        value:
+          - src/main/preflight.ts
+          - defaults
+          - --namespace=twinrun
+          - --reverted=admissionPolicies.denyStaleCopies@0.3.0
+          - --reverted=agent.relaxConntrack@0.4.0
+          - --reverted=detectWindowsDisks@0.4.0
+          - --reverted=guests.moveEitherReplica@0.4.0
+          - --reverted=guests.uniqueHostnames@0.4.0
+          - --reverted=listenOnIPv6@0.3.0
+          - --reverted=quorum.tolerations@0.4.0
       - op: replace
         path: /spec/template/spec/containers/0/args
         value:
@@ -634,6 +673,10 @@ patches:
           - name: TWINRUN_LIMIT_SLOWDOWN
             value: "true"
           - name: TWINRUN_DURABLE_COMMITS
+            value: "false"
+          - name: TWINRUN_MOVE_EITHER_REPLICA
+            value: "false"
+          - name: TWINRUN_UNIQUE_HOSTNAMES
             value: "false"
           - name: TWINRUN_GUARD_GIVE_BACK
             value: "false"

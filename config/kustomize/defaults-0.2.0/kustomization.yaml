@@ -42,8 +42,10 @@ patches:
             "admissionPolicies.restrictEdits": false,
             "agent.deriveUplinks": false,
             "agent.metricsPort": 9443,
+            "agent.relaxConntrack": false,
             "agent.reserveMemory": false,
             "confirmDecreases": false,
+            "detectWindowsDisks": false,
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
             "guests.durableCommits": false,
@@ -52,14 +54,23 @@ patches:
             "guests.limitSlowdown": true,
             "guests.maxReplicasPerNode": 100,
             "guests.move": true,
+            "guests.moveEitherReplica": false,
             "guests.namespace": "twinrun-guests",
             "guests.omitReadyWhenStopped": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": false,
             "guests.switchBack": false,
+            "guests.uniqueHostnames": false,
             "hook.allowedSidecarImages": [],
             "listenOnIPv6": false,
             "quorum.pair.minCpu": "500m",
+            "quorum.tolerations": [
+              {
+                "effect": "NoSchedule",
+                "key": "node-role.kubernetes.io/control-plane",
+                "operator": "Exists"
+              }
+            ],
             "useProxy": true,
             "vault.guardGiveBack": false,
             "vault.limitNamespaces": true,
@@ -98,6 +109,10 @@ patches:
               "default": true,
               "effect": "a VM does not switch over when its bridge loses its uplink, unless uplinks are configured"
             },
+            "agent.relaxConntrack": {
+              "default": true,
+              "effect": "kube-proxy's iptables mode or a firewall can drop the connections of a VM that returns to a node"
+            },
             "agent.reserveMemory": {
               "default": true,
               "effect": "the scheduler does not count the engines' memory beyond agent.resources.requests"
@@ -105,6 +120,10 @@ patches:
             "confirmDecreases": {
               "default": true,
               "effect": "a script can reduce a VM's CPUs or memory with resize, without --yes"
+            },
+            "detectWindowsDisks": {
+              "default": true,
+              "effect": "an imported Windows disk gets virtio devices, and does not boot without their drivers"
             },
             "guests.durableCommits": {
               "default": true,
@@ -122,6 +141,10 @@ patches:
               "default": false,
               "effect": "a VM that dirties memory too fast is slowed by 50 % at most, and then loses its protection"
             },
+            "guests.moveEitherReplica": {
+              "default": true,
+              "effect": "an adopted VM stays unprotected while the node of its own volumes is down, even if a third node is eligible"
+            },
             "guests.namespace": {
               "default": "",
               "effect": "the operator can read Secrets in all namespaces, which only replicas in the shared namespace need"
@@ -137,6 +160,10 @@ patches:
             "guests.switchBack": {
               "default": true,
               "effect": "protect leaves a running VM on its second node, where KubeVirt shows it as Paused"
+            },
+            "guests.uniqueHostnames": {
+              "default": true,
+              "effect": "on OVN-Kubernetes 1.1 to 1.3, a VM's second replica has no network"
             },
             "vault.guardGiveBack": {
               "default": true,
@@ -486,6 +513,7 @@ patches:
           - --heartbeat-port=7001
           - --metrics=0.0.0.0:9443
           - --no-derive-uplinks
+          - --no-relax-conntrack
           - --stop-timeout-ms=20000
           - --log-level=info
           - --successor
@@ -509,8 +537,19 @@ patches:
           vault.limitNamespaces
           vault.lockExtendsRetention
           vault.requireConsent
-      - op: remove
-        path: /spec/template/spec/initContainers
+      - op: replace
+        path: /spec/template/spec/initContainers/0/args
+        value:
+          - src/main/preflight.ts
+          - defaults
+          - --namespace=twinrun
+          - --reverted=admissionPolicies.denyStaleCopies@0.3.0
+          - --reverted=agent.relaxConntrack@0.4.0
+          - --reverted=detectWindowsDisks@0.4.0
+          - --reverted=guests.moveEitherReplica@0.4.0
+          - --reverted=guests.uniqueHostnames@0.4.0
+          - --reverted=listenOnIPv6@0.3.0
+          - --reverted=quorum.tolerations@0.4.0
       - op: replace
         path: /spec/template/spec/containers/0/args/4
         value: --guests-namespace=twinrun-guests
@@ -527,7 +566,7 @@ patches:
         path: /spec/template/spec/containers/0/env/2/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/8/value
+        path: /spec/template/spec/containers/0/env/10/value
         value: "false"
   - target:
       kind: Deployment

@@ -9,8 +9,17 @@ patches:
       name: twinrun-operator
       namespace: twinrun
     patch: |
-      - op: remove
-        path: /spec/template/spec/initContainers
+      - op: replace
+        path: /spec/template/spec/initContainers/0/args
+        value:
+          - src/main/preflight.ts
+          - defaults
+          - --namespace=twinrun
+          - --reverted=agent.relaxConntrack@0.4.0
+          - --reverted=detectWindowsDisks@0.4.0
+          - --reverted=guests.moveEitherReplica@0.4.0
+          - --reverted=guests.uniqueHostnames@0.4.0
+          - --reverted=quorum.tolerations@0.4.0
   - target:
       kind: ValidatingAdmissionPolicy
       name: twinrun-crd-deletion

@@ -21,8 +21,10 @@ patches:
           admissionPolicies.restrictEdits
           agent.deriveUplinks
           agent.metricsPort
+          agent.relaxConntrack
           agent.reserveMemory
           confirmDecreases
+          detectWindowsDisks
           extendedStatus
           guests.allowNetworkLoss
           guests.durableCommits
@@ -31,14 +33,17 @@ patches:
           guests.limitSlowdown
           guests.maxReplicasPerNode
           guests.move
+          guests.moveEitherReplica
           guests.namespace
           guests.omitReadyWhenStopped
           guests.raiseMemoryLimits
           guests.shareNewReplicas
           guests.switchBack
+          guests.uniqueHostnames
           hook.allowedSidecarImages
           listenOnIPv6
           quorum.pair.minCpu
+          quorum.tolerations
           useProxy
           vault.guardGiveBack
           vault.limitNamespaces
@@ -56,8 +61,10 @@ patches:
             "admissionPolicies.restrictEdits": true,
             "agent.deriveUplinks": true,
             "agent.metricsPort": 7002,
+            "agent.relaxConntrack": true,
             "agent.reserveMemory": true,
             "confirmDecreases": true,
+            "detectWindowsDisks": true,
             "extendedStatus": true,
             "guests.allowNetworkLoss": false,
             "guests.durableCommits": true,
@@ -66,14 +73,33 @@ patches:
             "guests.limitSlowdown": false,
             "guests.maxReplicasPerNode": 100,
             "guests.move": true,
+            "guests.moveEitherReplica": true,
             "guests.namespace": "",
             "guests.omitReadyWhenStopped": true,
             "guests.raiseMemoryLimits": true,
             "guests.shareNewReplicas": false,
             "guests.switchBack": true,
+            "guests.uniqueHostnames": true,
             "hook.allowedSidecarImages": [],
             "listenOnIPv6": true,
             "quorum.pair.minCpu": "500m",
+            "quorum.tolerations": [
+              {
+                "effect": "NoSchedule",
+                "key": "node-role.kubernetes.io/control-plane",
+                "operator": "Exists"
+              },
+              {
+                "effect": "NoSchedule",
+                "key": "node-role.kubernetes.io/etcd",
+                "operator": "Exists"
+              },
+              {
+                "effect": "NoSchedule",
+                "key": "node-role.kubernetes.io/arbiter",
+                "operator": "Exists"
+              }
+            ],
             "useProxy": true,
             "vault.guardGiveBack": true,
             "vault.limitNamespaces": true,
@@ -93,8 +119,21 @@ patches:
         path: /spec/template/spec/initContainers/0/ports/1/containerPort
         value: 7002
       - op: replace
-        path: /spec/template/spec/containers/0/args/8
-        value: --metrics=[::]:7002
+        path: /spec/template/spec/containers/0/args
+        value:
+          - src/main/agent.ts
+          - --assignments=kubernetes
+          - --node=$(NODE_NAME)
+          - --namespace=$(POD_NAMESPACE)
+          - --run-directory=/run/twinrun
+          - --state-directory=/var/lib/twinrun
+          - --quorum-service=twinrun-quorum
+          - --heartbeat-port=7001
+          - --metrics=[::]:7002
+          - --stop-timeout-ms=20000
+          - --log-level=info
+          - --successor
+          - --started-link=/tmp/started
       - op: replace
         path: /spec/template/spec/containers/0/livenessProbe/tcpSocket/port
         value: 7002
@@ -114,8 +153,10 @@ patches:
           admissionPolicies.restrictEdits
           agent.deriveUplinks
           agent.metricsPort
+          agent.relaxConntrack
           agent.reserveMemory
           confirmDecreases
+          detectWindowsDisks
           extendedStatus
           guests.allowNetworkLoss
           guests.durableCommits
@@ -124,14 +165,17 @@ patches:
           guests.limitSlowdown
           guests.maxReplicasPerNode
           guests.move
+          guests.moveEitherReplica
           guests.namespace
           guests.omitReadyWhenStopped
           guests.raiseMemoryLimits
           guests.shareNewReplicas
           guests.switchBack
+          guests.uniqueHostnames
           hook.allowedSidecarImages
           listenOnIPv6
           quorum.pair.minCpu
+          quorum.tolerations
           useProxy
           vault.guardGiveBack
           vault.limitNamespaces
@@ -155,7 +199,13 @@ patches:
         path: /spec/template/spec/containers/0/env/7/value
         value: "true"
       - op: replace
+        path: /spec/template/spec/containers/0/env/8/value
+        value: "true"
+      - op: replace
         path: /spec/template/spec/containers/0/env/9/value
+        value: "true"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/11/value
         value: |-
           {
             "agentPort": 7002,
@@ -182,6 +232,74 @@ patches:
               }
             }
           }
+  - target:
+      kind: Deployment
+      name: twinrun-quorum
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /spec/template/spec/tolerations
+        value:
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/control-plane
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/etcd
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/arbiter
+            operator: Exists
+  - target:
+      kind: StatefulSet
+      name: twinrun-etcd-0
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /spec/template/spec/tolerations
+        value:
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/control-plane
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/etcd
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/arbiter
+            operator: Exists
+  - target:
+      kind: StatefulSet
+      name: twinrun-etcd-1
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /spec/template/spec/tolerations
+        value:
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/control-plane
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/etcd
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/arbiter
+            operator: Exists
+  - target:
+      kind: StatefulSet
+      name: twinrun-etcd-2
+      namespace: twinrun
+    patch: |
+      - op: replace
+        path: /spec/template/spec/tolerations
+        value:
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/control-plane
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/etcd
+            operator: Exists
+          - effect: NoSchedule
+            key: node-role.kubernetes.io/arbiter
+            operator: Exists
   - target:
       kind: ValidatingAdmissionPolicy
       name: twinrun-crd-deletion

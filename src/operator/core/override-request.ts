@@ -15,6 +15,7 @@ import {
   retainRoles,
   type RolePlan,
 } from "../../cluster/core/pair/pair-roles.ts";
+import { isBoundToNode } from "../../cluster/core/pair/spec-difference.ts";
 import { listQuorumsOf } from "../../cluster/core/pair/pair-quorum.ts";
 import { type GuestContext, ownPort, type Replacement } from "../../cluster/core/pair/pair-spec.ts";
 import type { VolumeMove } from "../../cluster/core/sides/volume-move.ts";
@@ -102,7 +103,7 @@ function planReinstatement(
   request: OverrideRequest,
   former: PairSide,
 ): OverridePlan {
-  const displaced = chooseDisplacedSide(view, former);
+  const displaced = chooseDisplacedSide(context, view, former);
   const blocker = findReinstatementBlocker(view, former);
   if (blocker !== undefined) {
     return refuse(view, blocker);
@@ -127,8 +128,11 @@ function planReinstatement(
 type Exchange = { readonly former: PairSide; readonly displaced: PairSide };
 
 /** The owner stays if it can, so that the VM continues as before if the override is never applied. */
-const chooseDisplacedSide = (view: PairView, { node }: PairSide): PairSide =>
-  view.sides.find((side) => side.node === node) ?? peerOf(view, findOwnerSide(view));
+function chooseDisplacedSide({ observed }: GuestContext, view: PairView, { node }: PairSide): PairSide {
+  const owner = findOwnerSide(view);
+  const other = peerOf(view, owner);
+  return view.sides.find((side) => side.node === node) ?? (isBoundToNode(observed, view, other) ? owner : other);
+}
 
 function findReinstatementBlocker(view: PairView, former: PairSide): string | undefined {
   if (former.state.blocker !== undefined) {

@@ -27,7 +27,7 @@ import {
 import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
 import { findSchedulerRefusal, listRefusingNodes } from "../../cluster/core/pair/unschedulable.ts";
 import { encodePlacementInput, ruleOf } from "../../cluster/core/pair/placement-input.ts";
-import { followsPlacement, listSpecDifferences } from "../../cluster/core/pair/spec-difference.ts";
+import { followsPlacement, isBoundToNode, listSpecDifferences } from "../../cluster/core/pair/spec-difference.ts";
 import type { Observed, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
 import type { Findings } from "./plan-findings.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
@@ -105,7 +105,7 @@ function findPlacementExcluding(
   excluded: readonly string[],
 ): Replacement | undefined {
   const { observed } = context;
-  if (observed.protectedVm.spec.failover.reprotect === "Manual") {
+  if (observed.protectedVm.spec.failover.reprotect === "Manual" || isBoundToNode(observed, view, lost)) {
     return undefined;
   }
   const sideNodes = { lost: lost.node, survivor: peerOf(view, lost).node };
@@ -135,7 +135,8 @@ function encodeReplacementInput(context: GuestContext, view: PairView, lost: Pai
 /** Names the rule that keeps each other node from taking the side; empty if there is nothing to name. */
 function formatOtherNodes(context: GuestContext, view: PairView, lost: PairSide): string {
   const sides = { lost: lost.node, survivor: peerOf(view, lost).node };
-  const isReplaceable = findReplaceable(view, (side) => side === lost) !== undefined;
+  const isReplaceable =
+    findReplaceable(view, (side) => side === lost) !== undefined && !isBoundToNode(context.observed, view, lost);
   const input = encodeReplacementInput(context, view, lost);
   const rejected = isReplaceable ? formatRejectedReplacements(input, sides, view.notes.machine) : "";
   return rejected === "" ? "" : ` (other nodes: ${rejected})`;
@@ -205,7 +206,10 @@ export function findMissingNode(
   }
   const details = lost.map(({ node, state }) => `${node}: ${state.blocker ?? "unavailable"}`).join("; ");
   // No side is replaced while the guest waits to move back.
-  const isFixed = rule.tag === "nodes" || isTerminating(observed.protectedVm);
+  const isFixed =
+    rule.tag === "nodes" ||
+    isTerminating(observed.protectedVm) ||
+    lost.some((side) => isBoundToNode(observed, view, side));
   const remedy = isFixed ? "bring it back" : "bring it back, or add the labels to another node";
   const message = `unavailable for more than ${LOSS_GRACE_MS / 1000} s: ${details}; ${remedy}`;
   return {

@@ -17,8 +17,13 @@ export type TapInspector = {
 };
 
 /** Returns a message with the fix for each path on which packets would leave without being buffered. */
-export function listUnbufferedBackends(infoNetwork: string, taps: TapInspector): readonly string[] {
+export function listUnbufferedBackends(
+  infoNetwork: string,
+  taps: TapInspector,
+  allowsUserNetworking = false,
+): readonly string[] {
   const backends = [...infoNetwork.matchAll(CONNECTED_BACKEND)]
+    .filter(([, , type]) => type !== "user" || !allowsUserNetworking)
     .filter(([, , type = "", details = ""]) => (type === "tap" ? isForeignTap(details, taps) : !isInternal(type)))
     .map(([, name = "", type = ""]) => {
       const kind = type === "tap" ? "a macvtap or other descriptor that is not /dev/net/tun" : `type ${type}`;

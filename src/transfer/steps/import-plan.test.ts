@@ -431,3 +431,22 @@ describe("refused", () => {
     expect(reported(given)).toEqual(textWith(message));
   });
 });
+
+test.each([
+  [{}, "sata", "e1000e"],
+  [{ detectWindowsDisks: false }, "virtio", "virtio"],
+])("with the defaults %j, a Windows disk without an OVF gets %s and %s", (defaults, diskBus, nicModel) => {
+  const invocation = parseCommandLine([
+    "import",
+    "a.qcow2",
+    "--nodes",
+    "node-a,node-b",
+    "--name",
+    "a",
+    "--memory",
+    "2Gi",
+  ]);
+  const traits = [{ isWindows: true, needsEfi: false, mayBoot: true, sectorBytes: 512 } as const];
+  const inputs = { namespace: "shop", machine: undefined, template: {}, traits, defaults };
+  expect(parseImportSpec(invocation, inputs)).toMatchObject({ diskBus, nicModel });
+});

@@ -60,7 +60,8 @@ export async function runDoctorChecks(
     const batch = vms.value.slice(at, at + CONCURRENCY).map((vm) => applyNetworkDefault(maskVm(vm, outage), defaults));
     guests.push(...(await Promise.all(batch.map((vm) => readGuestFacts(context, facts, vm)))));
   }
-  groups.push(...guests.map((guest) => checkGuest(facts, guest)), ...checkRollback(guests));
+  const sharesHostnames = defaults.values["guests.uniqueHostnames"] === false;
+  groups.push(...guests.map((guest) => checkGuest({ ...facts, sharesHostnames }, guest)), ...checkRollback(guests));
   return vms.value.length === 0
     ? [...groups, { subject: "ProtectedVMs", findings: [note("ProtectedVMs", "nothing is protected yet")] }]
     : groups;

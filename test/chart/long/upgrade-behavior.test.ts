@@ -250,7 +250,15 @@ describeWith(["etcd", "kube-apiserver", "helm", "kubectl"], import.meta.filename
       async () => {
         upgraded = await deploy(checkout, values);
         expect(await observe(upgraded, "after")).toEqual(recorded);
-        expect(upgraded.manifest).toEqual(renderChart({ ...values, compatibilityVersion: version }, "--no-hooks"));
+        // Only manifests that are rendered without access to the cluster have the guard in the operator's pod.
+        const rendered = JSON.stringify(
+          renderChart({ ...values, compatibilityVersion: version }, "--no-hooks"),
+          (key, value: unknown) =>
+            key === "initContainers" && readObjects({ value }, "value")[0]?.["name"] === "check-defaults"
+              ? undefined
+              : value,
+        );
+        expect(upgraded.manifest).toEqual(JSON.parse(rendered));
       },
       TIMEOUT_MS,
     );

@@ -31,7 +31,8 @@ spec:
         sysctls:
           - { name: net.ipv4.ip_unprivileged_port_start, value: {{ quote .Values.screens.port }} }
         {{- end }}
-      {{- if .StricterDefaults.assumed }}
+      {{- $guardFlags := concat .StricterDefaults.assumed .StricterDefaults.reverted }}
+      {{- if and .StricterDefaults.isOffline $guardFlags }}
       # Without Helm there is no upgrade guard. This one leaves an older installation's operator running, and stops the rollout.
       initContainers:
         - name: check-defaults
@@ -41,7 +42,7 @@ spec:
             - src/main/preflight.ts
             - defaults
             - --namespace={{ .Namespace }}
-            {{- toYaml .StricterDefaults.assumed | nindent 12 }}
+            {{- toYaml $guardFlags | nindent 12 }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             {{- toYaml $operator.resources | nindent 12 }}
@@ -153,6 +154,10 @@ spec:
               value: {{ .Values.guests.limitSlowdown | quote }}
             - name: TWINRUN_DURABLE_COMMITS
               value: {{ .Values.guests.durableCommits | quote }}
+            - name: TWINRUN_MOVE_EITHER_REPLICA
+              value: {{ .Values.guests.moveEitherReplica | quote }}
+            - name: TWINRUN_UNIQUE_HOSTNAMES
+              value: {{ .Values.guests.uniqueHostnames | quote }}
             - name: TWINRUN_GUARD_GIVE_BACK
               value: {{ .Values.vault.guardGiveBack | quote }}
             {{- with include "twinrun.probing" . }}

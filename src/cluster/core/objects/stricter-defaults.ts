@@ -10,7 +10,7 @@ export type DefaultsRecord = {
   readonly retained: Json;
 };
 
-/** A value that has its new default only because the chart was rendered without access to the cluster. */
+/** A value whose default the chart has chosen without knowing what the installation needs, and the release that changed it. */
 export type AssumedDefault = { readonly name: string; readonly since: string };
 
 type WithMetadata = { readonly metadata: Pick<ObjectMeta, "labels" | "annotations"> };
@@ -36,11 +36,17 @@ export const switchesBackByDefault = (values: Json): boolean => values["guests.s
 
 const compareVersions = (one: string, other: string): number => one.localeCompare(other, "en", { numeric: true });
 
-export const isOfFirstRelease = ({ metadata }: WithMetadata): boolean =>
-  metadata.labels?.["helm.sh/chart"]?.includes(`-${FIRST_RELEASE}`) === true;
+export const isOfRelease = ({ metadata }: WithMetadata, version: string): boolean =>
+  metadata.labels?.["helm.sh/chart"]?.includes(`-${version}`) === true;
+
+export const isOfFirstRelease = (operator: WithMetadata): boolean => isOfRelease(operator, FIRST_RELEASE);
+
+/** Undefined for an operator's pod from before 0.3.0. */
+export const listSettledDefaults = ({ metadata }: WithMetadata): readonly string[] | undefined =>
+  metadata.annotations?.[SETTLED_ANNOTATION]?.split("\n");
 
 function isSettled(operator: WithMetadata, { name, since }: AssumedDefault): boolean {
-  const settled = operator.metadata.annotations?.[SETTLED_ANNOTATION]?.split("\n");
+  const settled = listSettledDefaults(operator);
   return settled?.includes(name) ?? compareVersions(since, isOfFirstRelease(operator) ? FIRST_RELEASE : "0.2.0") <= 0;
 }
 

@@ -90,20 +90,38 @@ const isPlacementExempt = (observed: Observed, { notes }: PairView): boolean =>
 export const followsPlacement = (observed: Observed, view: PairView, side: PairSide): boolean =>
   !side.isVirtualMachine || !isPlacementExempt(observed, view);
 
-export const encodeFirstExemptions = ({ protectedVm: { spec } }: Observed): Exemptions => ({
-  first: spec.storage.first.storageClassName,
-  second: spec.storage.second.storageClassName,
+/**
+ * True if an adopted VirtualMachine's own replica must wait for its node. A replica that stands in for it after an override must, too.
+ * Elsewhere the VM would lose its own claims and `virtctl`, so an installation with the earlier default needs a request for that.
+ */
+export function isBoundToNode(observed: Observed, view: PairView, side: PairSide): boolean {
+  const { virtualMachineUid, override } = view.notes;
+  const isOwn =
+    side.isVirtualMachine || (virtualMachineUid !== undefined && override?.displacedOrigin?.node === side.node);
+  return (
+    observed.settings.movesEitherReplica === false &&
+    isOwn &&
+    side.state.node !== undefined &&
+    isPlacementExempt(observed, view)
+  );
+}
+
+export const encodeFirstExemptions = (observed: Observed): Exemptions => ({
+  first: observed.protectedVm.spec.storage.first.storageClassName,
+  second: observed.protectedVm.spec.storage.second.storageClassName,
+  placement: observed.settings.movesEitherReplica === false ? digestPlacement(observed) : undefined,
 });
+
+const digestPlacement = ({ protectedVm: { spec } }: Observed): string =>
+  sha256(JSON.stringify([spec.placement, spec.failover.group])).slice(0, 16);
 
 /** Leaves out those whose field has been edited. A pair of an earlier release has no note, and is exempt from the whole spec. */
 function readExemptions(observed: Observed, { exemptions }: GuestNotes): Exemptions {
-  const { placement, failover } = observed.protectedVm.spec;
-  const digestPlacement = (): string => sha256(JSON.stringify([placement, failover.group])).slice(0, 16);
   const classes = encodeFirstExemptions(observed);
   if (exemptions === undefined) {
-    return { ...classes, placement: digestPlacement() };
+    return { ...classes, placement: digestPlacement(observed) };
   }
-  const isSamePlacement = exemptions.placement !== undefined && exemptions.placement === digestPlacement();
+  const isSamePlacement = exemptions.placement !== undefined && exemptions.placement === digestPlacement(observed);
   return {
     first: exemptions.first === classes.first ? classes.first : undefined,
     second: exemptions.second === classes.second ? classes.second : undefined,
@@ -111,12 +129,16 @@ function readExemptions(observed: Observed, { exemptions }: GuestNotes): Exempti
   };
 }
 
-/** The placement's exemption also ends once the placement is met, so that a later change of a node's labels takes effect. */
+/**
+ * The placement's exemption also ends once the placement is met, so that a later change of a node's labels takes effect. With the
+ * earlier default it begins then instead, so that only the next edit does.
+ */
 export function planExemptionsNote(observed: Observed, view: PairView): Exemptions {
   const exemptions = readExemptions(observed, view.notes);
-  return exemptions.placement === undefined || mayBeMisplaced(observed, view)
+  const { placement } = encodeFirstExemptions(observed);
+  return exemptions.placement === placement || mayBeMisplaced(observed, view)
     ? exemptions
-    : { ...exemptions, placement: undefined };
+    : { ...exemptions, placement };
 }
 
 function mayBeMisplaced(observed: Observed, view: PairView): boolean {

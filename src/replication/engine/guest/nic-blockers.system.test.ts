@@ -20,7 +20,7 @@ const OPEN_MACVTAP = `ip link add lower type veth; ip link add link lower name v
   mkdir sys dev; mount -t sysfs none sys; mount -t tmpfs none dev
   mknod dev/tap c $(cat sys/class/net/vm/macvtap/*/dev | tr : ' '); exec 9<>dev/tap`;
 
-async function inspect(args: string, fds: readonly number[] = []): Promise<readonly string[]> {
+async function inspect(args: string, fds: readonly number[] = [], allowsUser = false): Promise<readonly string[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-nics-"));
   const script = `ip link set lo up; ${OPEN_MACVTAP}
     exec qemu-system-x86_64 -S -m 16 -display none -qmp unix:qmp,server=on,wait=off ${args}`;
@@ -36,7 +36,7 @@ async function inspect(args: string, fds: readonly number[] = []): Promise<reado
       await sleep(10);
     }
     const qmp = await QmpClient.connect(join(directory, "qmp"), { connectTimeoutMs: 30_000 });
-    return await readNicBlockers(qmp, pid).finally(() => qmp.close());
+    return await readNicBlockers(qmp, pid, allowsUser).finally(() => qmp.close());
   } finally {
     qemu.kill("SIGKILL");
     await exited;
@@ -70,6 +70,12 @@ test.each([
   ["a backend without a NIC", "-netdev user,id=n0"],
 ])("%s can be protected", async (_, args) => {
   expect(await inspect(args)).toEqual([]);
+});
+
+test("a host that allows user networking still refuses other backends", async () => {
+  expect(await inspect(`-netdev tap,id=n0,fd=9 ${NIC} -nic user,restrict=on`, [], true)).toEqual([
+    textWith("n0", "macvtap"),
+  ]);
 });
 
 test("a tap whose descriptors are passed to QEMU, as by libvirt, can be protected", async () => {

@@ -3,6 +3,7 @@ import type { ImportRequest, ImportResult } from "../../api/transfer-protocol.ts
 import type { OvfMachine } from "../../../transfer/core/ovf.ts";
 import type { KubeObject } from "../../../platform/kube/kube-object.ts";
 import { present } from "../../../lib/assert.ts";
+import { readDefaultsRecord } from "../../../cluster/informers/defaults-record.ts";
 import { mergeJson } from "../../../lib/json-merge.ts";
 import { assertAcceptable, assertVolumeAcceptable } from "../../../transfer/steps/import-checks.ts";
 import {
@@ -69,7 +70,9 @@ async function planVm(session: PageSession, request: ImportRequest): Promise<Val
   const given = file === undefined ? {} : parseTemplate(file.content, file.name);
   const template = mode === undefined ? given : mergeJson(given, { spec: { mode } });
   const traits = disks.map((disk) => disk.traits);
-  const options = parseImportSpec(session.invocation, { namespace, template, traits, machine: toOvfMachine(request) });
+  const { values: defaults } = await readDefaultsRecord(session);
+  const machine = toOvfMachine(request);
+  const options = parseImportSpec(session.invocation, { namespace, template, traits, machine, defaults });
   const plan = planImport(options, disks);
   await assertAcceptable(session, options, plan);
   await assertNew(session, plan.objects);

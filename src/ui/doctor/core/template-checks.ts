@@ -4,7 +4,7 @@ import { formatStoppedChange } from "../../../api/remedies.ts";
 import { planMemoryReserve } from "../../../cluster/core/objects/launcher-memory.ts";
 import { readObjects, readText } from "../../../lib/json-merge.ts";
 import { valueOr } from "../../../lib/known.ts";
-import { findGuestSpec, type GuestFacts } from "./facts.ts";
+import { type ClusterFacts, findGuestSpec, type GuestFacts } from "./facts.ts";
 import { type Finding, warning } from "./findings.ts";
 
 /** KubeVirt creates a VirtualMachine's own VMI, so the operator cannot raise its limit. */
@@ -23,13 +23,17 @@ export function checkMemoryLimit(guest: GuestFacts): readonly Finding[] {
 const FIXES_HOSTNAME = /^(hostname:|fqdn:|preserve_hostname: *true)/m;
 
 /** cloud-init applies the VMI's hostname at every boot, unless the user data overrides it. */
-export function checkHostname(guest: GuestFacts): readonly Finding[] {
+export function checkHostname({ sharesHostnames = false }: ClusterFacts, guest: GuestFacts): readonly Finding[] {
   const spec = findGuestSpec(guest) ?? {};
   const mayRename = readObjects(spec, "volumes")
     .flatMap((volume) => volume["cloudInitNoCloud"] ?? volume["cloudInitConfigDrive"] ?? [])
     .some((data) => !FIXES_HOSTNAME.test(readText(data, "userData") ?? ""));
   const attachments = valueOr(guest.networks, undefined);
-  if (!mayRename || !needsUniqueHostnames(spec, guest.vm.metadata.namespace ?? "", (key) => attachments?.get(key))) {
+  if (
+    sharesHostnames ||
+    !mayRename ||
+    !needsUniqueHostnames(spec, guest.vm.metadata.namespace ?? "", (key) => attachments?.get(key))
+  ) {
     return [];
   }
   const message =
