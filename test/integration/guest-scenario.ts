@@ -29,7 +29,10 @@ export const waitTimeoutMs = accelerator.name === "kvm" ? 900_000 : 180_000;
 export type Scenario = { readonly lab: Lab; readonly cluster: Cluster; readonly guest: PlacedGuest };
 export type ScenarioGuest = Partial<GuestRequest> &
   Pick<LabOptions, "volatileCaches"> &
-  Pick<ClusterOptions, "mode" | "installation" | "checkpoint" | "failover" | "uplinks" | "environment" | "store"> & {
+  Pick<
+    ClusterOptions,
+    "mode" | "installation" | "checkpoint" | "failover" | "uplinks" | "environment" | "store" | "sourceTree"
+  > & {
     /** Runs when disks and configuration exist, before any process starts. */
     readonly prepare?: (scenario: Scenario) => Promise<void> | void;
   };
@@ -39,6 +42,7 @@ export async function runGuestScenario(
   {
     mode = "FaultTolerant",
     installation,
+    sourceTree,
     checkpoint = {},
     failover = {},
     uplinks = [],
@@ -63,6 +67,7 @@ export async function runGuestScenario(
       environment,
       store,
       ...(installation === undefined ? {} : { installation }),
+      ...(sourceTree === undefined ? {} : { sourceTree }),
     });
     await prepare?.({ lab, cluster, guest });
     cluster.start();
