@@ -1,4 +1,4 @@
-/** With guests.moveEitherReplica=false, an adopted VM's own replica still moves on request. The release replay shows that it stays. */
+/** With guests.moveEitherReplica=false, an adopted VM's own replica still moves on request. */
 import { expect, test } from "@jest/globals";
 import { readObjects } from "../../src/lib/json-merge.ts";
 import { OperatorScenario } from "./scenario.ts";

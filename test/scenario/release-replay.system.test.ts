@@ -1,6 +1,6 @@
 /**
- * An upgrade with unchanged values does not change what the operator does. Each scenario of the previous release runs twice: with that
- * release's operator and chart, and with today's, under the defaults that the upgrade retains. The timelines must be the same.
+ * An upgrade with unchanged values does not change what the operator does. Each scenario of the previous release runs twice: with
+ * its operator and chart, and with today's, under the defaults that the upgrade retains. The timelines must be the same.
  *
  * If they differ, put the change behind a row of charts/twinrun/files/stricter-defaults.yaml. Only a change that corrects a wrong
  * result, or that adds information, belongs in release-differences.yaml.

@@ -2,8 +2,8 @@
  * Limit on the data under one TLS key. RFC 8446, 5.5 allows about 362 GiB per AES-GCM key, which a busy VM replicates within an
  * hour, and neither Node nor OpenSSL enforces that.
  *
- * The client enforces it for both directions. A process with bulk connections sends a KeyUpdate, which every TLS 1.3 peer answers with
- * its own while the data flows. Any other process closes the connection at the limit, which its small messages reach after years.
+ * The client enforces it for both directions. A process with bulk connections sends a KeyUpdate, which every TLS 1.3 peer answers
+ * with its own while the data flows. Any other process closes the connection at the limit, which small messages reach after years.
  */
 import type { TLSSocket } from "node:tls";
 

@@ -91,7 +91,7 @@ export const followsPlacement = (observed: Observed, view: PairView, side: PairS
   !side.isVirtualMachine || !isPlacementExempt(observed, view);
 
 /**
- * True if an adopted VirtualMachine's own replica must wait for its node. A replica that stands in for it after an override must, too.
+ * True if an adopted VirtualMachine's own replica must wait for its node. So must one that stands in for it after an override.
  * Elsewhere the VM would lose its own claims and `virtctl`, so an installation with the earlier default needs a request for that.
  */
 export function isBoundToNode(observed: Observed, view: PairView, side: PairSide): boolean {

@@ -33,7 +33,7 @@ function checkClock({ lease, nowMs }: HostFacts): readonly Finding[] {
     ? [
         warning(
           "Clock",
-          `its clock is about ${offset} that of this machine: hosts whose clocks differ refuse each other's new certificates`,
+          `its clock is about ${offset} that of the host that runs doctor: hosts whose clocks differ refuse each other's new certificates`,
           "check with timedatectl that both have a time server",
         ),
       ]
