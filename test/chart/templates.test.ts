@@ -275,14 +275,20 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(parseQuorumFlags(lease).store.tag).toBe("lease");
     const etcd = argsOf({}, "Deployment twinrun-quorum");
     expect(parseQuorumFlags(etcd).store.tag).toBe("etcd");
-    const agent = argsOf({ agent: { uplinks: ["eth0"], verifyWindow: "22:00-05:00 UTC" } }, "DaemonSet twinrun-agent");
+    const agent = argsOf(
+      { compatibilityVersion: "0.4.0", agent: { uplinks: ["eth0"], verifyWindow: "22:00-05:00 UTC" } },
+      "DaemonSet twinrun-agent",
+    );
     expect(parseFlags(AGENT_PROGRAM.flags, agent)).toMatchObject({
       uplink: ["eth0"],
       "verify-window": "22:00-05:00 UTC",
     });
     expect(agent).not.toContain("--no-derive-uplinks");
     expect(agent).not.toContain("--no-relax-conntrack");
-    const optedOut = argsOf({ agent: { deriveUplinks: false, relaxConntrack: false } }, "DaemonSet twinrun-agent");
+    const optedOut = argsOf(
+      { compatibilityVersion: "0.4.0", agent: { deriveUplinks: false, relaxConntrack: false } },
+      "DaemonSet twinrun-agent",
+    );
     expect(parseFlags(AGENT_PROGRAM.flags, optedOut)).toMatchObject({
       "no-derive-uplinks": true,
       "no-relax-conntrack": true,
