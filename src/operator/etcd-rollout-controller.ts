@@ -3,6 +3,7 @@ import { findCondition, isTerminating, type Pod } from "../cluster/core/objects/
 import { chooseOutdatedMember, type EtcdMember, type EtcdPod, mayHaveEarlierCa } from "./core/etcd-rollout.ts";
 import { readSecretText, type SecretObject } from "../cluster/certificates/ca-secret.ts";
 import type { ValidityPeriod } from "../lib/certificate-expiry.ts";
+import { readObjects, readText } from "../lib/json-merge.ts";
 import { readCertificate } from "../platform/net/certificate.ts";
 import type { Cluster } from "../platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
@@ -87,7 +88,8 @@ function readMember(
 }
 
 function readPod(pod: Pod, revision: string | undefined, ca: ValidityPeriod | undefined): EtcdPod {
-  const startedAtMs = Date.parse(pod.status?.containerStatuses?.[0]?.state?.running?.startedAt ?? "");
+  const [container] = readObjects(pod, "status", "containerStatuses");
+  const startedAtMs = Date.parse(readText(container, "state", "running", "startedAt") ?? "");
   const ready = findCondition(pod, "Ready");
   return {
     name: pod.metadata.name,

@@ -11,7 +11,7 @@ import { present } from "../../src/lib/assert.ts";
 import { readText } from "../../src/lib/json-merge.ts";
 import { listEtcdMembers } from "../../src/operator/etcd-rollout-controller.ts";
 import type { Cluster } from "../../src/platform/kube/cluster.ts";
-import type { ObjectRef, ResourceKind } from "../../src/platform/kube/kube-object.ts";
+import type { ObjectRef } from "../../src/platform/kube/kube-object.ts";
 import { generateCa } from "../../src/platform/net/pki.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { EtcdStore } from "../../src/replication/quorum/etcd-store.ts";
@@ -23,7 +23,8 @@ const DAY_MS = 86_400_000;
 const LIFETIME_DAYS = 3_650;
 const [CA, SERVER, CLIENT] = ["twinrun-etcd-ca", "twinrun-etcd-tls", "twinrun-etcd-client-tls"];
 const secrets = new Map<string, SecretObject>();
-const store = async (object: SecretObject): Promise<unknown> => secrets.set(object.metadata.name, object) && object;
+const store = async (object: SecretObject): Promise<unknown> =>
+  secrets.set(object.metadata.name, object).get(object.metadata.name);
 const read = async ({ name }: ObjectRef): Promise<unknown> => secrets.get(name);
 let directory: string;
 let etcd: ChildProcess | undefined;
@@ -90,9 +91,13 @@ async function startEtcd(): Promise<string> {
   const child = spawn("setpriv", ["--pdeathsig", "KILL", "etcd", ...flags], { stdio: ["ignore", "ignore", "pipe"] });
   etcd = child;
   // It listens before it has read its CA.
-  await new Promise<void>((resolve) =>
-    child.stderr.on("data", (text) => /serving client/.test(String(text)) && resolve()),
-  );
+  await new Promise<void>((resolve) => {
+    child.stderr.on("data", (text) => {
+      if (String(text).includes("serving client")) {
+        resolve();
+      }
+    });
+  });
   await waitForListener(port);
   return url;
 }
@@ -101,7 +106,7 @@ async function startEtcd(): Promise<string> {
 async function isReplaced(startedAt: string): Promise<unknown> {
   const metadata = { name: "twinrun-etcd-0", labels: { "controller-revision-hash": "1" } };
   const status = { updateRevision: "1", containerStatuses: [{ state: { running: { startedAt } } }] };
-  const list = async (_: ResourceKind): Promise<unknown> => ({ items: [{ metadata, status }] });
+  const list = async (): Promise<unknown> => ({ items: [{ metadata, status }] });
   const clock = jest.spyOn(Date, "now").mockReturnValue(Date.now() + 7_200_000);
   const cluster = { read, list } as unknown as Cluster;
   const [member] = await listEtcdMembers({ cluster, namespace: "twinrun", signal: new AbortController().signal });

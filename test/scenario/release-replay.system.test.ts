@@ -122,9 +122,9 @@ function diffLines(before: readonly string[], after: readonly string[]): string 
     if (before[i] === after[j]) {
       [i, j] = [i + 1, j + 1];
     } else if (i < before.length && common(i + 1, j) >= common(i, j + 1)) {
-      text += `- ${before[i++]}\n`;
+      text += `- ${before[i++] ?? ""}\n`;
     } else {
-      text += `+ ${after[j++]}\n`;
+      text += `+ ${after[j++] ?? ""}\n`;
     }
   }
   return text;

@@ -206,10 +206,9 @@ export function findMissingNode(
   }
   const details = lost.map(({ node, state }) => `${node}: ${state.blocker ?? "unavailable"}`).join("; ");
   // No side is replaced while the guest waits to move back.
-  const isFixed =
-    rule.tag === "nodes" ||
-    isTerminating(observed.protectedVm) ||
-    lost.some((side) => isBoundToNode(observed, view, side));
+  const isBound = (side: PairSide): boolean =>
+    isTerminating(observed.protectedVm) || isBoundToNode(observed, view, side);
+  const isFixed = rule.tag === "nodes" || lost.some(isBound);
   const remedy = isFixed ? "bring it back" : "bring it back, or add the labels to another node";
   const message = `unavailable for more than ${LOSS_GRACE_MS / 1000} s: ${details}; ${remedy}`;
   return {

@@ -105,7 +105,8 @@ async function openStandalone(): Promise<Site> {
 
 async function openCluster(): Promise<Site> {
   const objects = new Map<string, KubeObject>();
-  const store = async (object: KubeObject): Promise<unknown> => objects.set(object.metadata.name, object) && object;
+  const store = async (object: KubeObject): Promise<unknown> =>
+    objects.set(object.metadata.name, object).get(object.metadata.name);
   const read = async ({ name }: ObjectRef): Promise<unknown> => objects.get(name);
   const controller = new CaController({ read, create: store, replace: store, apply: store } as CaCluster, {
     namespace: "twinrun",
