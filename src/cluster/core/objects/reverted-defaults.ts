@@ -52,7 +52,9 @@ function findRenamedReplica({ pods }: ClusterUsage): string | undefined {
     [...Map.groupBy(replicas, (labels) => labels[GUEST_LABEL])].find(
       ([, each]) => new Set(each.map((labels) => labels[HOSTNAME_LABEL])).size > 1,
     ) ?? [];
-  return guest && `with one hostname, a replica of ${guest} would have no network on OVN-Kubernetes 1.1 to 1.3`;
+  return guest === undefined
+    ? undefined
+    : `with one hostname, a replica of ${guest} would have no network on OVN-Kubernetes 1.1 to 1.3`;
 }
 
 /** The pair store's pods tolerate every taint without naming it, whatever `quorum.tolerations` says. */
