@@ -39,6 +39,8 @@ export type RestartName =
   | "leasedCutBothLinks";
 
 const COPY_MS = 60_000;
+/** A waiting standby reads the quorum's record every second. */
+const RECORD_READ_MS = 3_000;
 const OWNER_MS = 60_000;
 const self = (primary: PairHost): PairHost => primary;
 /** The problem that the side with an incomplete copy reports. */
@@ -82,7 +84,18 @@ async function powerOffBothOnceProtected(context: FaultContext): Promise<Injecte
     assert(Date.now() < atMs + COPY_MS, `${guest} is not protected again`);
     await sleep(2);
   }
-  return powerOffBoth(context, true, primary);
+  const injected = await powerOffBoth(context, true, primary);
+  const standby = otherHost(primary);
+  const readReport = async () =>
+    (await cluster.readGuests()).find(({ name }) => name === guest)?.sides[standby]?.report;
+  const isBootable = async (): Promise<boolean> => (await readReport())?.content?.state === "Consistent";
+  await cluster.waitFor(`the replica of ${guest} on ${standby} is Consistent`, isBootable, OWNER_MS);
+  await sleep(RECORD_READ_MS);
+  // The standby hears of its declaration last. Until it has stored that, it does not claim to have all commits.
+  if ((await readReport())?.content?.hasAllCommits === true) {
+    await waitForOwner(context, standby);
+  }
+  return injected;
 }
 
 /** Takes the standby out of sync, waits for `state`, and then fails the primary. */
@@ -130,16 +143,16 @@ export const blackoutRestarts: Readonly<Record<string, Restart>> = {
   },
 };
 
-/** A VM that is called protected can boot on its standby from that moment. */
+/** A VM that is called protected has a bootable standby from that moment. One that has all commits needs no override. */
 export const earlyBlackoutRestarts: Readonly<Record<string, Restart>> = {
   powerOffBothOnceProtected: {
     weight: 1,
     mode: "HighAvailability",
     durableCommits: true,
     faults: ["killStandbyQemu", "powerOffPrimary", "powerOffStandby"],
-    describe: (primary) => `power off of both hosts right after a resync, only ${label(otherHost(primary))} comes back`,
+    describe: (primary) =>
+      `power off of both hosts right after a resync, and ${label(otherHost(primary))} comes back first`,
     inject: powerOffBothOnceProtected,
-    bootsOn: otherHost,
   },
 };
 
