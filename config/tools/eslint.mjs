@@ -62,6 +62,25 @@ export default tseslint.config(
     },
   },
   {
+    // node-probe.ts maps only its own memory.
+    files: ["src/**/*.ts"],
+    ignores: ["**/*.test.ts", "src/platform/memory/{pod-files,node-probe}.ts"],
+    rules: {
+      "no-restricted-imports": [
+        "error",
+        {
+          patterns: [
+            {
+              regex: "/libc\\.ts$",
+              importNames: ["openMapping", "openLargeMapping", "openDuplicate"],
+              message: "A pod's memory and descriptors are not trusted: use pod-files.ts.",
+            },
+          ],
+        },
+      ],
+    },
+  },
+  {
     files: ["src/lib/**/*.ts", "src/**/{api,core}/**/*.ts"],
     ignores: ["**/*.test.ts"],
     rules: {

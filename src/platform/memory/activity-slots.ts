@@ -1,7 +1,5 @@
 /** Client of the shim's activity log: the shared memory that `struct activity` in shim/activity-log.c lays out. */
-import { closeSync, fstatSync } from "node:fs";
-import { type Mapping, openMapping } from "./libc.ts";
-import { openMemfd } from "./shim.ts";
+import { mapSealedMemory } from "./sealed-memory.ts";
 
 export const ACTIVITY_EXTENTS = 16_384;
 export const ACTIVITY_SLOTS = 64;
@@ -26,24 +24,19 @@ export type LoggedImage = {
 };
 
 export class ActivitySlots {
-  readonly #mapping: Mapping;
-  #isClosed = false;
+  readonly #memory: ArrayBuffer;
+  readonly #resources: DisposableStack;
 
-  private constructor(mapping: Mapping) {
-    this.#mapping = mapping;
+  private constructor(memory: ArrayBuffer, resources: DisposableStack) {
+    this.#memory = memory;
+    this.#resources = resources;
   }
 
   /** Undefined if QEMU `pid` has an older shim, or uses io_uring. */
   static open(pid: number): ActivitySlots | undefined {
-    const fd = openMemfd(pid, LINK);
-    if (fd === undefined) {
-      return undefined;
-    }
-    try {
-      return fstatSync(fd).size === TOTAL_BYTES ? new ActivitySlots(openMapping(fd, TOTAL_BYTES)) : undefined;
-    } finally {
-      closeSync(fd);
-    }
+    using opened = new DisposableStack();
+    const memory = mapSealedMemory(pid, LINK, TOTAL_BYTES, opened);
+    return memory && new ActivitySlots(memory.bytes, opened.move());
   }
 
   /** Ends all logging. QEMU closes the files at its next QMP command. */
@@ -98,10 +91,7 @@ export class ActivitySlots {
 
   /** QEMU continues to log. */
   close(): void {
-    if (!this.#isClosed) {
-      this.#isClosed = true;
-      this.#mapping.close();
-    }
+    this.#resources.dispose();
   }
 
   #request(slot: number, path: string): void {
@@ -114,10 +104,10 @@ export class ActivitySlots {
 
   /** An access after the memory is unmapped would crash the process. */
   get #bytes(): ArrayBuffer {
-    if (this.#isClosed) {
+    if (this.#resources.disposed) {
       throw new Error("the activity log is closed");
     }
-    return this.#mapping.bytes;
+    return this.#memory;
   }
 
   get #header(): Uint32Array {

@@ -16,10 +16,10 @@ import {
   PAGES_OFFSET,
   viewCaptureAreas,
 } from "./capture-layout.ts";
-import { duplicateEventfd, signalEventfd, watchEventfd } from "./eventfd.ts";
 import { flock, openPidfd } from "./libc.ts";
 import { type CaptureHeader, PageBudget } from "./page-budget.ts";
 import { CACHE_PAGES_MAX, TABLE_PAGES } from "./page-table.ts";
+import { PodDescriptor, watchPodEventfd } from "./pod-files.ts";
 import { PAGE_BYTES } from "./ram-blocks.ts";
 import { mapSealedMemory, type SealedMemory } from "./sealed-memory.ts";
 import { SPEEDUPS_OFF_REASON } from "./shim-layout.ts";
@@ -71,7 +71,7 @@ export class CapturePermit {
   readonly #pages: AllocatedRange;
   /** Of the last permit. */
   #pagesMax = 0;
-  readonly #permitFd: number;
+  readonly #permitFd: PodDescriptor;
   readonly #resources = new DisposableStack();
   #onProgress: (() => void) | undefined;
 
@@ -92,8 +92,8 @@ export class CapturePermit {
         throw new Error(this.#load(WORD.status) === STATUS.noSymbols ? NO_SYMBOLS : SPEEDUPS_OFF_REASON);
       }
       const pidfd = opened.adopt(openPidfd(pid), closeSync);
-      this.#permitFd = opened.adopt(duplicateEventfd(pidfd, this.#load(WORD.permitFd)), closeSync);
-      watchEventfd(pidfd, this.#load(WORD.progressFd), opened, () => {
+      this.#permitFd = opened.use(PodDescriptor.open(pidfd, this.#load(WORD.permitFd), "eventfd"));
+      watchPodEventfd(pidfd, this.#load(WORD.progressFd), opened, () => {
         this.#onProgress?.();
         this.budget.confirmHold();
       });
@@ -217,7 +217,7 @@ export class CapturePermit {
 
   #signalShim(): void {
     if (!this.isClosed) {
-      signalEventfd(this.#permitFd);
+      this.#permitFd.signal();
     }
   }
 

@@ -4,11 +4,11 @@ import { countTrailingZeros } from "../../lib/bits.ts";
 import { Failure } from "../../lib/failure.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import type { Steps } from "./cooperative-yield.ts";
-import { duplicateEventfd, signalEventfd } from "./eventfd.ts";
-import { openMapping, openPidfd, sendSignal, usleep } from "./libc.ts";
+import { openPidfd, sendSignal, usleep } from "./libc.ts";
 import type { PageRuns } from "./page-runs.ts";
+import { mapPodFile, PodDescriptor } from "./pod-files.ts";
 import type { RamBlock } from "./ram-blocks.ts";
-import { openMemfd } from "./shim.ts";
+import { hasLegacyShim, openMemfd } from "./shim.ts";
 
 class DirtyLogFailure extends Failure<{ readonly code: "DirtyLogUnavailable" | "DirtyLogBusy" }> {}
 
@@ -63,7 +63,7 @@ export class DirtyLog {
   readonly #summary: Int32Array;
   readonly #bitmap: Int32Array;
   readonly #pidfd: number;
-  readonly #requestFd: number;
+  readonly #requestFd: PodDescriptor;
   readonly #resources = new DisposableStack();
 
   /** The caller holds the shim's lock: the log has one reader. */
@@ -77,7 +77,7 @@ export class DirtyLog {
       this.#bitmap = new Int32Array(memory, HEADER_BYTES + 4 * groupsCount);
       this.#validate();
       this.#pidfd = this.#resources.adopt(openPidfd(pid), closeSync);
-      this.#requestFd = this.#resources.adopt(duplicateEventfd(this.#pidfd, this.#load(WORD.requestFd)), closeSync);
+      this.#requestFd = this.#resources.use(PodDescriptor.open(this.#pidfd, this.#load(WORD.requestFd), "eventfd"));
     } catch (error) {
       this.#resources.dispose();
       throw error;
@@ -144,11 +144,11 @@ export class DirtyLog {
     this.#resources.adopt(fd, closeSync);
     // Never shrunk: the shim may still use the bitmap of an engine that died.
     ftruncateSync(fd, Math.max(bytes, fstatSync(fd).size));
-    const mapping = openMapping(fd, bytes);
-    this.#resources.defer(() => {
-      mapping.close();
-    });
-    return mapping.bytes;
+    const memory = mapPodFile(fd, bytes, this.#resources, hasLegacyShim(pid));
+    if (memory === undefined) {
+      throw unavailable("QEMU's dirty log is not sealed, or too large: replace this replica, or restart the VM");
+    }
+    return memory;
   }
 
   #validate(): void {
@@ -183,7 +183,7 @@ export class DirtyLog {
   #send(command: number): number {
     Atomics.store(this.#header, WORD.command, command);
     const request = (Atomics.add(this.#header, WORD.requests, 1) + 1) | 0;
-    signalEventfd(this.#requestFd);
+    this.#requestFd.signal();
     return request;
   }
 

@@ -8,7 +8,8 @@
  */
 import { monotonicMs } from "../telemetry/clock.ts";
 import type { Backing } from "./backing-file.ts";
-import { cannotShrink, type LargeMapping, openLargeMapping } from "./libc.ts";
+import type { LargeMapping } from "./libc.ts";
+import { mapPodRam } from "./pod-files.ts";
 import type { RamBlock } from "./ram-blocks.ts";
 
 /** 512 MiB in windows of 16 pages, which a read fault maps together. */
@@ -62,9 +63,8 @@ export class MappedPages {
   #open(): void {
     const backing = this.#backing();
     this.#pagesCount = 0;
-    // The pod could otherwise truncate the file, and the next access would kill this process.
-    const isSafe = backing.tag === "shared" && cannotShrink(backing.file.fd, backing.file.offset + this.#block.bytes);
-    const mapping = isSafe ? openLargeMapping(backing.file.fd, backing.file.offset, this.#block.bytes) : undefined;
+    const { file } = backing.tag === "shared" ? backing : {};
+    const mapping = file && mapPodRam(file.fd, file.offset, this.#block.bytes);
     if (mapping !== undefined) {
       const { firstPage, pageCount } = this.#block;
       const table = new BigUint64Array(WORD.admitted + Math.ceil(pageCount / 64));

@@ -1,5 +1,4 @@
 /** The gate with a ring that this process fills itself, as a faulty QEMU could. */
-import { execFileSync } from "node:child_process";
 import { closeSync, fstatSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,13 +10,12 @@ import { SKIP, WORD } from "./shim-layout.ts";
 
 const RING_BYTES = 4096;
 const directory = mkdtempSync(join(tmpdir(), "twinrun-ring-"));
-execFileSync("mkfifo", [join(directory, "wake")]);
-const wakeFd = openSync(join(directory, "wake"), "r+");
+const wake = { watch: () => ({ close: () => undefined, unref: () => undefined }) };
 const file = openSync(join(directory, "file"), "w+");
 const pidfd = openPidfd(process.pid);
 const memory = new ArrayBuffer(2 * RING_BYTES);
 const [words, ring] = [new Uint32Array(memory), new Uint32Array(memory, RING_BYTES)];
-const gate = new OutputGate({ pid: process.pid, pidfd, wakeFd, memory, ringOffset: RING_BYTES, ringBytes: RING_BYTES });
+const gate = new OutputGate({ pid: process.pid, pidfd, wake, memory, ringOffset: RING_BYTES, ringBytes: RING_BYTES });
 
 afterAll(() => {
   gate.close();

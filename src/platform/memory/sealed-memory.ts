@@ -1,11 +1,11 @@
-/** Maps a memfd of the shim. The pod could truncate one that is not sealed, and an access would then crash this process. */
+/** Finds and maps a memfd of the shim that has a fixed size. */
 import { closeSync } from "node:fs";
-import { cannotShrink, openMapping } from "./libc.ts";
+import { mapPodFile } from "./pod-files.ts";
 import { openMemfd } from "./shim.ts";
 
 export type SealedMemory = { readonly fd: number; readonly bytes: ArrayBuffer };
 
-/** Undefined if the shim is of a release without that memory. Nothing may access `bytes` once `opened` is disposed of. */
+/** Undefined if the shim is of a release without that memory, or without its seal. Nothing may access `bytes` once `opened` is disposed of. */
 export function mapSealedMemory(
   pid: number,
   link: string,
@@ -13,8 +13,6 @@ export function mapSealedMemory(
   opened: DisposableStack,
 ): SealedMemory | undefined {
   const fd = openMemfd(pid, link);
-  if (fd === undefined || !cannotShrink(opened.adopt(fd, closeSync), size)) {
-    return undefined;
-  }
-  return { fd, bytes: opened.adopt(openMapping(fd, size), (mapping) => mapping.close()).bytes };
+  const bytes = fd === undefined ? undefined : mapPodFile(opened.adopt(fd, closeSync), size, opened);
+  return fd === undefined || bytes === undefined ? undefined : { fd, bytes };
 }

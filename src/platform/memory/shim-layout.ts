@@ -83,6 +83,11 @@ export const LOCK = { free: 0, qemu: 1, engine: 2 } as const;
 export const SKIP = 0xffff_ffff;
 export const RECORD_HEADER_BYTES = 8;
 
+export const RING_OFFSET = 8192;
+/** The size of the output ring is a power of two in this range. */
+export const RING_BYTES = { min: 4096, max: 32 * 2 ** 20 } as const;
+
+export const MAPPINGS_MAX = 256;
 export const MAPPINGS_OFFSET = 1024;
 export const MAPPING_BYTES = 24;
 export const MAPPING_SHARED = 1;

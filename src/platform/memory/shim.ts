@@ -10,8 +10,9 @@ import { closeSync, readdirSync, readlinkSync, readSync } from "node:fs";
 import { Failure } from "../../lib/failure.ts";
 import { reopenDescriptor } from "../linux/pinned-files.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
-import { flock, openDuplicate, openMapping, openPidfd } from "./libc.ts";
+import { flock, openPidfd } from "./libc.ts";
 import { OutputGate } from "./output-gate.ts";
+import { mapPodFile, PodDescriptor, PodRefusal } from "./pod-files.ts";
 import type { RecordedMapping } from "./ram-blocks.ts";
 import { explainMissingShim } from "./missing-shim.ts";
 import * as layout from "./shim-layout.ts";
@@ -85,20 +86,18 @@ export function openShim(pid: number): Shim {
         `another engine holds the output gate of QEMU ${pid}: wait for it to exit before starting a new one`,
       );
     }
-    const { ringOffset, ringBytes } = readGeometry(pid, fd);
-    const mapping = openMapping(fd, ringOffset + ringBytes);
-    opened.defer(() => {
-      mapping.close();
-    });
-    const words = new Int32Array(mapping.bytes, 0, ringOffset / 4);
-    const pidfd = openPidfd(pid);
-    opened.defer(() => {
-      closeSync(pidfd);
-    });
-    const userfaultfd = openUserfaultfd(pidfd, words, opened);
-    const mappings = readMappings(pid, mapping.bytes);
-    const wakeFd = openDuplicate(pidfd, words[WORD.wakeFd] as number);
-    const gate = new OutputGate({ pid, pidfd, wakeFd, memory: mapping.bytes, ringOffset, ringBytes });
+    const header = readHeader(pid, fd);
+    const ringBytes = readRingBytes(header);
+    const memory = mapPodFile(fd, layout.RING_OFFSET + ringBytes, opened, isLegacy(header));
+    if (memory === undefined) {
+      throw new PodRefusal("has an output ring that is not sealed, or shorter than it says");
+    }
+    const words = new Int32Array(memory, 0, layout.RING_OFFSET / 4);
+    const pidfd = opened.adopt(openPidfd(pid), closeSync);
+    const userfaultfd = openUserfaultfd(pidfd, header, opened);
+    const mappings = readMappings(pid, header);
+    const wake = opened.use(PodDescriptor.open(pidfd, header[WORD.wakeFd] as number, "eventfd"));
+    const gate = new OutputGate({ pid, pidfd, wake, memory, ringOffset: layout.RING_OFFSET, ringBytes });
     opened.defer(() => gate.close());
     return new OpenShim({ gate, mappings, userfaultfd, words, resources: opened.move() });
   } finally {
@@ -107,16 +106,16 @@ export function openShim(pid: number): Shim {
 }
 
 /** Reads the RAM block mappings of QEMU `pid`, oldest first. It takes no lock, so an engine may hold the shim. */
-export function readRecordedMappings(pid: number): readonly RecordedMapping[] {
-  const fd = openSharedMemory(pid);
-  try {
-    const { ringOffset } = readGeometry(pid, fd);
-    const header = new ArrayBuffer(ringOffset);
-    readSync(fd, new Uint8Array(header), 0, ringOffset, 0);
-    return readMappings(pid, header);
-  } finally {
-    closeSync(fd);
-  }
+export const readRecordedMappings = (pid: number): readonly RecordedMapping[] => readMappings(pid, copyHeader(pid));
+
+/** True for a shim of release 0.4.0 or earlier, which does not seal all of its memory. */
+export const hasLegacyShim = (pid: number): boolean => isLegacy(copyHeader(pid));
+
+const isLegacy = (header: Int32Array): boolean => header[WORD.readsLeaseEnd] === 0;
+
+function copyHeader(pid: number): Int32Array {
+  using opened = new DisposableStack();
+  return readHeader(pid, opened.adopt(openSharedMemory(pid), closeSync));
 }
 
 /**
@@ -261,26 +260,25 @@ function listLinks(pid: number): { fd: string; link: string }[] {
   return links;
 }
 
-function openUserfaultfd(pidfd: number, words: Int32Array, opened: DisposableStack): number {
-  const qemuFd = words[WORD.userfaultfd] as number;
-  if (qemuFd < 0) {
-    return -1;
-  }
-  const fd = openDuplicate(pidfd, qemuFd);
-  opened.defer(() => {
-    closeSync(fd);
-  });
-  return fd;
+function openUserfaultfd(pidfd: number, header: Int32Array, opened: DisposableStack): number {
+  const qemuFd = header[WORD.userfaultfd] as number;
+  return qemuFd < 0 ? -1 : opened.use(PodDescriptor.open(pidfd, qemuFd, "userfaultfd")).fd;
 }
 
-/** The version decides how the rest is read, so it is read through a mapping of the first words only. */
-function readGeometry(pid: number, fd: number): { ringOffset: number; ringBytes: number } {
-  const header = openMapping(fd, layout.MAPPINGS_OFFSET);
-  const words = new Int32Array(header.bytes);
-  const magic = Atomics.load(words, WORD.magic);
-  const found = words[WORD.version] as number;
-  const geometry = { ringOffset: words[WORD.ringOffset] as number, ringBytes: words[WORD.ringBytes] as number };
-  header.close();
+function readRingBytes(header: Int32Array): number {
+  const [offset, bytes] = [header[WORD.ringOffset] as number, header[WORD.ringBytes] as number];
+  const { min, max } = layout.RING_BYTES;
+  if (offset !== layout.RING_OFFSET || bytes < min || bytes > max || (bytes & (bytes - 1)) !== 0) {
+    throw new PodRefusal(`has an output ring of ${bytes >>> 0} bytes at offset ${offset >>> 0}, which no shim creates`);
+  }
+  return bytes;
+}
+
+/** Returns a copy, so that the pod cannot change a value after it was checked. */
+function readHeader(pid: number, fd: number): Int32Array {
+  const words = new Int32Array(layout.RING_OFFSET / 4);
+  readSync(fd, words, 0, words.byteLength, 0);
+  const [magic, found] = [words[WORD.magic], words[WORD.version] as number];
   if (magic !== layout.SHIM_MAGIC || found !== layout.SHIM_VERSION) {
     const wanted = layout.SHIM_VERSION;
     throw new ShimFailure(
@@ -288,20 +286,19 @@ function readGeometry(pid: number, fd: number): { ringOffset: number; ringBytes:
       `QEMU ${pid} has version ${found} of the twinrun shim loaded and this engine requires ${wanted}: restart the VM with the shim of this release`,
     );
   }
-  return geometry;
+  return words;
 }
 
-function readMappings(pid: number, memory: ArrayBuffer): readonly RecordedMapping[] {
-  const words = new Int32Array(memory);
+function readMappings(pid: number, words: Int32Array): readonly RecordedMapping[] {
   if ((words[WORD.mappingsLost] as number) > 0) {
     throw new ShimFailure(
       { code: "ShimMappingsLost", pid },
       `QEMU ${pid} has more RAM blocks than the shim can record: reduce its memory devices`,
     );
   }
-  const view = new DataView(memory);
+  const view = new DataView(words.buffer);
   const found: (RecordedMapping & { order: number })[] = [];
-  for (let slot = 0; slot < Atomics.load(words, WORD.mappingCount); slot++) {
+  for (let slot = 0; slot < Math.min(words[WORD.mappingCount] as number, layout.MAPPINGS_MAX); slot++) {
     const at = layout.MAPPINGS_OFFSET + slot * layout.MAPPING_BYTES;
     const bytes = Number(view.getBigUint64(at + 8, true));
     if (bytes > 0) {

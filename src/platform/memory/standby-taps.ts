@@ -10,11 +10,10 @@
  * sends nothing while paused, so the announcement is written directly to the tap. It is the RARP packet that QEMU sends
  * after a migration (net/announce.c). The announcements of a running VM take the same way.
  */
-import { closeSync, fstatSync, openSync, readdirSync, readSync, statSync, writeSync } from "node:fs";
-import { ioctl, ioctlAsync, openDuplicate, openPidfd } from "./libc.ts";
+import { closeSync, openSync, readdirSync, statSync } from "node:fs";
+import { ioctl, ioctlAsync, openPidfd } from "./libc.ts";
+import { PodDescriptor, TUN_DEVICE } from "./pod-files.ts";
 
-/** The device number of /dev/net/tun: major 10, minor 200. */
-const TUN = (10 << 8) | 200;
 /** linux/if_tun.h */
 const TUNSETIFF = 0x400454ca;
 const TUNGETIFF = 0x800454d2;
@@ -41,7 +40,7 @@ export type AnnouncedNic = {
 };
 
 type Tap = {
-  readonly fd: number;
+  readonly own: PodDescriptor;
   readonly fdInQemu: number;
   readonly interfaceName: string;
   /** The length of virtio's offload header, which comes before each packet. */
@@ -62,8 +61,8 @@ export class StandbyTaps {
     try {
       return new StandbyTaps(
         listTaps(pid).flatMap((fdInQemu) => {
-          const fd = duplicateTap(pidfd, fdInQemu);
-          return fd === undefined ? [] : [openTap(fdInQemu, fd)];
+          const own = PodDescriptor.find(pidfd, fdInQemu, "tap");
+          return own === undefined ? [] : [openTap(fdInQemu, own)];
         }),
       );
     } finally {
@@ -73,7 +72,7 @@ export class StandbyTaps {
 
   /** Discards the packets that wait in the taps and returns their number. */
   discard(): number {
-    return this.#taps.reduce((count, { fd }) => count + this.#drain(fd), 0);
+    return this.#taps.reduce((count, { own }) => count + this.#drain(own), 0);
   }
 
   /** Announces the NICs' addresses to switches. Returns the number announced, because some NICs have no tap. */
@@ -84,15 +83,9 @@ export class StandbyTaps {
   /** Sends frames to the network as if the NIC had sent them, past the output gate. Returns whether it could. */
   send(nic: AnnouncedNic, frames: readonly Buffer[]): boolean {
     const tap = this.#find(nic);
-    if (tap === undefined) {
-      return false;
-    }
-    try {
-      frames.forEach((frame) => writeSync(tap.fd, Buffer.concat([Buffer.alloc(tap.headerBytes), frame])));
-      return true;
-    } catch {
-      return false; // The interface is down: nothing would come in either.
-    }
+    const write = ({ own, headerBytes }: Tap, frame: Buffer): boolean =>
+      own.write(Buffer.concat([Buffer.alloc(headerBytes), frame])) === "written";
+    return tap !== undefined && frames.every((frame) => write(tap, frame));
   }
 
   findInterface(nic: AnnouncedNic): string | undefined {
@@ -100,54 +93,33 @@ export class StandbyTaps {
   }
 
   close(): void {
-    this.#taps.forEach(({ fd }) => {
-      closeSync(fd);
-    });
+    this.#taps.forEach(({ own }) => own[Symbol.dispose]());
   }
 
   #find({ fd, interfaceName }: AnnouncedNic): Tap | undefined {
     return this.#taps.find((each) => each.fdInQemu === fd || each.interfaceName === interfaceName);
   }
 
-  #drain(fd: number): number {
-    for (let count = 0; count < PACKETS_MAX; count += 1) {
-      try {
-        readSync(fd, this.#packet); // QEMU has set its taps not to block, and a duplicate is the same open file.
-      } catch {
-        return count; // The tap is empty, or its interface is gone.
-      }
+  #drain(tap: PodDescriptor): number {
+    let count = 0;
+    while (count < PACKETS_MAX && tap.read(this.#packet)) {
+      count += 1;
     }
-    return PACKETS_MAX;
+    return count;
   }
-}
-
-/** Undefined if QEMU's descriptor is not a tap. The duplicate is checked, because QEMU can reuse the number at any time. */
-export function duplicateTap(pidfd: number, fdInQemu: number): number | undefined {
-  const fd = openDuplicate(pidfd, fdInQemu);
-  const stats = fstatSync(fd);
-  if (stats.isCharacterDevice() && stats.rdev === TUN) {
-    return fd;
-  }
-  closeSync(fd);
-  return undefined;
 }
 
 /** Whether QEMU's descriptor is open, and is not one whose writes the shim buffers. */
 export function isOtherThanTap(pid: number, fdInQemu: number): boolean {
   const stats = statSync(`/proc/${pid}/fd/${fdInQemu}`, { throwIfNoEntry: false });
-  return stats !== undefined && !(stats.isCharacterDevice() && stats.rdev === TUN);
+  return stats !== undefined && !(stats.isCharacterDevice() && stats.rdev === TUN_DEVICE);
 }
 
 /** Whether packets on this tap of a QEMU begin with virtio's offload header. */
 export function hasOffloadHeader(pid: number, fdInQemu: number): boolean {
-  const pidfd = openPidfd(pid);
-  let fd: number | undefined;
-  try {
-    fd = duplicateTap(pidfd, fdInQemu);
-    return fd !== undefined && openTap(fdInQemu, fd).headerBytes > 0;
-  } finally {
-    [pidfd, fd].forEach((each) => each !== undefined && closeSync(each));
-  }
+  using opened = new DisposableStack();
+  const own = opened.use(PodDescriptor.find(opened.adopt(openPidfd(pid), closeSync), fdInQemu, "tap"));
+  return own !== undefined && openTap(fdInQemu, own).headerBytes > 0;
 }
 
 /** Returns a descriptor for each queue of a new tap. It stays down, and is removed with its last descriptor. */
@@ -171,22 +143,22 @@ export async function createTap(queues: number, hasHeader: boolean): Promise<rea
 function listTaps(pid: number): number[] {
   return readdirSync(`/proc/${pid}/fd`).flatMap((fd) => {
     try {
-      return statSync(`/proc/${pid}/fd/${fd}`).rdev === TUN ? [Number(fd)] : [];
+      return statSync(`/proc/${pid}/fd/${fd}`).rdev === TUN_DEVICE ? [Number(fd)] : [];
     } catch {
       return []; // Closed meanwhile.
     }
   });
 }
 
-function openTap(fdInQemu: number, fd: number): Tap {
+function openTap(fdInQemu: number, own: PodDescriptor): Tap {
   const request = Buffer.alloc(IFREQ_BYTES);
   const headerBytes = new Int32Array(1);
   // SAFETY: a struct ifreq and an int, both alive until their call returns. One that fails leaves its zeros: no name, no header.
-  ioctl(fd, TUNGETIFF, request);
-  ioctl(fd, TUNGETVNETHDRSZ, headerBytes);
+  ioctl(own.fd, TUNGETIFF, request);
+  ioctl(own.fd, TUNGETVNETHDRSZ, headerBytes);
   const hasHeader = (request.readUInt16LE(IFNAMSIZ) & IFF_VNET_HDR) !== 0;
   const [interfaceName = ""] = request.toString("latin1", 0, IFNAMSIZ).split("\0");
-  return { fd, fdInQemu, interfaceName, headerBytes: hasHeader ? (headerBytes[0] ?? 0) : 0 };
+  return { own, fdInQemu, interfaceName, headerBytes: hasHeader ? (headerBytes[0] ?? 0) : 0 };
 }
 
 /** Builds a broadcast reverse ARP request (RFC 903) in which the NIC asks for its own address. */

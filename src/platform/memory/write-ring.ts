@@ -7,9 +7,9 @@
 import { randomBytes } from "node:crypto";
 import { closeSync, fstatSync } from "node:fs";
 import { AllocatedRange } from "./allocated-range.ts";
-import { watchEventfd } from "./eventfd.ts";
 import { openPidfd, wakeFutex } from "./libc.ts";
 import { payloadMemory, POOLED_BYTES_MAX } from "./payload-memory.ts";
+import { watchPodEventfd } from "./pod-files.ts";
 import { PAGE_BYTES } from "./ram-blocks.ts";
 import { mapSealedMemory, type SealedMemory } from "./sealed-memory.ts";
 
@@ -59,7 +59,7 @@ export class WriteRing {
     }
     let ring: WriteRing | undefined = undefined;
     const wakeFd = new Int32Array(memory.bytes)[WORD.wakeFd] ?? -1;
-    watchEventfd(opened.adopt(openPidfd(pid), closeSync), wakeFd, opened, () => ring?.onWake());
+    watchPodEventfd(opened.adopt(openPidfd(pid), closeSync), wakeFd, opened, () => ring?.onWake());
     const pageCount = DATA_BYTES / PAGE_BYTES;
     const isAllocated = new AllocatedRange(memory.fd, OFFSET.data, pageCount).resize(pageCount);
     ring = isAllocated ? new WriteRing(memory, images, opened.move()) : undefined;

@@ -95,7 +95,9 @@ export class RingReader implements RingLink {
 
   readonly drain = (): void => {
     const { head, tail } = this.ring;
-    if (head !== tail) {
+    if (!isPositionReached(head, tail)) {
+      this.#dropCorrupt("its head has moved backwards");
+    } else if (head !== tail) {
       // The shim publishes a checkpoint before the VM resumes. So if there is none by now, all before `head` precedes the next one.
       this.#sink.updateEpoch();
       this.#drainThrough(head);
@@ -150,9 +152,15 @@ export class RingReader implements RingLink {
       if (!(error instanceof RangeError)) {
         throw error;
       }
-      this.ring.skip();
-      this.#sink.onCorrupt(`QEMU has corrupted its write ring: ${messageOf(error)}`);
+      this.#dropCorrupt(messageOf(error));
+      return;
     }
+    this.#confirmAfter(this.#sink.acknowledged(), this.ring.tail);
+  }
+
+  #dropCorrupt(reason: string): void {
+    this.ring.skip();
+    this.#sink.onCorrupt(`QEMU has corrupted its write ring: ${reason}`);
     this.#confirmAfter(this.#sink.acknowledged(), this.ring.tail);
   }
 

@@ -112,6 +112,7 @@ export class StandbyGrowth {
     const [link, session] = [this.#link, sessionOf(this.#parts.side)];
     if (link !== undefined && session !== undefined) {
       const bytes = Math.min(readDiskCapacity(disk), this.#findLimit(disk));
+      disk.offeredBytes = Math.max(disk.offeredBytes, bytes);
       this.#parts.links.send(link, { tag: "diskCapacity", session, disk: disk.id, bytes });
     }
   }

@@ -25,11 +25,21 @@ export function listDiskSteps(
   return frame.records;
 }
 
+/** A write beyond the end would enlarge an image without a limit, and fill the node's storage. */
+function checkRange(frame: SessionDiskFrame, disk: StandbyDisk): void {
+  const end = frame.offset + (frame.tag === "diskWrite" ? frame.data.length : frame.bytes);
+  if (frame.tag !== "diskGrow" && end > Math.max(disk.bytes, disk.offeredBytes)) {
+    throw new RangeError(`the primary has sent a write up to byte ${end} of disk ${disk.id}, which has ${disk.bytes}`);
+  }
+}
+
+/** Throws if the frame lies outside of the disk. */
 export function applyDiskFrame(
   frame: SessionDiskFrame,
   disk: StandbyDisk,
   watcher: DiskWriteWatcher | undefined,
 ): void {
+  checkRange(frame, disk);
   // The new part of a growing disk arrives before it belongs to the guest, and so to a recovery point.
   const notified = frame.offset < (disk.guestBytes ?? Infinity) ? watcher : undefined;
   switch (frame.tag) {

@@ -66,7 +66,7 @@ beforeEach(async () => {
   [syncs, isHolding, acknowledged, events, epoch] = [[], true, [], [], 0];
   disks = await Promise.all(
     [0, 1].map(async (index) => {
-      writeFileSync(pathOf(index), "...");
+      writeFileSync(pathOf(index), ".".repeat(32 * 1024));
       const disk = await StandbyDisk.open({ id: `disk${index}`, path: pathOf(index) });
       const { writeDurably } = disk;
       disk.writeDurably = async (writes) => {
