@@ -39,13 +39,26 @@ describe("shared memory", () => {
   });
 
   test("without a seal is mapped only for an earlier release's shim, and only within its size", () => {
-    const fd = opened.adopt(createMemfd("twinrun-activity", 0), closeSync);
+    const fd = opened.adopt(createMemfd("unsealed", 0), closeSync);
     ftruncateSync(fd, 8 * MIB);
-    expect([ActivitySlots.open(process.pid), mapPodFile(fd, MIB, opened)]).toEqual([undefined, undefined]);
+    expect(mapPodFile(fd, MIB, opened)).toBeUndefined();
     expect([MIB, 9 * MIB].map((bytes) => mapPodFile(fd, bytes, opened, true)?.byteLength)).toEqual([MIB, undefined]);
-    expect(hasLegacyShim(guest.pid)).toBe(false);
+    expect([guest.pid, process.pid].map(hasLegacyShim)).toEqual([false, false]);
     guest.applyWord(WORD.readsLeaseEnd, 0);
     expect(hasLegacyShim(guest.pid)).toBe(true);
+  });
+
+  test.each([
+    ["is used for an earlier release's shim", 0, true],
+    ["is refused for a shim that seals it", 1, false],
+  ])("of an activity log without a seal %s", (_what, readsLeaseEnd, isUsed) => {
+    const header = new Int32Array(RING_OFFSET / 4);
+    readSync(memfdOf("shim"), header, 0, RING_OFFSET, 0);
+    header[WORD.readsLeaseEnd] = readsLeaseEnd;
+    writeSync(opened.adopt(createMemfd("twinrun-shim", 0), closeSync), header);
+    ftruncateSync(opened.adopt(createMemfd("twinrun-activity", 0), closeSync), fstatSync(memfdOf("activity")).size);
+    const slots = opened.adopt(ActivitySlots.open(process.pid), (each) => each?.close());
+    expect(slots !== undefined).toBe(isUsed);
   });
 
   test("is not mapped beyond any size that a shim needs", () => {

@@ -1,10 +1,11 @@
 /** The gate with a ring that this process fills itself, as a faulty QEMU could. */
-import { closeSync, fstatSync, mkdtempSync, openSync, rmSync } from "node:fs";
+import { closeSync, fstatSync, mkdtempSync, openSync, readdirSync, readlinkSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { runInNewContext } from "node:vm";
 import { afterAll, expect, test } from "@jest/globals";
-import { openPidfd } from "./libc.ts";
+import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
+import { duplicateDescriptor, openDuplicate, openPidfd } from "./libc.ts";
 import { OutputGate } from "./output-gate.ts";
 import { SKIP, WORD } from "./shim-layout.ts";
 
@@ -38,6 +39,24 @@ test("a packet for a descriptor that is no tap is dropped", () => {
   fill(0, 16, [8]);
   expect(gate.releaseAll()).toEqual({ packets: 0, bytes: 0, dropped: 1 });
   expect(fstatSync(file).size).toBe(0);
+});
+
+test("packets are sent to any number of taps, with a limited number of descriptors", async () => {
+  await using opened = new AsyncDisposableStack();
+  const guest = opened.adopt(await FakeGuest.start(), (each) => each.stop());
+  await guest.call({ tag: "openTap" }, "done");
+  const links = `/proc/${guest.pid}/fd`;
+  const fdInGuest = readdirSync(links).find((fd) => readlinkSync(`${links}/${fd}`) === "/dev/net/tun");
+  const tap = opened.adopt(openDuplicate(opened.adopt(openPidfd(guest.pid), closeSync), Number(fdInGuest)), closeSync);
+  const queues = Array.from({ length: 600 }, () => opened.adopt(duplicateDescriptor(tap), closeSync));
+  const openCount = readdirSync("/proc/self/fd").length;
+  const unsent = queues.filter((queue) => {
+    fill(0, 72, [0]);
+    ring.fill(0).set([64, queue]);
+    return gate.releaseAll().packets !== 1;
+  });
+  expect(unsent).toHaveLength(0);
+  expect(readdirSync("/proc/self/fd").length - openCount).toBeLessThanOrEqual(512);
 });
 
 test.each(["discard", "releaseAll"] as const)("%s empties a ring with any counters and lengths", (method) => {

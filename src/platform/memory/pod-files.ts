@@ -29,7 +29,7 @@ const MAPPED_BYTES_MAX = 288 * 2 ** 20;
 export const TUN_DEVICE = (10 << 8) | 200;
 
 /**
- * Maps the start of a memfd; undefined if it is too short or could shrink. Nothing may access the result once `opened` is disposed of.
+ * Maps the start of a memfd; undefined if it is too short or could shrink. The result is valid until `opened` is disposed of.
  *
  * `isLegacy` accepts a file without a seal. It is for shims that never sealed it, whose VMs stay protected until they are renewed.
  */

@@ -106,17 +106,19 @@ export function openShim(pid: number): Shim {
 }
 
 /** Reads the RAM block mappings of QEMU `pid`, oldest first. It takes no lock, so an engine may hold the shim. */
-export const readRecordedMappings = (pid: number): readonly RecordedMapping[] => readMappings(pid, copyHeader(pid));
+export function readRecordedMappings(pid: number): readonly RecordedMapping[] {
+  using opened = new DisposableStack();
+  return readMappings(pid, readHeader(pid, opened.adopt(openSharedMemory(pid), closeSync)));
+}
 
 /** True for a shim of release 0.4.0 or earlier, which does not seal all of its memory. */
-export const hasLegacyShim = (pid: number): boolean => isLegacy(copyHeader(pid));
+export function hasLegacyShim(pid: number): boolean {
+  using opened = new DisposableStack();
+  const fd = openMemfd(pid, layout.SHIM_LINK);
+  return fd !== undefined && isLegacy(readHeader(pid, opened.adopt(fd, closeSync)));
+}
 
 const isLegacy = (header: Int32Array): boolean => header[WORD.readsLeaseEnd] === 0;
-
-function copyHeader(pid: number): Int32Array {
-  using opened = new DisposableStack();
-  return readHeader(pid, opened.adopt(openSharedMemory(pid), closeSync));
-}
 
 /**
  * Returns the vhost device that QEMU `pid` has open, if any. Through it the kernel serves the guest, writing guest

@@ -16,7 +16,7 @@ import { RingReader } from "./ring-reader.ts";
 import { StandbyDisk } from "./standby-disk.ts";
 
 const MIB = 2 ** 20;
-const REQUEST = { write: 1, flush: 3 };
+const REQUEST = { write: 1, disconnect: 2, flush: 3 };
 const HANDSHAKE = Buffer.from("\0\0\0\x03IHAVEOPT\0\0\0\x01\0\0\0\x01a");
 const HANDSHAKE_REPLY_BYTES = 28;
 const none = (): undefined => undefined;
@@ -74,7 +74,7 @@ test.each([
 });
 
 test("the rest of a large write is not read while the sink is full", async () => {
-  const space = Promise.withResolvers<void>();
+  const space = Promise.withResolvers<undefined>();
   let [receivedBytes, hasSpace] = [0, false];
   const target = await listen({
     writeDisk: (_disk, _offset, data) => void (receivedBytes += data.length),
@@ -86,9 +86,22 @@ test("the rest of a large write is not read while the sink is full", async () =>
   await sleep(50);
   expect(receivedBytes).toBe(MIB);
   hasSpace = true;
-  space.resolve();
+  space.resolve(undefined);
   await once(socket.resume(), "data");
   expect(receivedBytes).toBe(32 * MIB);
+});
+
+test("a clean disconnect does not wait for a full sink", async () => {
+  let isFull = false;
+  const target = await listen({ backpressure: () => (isFull ? new Promise<void>(none) : undefined) });
+  const socket = present(await open(), "a connection");
+  isFull = true;
+  let isClean: boolean | undefined;
+  void target.waitForDisconnect().then((result) => (isClean = result));
+  await once(socket.resume().end(encodeRequest(REQUEST.disconnect, 0)), "close");
+  expect(target.isFull).toBe(false);
+  await until("the disconnect is seen", () => isClean);
+  expect(isClean).toBe(true);
 });
 
 test.each([
@@ -129,9 +142,8 @@ test("a standby takes no write beyond its disk, or beyond the size that it has o
     applyDiskFrame({ tag: "diskWrite", disk: 0, offset, data: Buffer.alloc(512, 1) }, disk, undefined);
   write(MIB - 512)();
   expect(write(MIB - 511)).toThrow(RangeError);
-  expect(() => applyDiskFrame({ tag: "diskZero", disk: 0, offset: 0, bytes: 2 * MIB }, disk, undefined)).toThrow(
-    RangeError,
-  );
+  const zeros = { tag: "diskZero", epoch: 1, payloadBytes: 0, disk: 0, offset: 0, bytes: 2 * MIB } as const;
+  expect(() => applyDiskFrame(zeros, disk, undefined)).toThrow(RangeError);
   disk.offeredBytes = 2 * MIB;
   write(2 * MIB - 512)();
   expect(write(2 * MIB)).toThrow(RangeError);
