@@ -196,8 +196,8 @@ export const aMessage = aVariant({
   /** All disks were compared, and every difference is on its way. */
   disksCompared: { session: aName },
   /**
-   * The replicas differ in `ranges` without an explanation; see dispute.ts. Without `ranges`, the dispute has ended. With `epoch`, the
-   * standby first stores a position that includes that epoch.
+   * The replicas differ in `ranges` without an explanation; see dispute.ts. Without `ranges`, the dispute has ended.
+   * With `epoch`, the standby first stores a position that includes that epoch.
    */
   disksDisputed: { session: aName, ranges: optional(aDisputedRanges), epoch: optional(aNumber) },
   /** The sender has durably stored a replica record with this serial; see provenance.ts. */
