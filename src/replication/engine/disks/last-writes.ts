@@ -6,13 +6,13 @@
  * data.
  */
 import { crc32 } from "node:zlib";
-import type { OpenedDisk } from "../../../platform/memory/block-device.ts";
-import { alignToSample, readBlock } from "../volumes/volume-samples.ts";
 
 export type WrittenSector = { readonly offset: number; readonly hash: number };
 
 const SECTOR_BYTES = 512;
 const SECTORS_MAX = 8;
+
+export const hashSector = (data: Uint8Array): number => crc32(data.subarray(0, SECTOR_BYTES));
 
 /** Returns the sectors after a write. `data` is undefined for zeros and trims. */
 export function addWrite(
@@ -22,18 +22,5 @@ export function addWrite(
   const untouched = sectors.filter((each) => each.offset + SECTOR_BYTES <= offset || each.offset >= offset + bytes);
   return data === undefined || bytes < SECTOR_BYTES || offset % SECTOR_BYTES !== 0
     ? untouched
-    : [...untouched.slice(1 - SECTORS_MAX), { offset, hash: crc32(data.subarray(0, SECTOR_BYTES)) }];
-}
-
-/** Returns the offsets of the sectors that the disk no longer has. One that cannot be read proves nothing. */
-export async function listMissingSectors(disk: OpenedDisk, sectors: readonly WrittenSector[]): Promise<number[]> {
-  const missing: number[] = [];
-  for (const { offset, hash } of sectors) {
-    const start = alignToSample(offset);
-    const block = await readBlock(disk, start).catch(() => undefined);
-    if (block !== undefined && crc32(block.subarray(offset - start, offset - start + SECTOR_BYTES)) !== hash) {
-      missing.push(offset);
-    }
-  }
-  return missing;
+    : [...untouched.slice(1 - SECTORS_MAX), { offset, hash: hashSector(data) }];
 }
