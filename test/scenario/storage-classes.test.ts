@@ -40,6 +40,11 @@ class GrowthScenario extends PresetScenario {
     return claims.map(({ spec }) => readText(spec, "resources", "requests", "storage"));
   }
 
+  listRequests(className: string): readonly unknown[] {
+    const claims = this.cluster.listKind("PersistentVolumeClaim");
+    return this.requests.filter((_, index) => claims[index]?.spec?.["storageClassName"] === className);
+  }
+
   editOwnClaim(spec: Json): void {
     this.cluster.patch("PersistentVolumeClaim", { namespace: "shop", name: "web-disk" }, { spec });
   }
@@ -85,6 +90,28 @@ describe("on volumes without a size of their own", () => {
     await scenario.play("kill node-a; wait 16");
     scenario.expectDisk(18 * GIB, "Applied");
     expect(scenario.cluster.listPairs()[0]?.spec.diskSizes).toEqual([{ id: "system", bytes: 18 * GIB }]);
+  });
+
+  test.each([
+    ["adopted", undefined],
+    ["from a template", "apply web select=zone=red"],
+  ])("a VM that is %s moves to claims that fit its grown disk", async (_, source) => {
+    const scenario = await GrowthScenario.start("local-path", source);
+    await scenario.grow("18Gi");
+    const [first, second] = [{ storageClassName: "fixed" }, { storageClassName: "fixed" }];
+    scenario.edit("ProtectedVM", { hardware: null, storage: { first, second } });
+    await scenario.play("wait 90");
+    expect(scenario.listRequests("fixed")).toEqual(["20480Mi", "20480Mi"]);
+    scenario.expectDisk(18 * GIB, "Applied");
+  });
+
+  test("a new claim on local-path keeps the old size, which a quota allows", async () => {
+    const scenario = await GrowthScenario.start("local-path");
+    await scenario.grow("18Gi");
+    scenario.edit("ProtectedVM", { storage: { second: { storageClassName: "upstream" } } });
+    await scenario.play("wait 45");
+    expect(scenario.listRequests("upstream")).toEqual(["10Gi"]);
+    scenario.expectDisk(18 * GIB, "Applied");
   });
 
   test("a lack of space is named, and the disk grows once there is some", async () => {

@@ -30,7 +30,7 @@ import {
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
 import { type DiskClaim, listDiskClaims } from "./added-claims.ts";
-import { findExpansionBlocker, isUnsized } from "./claim-expansion.ts";
+import { findExpansionBlocker, isUnsized } from "../sides/claim-expansion.ts";
 
 /** On a claim: the request that the operator has set. Any other value is a user's. */
 const REQUESTED_ANNOTATION = "twinrun.dev/requested-storage";

@@ -6,8 +6,8 @@
  */
 import type { Observed } from "../guest/plan-types.ts";
 import type { Claim, StorageClass } from "../objects/cluster-objects.ts";
-import { PROVISIONER_ANNOTATION } from "../sides/volumes.ts";
 
+export const PROVISIONER_ANNOTATION = "volume.kubernetes.io/storage-provisioner";
 /** On a StorageClass: "true" or "false". */
 const EXPAND_CLAIMS_ANNOTATION = "twinrun.dev/expand-claims";
 /** Kubernetes still prefers it to the field. */
