@@ -42,6 +42,7 @@ import { type PlannedGuest, planPair } from "../../src/agent/core/pair-assignmen
 import { isRequestOutdated } from "../../src/agent/core/role-request.ts";
 import { omitUndefined } from "../../src/lib/omit-undefined.ts";
 import { present } from "../../src/lib/assert.ts";
+import { isConfirmationDue } from "../../src/cluster/core/objects/switchover-preconditions.ts";
 import { isPairPending } from "../../src/cluster/core/objects/guest-notes.ts";
 import type { EngineReport, PowerRequest } from "../../src/replication/core/assignment.ts";
 import { SimulatedSnapshots } from "./snapshots.ts";
@@ -1167,14 +1168,16 @@ export class SimulatedAgents {
   #writeReport(pair: GuestPair, { node, side }: { node: string; side: Side }, item: Json): void {
     // The time of a current replica changes each second, and is written with the next heartbeat.
     const text = JSON.stringify({ ...item, content: { ...readObject(item, "content"), time: undefined } });
-    if (!this.#isDue(node, text !== side.report)) {
+    const now = { ...item, reportedAt: this.#cluster.iso() } as SideStatus;
+    const peer = pair.status?.sides?.find((each) => each.node !== node);
+    if (!this.#isDue(node, text !== side.report || isConfirmationDue(now, side.written, peer))) {
       return;
     }
     side.report = text;
     const stored = this.#cluster.get("GuestPair", pair.metadata);
     if (stored !== undefined) {
       const others = ((stored.status?.["sides"] ?? []) as readonly Json[]).filter((each) => each["node"] !== node);
-      side.written = { ...item, reportedAt: this.#cluster.iso() } as SideStatus;
+      side.written = now;
       stored.status = { ...stored.status, sides: [...others, side.written] };
     }
   }

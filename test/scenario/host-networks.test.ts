@@ -102,9 +102,28 @@ test("a standby without its port that has taken over is not deleted", async () =
   expect(listLines(scenario, DELETION)).toEqual([]);
 });
 
+test("a standby that loses its port during a switchover is not deleted while the primary cannot report", async () => {
+  const scenario = await protect({ options: "mode=HighAvailability" });
+  await run(scenario, "move-seconds 8; mute node-a; restart-network node-a; wait 2; restart-network node-b; wait 10");
+  expect(scenario.agents.recordOf("db-00000000")?.owner).toBe("node-b");
+  expect(listLines(scenario, /operator +delete .*has left its bridge/)).toEqual([]);
+  await run(scenario, "unmute node-a");
+  await expectRecovery(scenario, 40);
+});
+
+test.each([
+  ["without its port", "cordon node-b; restart-network node-b", "uncordon node-b"],
+  ["on a drained node", "wait 1", "drain node-b"],
+])("a standby %s is not deleted after a failover that no agent has reported", async (_, before, after) => {
+  const scenario = await protect();
+  await run(scenario, `${before}; wait 15; mute node-a; mute node-b; kill node-a; wait 3; ${after}; wait 5`);
+  expect(scenario.agents.recordOf("db-00000000")?.owner).toBe("node-b");
+  expect(listLines(scenario, DELETION)).toEqual([]);
+});
+
 test("a late report of a lost port does not cost the next standby", async () => {
   const scenario = await protect();
-  await run(scenario, "restart-network node-b; wait 31; mute node-b; wait 60; unmute node-b");
+  await run(scenario, "restart-network node-b; wait 33; mute node-b; wait 60; unmute node-b");
   await expectRecovery(scenario, 30);
   expect(listLines(scenario, DELETION)).toHaveLength(1);
 });

@@ -21,6 +21,25 @@ export const isLostPort = ({ component }: Pick<ReportedFault, "component">): boo
 export const findLostPort = (report: PairReport | undefined): ReportedFault | undefined =>
   listUplinkFaults(report).find(isLostPort);
 
+/** A fault's time has whole seconds, and comes from the other node's clock. */
+const CONFIRMATION_MS = 2_000;
+
+/**
+ * True if the standby has lost a port, and the primary has not reported since. It may then have begun a switchover just before,
+ * and a restart of its own network can hold that report up.
+ */
+export function predatesLostPort(primary: PairReport | undefined, standby: PairReport | undefined): boolean {
+  const lost = findLostPort(standby);
+  return lost !== undefined && !(Date.parse(primary?.reportedAt ?? "") >= Date.parse(lost.lastAt) + CONFIRMATION_MS);
+}
+
+/** True if the primary's next report would end that doubt. The operator waits for it before it replaces the standby. */
+export const isConfirmationDue = (
+  now: PairReport,
+  written: PairReport | undefined,
+  peer: PairReport | undefined,
+): boolean => now.role === "primary" && predatesLostPort(written, peer) && !predatesLostPort(now, peer);
+
 /** A lost port comes last, because a new one does not help while the node's own uplink is down. */
 export const findUplinkFault = (report: PairReport | undefined): ReportedFault | undefined =>
   listUplinkFaults(report).find((fault) => !isLostPort(fault)) ?? findLostPort(report);
