@@ -31,7 +31,7 @@ let lab: K3sSite;
 let [a, b, w] = [] as unknown as [DebianHost, DebianHost, DebianHost];
 
 async function startSite(): Promise<void> {
-  lab = await createK3sSite(log);
+  lab = await createK3sSite({ hasPods: false, log });
   ({ "node-a": a, "node-b": b, witness: w } = lab.site.hosts);
   await Promise.all([a, b].map((host) => lab.install(host)));
 }

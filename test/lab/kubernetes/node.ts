@@ -327,7 +327,7 @@ state = "/run/containerd"
   runtime_type = "io.containerd.runc.v2"
 `;
 
-const kubeletConfig = (id: string): object => ({
+export const kubeletConfig = (id: string): object => ({
   apiVersion: "kubelet.config.k8s.io/v1beta1",
   kind: "KubeletConfiguration",
   failCgroupV1: false,
@@ -351,7 +351,7 @@ const kubeletConfig = (id: string): object => ({
   authorization: { mode: "Webhook" },
 });
 
-const proxyConfig = (name: string): object => ({
+export const proxyConfig = (name: string): object => ({
   apiVersion: "kubeproxy.config.k8s.io/v1alpha1",
   kind: "KubeProxyConfiguration",
   hostnameOverride: name,
@@ -365,7 +365,10 @@ const proxyConfig = (name: string): object => ({
  * Uses a veth pair per pod instead of a bridge, so that replies to same-node Service traffic pass through the node's
  * NAT. The default route covers Service addresses, which are on no interface.
  */
-function networkConfig(addressing: NodeAddressing, server: string): object {
+export function networkConfig(
+  addressing: Pick<NodeAddressing, "podRanges">,
+  server: string,
+): { readonly cniVersion: string; readonly name: string; readonly plugins: readonly object[] } {
   const ipam = {
     type: "host-local",
     // A node that boots has no pods, so no address is taken.

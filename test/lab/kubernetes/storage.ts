@@ -17,11 +17,18 @@ export const storageClass = "lab-local";
 export const otherStorageClass = "lab-other";
 /** As in k3s: it has local-path's provisioner name, and the API server refuses to expand its claims. */
 export const unsizedStorageClass = "lab-unsized";
-const classes = [storageClass, otherStorageClass, unsizedStorageClass];
+export const k3sStorageClass = "local-path";
+const unsizedClasses = [unsizedStorageClass, k3sStorageClass];
+const classes = [storageClass, otherStorageClass, ...unsizedClasses];
+
+/** The default class, and where a node has its volumes. */
+type StorageDefaults = { readonly className: string; readonly directory: string };
+const labDefaults: StorageDefaults = { className: storageClass, directory: "/var/lib/lab-volumes" };
 
 const provisioner = "twinrun.dev/lab";
 /** Path of a claim's volume on its node. */
-export const volumePathOf = (claimUid: string): string => `/var/lib/lab-volumes/pvc-${claimUid}`;
+export const volumePathOf = (claimUid: string, directory = labDefaults.directory): string =>
+  `${directory}/pvc-${claimUid}`;
 const claimsPath = "/api/v1/persistentvolumeclaims";
 const volumesPath = "/api/v1/persistentvolumes";
 const retryMs = 500;
@@ -53,16 +60,18 @@ export class LabStorage {
   faulty: FaultyVolumes | undefined;
   readonly #admin: ApiClient;
   readonly #diskPath: (node: string, path: string) => string | undefined;
+  readonly #defaults: StorageDefaults;
   readonly #abort = new AbortController();
 
   /** `diskPath` maps a node's path to the host, or returns undefined for an unknown node. */
-  constructor(admin: ApiClient, diskPath: (node: string, path: string) => string | undefined) {
+  constructor(admin: ApiClient, diskPath: (node: string, path: string) => string | undefined, defaults = labDefaults) {
+    this.#defaults = defaults;
     this.#admin = admin;
     this.#diskPath = diskPath;
   }
 
   async start(): Promise<void> {
-    await this.addClass(storageClass);
+    await this.addClass(this.#defaults.className);
     void this.#serve();
   }
 
@@ -71,10 +80,10 @@ export class LabStorage {
       body: {
         metadata: {
           name,
-          annotations: { "storageclass.kubernetes.io/is-default-class": String(name === storageClass) },
+          annotations: { "storageclass.kubernetes.io/is-default-class": String(name === this.#defaults.className) },
         },
-        provisioner: name === unsizedStorageClass ? "rancher.io/local-path" : provisioner,
-        allowVolumeExpansion: name !== unsizedStorageClass,
+        provisioner: unsizedClasses.includes(name) ? "rancher.io/local-path" : provisioner,
+        allowVolumeExpansion: !unsizedClasses.includes(name),
         volumeBindingMode: "WaitForFirstConsumer",
       },
     });
@@ -125,7 +134,7 @@ export class LabStorage {
   async #provision(claim: Claim): Promise<void> {
     const { name, namespace, uid } = claim.metadata;
     const node = claim.metadata.annotations?.[selectedNode] ?? "";
-    const path = volumePathOf(uid);
+    const path = volumePathOf(uid, this.#defaults.directory);
     const directory = this.#diskPath(node, path);
     if (directory === undefined) {
       return;

@@ -25,9 +25,19 @@ const checkout = join(import.meta.dirname, "../../../..");
 const k3sRelease = "github.com/k3s-io/k3s/releases/download/v1.34.3+k3s1";
 const internetNames = ["get.k3s.io", "github.com", "docker.io"];
 
+export type K3sSiteOptions = {
+  /** Without pods, k3s is only etcd, the API server and containerd, and the test does the work of the controllers. */
+  readonly hasPods: boolean;
+  readonly log: (line: string) => void;
+};
+
 /** Creates a site whose hosts are off, and whose internet works. */
-export async function createK3sSite(log: (line: string) => void): Promise<K3sSite> {
-  const programs = [...requirePrograms(["etcd", "kube-apiserver", "kubectl"]), ["node", process.execPath] as const];
+export async function createK3sSite({ hasPods, log }: K3sSiteOptions): Promise<K3sSite> {
+  const names = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] as const;
+  const programs = [
+    ...requirePrograms([...names, "kubelet", "kube-proxy", "kubectl"]),
+    ["node", process.execPath] as const,
+  ];
   const shared = {
     ...Object.fromEntries(programs.map(([name, path]) => [`/opt/k3s/bin/${name}`, realpathSync(path)])),
     "/opt/k3s/debian": requireDebianRoot(),
@@ -39,6 +49,9 @@ export async function createK3sSite(log: (line: string) => void): Promise<K3sSit
     const pkiPath = join(site.sharedDirectory, sharedNames.pki);
     mkdirSync(pkiPath);
     writeLabBundle(join(site.sharedDirectory, "bundle"));
+    if (!hasPods) {
+      writeFileSync(join(site.sharedDirectory, sharedNames.withoutPods), "");
+    }
     const k3sSite = new K3sSite(site, await createControlPlaneCertificates(pkiPath));
     await k3sSite.connectInternet();
     return k3sSite;

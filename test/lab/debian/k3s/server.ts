@@ -1,4 +1,4 @@
-/** The server's half of the stand-in for k3s: an etcd member, and an API server unless the host has only etcd. */
+/** The server's half of the stand-in for k3s: an etcd member, and the control plane unless the host has only etcd. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { ApiClient } from "../../kubernetes/api-client.ts";
 import type { Certificate } from "../../kubernetes/certificates.ts";
@@ -7,7 +7,7 @@ import {
   issueServerCertificate,
   writeKubeconfigFile,
 } from "../../kubernetes/control-plane-certificates.ts";
-import { listAccessArguments, listPeerArguments } from "../../kubernetes/control-plane-host.ts";
+import { listAccessArguments, listPeerArguments, listSigningArguments } from "../../kubernetes/control-plane-host.ts";
 import { retry, startComponent } from "./components.ts";
 import { clusterToken, dataPath, type K3sSettings } from "./settings.ts";
 
@@ -18,7 +18,7 @@ const etcdPath = `${dataPath}/server/db/etcd`;
 type Members = { readonly members?: readonly { readonly name?: string; readonly peerURLs: readonly string[] }[] };
 
 export async function startServer(settings: K3sSettings, certificates: ControlPlaneCertificates): Promise<void> {
-  const { node, address, hasApiServer } = settings;
+  const { node, address, hasApiServer, hasPods } = settings;
   const server = await issueServerCertificate(certificates.authority, node, [address]);
   await startEtcd(settings, server);
   writeFileSync(`${dataPath}/server/token`, `${clusterToken}\n`);
@@ -39,6 +39,21 @@ export async function startServer(settings: K3sSettings, certificates: ControlPl
   ]);
   const admin = new ApiClient(localUrl, certificates.admin);
   await retry(() => admin.exists("/api/v1/namespaces/kube-system"));
+  if (hasPods) {
+    startControllers(certificates);
+  }
+}
+
+function startControllers(certificates: ControlPlaneCertificates): void {
+  const listArguments = (name: "controllerManager" | "scheduler"): string[] => [
+    `--kubeconfig=${writeKubeconfigFile(`${dataPath}/server/${name}.kubeconfig`, name, localUrl, certificates[name])}`,
+    "--secure-port=0",
+  ];
+  startComponent("kube-controller-manager", [
+    ...listArguments("controllerManager"),
+    ...listSigningArguments(certificates),
+  ]);
+  startComponent("kube-scheduler", listArguments("scheduler"));
 }
 
 async function startEtcd({ node, address, joinAddress }: K3sSettings, server: Certificate): Promise<void> {

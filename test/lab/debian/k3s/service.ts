@@ -1,20 +1,20 @@
 /**
  * Stand-in for `k3s server` and `k3s agent` on a Debian host: upstream Kubernetes with k3s's flags, paths and etcd timing.
  *
- * It has no controllers, kubelet or tunnel.
+ * It has no Traefik, CoreDNS, network policies or tunnel. k3s's controllers for Helm and local-path are in add-ons.ts.
  */
 import { existsSync, mkdirSync } from "node:fs";
 import { runCommand } from "../../hosts.ts";
 import { ApiClient } from "../../kubernetes/api-client.ts";
 import { LabCa } from "../../kubernetes/certificates.ts";
 import { openControlPlaneCertificates } from "../../kubernetes/control-plane-certificates.ts";
-import { startAgent } from "./agent.ts";
+import { labelNode, startAgent } from "./agent.ts";
 import { listBalancerArguments, retry, startComponent } from "./components.ts";
 import { localUrl, startServer } from "./server.ts";
 import { clusterToken, dataPath, readSettings, sharedNames } from "./settings.ts";
 
 const settings = readSettings(process.argv.slice(2));
-const { joinAddress, hasEtcd, hasApiServer } = settings;
+const { joinAddress, hasEtcd, hasApiServer, hasPods } = settings;
 const [pkiPath, agentPath] = [`/opt/lab/${sharedNames.pki}`, `${dataPath}/agent`];
 const tlsPath = hasEtcd ? `${dataPath}/server/tls` : "/run/k3s/tls";
 [tlsPath, agentPath].forEach((path) => mkdirSync(path, { recursive: true }));
@@ -38,3 +38,6 @@ const admin = new ApiClient(localUrl, certificates.admin);
 await retry(() => admin.exists("/readyz"));
 await startAgent(settings, LabCa.open(pkiPath, "ca", agentPath));
 runCommand(["systemd-notify", "--ready"]);
+if (hasPods) {
+  await labelNode(settings, admin);
+}

@@ -20,7 +20,7 @@ import { serverNameIn, SubresourceServer } from "./subresource-server.ts";
 import { commonPresetObjects } from "./preset-store.ts";
 
 export type KubevirtOptions = {
-  readonly plane: ControlPlane;
+  readonly plane: Pick<ControlPlane, "ca" | "writeKubeconfig">;
   /**
    * Made by `provideLauncherImage`; the caller gives their archives to every node. The first is in use until `spec.imageTag` of
    * the KubeVirt resource selects another.

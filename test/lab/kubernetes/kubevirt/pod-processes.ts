@@ -33,9 +33,9 @@ export function hasQemu(launcher: LauncherProcess): boolean {
 }
 
 function isLauncherOf(pid: number, podUid: string): boolean {
-  return (
-    readProc(pid, "cgroup").includes(podUid) && /\/bin\/node\0.*\/virt-launcher[.]ts\0/.test(readProc(pid, "cmdline"))
-  );
+  // The systemd driver writes the UID with underscores.
+  const cgroup = readProc(pid, "cgroup").replaceAll("_", "-");
+  return cgroup.includes(podUid) && /\/bin\/node\0.*\/virt-launcher[.]ts\0/.test(readProc(pid, "cmdline"));
 }
 
 function readParent(pid: number): number | undefined {
