@@ -1,6 +1,7 @@
 import { afterEach, expect, jest, test } from "@jest/globals";
 import { buildPod } from "../../test/fixtures/ui/doctor-facts.ts";
-import { parseQuorumReport, QUORUM_REPORT_ANNOTATION } from "../cluster/core/objects/quorum-report.ts";
+import { parseQuorumReport } from "../api/quorum-report-schema.ts";
+import { QUORUM_REPORT_ANNOTATION } from "../cluster/core/objects/quorum-report.ts";
 import type { Cluster } from "../platform/kube/cluster.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { QuorumReporter } from "./quorum-reporter.ts";

@@ -1,12 +1,11 @@
 /** Collects the report on the quorum that the leader writes into its Lease; see cluster/core/objects/quorum-report.ts. */
+import type { QuorumMember, QuorumReport } from "../api/quorum-report-schema.ts";
 import type { StoreRedundancy } from "../cluster/core/guest/plan-types.ts";
 import type { PodView } from "../cluster/core/objects/pod-views.ts";
 import {
   listQuorumMembers,
   QUORUM_COMPONENTS,
   QUORUM_REPORT_ANNOTATION,
-  type QuorumMember,
-  type QuorumReport,
 } from "../cluster/core/objects/quorum-report.ts";
 import type { Cluster } from "../platform/kube/cluster.ts";
 import { kindOf } from "../platform/kube/kube-object.ts";

@@ -1,4 +1,5 @@
 /** Operator liveness check, based on its Lease. */
+import { parseQuorumReport } from "../../api/quorum-report-schema.ts";
 import { OPERATOR_LEASE } from "../../api/custom-resource.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { tryLookup, type ClusterReader, findObject, kinds } from "../../platform/kube/cluster-reader.ts";
@@ -12,7 +13,7 @@ import {
   type OperatorHealth,
   type OperatorOutage,
 } from "../core/objects/operator-outage.ts";
-import { parseQuorumReport, QUORUM_REPORT_ANNOTATION } from "../core/objects/quorum-report.ts";
+import { QUORUM_REPORT_ANNOTATION } from "../core/objects/quorum-report.ts";
 import type { ProtectedVmView } from "../core/objects/vm-views.ts";
 
 /** Poll interval for long-running readers. */

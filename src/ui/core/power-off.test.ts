@@ -1,9 +1,10 @@
 import { describe, expect, test } from "@jest/globals";
+import type { QuorumReport } from "../../api/quorum-report-schema.ts";
 import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";
 import { buildNode, buildPod } from "../../../test/fixtures/ui/doctor-facts.ts";
 import type { Node } from "../../cluster/core/objects/object-views.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
-import { listQuorumMembers, type QuorumReport } from "../../cluster/core/objects/quorum-report.ts";
+import { listQuorumMembers } from "../../cluster/core/objects/quorum-report.ts";
 import type { GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
 import { known } from "../../lib/known.ts";

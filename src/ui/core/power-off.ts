@@ -4,11 +4,12 @@
  * Three things must work without the server: its VMs, the quorum, and the control plane. A VM that loses its standby is paused until
  * the quorum agrees, so a power-off that takes the quorum also freezes the VMs that run on other servers.
  */
+import type { QuorumMember, QuorumReport } from "../../api/quorum-report-schema.ts";
 import type { PairStoreData } from "../../api/pair-store.ts";
 import { isNodeReady } from "../../cluster/core/objects/node-eligibility.ts";
 import { summarizePair } from "../../cluster/core/objects/pair-summary.ts";
 import type { PodView } from "../../cluster/core/objects/pod-views.ts";
-import { listQuorumMembers, type QuorumMember, type QuorumReport } from "../../cluster/core/objects/quorum-report.ts";
+import { listQuorumMembers } from "../../cluster/core/objects/quorum-report.ts";
 import { known, type Known } from "../../lib/known.ts";
 import { findSoleSurvivor, findWitnessRemedy } from "../../replication/core/pair-survival.ts";
 import { formatNodeNames, viewControlPlane } from "./control-plane.ts";

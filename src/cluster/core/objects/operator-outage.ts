@@ -2,10 +2,10 @@
  * Status masking during an operator outage. A dead operator cannot retract its status, so readers check its Lease and
  * show stale conditions as Unknown. The stored objects are not changed.
  */
+import type { QuorumReport } from "../../../api/quorum-report-schema.ts";
 import type { Condition } from "../../../api/conditions.ts";
 import { OPERATOR_LEASE } from "../../../api/custom-resource.ts";
 import type { DisasterRecoveryStatus } from "../../../api/recovery-schemas.ts";
-import type { QuorumReport } from "./quorum-report.ts";
 import type { ProtectedVmView } from "./vm-views.ts";
 
 export type OperatorHealth =
