@@ -93,7 +93,7 @@ async function runKubevirt(): Promise<void> {
 }
 
 async function printProtectedVms(): Promise<never> {
-  for (let last = ""; ; ) {
+  for (let last = ""; ;) {
     const { items } = (await read("/apis/twinrun.dev/v1alpha1/protectedvms")) as { items: unknown };
     const line = `${JSON.stringify(items)}\n`;
     process.stdout.write(line === last ? "" : line);
