@@ -98,7 +98,7 @@ export function permitOverwrite(disk: DiskEvidence, place: PlaceEvidence): Overw
   if (resync !== undefined && hasNoCopy(resync, disk.isDisputed)) {
     return "NoCopy";
   }
-  if (place.record === "Sectors" || (place.record === "Granule" && !place.isDisputed)) {
+  if (isRecorded(place)) {
     return "Recorded";
   }
   if (disk.isDisputed) {
@@ -106,6 +106,10 @@ export function permitOverwrite(disk: DiskEvidence, place: PlaceEvidence): Overw
   }
   return disk.isStandbyLegacy ? "LegacyStandby" : resync && findUnrecordedEvent(resync);
 }
+
+/** The mark of a disputed granule would also cover the damaged data beside the VM's write. */
+const isRecorded = ({ record, isDisputed }: PlaceEvidence): boolean =>
+  record === "Sectors" || (record === "Granule" && !isDisputed);
 
 /**
  * A volume without a replica record is taken for a new one, unless a dispute shows that the standby had data worth keeping. A disk

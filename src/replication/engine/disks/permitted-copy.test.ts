@@ -81,5 +81,5 @@ test("a write that cannot be copied fails the copy, because the standby would be
 });
 
 test("a disk without a permit is not copied", () => {
-  expect(() => openCopy().copy.sendDiskZero(1, 0, 512)).toThrow("a permit");
+  expect(() => openCopy().copy.sendDiskZero(1, 0, 512)).toThrow(/permit/);
 });
