@@ -135,7 +135,11 @@ describeWith(["etcd", "kube-apiserver", "helm"], import.meta.filename)("on an AP
           helm(["upgrade", "twinrun", chartPath, flag, "--no-hooks"], values);
           const upgraded = readManifest();
           const expected = { ...installed, ...mergeJson(defaults, mergeJson(values, reused)) };
-          expect(upgraded).toEqual(renderChart(expected, "--no-hooks"));
+          const rendered = renderChart(expected, "--no-hooks");
+          // Manifests that are rendered without a cluster have the upgrade guard as an init container. Helm runs it as a hook.
+          const operator: { initContainers?: unknown } = findPodSpec(rendered, "Deployment twinrun-operator");
+          delete operator.initContainers;
+          expect(upgraded).toEqual(rendered);
           expect(findImage(upgraded)).not.toBe(before);
           expect(findPodSpec(upgraded, "DaemonSet twinrun-agent")).not.toHaveProperty("nodeSelector");
         }
