@@ -44,5 +44,7 @@ test("the install file for the defaults of 0.2.0 retains the shared namespace, a
   const text = renderInstallYaml(archive, [], "0.2.0");
   const namespaces = parseObjects(text).filter(({ kind }) => kind === "Namespace");
   expect(namespaces.map(({ metadata }) => metadata.name)).toEqual(["twinrun", "twinrun-guests"]);
-  expect(text).not.toContain("check-defaults");
+  // The guard stops only an installation that would lose something of a later release.
+  expect(text).not.toContain("--assumed=");
+  expect(text).toContain("--reverted=listenOnIPv6@0.3.0");
 });
