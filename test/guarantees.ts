@@ -1,5 +1,6 @@
 /**
- * The tests that assert each table row of docs/concepts/guarantees.md. test-ids.test.ts fails for a row that is missing here.
+ * The tests that assert each table row of docs/concepts/guarantees.md and docs/reference/failures.md. test-ids.test.ts fails for a
+ * row that is missing here.
  *
  * A key is the row's first cell, or as many cells as make it unique, with the text of each link in its place. A test is the id in
  * its title, or a fault of the soak test that CI injects (`essentialFaults` in shards.ts).

@@ -33,7 +33,8 @@ test("every row of the fault table refers to tests that exist", () => {
 });
 
 test("every row of the guarantees refers to tests that exist", () => {
-  expectNone(listUntestedRows(read("docs/concepts/guarantees.md").text, guaranteeTests));
+  const pages = ["docs/concepts/guarantees.md", "docs/reference/failures.md"].map((path) => read(path).text);
+  expectNone(listUntestedRows(pages.join("\n"), guaranteeTests));
   const ids = Object.values(guaranteeTests).flat();
   expectNone(ids.filter((id) => countDefinitions(id) === 0 && !essentialFaults.includes(id)));
 });
