@@ -65,6 +65,8 @@ export type ReconcilerOptions = {
   readonly log: Log;
   /** Is called after every action with the action's tag. */
   readonly afterAction?: (step: string) => void;
+  /** Default: {@link planProtectedVm}. */
+  readonly plan?: (observed: Observed) => Plan;
 };
 
 type ReconcileState = {
@@ -135,7 +137,7 @@ export class ProtectedVmReconciler {
   async #plan(key: string, isReduced: boolean): Promise<Planned | undefined> {
     try {
       const observed = await this.#observeExpanded(key, isReduced);
-      return observed && { observed, plan: planProtectedVm(observed) };
+      return observed && { observed, plan: (this.#options.plan ?? planProtectedVm)(observed) };
     } catch (error) {
       throw error instanceof KubeFailure ? error : new PlanFailure(error);
     }

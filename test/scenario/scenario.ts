@@ -107,6 +107,8 @@ import type { PowerOffFacts } from "../../src/ui/core/power-off.ts";
 import { known } from "../../src/lib/known.ts";
 import { diffJson, type Json, mergeJson, readObject, readObjects, readText } from "../../src/lib/json-merge.ts";
 import type { FaultCode, FaultComponent } from "../../src/replication/core/faults.ts";
+import { planProtectedVm } from "../../src/operator/core/protected-vm.ts";
+import { recordInputs } from "./plans/corpus.ts";
 import { ProtectedVmReconciler } from "../../src/operator/protected-vm-reconciler.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { SimulatedAgents } from "./agents.ts";
@@ -274,6 +276,7 @@ export class OperatorScenario {
       expand: this.#cluster.presets.expand,
       nowMs: () => this.#cluster.nowMs,
       log: silentLog,
+      plan: recordInputs(planProtectedVm),
       afterAction: (step) => {
         this.#maybeCrash(step);
       },
