@@ -9,7 +9,7 @@ const layers = {
   "src/replication": ["core", "quorum", "engine"],
   "src/replication/engine": ["disks", "journal", "network", "guest", "volumes", "session", "changes", "growth"],
   "src/cluster": ["core", "informers", "certificates", "hook"],
-  "src/cluster/core": ["faults", "objects", "guest", "pair", "sides", "power", "resize"],
+  "src/cluster/core": ["faults", "objects", "guest", "pair", "sides"],
   "src/recovery": ["api", "core", "client", "courier", "freeze", "agent", "operator", "vault"],
   "src/recovery/core": ["wire", "node", "plan"],
   "src/recovery/vault": ["store", "machine", "s3", "guests", "server", "cli"],

@@ -497,7 +497,7 @@ export class GuestRunner {
     }
   }
 
-  /** On Kubernetes the operator thaws the guest, because KubeVirt reports whether it is frozen (cluster/core/sides/thaw.ts). */
+  /** On Kubernetes the operator thaws the guest, because KubeVirt reports whether it is frozen (operator/core/replicas/thaw.ts). */
   #thawAfterTakeover({ from, to }: EngineTransition): void {
     const hasResumed = from === "activating" && to === "alone";
     const mayBeFrozen = this.#assignment.recovery?.consistency === "Application";

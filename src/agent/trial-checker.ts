@@ -1,6 +1,6 @@
 /**
  * Trial checker: lets a standby's engine check the QEMU of the trial VMI that the operator names, and holds the result for the
- * status. See cluster/core/sides/successor-trial.ts. A check without a definite result is repeated while the trial lasts.
+ * status. See operator/core/renewal/successor-trial.ts. A check without a definite result is repeated while the trial lasts.
  */
 import { messageOf } from "../lib/failure.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";

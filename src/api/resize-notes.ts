@@ -1,4 +1,4 @@
-/** The part of a GuestPair's notes that records a resize; see cluster/core/resize/restart-state.ts. */
+/** The part of a GuestPair's notes that records a resize; see operator/core/resize/restart-state.ts. */
 import { z } from "zod";
 import { hardwareSpec } from "./hardware-spec.ts";
 

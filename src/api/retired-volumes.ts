@@ -53,11 +53,11 @@ export const retiredNote = retiredVolume.omit({ isUserOwned: true }).extend({
   replica: objectName(),
   /** The replica had the volumes from which the VM was first started. */
   isOrigin: z.boolean().optional(),
-  /** Only for Replaced: the run of the VM that continues the content; see cluster/core/sides/volume-disposal.ts. */
+  /** Only for Replaced: the run of the VM that continues the content; see operator/core/retirement/volume-disposal.ts. */
   continuedBy: z.object({ vmi: z.string(), cycle: z.number(), overrideAt: z.string().optional() }).optional(),
   /**
    * `basis`: the primary's generation when the replica was retired. `vmi`: the run of the VM for which the replica's node is
-   * requested to report. `serial`: the lowest that the primary has reported since. See cluster/core/sides/retired-review.ts.
+   * requested to report. `serial`: the lowest that the primary has reported since. See operator/core/retirement/retired-review.ts.
    */
   review: z.object({ basis: generationFields, vmi: z.string().optional(), serial: serialFields.optional() }).optional(),
 });

@@ -1,4 +1,4 @@
-/** The request to check the volumes of a stopped VM's replica, and its result; see cluster/core/sides/volume-check.ts. */
+/** The request to check the volumes of a stopped VM's replica, and its result; see operator/core/power/volume-check.ts. */
 import { z } from "zod";
 import { parseJsonObject } from "../lib/json-merge.ts";
 

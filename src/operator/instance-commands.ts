@@ -3,7 +3,7 @@ import type { ProtectedVm } from "../api/protected-vm.ts";
 import { encodeLastRequest, isRepeatedRequest, POWER_ERROR_ANNOTATION, powerAnnotations } from "../api/requests.ts";
 import { encodeDelayedReset, findDelayedReset } from "../cluster/core/objects/delayed-reset.ts";
 import type { Action, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
-import { RESET_EVENT } from "../cluster/core/power/power-plan.ts";
+import { RESET_EVENT } from "./core/power/power-plan.ts";
 import { cachedKinds } from "../cluster/informers/object-caches.ts";
 import { messageOf } from "../lib/failure.ts";
 import type { Cluster } from "../platform/kube/cluster.ts";

@@ -22,7 +22,7 @@ import type { Log } from "../platform/telemetry/log.ts";
 import { firstWithin, sleep } from "../platform/telemetry/sleep.ts";
 import { QuorumConnection } from "../replication/quorum/client/quorum-connection.ts";
 import { planPairServers } from "./core/pair-servers.ts";
-import { evaluateRedundancy } from "./core/store-redundancy.ts";
+import { evaluateRedundancy } from "./core/status/store-redundancy.ts";
 import { importLeases } from "./lease-import.ts";
 
 export type PairStoreSettings = { readonly port: number; readonly openCredentials: () => Promise<TlsCredentials> };

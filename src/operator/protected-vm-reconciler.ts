@@ -13,7 +13,7 @@ import type { ProtectedVm, ProtectedVmStatus } from "../api/protected-vm.ts";
 import type { Action, Observed, Plan, PlannedEvent } from "../cluster/core/guest/plan-types.ts";
 import { planProtectedVm } from "./core/protected-vm.ts";
 import { decideStatusWrite, withoutMetrics } from "../cluster/core/objects/status-write.ts";
-import { planInvalid } from "./core/invalid-vm.ts";
+import { planInvalid } from "./core/status/invalid-vm.ts";
 import { Failure, messageOf } from "../lib/failure.ts";
 import { isSameJson } from "../lib/json-merge.ts";
 import { KubeFailure } from "../platform/kube/kube-failure.ts";
@@ -21,8 +21,8 @@ import type { Log } from "../platform/telemetry/log.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 import type { SpecExpander } from "../cluster/informers/spec-expander.ts";
 import { type CachedExpansion, EXPANSION_RETRY_MS, refreshExpansion } from "./expansion-cache.ts";
-import { findPendingPresets } from "../cluster/core/resize/pending-change.ts";
-import { explainWebhookOutage } from "./core/webhook-outage.ts";
+import { findPendingPresets } from "./core/resize/pending-change.ts";
+import { explainWebhookOutage } from "./core/status/webhook-outage.ts";
 
 /** State of a ProtectedVM that is carried from one reconcile to the next. */
 export type ReconcileMemo = {

@@ -10,7 +10,7 @@ import { ALLOW_DELETE_LABEL } from "../../src/api/unprotect-options.ts";
 import { encodeInvitationSecret } from "../../src/cluster/certificates/invitation-secret.ts";
 import { listVmDisks } from "../../src/cluster/core/guest/vm-disks.ts";
 import { NOTES_ANNOTATION } from "../../src/cluster/core/objects/guest-notes.ts";
-import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts";
+import { FINALIZER } from "../../src/operator/core/deletion/protected-vm-deletion.ts";
 import { type Json, mergeJson, readPath } from "../../src/lib/json-merge.ts";
 import { Cluster } from "../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject, type ObjectRef, pathOfObject } from "../../src/platform/kube/kube-object.ts";

@@ -59,7 +59,7 @@ import { describe, type ReconcileMemo, type ProtectedVmCluster } from "../../src
 import { SimulatedCaches } from "./caches.ts";
 import { parseOnce } from "./parse-once.ts";
 import { SimulatedRecoverySite } from "./recovery-site.ts";
-import { FINALIZER } from "../../src/cluster/core/sides/protected-vm-deletion.ts";
+import { FINALIZER } from "../../src/operator/core/deletion/protected-vm-deletion.ts";
 import { isCreatedFor } from "../../src/cluster/core/objects/vm-identity.ts";
 import { chooseGuestName } from "../../src/cluster/core/guest/guest-choice.ts";
 import { type GuestNotes, NOTES_ANNOTATION, parseNotes } from "../../src/cluster/core/objects/guest-notes.ts";

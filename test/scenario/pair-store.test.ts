@@ -4,7 +4,7 @@ import type { StoreRedundancy } from "../../src/cluster/core/guest/plan-types.ts
 import type { ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
 import { known } from "../../src/lib/known.ts";
-import { evaluateRedundancy } from "../../src/operator/core/store-redundancy.ts";
+import { evaluateRedundancy } from "../../src/operator/core/status/store-redundancy.ts";
 import type { PairStoreReport } from "../../src/replication/core/pair-store-report.ts";
 import { summarizeProtection } from "../../src/ui/core/protection-summary.ts";
 import { listQuorumUses } from "../../src/ui/core/quorum-summary.ts";

@@ -4,7 +4,7 @@ import { formatFailoverPause } from "../../src/api/last-failover.ts";
 import { parseProtectedVm } from "../../src/api/protected-vm.ts";
 import { findVmCondition, type ProtectedVmView } from "../../src/cluster/core/objects/vm-views.ts";
 import { present } from "../../src/lib/assert.ts";
-import { planStatusEvents } from "../../src/operator/core/protected-vm-status.ts";
+import { planStatusEvents } from "../../src/operator/core/status/protected-vm-status.ts";
 import { parseRefusal } from "../../src/platform/kube/kube-failure.ts";
 import { OperatorScenario } from "./scenario.ts";
 

@@ -1,4 +1,4 @@
-/** The retired replicas whose generation the operator requests from a node; see cluster/core/sides/retired-review.ts. */
+/** The retired replicas whose generation the operator requests from a node; see operator/core/retirement/retired-review.ts. */
 import type { GuestNotes } from "../../cluster/core/objects/guest-notes.ts";
 
 export type RetiredRequest = { readonly namespace: string; readonly replica: string; readonly vmi: string };

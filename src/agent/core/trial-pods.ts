@@ -1,4 +1,4 @@
-/** The parts of an assignment that engines do not use: a trial VMI (cluster/core/sides/successor-trial.ts) and the liveness probe. */
+/** The parts of an assignment that engines do not use: the trial VMI of a renewal and the liveness probe. */
 import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import type { LivenessAssignment } from "./liveness-track.ts";
 

@@ -3,7 +3,7 @@ import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import type { PairView } from "../core/guest/pair-view.ts";
 import { findStartFailure } from "../core/sides/start-failure.ts";
-import { planThaw } from "../core/sides/thaw.ts";
+import { planThaw } from "../../operator/core/replicas/thaw.ts";
 import { type RawObject, trimLauncher, trimVmi } from "./cache-transforms.ts";
 import { trimPodWarning } from "./pod-warnings.ts";
 

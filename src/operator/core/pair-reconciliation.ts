@@ -1,22 +1,22 @@
 /** Reconciliation plan for a ProtectedVM that has a GuestPair: roles, instances, planned moves and garbage collection. */
 import { isTerminating, type ObjectName, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
 import { findUnmanagedVmi, planAdoption } from "../../cluster/core/sides/adoption.ts";
-import type { PartialPlan } from "./creation.ts";
+import type { PartialPlan } from "./creation/creation.ts";
 import type { GuestSource } from "../../cluster/core/guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
-import { shouldAvoidStandby } from "../../cluster/core/pair/degraded-nodes.ts";
+import { shouldAvoidStandby } from "./move/degraded-nodes.ts";
 import { findGroupSwitchoverReason, type Group, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { planDrainCancelled } from "../../cluster/core/sides/cancelled-drain.ts";
 import { planMetadataRepair } from "../../cluster/core/sides/object-labels.ts";
-import { findMisplacement } from "../../cluster/core/pair/misplacement.ts";
-import { noWork, planWork, type WorkPlan } from "../../cluster/core/pair/planned-work.ts";
+import { findMisplacement } from "./move/misplacement.ts";
+import { noWork, planWork, type WorkPlan } from "./move/planned-work.ts";
 import {
   type PlannedSwitchover,
   planRoles,
   refuseRoleRequests,
   type RolePlan,
 } from "../../cluster/core/pair/pair-roles.ts";
-import { encodePair, isApplied, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import { isApplied, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import {
   isCurrentStandbyInSync,
   isSideInMaintenance,
@@ -36,22 +36,22 @@ import {
 import type { Findings } from "./plan-findings.ts";
 import { planSideInstance } from "../../cluster/core/sides/side-instance.ts";
 import type { SidePlan } from "../../cluster/core/sides/side-template.ts";
-import { type VolumeMove, planVolumeMove } from "../../cluster/core/sides/volume-move.ts";
-import { hasLeftOwnVolumes, planClaimHandover } from "../../cluster/core/sides/claim-handover.ts";
-import { planThaw } from "../../cluster/core/sides/thaw.ts";
+import { type VolumeMove, planVolumeMove } from "./move/volume-move.ts";
+import { hasLeftOwnVolumes, planClaimHandover } from "./deletion/claim-handover.ts";
+import { planThaw } from "./replicas/thaw.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { pruneDetachedNodes } from "../../cluster/core/sides/detached-volumes.ts";
-import { planVolumeGarbage } from "../../cluster/core/sides/retired-list.ts";
-import { planRetiredNote } from "../../cluster/core/sides/retired-notes.ts";
-import { findUnusableOwner } from "../../cluster/core/sides/unusable-owner.ts";
-import { findOutdatedRecord } from "../../cluster/core/sides/last-copy.ts";
+import { planVolumeGarbage } from "./retirement/retired-list.ts";
+import { planRetiredNote } from "./retirement/retired-notes.ts";
+import { findUnusableOwner } from "./power/unusable-owner.ts";
+import { findOutdatedRecord } from "./retirement/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
 import { findReleaseCommand } from "../../cluster/core/sides/override-loser.ts";
 import { adviseNewerReplica } from "../../cluster/core/sides/replica-choice.ts";
-import { planDisplacedVm, planLoserReplacement, planOverrideNote } from "./loser-replacement.ts";
-import { findUnlistedOwner, findUnlistedPrimary } from "./outdated-objects.ts";
-import { planOverrideRequest } from "./override-request.ts";
-import { findIdentityConflict } from "./restore.ts";
+import { planDisplacedVm, planLoserReplacement, planOverrideNote } from "./override/loser-replacement.ts";
+import { findUnlistedOwner, findUnlistedPrimary } from "./restore/outdated-objects.ts";
+import { planOverrideRequest } from "./override/override-request.ts";
+import { findIdentityConflict } from "./restore/restore.ts";
 import {
   findSubstitute,
   findReplacement,
@@ -60,35 +60,26 @@ import {
   findIsolatedSide,
   findMissingNode,
   findUnschedulableSide,
-} from "./side-replacement.ts";
-import { planVmUpkeep } from "../../cluster/core/power/adopted-vm.ts";
-import { planPower, type PowerPlan } from "../../cluster/core/power/power-plan.ts";
+} from "./move/side-replacement.ts";
+import { planVmUpkeep } from "./power/adopted-vm.ts";
+import { planPower, type PowerPlan } from "./power/power-plan.ts";
 import { readRunStrategy } from "../../cluster/core/guest/run-strategy.ts";
-import { adviseOnLostOwner, findBlockedStart, planColdStart } from "../../cluster/core/sides/cold-start-plan.ts";
+import { adviseOnLostOwner, findBlockedStart, planColdStart } from "./power/cold-start-plan.ts";
 import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
-import { planRestart } from "./adoption-restart.ts";
-import { planFirstStartNote } from "./first-start.ts";
+import { planRestart } from "./replicas/adoption-restart.ts";
+import { planFirstStartNote } from "./creation/first-start.ts";
 import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
-import { addResizeActions, planResize, type ResizePlan } from "../../cluster/core/resize/resize-plan.ts";
+import { addResizeActions, planResize, type ResizePlan } from "./resize/resize-plan.ts";
 import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
-import { canCheckTrials, planRenewal, type Renewal } from "../../cluster/core/sides/renewal.ts";
-import {
-  findRetainedStandby,
-  type RetainedStandby,
-  planTrial,
-  type TrialPlan,
-} from "../../cluster/core/sides/successor-trial.ts";
-import type { HandBack } from "../../cluster/core/sides/deletion-step.ts";
-import {
-  findRequestedCheck,
-  isCheckingVolumes,
-  planCheckEnd,
-  planCheckNote,
-} from "../../cluster/core/sides/volume-check.ts";
+import { canCheckTrials, planRenewal, type Renewal } from "./renewal/renewal.ts";
+import { findRetainedStandby, type RetainedStandby, planTrial, type TrialPlan } from "./renewal/successor-trial.ts";
+import type { HandBack } from "./deletion/deletion-step.ts";
+import { findRequestedCheck, isCheckingVolumes, planCheckEnd, planCheckNote } from "./power/volume-check.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { TRIAL_LABEL } from "../../api/vmi-contract.ts";
+import { encodePairUpdate } from "./pair-update.ts";
 
 export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const teardown = planPairTeardown(context, view);
@@ -240,7 +231,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
   const claims = planClaimNotes(context, view, recorded);
   const leaving = view.sides.filter(({ node }) => node === replacement?.lost.node || node === exchanged);
   const retired = planRetiredNote(context, view, leaving);
-  const desired = encodePair(context, view, {
+  const desired = encodePairUpdate(context, view, {
     rolePlan,
     intent: "Protect",
     replacement,

@@ -16,7 +16,7 @@ import { hasShutdownRequest } from "../../api/site-shutdown.ts";
 import type { ObjectMeta } from "../../api/object-meta.ts";
 import { isTerminating } from "../../cluster/core/objects/cluster-objects.ts";
 import { isReserved, patchVirtualMachine } from "../../cluster/core/sides/adoption.ts";
-import { type PartialPlan, planCreation, planUnprotectable } from "./creation.ts";
+import { type PartialPlan, planCreation, planUnprotectable } from "./creation/creation.ts";
 import {
   findAnySource,
   findSource,
@@ -26,23 +26,23 @@ import {
 } from "../../cluster/core/guest/guest-source.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../../cluster/core/guest/lost-pair.ts";
 import { pinRunningMachine } from "../../cluster/core/guest/machine-pinning.ts";
-import { listUnknownContentNodes } from "./replica-status.ts";
+import { listUnknownContentNodes } from "./status/replica-status.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
-import { noWork } from "../../cluster/core/pair/planned-work.ts";
-import { findUnusableOwner } from "../../cluster/core/sides/unusable-owner.ts";
+import { noWork } from "./move/planned-work.ts";
+import { findUnusableOwner } from "./power/unusable-owner.ts";
 import { planRoles } from "../../cluster/core/pair/pair-roles.ts";
-import { encodePair, isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import { isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import { listFaults, type PairView, viewPair } from "../../cluster/core/guest/pair-view.ts";
-import { findReturnRecheck } from "../../cluster/core/pair/preferred-node.ts";
+import { findReturnRecheck } from "./move/preferred-node.ts";
 import { findReportExpiry } from "../../cluster/core/guest/stale-report.ts";
 import { planOverrideExpiry } from "../../cluster/core/guest/superseded-guard.ts";
-import { planFailedStart } from "./first-start.ts";
-import { planClear } from "./fault-report.ts";
+import { planFailedStart } from "./creation/first-start.ts";
+import { planClear } from "./status/fault-report.ts";
 import { planRecovery } from "../../recovery/core/plan/plan-recovery.ts";
 import { planFailback, type FailbackPlan } from "../../recovery/core/plan/plan-failback.ts";
-import { planDeletion, FINALIZER } from "../../cluster/core/sides/protected-vm-deletion.ts";
+import { planDeletion, FINALIZER } from "./deletion/protected-vm-deletion.ts";
 import {
   type Action,
   limitActions,
@@ -52,24 +52,25 @@ import {
 } from "../../cluster/core/guest/plan-types.ts";
 import { reportRecovery } from "../../recovery/core/plan/recovery-report.ts";
 import type { Findings } from "./plan-findings.ts";
-import { planStatus, planStatusEvents } from "./protected-vm-status.ts";
+import { planStatus, planStatusEvents } from "./status/protected-vm-status.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
 import { encodeId, ID_ANNOTATION } from "../../cluster/core/objects/vm-identity.ts";
-import { applyReferenceGrace } from "./reference-grace.ts";
+import { applyReferenceGrace } from "./status/reference-grace.ts";
 import { planFieldRelease } from "../../cluster/core/guest/overridden-fields.ts";
 import { restoreOverrides } from "../../cluster/core/guest/resized-spec.ts";
 import { diffJson } from "../../lib/json-merge.ts";
-import { planReportWait } from "./outdated-objects.ts";
-import { planRestore } from "./restore.ts";
+import { planReportWait } from "./restore/outdated-objects.ts";
+import { planRestore } from "./restore/restore.ts";
 import { findNetworkProblem, reportConnections } from "../../cluster/core/guest/guest-networks.ts";
-import { exemptNeededHosts } from "./needed-hosts.ts";
+import { exemptNeededHosts } from "./move/needed-hosts.ts";
 import { planPaired, planPowerOnly, planSteadyState } from "./pair-reconciliation.ts";
-import { planDeletedVmInstance } from "../../cluster/core/power/kubevirt-requests.ts";
+import { planDeletedVmInstance } from "./power/kubevirt-requests.ts";
 import { findExpansionProblem } from "../../cluster/core/guest/guest-presets.ts";
-import { addStaleClaims } from "./stale-claims.ts";
-import { addRetiredVolumes } from "./volume-release.ts";
+import { addStaleClaims } from "./status/stale-claims.ts";
+import { addRetiredVolumes } from "./retirement/volume-release.ts";
 import { addSnapshotPlan } from "../../recovery/core/plan/plan-snapshots.ts";
+import { encodePairUpdate } from "./pair-update.ts";
 
 /** A condition that changes only with time is checked again after this interval. */
 const RECHECK_MS = 5_000;
@@ -338,7 +339,7 @@ function planFinalization(observed: Observed, view: PairView | undefined, contex
       events,
     );
   }
-  const desired = encodePair(context, view, {
+  const desired = encodePairUpdate(context, view, {
     rolePlan: planRoles(observed, view, { handBackTo: view.primary?.node ?? "" }),
     intent: "Release",
     replacement: undefined,

@@ -1,7 +1,7 @@
 /** Operations that need a VM stopped. It is shut down while one of them holds it, and boots again afterwards. */
 import type { PairView } from "../../cluster/core/guest/pair-view.ts";
 import type { GuestContext } from "../../cluster/core/pair/pair-spec.ts";
-import { findResizeHold } from "../../cluster/core/resize/resize-plan.ts";
+import { findResizeHold } from "./resize/resize-plan.ts";
 import { findRollbackHold } from "../../cluster/core/sides/edit-rollback.ts";
 import { findSnapshotHold } from "../../cluster/core/guest/snapshot-needs.ts";
 

@@ -8,7 +8,7 @@ import { listQuorumMembers } from "../../cluster/core/objects/quorum-report.ts";
 import type { GuestPairView } from "../../cluster/core/objects/vm-views.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
 import { known } from "../../lib/known.ts";
-import { evaluateRedundancy } from "../../operator/core/store-redundancy.ts";
+import { evaluateRedundancy } from "../../operator/core/status/store-redundancy.ts";
 import type { PairStoreReport } from "../../replication/core/pair-store-report.ts";
 import { type Absence, evaluatePowerOff, type PowerOffDecision, type PowerOffFacts } from "./power-off.ts";
 

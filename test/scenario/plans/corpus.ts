@@ -1,8 +1,8 @@
 /**
  * A corpus of the planner's inputs. With TWINRUN_CORPUS=DIRECTORY, every scenario adds the inputs that show a new situation.
  *
- * Each process writes one file of JSON lines. A line is a value, in which `{"$": N}` stands for the value on line N, so that an object
- * is stored once. A function is stored as the results of its calls. The line of an input also has its origin.
+ * Each process writes one file of JSON lines. A line is a value, in which `{"$": N}` stands for the value on line N, so that an
+ * object is stored once. A function is stored as the results of its calls. An input also has its origin.
  */
 import { hash, randomUUID } from "node:crypto";
 import { appendFileSync, globSync, readFileSync } from "node:fs";

@@ -1,5 +1,5 @@
 /**
- * Compares the plans of this checkout with those of a commit, to show that a refactoring has changed none. See corpus.ts for the inputs.
+ * Compares the plans of this checkout with those of a commit, to show that a refactoring has changed none. corpus.ts has the inputs.
  *
  * usage: node test/scenario/plans/main.ts --corpus DIRECTORY --commit REVISION [--variants N] [--every N]
  *

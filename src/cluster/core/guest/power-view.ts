@@ -4,6 +4,7 @@ import { isCold, type PairSide, type PairView } from "./pair-view.ts";
 import type { Observed } from "./plan-types.ts";
 import { isFinal } from "../objects/cluster-objects.ts";
 import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export const isStoppedBySpec = ({ protectedVm }: Observed): boolean => protectedVm.spec.runState === "Stopped";
 
@@ -58,3 +59,6 @@ export const isOffOnPurpose = ({ power, primary, conditions = [] }: ProtectedVmS
 /** True if this side is the primary but has no QEMU yet. */
 export const isUnstarted = ({ primary }: PairView, own: PairSide): boolean =>
   primary === own && own.report?.wantedShape !== undefined;
+
+export const hasLasted = (since: string | undefined, seconds: number, { nowMs }: Observed): boolean =>
+  since !== undefined && elapsedSince(Date.parse(since), nowMs) >= seconds * 1_000;

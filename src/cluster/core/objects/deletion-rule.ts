@@ -20,7 +20,7 @@ export type Survivor = {
   readonly writtenUids: Readonly<Record<string, string>> | undefined;
   /** The uids of claims that exist, have their volume, and are not being deleted. */
   readonly intactUids: readonly string[];
-  /** What an engine has found on the volumes for this deletion; see sides/volume-check.ts. */
+  /** What an engine has found on the volumes for this deletion; see operator/core/power/volume-check.ts. */
   readonly inspection?: ReplicaContent["state"] | undefined;
 };
 

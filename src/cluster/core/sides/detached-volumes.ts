@@ -27,8 +27,8 @@ import {
   listManagedVolumes,
   parseDiskName,
   type StoredVolume,
+  isNewerThanRun,
 } from "./stored-volumes.ts";
-import { isNewerThanRun } from "./volume-disposal.ts";
 import { listSideVolumes } from "../guest/side-volumes.ts";
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
 import { listAttachedClaims, listUncopiedClaims } from "../guest/claim-overrides.ts";

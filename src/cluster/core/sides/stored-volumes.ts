@@ -3,9 +3,10 @@ import { hasSideSuffix, parseSideSuffix, sideSuffix } from "../../../api/guest-n
 import type { RetiredNote } from "../../../api/retired-volumes.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
-import type { Claim, DataVolume, ObjectName } from "../objects/cluster-objects.ts";
+import type { Claim, DataVolume, ObjectName, ClusterObject } from "../objects/cluster-objects.ts";
 import { listOwnedVolumes } from "./volumes.ts";
 import { isCopyFiller } from "../guest/snapshot-needs.ts";
+import { findRunningSide } from "../guest/power-view.ts";
 
 export type StoredVolume = ObjectName & {
   /** That of the claim, or of a DataVolume that has none yet. */
@@ -78,3 +79,11 @@ export const isBackInUse = (view: PairView, note: RetiredNote): boolean =>
 /** The disk's name as far as the name of a managed volume has it. */
 export const parseDiskName = (name: string): string =>
   parseSideSuffix(name) === undefined ? name : name.slice(0, name.lastIndexOf("-"));
+
+/** NaN if it is unknown, so that every comparison fails. */
+export const readCreationMs = (object: Pick<ClusterObject, "metadata"> | undefined): number =>
+  Date.parse(object?.metadata.creationTimestamp ?? "");
+
+/** Such a volume is empty, or has only what this run of the VM has copied to it. */
+export const isNewerThanRun = (view: PairView, { objects }: StoredVolume): boolean =>
+  objects.every((object) => readCreationMs(object) > readCreationMs(findRunningSide(view)?.vmi));

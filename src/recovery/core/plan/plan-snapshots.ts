@@ -30,8 +30,8 @@ import { findExclusiveOperation } from "../../../cluster/core/guest/exclusive-op
 import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed, Plan, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { findRestartBlocker } from "../../../cluster/core/sides/start-check.ts";
-import { hasLasted } from "../../../cluster/core/power/power-state.ts";
 import {
+  hasLasted,
   findOwnerSide,
   findRunningSide,
   hasStopped,

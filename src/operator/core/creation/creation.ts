@@ -1,0 +1,151 @@
+/**
+ * Creation of a guest's GuestPair. Nodes are chosen once, so all placement inputs must be final. The location of an
+ * adopted VirtualMachine's volumes can still change, because KubeVirt may be starting it concurrently on any node. So
+ * the VirtualMachine is reserved first, and placed afterwards.
+ */
+import {
+  findUnmanagedVmi,
+  isReserved,
+  mayHaveGuest,
+  mayRestart,
+  planReservation,
+  planVmRestore,
+} from "../../../cluster/core/sides/adoption.ts";
+import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { decideLiveStart, findPreviousRestartNeeded } from "../../../live-protection/core/plan/live-start.ts";
+import { viewGroup } from "../../../cluster/core/pair/guest-group.ts";
+import { listSaturatedLinks } from "../../../cluster/core/objects/link-capacity.ts";
+import {
+  encodeNewPair,
+  type Placed,
+  describePortExhaustion,
+  type GuestContext,
+} from "../../../cluster/core/pair/pair-spec.ts";
+import { listOwnQuorums, listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
+import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
+import { findCreationConflict } from "../../../cluster/core/guest/claim-users.ts";
+import { listFaults } from "../../../cluster/core/guest/pair-view.ts";
+import { planLeftoverCleanup } from "../../../cluster/core/sides/rebound-volume.ts";
+import { decidePlacement, type PlacementInput } from "../../../cluster/core/pair/placement.ts";
+import { encodePlacementInput } from "../../../cluster/core/pair/placement-input.ts";
+import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Findings } from "../plan-findings.ts";
+import { findLastNode, findUnreachable, listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
+
+export type PartialPlan = {
+  readonly actions: readonly Action[];
+  readonly findings: Omit<Findings, "guest" | "view" | "faults">;
+  readonly events: readonly PlannedEvent[];
+};
+
+export function planCreation(context: GuestContext): PartialPlan {
+  const { observed, source, identity } = context;
+  const conflict = findCreationConflict(observed);
+  if (conflict !== undefined) {
+    return planUnprotectable(context, { reason: "StorageUnusable", message: conflict });
+  }
+  const unmanagedVmi = findUnmanagedVmi(observed, source, identity.guest);
+  if (unmanagedVmi !== undefined && mayHaveGuest(unmanagedVmi) && !mayRestart(observed)) {
+    const restartNeeded = findPreviousRestartNeeded(observed, unmanagedVmi);
+    return restartNeeded === undefined ? planLive(context, unmanagedVmi) : stall(restartNeeded, planUnreserve(context));
+  }
+  const plan = planStart(context, unmanagedVmi);
+  return { ...plan, findings: { ...plan.findings, liveProtection: undefined } };
+}
+
+function planLive(context: GuestContext, unmanagedVmi: Vmi): PartialPlan {
+  const start = decideLiveStart(context, unmanagedVmi, encodeFirstPlacement(context, unmanagedVmi));
+  if (start.tag === "waiting") {
+    return start.plan;
+  }
+  const { findings } = start;
+  if (start.tag === "refused") {
+    return { actions: planUnreserve(context), findings, events: [] };
+  }
+  // A record that an earlier pair has left may name the target as the owner, which would then boot its empty disks.
+  const { pair } = start;
+  const recordDeletion: Action = {
+    tag: "deleteRecord",
+    guest: context.identity.guest,
+    quorums: listQuorumsOf(pair.spec.quorum),
+  };
+  return { actions: [recordDeletion, { tag: "applyPair", pair }], findings, events: [] };
+}
+
+/** The guest is started under protection, after a restart if it runs. */
+function planStart(context: GuestContext, unmanagedVmi: Vmi | undefined): PartialPlan {
+  const { observed, source } = context;
+  const placement = decidePlacement(encodeFirstPlacement(context, unmanagedVmi));
+  if (placement.tag === "stalled") {
+    return stall(placement, planUnreserve(context));
+  }
+  const leftovers = planLeftoverCleanup(context);
+  if (leftovers !== undefined) {
+    return { actions: leftovers.actions, findings: { waitsFor: leftovers.waitsFor }, events: [] };
+  }
+  const { actions, waitsFor, settlesInMs } = planReservation(observed, source, unmanagedVmi);
+  return waitsFor === undefined
+    ? planPair(context, placement)
+    : { actions, findings: { waitsFor, settlesInMs }, events: [] };
+}
+
+const stall = (stalled: NonNullable<Findings["stalled"]>, actions: readonly Action[] = []): PartialPlan => ({
+  actions,
+  findings: { stalled },
+  events: [],
+});
+
+/** For a guest without a pair that cannot be protected. Its VirtualMachine may have been reserved for a migration before. */
+export function planUnprotectable(context: GuestContext, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
+  const before = context.observed.previous?.liveProtection;
+  const liveProtection = before?.phase === "Preparing" ? undefined : before;
+  return { actions: planUnreserve(context), findings: { stalled, liveProtection }, events: [] };
+}
+
+/** Releases an unneeded reservation of a VirtualMachine, so that its owner can start it. */
+function planUnreserve({ observed, source, identity }: GuestContext): readonly Action[] {
+  const isChanged = source.virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION] !== undefined;
+  return isChanged ? planVmRestore(observed, identity.guest) : [];
+}
+
+function encodeFirstPlacement(context: GuestContext, unmanagedVmi: Vmi | undefined): PlacementInput {
+  const { observed, source } = context;
+  const group = viewGroup(observed);
+  const hasCheckpoints = observed.protectedVm.spec.mode === "FaultTolerant";
+  const claims = listOriginalClaims(observed, source);
+  const unreachable = observed.nodes.flatMap((node) => {
+    const why = findUnreachable(observed, claims, node);
+    return why === undefined ? [] : [[node.metadata.name, why] as const];
+  });
+  return encodePlacementInput(context, {
+    faults: listFaults(observed, []),
+    current: unmanagedVmi?.status?.nodeName ?? findLastNode(claims),
+    unreachable: new Map(unreachable),
+    group: group?.nodes && { name: group.name, nodes: group.nodes, first: group.node ?? "" },
+    saturatedLinks: hasCheckpoints ? listSaturatedLinks(observed.linkUsage, observed.nodes) : new Map(),
+  });
+}
+
+function planPair(context: GuestContext, placement: Placed): PartialPlan {
+  const [first, second] = [placement.first.metadata.name, placement.second.metadata.name];
+  const pair = encodeNewPair(context, placement);
+  if (pair === undefined) {
+    return stall(describePortExhaustion(context, placement));
+  }
+  // If an earlier pair was abandoned, the quorum may still have its record, which names another node as the owner.
+  const { observed, source, identity } = context;
+  const isRunning = findUnmanagedVmi(observed, source, identity.guest) !== undefined;
+  const hadPair = isReserved(source) || isRunning || observed.previous?.liveProtection?.attempt !== undefined;
+  const recordDeletions = hadPair ? [planRecordDeletion(context)] : [];
+  return {
+    actions: [...recordDeletions, { tag: "applyPair", pair }],
+    findings: { waitsFor: "the replicas to be created" },
+    events: [{ type: "Normal", reason: "Placed", message: `the VM starts on ${first}, its standby on ${second}` }],
+  };
+}
+
+const planRecordDeletion = ({ observed, identity }: GuestContext): Action => ({
+  tag: "deleteRecord",
+  guest: identity.guest,
+  quorums: listOwnQuorums(observed),
+});

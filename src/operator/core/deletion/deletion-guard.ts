@@ -1,0 +1,118 @@
+/**
+ * The rule for deletion (objects/deletion-rule.ts) at the end of a protection that leaves the VM's own disks behind. All other
+ * volumes are deleted then, so the deletion waits while one of them may have data that those disks lack.
+ */
+import { formatDisputeCommands } from "../../../api/remedies.ts";
+import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
+import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
+import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
+import { type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { findOwnerSide, findRunningSide, isSideDown } from "../../../cluster/core/guest/power-view.ts";
+import { isBehindPeer, isDisputedPair } from "../../../cluster/core/guest/replica-conflict.ts";
+import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
+import { decideDeletion, type DeletionVerdict } from "../../../cluster/core/objects/deletion-rule.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import { hasSecondCopy } from "../retirement/last-copy.ts";
+import { findOverrideLoser } from "../../../cluster/core/sides/override-loser.ts";
+import { readSurvivorClaims } from "../../../cluster/core/sides/owner-volumes.ts";
+import { formatClaims, listRetiredVolumes } from "../retirement/retired-list.ts";
+import { buildFinalCheck, findCheckResult } from "../power/volume-check.ts";
+import { continuesPeer } from "../retirement/volume-disposal.ts";
+
+/** Lists the claims that only a user may give up; empty if there are none. */
+export const formatUnreleased = (observed: Observed, view: PairView): string =>
+  formatClaims(
+    listRetiredVolumes(observed, view).filter(
+      ({ reason, isUserOwned }) => reason !== "Replaced" && isUserOwned !== true,
+    ),
+  );
+
+export function findUnreleased(observed: Observed, view: PairView): string | undefined {
+  const claims = formatUnreleased(observed, view);
+  return claims === ""
+    ? undefined
+    : `retired volumes ${claims} have data that the VM's remaining disks may lack: release them ` +
+        `(${formatReleaseCommand(observed.protectedVm.metadata, ["CLAIM..."])}), or keep them by removing the label ` +
+        `${GUEST_LABEL} from their claims and DataVolumes`;
+}
+
+/** The loser of an override gets its record as a retired replica only when the VM runs. */
+export function findUnretiredLoser(context: GuestContext | undefined, view: PairView): string | undefined {
+  const loser = context && findOverrideLoser(context, view);
+  if (loser === undefined) {
+    return undefined;
+  }
+  const next = view.hasShutDown ? "run kubectl twinrun start, which retires it" : "it is retired when the VM runs";
+  return (
+    `the replica on ${loser.node} lost an override, and may have data that the VM's remaining disks lack: ${next}; or annotate ` +
+    `the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard it`
+  );
+}
+
+/** An owner that is about to boot may have lost its disks with its QEMU, which only the boot can show. */
+export function findUncheckedOwner(view: PairView): string | undefined {
+  const { primary, hasShutDown } = view;
+  return primary === undefined || hasShutDown || findRunningSide(view) !== undefined || !hasSecondCopy(view)
+    ? undefined
+    : `waiting for the VM to boot on ${primary.node}, which shows that the retained disks have its data; or annotate the ` +
+        `ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard the other replica anyway`;
+}
+
+/** Decides whether the owner's disks can take the place of the other replica. */
+export function decidePeerDeletion(context: GuestContext, view: PairView): DeletionVerdict {
+  const { observed } = context;
+  const running = findRunningSide(view);
+  const side = running ?? findOwnerSide(view);
+  const survivor = {
+    ...readSurvivorClaims(context, view, side),
+    hadLastWrites: isPeerBehind(observed, view) && (running !== undefined || !isBehindPeer(view.pair, side.node)),
+    isInUse: running !== undefined,
+    inspection: findCheckResult(view, buildFinalCheck(observed, view)),
+  };
+  return decideDeletion({ isUnused: !hasSecondCopy(view), survivor });
+}
+
+export function formatPeerRefusal(view: PairView): string {
+  const { node } = findOwnerSide(view);
+  const next = view.hasShutDown ? "run kubectl twinrun start" : "restore its claims";
+  return (
+    `the disks on ${node}, which are retained, are not proven to have the VM's data: ${next}; or annotate the ProtectedVM with ` +
+    `${DISCARD_DISKS_ANNOTATION}=true to discard the other replica anyway`
+  );
+}
+
+/** Explains why the replica that is not the owner may have newer data. */
+export function findUnprovenPeer(observed: Observed, view: PairView): string | undefined {
+  if (!hasSecondCopy(view) || isPeerBehind(observed, view)) {
+    return undefined;
+  }
+  if (isDisputedPair(view.pair)) {
+    return `the replicas' disks differ, and either may be the only good copy: while the VM runs, ${formatDisputeCommands(observed.protectedVm.metadata)}`;
+  }
+  const owner = findOwnerSide(view);
+  if (view.isInTransition) {
+    return `waiting for the replica on ${owner.node} to report that it runs the VM`;
+  }
+  const { node } = peerOf(view, owner);
+  return (
+    `the replica on ${node} may have newer data than the disks on ${owner.node}, which are retained: waiting for the agents on ` +
+    `both nodes to report, or for that replica to be in sync; or annotate the ProtectedVM with ` +
+    `${DISCARD_DISKS_ANNOTATION}=true to discard that replica`
+  );
+}
+
+function isPeerBehind(observed: Observed, view: PairView): boolean {
+  if (isDisputedPair(view.pair)) {
+    return false;
+  }
+  if (findRunningSide(view) !== undefined) {
+    return continuesPeer(observed, view);
+  }
+  const peer = peerOf(view, findOwnerSide(view));
+  if (view.hasShutDown) {
+    return !isSideDown(peer) || peer.report?.role === "ended";
+  }
+  // The owner waits for its QEMU. Without any primary, a failover may be unreported.
+  return view.primary !== undefined && explainStaleReport(view, observed) === undefined && !isSideDown(peer);
+}

@@ -1,0 +1,291 @@
+/**
+ * Moves a replica to new volumes on the same node: into the storage class that the spec names, or out of the shared namespace, in
+ * which an earlier release created it.
+ *
+ *   the successor starts beside it --> its instance ends (by a switchover, if it runs the VM) --> the primary runs alone -->
+ *   the GuestPair names the successor --> resync --> the old volumes are deleted
+ *
+ * Only a running successor proves that quota, admission, storage and the node accept it, so the old replica stays until then.
+ * The GuestPair changes only after the quorum has dropped the old standby: otherwise a failover could boot the empty volumes.
+ * Each step follows from the objects, so nothing is stored that an earlier operator would have to understand.
+ */
+import { distinctSideName, sideName } from "../../../api/guest-names.ts";
+import { hasPodNetwork } from "../../../api/network-blockers.ts";
+import { vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import {
+  isEvicted,
+  isSideInMaintenance,
+  type PairSide,
+  type PairView,
+  peerOf,
+} from "../../../cluster/core/guest/pair-view.ts";
+import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import {
+  isFinal,
+  isTerminating,
+  REVISION_LABEL,
+  VERSION_LABEL,
+  type Vmi,
+} from "../../../cluster/core/objects/cluster-objects.ts";
+import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import type { WorkRequest } from "./planned-work.ts";
+import { listSpecDifferences } from "../../../cluster/core/pair/spec-difference.ts";
+import { planVolumeDeletion } from "../retirement/retired-list.ts";
+import { planSideInstance } from "../../../cluster/core/sides/side-instance.ts";
+import {
+  chooseSuccessorSuffix,
+  isNamedForSide,
+  listManagedVolumes,
+  type StoredVolume,
+} from "../../../cluster/core/sides/stored-volumes.ts";
+import { mayDestroy, readDisposalEvidence } from "../retirement/volume-disposal.ts";
+
+/** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
+const START_TIMEOUT_MS = 120_000;
+const RETRY_MS = 600_000;
+/** Its engines may not size a new volume's image, and its agents let a new standby's pod attract the VM's traffic. */
+const EARLIER_RELEASE = "0.1.0";
+
+export type VolumeMove = {
+  /** The future replica, whose instance and volumes are not garbage. */
+  readonly successor?: PairSide;
+  /** The next step, if it needs the VM's turn. */
+  readonly request?: WorkRequest;
+  readonly actions?: readonly Action[];
+  /** The node whose old replica gets no new instance. */
+  readonly retiredNode?: string;
+  /** Set when the GuestPair must switch to the successor. */
+  readonly moved?: PairSide;
+  /** `moved` is to give way to the present replica's volumes again; see override/loser-replacement.ts. */
+  readonly isStandIn?: boolean;
+  /** `moved` has the present replica's volumes; see claim-handover.ts. */
+  readonly isHandover?: boolean;
+  /** The reason why the move is deferred. */
+  readonly deferred?: string;
+};
+
+type Replicas = { readonly old: PairSide; readonly successor: PairSide; readonly reason: string };
+
+export function planVolumeMove(context: GuestContext, view: PairView): VolumeMove {
+  const replicas = findSharedReplica(context, view) ?? findReplicaInOtherClass(context, view);
+  if (replicas === undefined) {
+    return {};
+  }
+  const blocker = findMoveBlocker(context.observed, view, replicas);
+  if (blocker !== undefined) {
+    return defer(replicas, blocker);
+  }
+  const correction = planCorrection(context, view, replicas);
+  const step = correction ?? (view.isRedundant ? planProtected : planUnprotected)(context, view, replicas);
+  return { successor: replicas.successor, ...step };
+}
+
+function findSharedReplica(context: GuestContext, { sides }: PairView): Replicas | undefined {
+  const old = sides.find(({ vmiName }) => vmiName.namespace !== context.identity.namespace);
+  if (old === undefined || !context.observed.settings.movesReplicas) {
+    return undefined;
+  }
+  const reason = `the replica on ${old.node} moves out of namespace ${old.vmiName.namespace}`;
+  return { old, successor: viewSuccessor(context, old), reason };
+}
+
+/** A replica that has to leave its node gets its new volumes there. */
+function findReplicaInOtherClass(context: GuestContext, view: PairView): Replicas | undefined {
+  const { observed, identity } = context;
+  const differences = listSpecDifferences(observed, view).filter(({ exemptFrom }) => exemptFrom === undefined);
+  const old = differences.find(
+    ({ side }) => !differences.some((each) => each.side === side && each.part === "node"),
+  )?.side;
+  if (old === undefined) {
+    return undefined;
+  }
+  const suffix = chooseSuccessorSuffix(observed, view, old);
+  const vmiName = { namespace: old.vmiName.namespace, name: sideName(identity.name, suffix) };
+  // The successor gets a new volume for every disk, also for those that the old replica has on the user's claims.
+  const fresh = { ...old, suffix, isOrigin: false, isVirtualMachine: false, heldClaims: undefined };
+  const successor = viewSuccessor(context, fresh, vmiName);
+  const { storageClassName = "" } = observed.protectedVm.spec.storage[old.slot];
+  return { old, successor, reason: `the replica on ${old.node} moves to the storage class ${storageClassName}` };
+}
+
+/** Removes what was prepared for a class that the spec no longer names. */
+function planCorrection(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove | undefined {
+  const [{ observed }, { successor }] = [context, replicas];
+  const { storageClassName } = observed.protectedVm.spec.storage[successor.slot];
+  const prepared = listManagedVolumes(observed).filter(
+    (volume) => isNamedForSide(volume, successor) && mayDestroy(context, view, volume),
+  );
+  const isOutdated = ({ claim }: StoredVolume): boolean =>
+    claim !== undefined && storageClassName !== undefined && claim.spec?.storageClassName !== storageClassName;
+  if (!prepared.some(isOutdated)) {
+    return undefined;
+  }
+  const { vmi } = successor;
+  const reason = "it was prepared for another storage class";
+  const ending = vmi === undefined || isTerminating(vmi) ? [] : [deleteInstance(vmi, reason)];
+  const deletions = prepared
+    .filter(isOutdated)
+    .flatMap((volume) => planVolumeDeletion(volume, readDisposalEvidence(context, view, volume), reason));
+  return {
+    ...defer(replicas, "waiting for the deletion of its successor"),
+    actions: vmi === undefined ? deletions : ending,
+  };
+}
+
+/** A replica that changes nodes stays in the shared namespace if the VM might otherwise lose its protection for good. */
+export function chooseReplacementNamespace(context: GuestContext, view: PairView, lost: PairSide): string {
+  const { vmi } = viewSuccessor(context, lost);
+  const stays = view.isInSync || !context.observed.settings.movesReplicas || (vmi !== undefined && !isRunning(vmi));
+  return stays ? lost.vmiName.namespace : context.identity.namespace;
+}
+
+function viewSuccessor(
+  { observed, identity }: GuestContext,
+  old: PairSide,
+  vmiName = { namespace: identity.namespace, name: old.vmiName.name },
+): PairSide {
+  const vmi = observed.findVmi(vmiName);
+  const isEvacuated = isEvicted(vmi, old.state);
+  return { ...old, vmiName, vmi, isEvacuated, report: old.report && { ...old.report, wantedShape: "standby" } };
+}
+
+/** A user's instance of the same name lacks the annotation, and no agent would accept it. */
+const isRunning = (vmi: Vmi | undefined): boolean =>
+  vmi?.status?.phase === "Running" &&
+  !isTerminating(vmi) &&
+  vmi.metadata.annotations?.[vmiAnnotations.startedAs] === "standby";
+
+const ageOf = ({ metadata }: Vmi, nowMs: number): number =>
+  elapsedSince(Date.parse(metadata.creationTimestamp ?? ""), nowMs);
+
+const defer = ({ reason }: Replicas, until: string): VolumeMove => ({ deferred: `${reason}: ${until}` });
+
+/** A blocked move gets no successor, which would hold memory and block a drain. */
+function findMoveBlocker(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
+  const { spec } = observed.protectedVm;
+  if (view.hasShutDown) {
+    return "waiting for the VM's next start";
+  }
+  if (spec.failover.reprotect === "Manual") {
+    return "set spec.failover.reprotect to Automatic";
+  }
+  if (areAgentsUpgrading(observed)) {
+    return "waiting for the upgrade of the agents";
+  }
+  const drained = [...view.sides, successor].find((side) => isSideInMaintenance(side) || side.isEvacuated);
+  if (drained !== undefined) {
+    return `waiting for the end of the maintenance of ${drained.node}`;
+  }
+  const isUpgrade = old.vmiName.namespace !== successor.vmiName.namespace;
+  return isUpgrade && view.primary === old ? findPodNetworkBlocker(observed, view) : undefined;
+}
+
+/** An upgrade of Twinrun breaks no connection, so it leaves such a switchover to the user. */
+export function findPodNetworkBlocker(observed: Observed, view: PairView): string | undefined {
+  const { metadata } = observed.protectedVm;
+  return groupHasPodNetwork(observed, view)
+    ? "a switchover breaks connections on the pod network, so start it yourself: " +
+        `kubectl twinrun switchover ${metadata.name} -n ${metadata.namespace ?? ""}`
+    : undefined;
+}
+
+/** The VM's group counts too, because it follows a switchover. */
+function groupHasPodNetwork(observed: Observed, { pair }: PairView): boolean {
+  const { group } = observed.protectedVm.spec.failover;
+  const members =
+    group === undefined ? [] : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
+  return [pair, ...members.map((member) => member.pair)]
+    .flatMap((each) => each?.spec?.sides ?? [])
+    .some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec));
+}
+
+function planProtected(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
+  const { old, successor, reason } = replicas;
+  const ineligible = view.sides.find(({ state }) => state.blocker !== undefined);
+  if (ineligible !== undefined) {
+    return defer(replicas, `waiting for node ${ineligible.node}: ${ineligible.state.blocker ?? ""}`);
+  }
+  if (!isRunning(successor.vmi)) {
+    return planSuccessor(context, view, replicas);
+  }
+  if (view.primary === old) {
+    return { request: { tag: "switchover", reason } };
+  }
+  // The primary's report may not show yet that the old standby has ended.
+  return old.vmi === undefined ? { retiredNode: old.node } : { request: { tag: "renew", reason, vmi: old.vmi } };
+}
+
+/** The agent of a node that is down is not replaced, and does not count. */
+export function areAgentsUpgrading({ agents, nodes }: Observed): boolean {
+  const ready = nodes.filter(isNodeReady);
+  const names = new Set(ready.map(({ metadata }) => metadata.name));
+  const running = agents.filter(({ spec }) => names.has(spec?.nodeName ?? ""));
+  const list = (label: string): ReadonlySet<unknown> =>
+    new Set(running.map(({ metadata }) => metadata.labels?.[label]));
+  return list(REVISION_LABEL).size > 1 || list(VERSION_LABEL).has(EARLIER_RELEASE);
+}
+
+function planSuccessorInstance(
+  context: GuestContext,
+  view: PairView,
+  successor: PairSide,
+): { readonly actions: readonly Action[]; readonly progress: string } {
+  // A CD that the old replica could not fetch must not block the move.
+  const notes = { ...view.notes, unfetched: view.notes.blank?.map((disk) => distinctSideName(disk, successor)) };
+  const [first, second] = view.sides;
+  const sides = first.node === successor.node ? ([successor, second] as const) : ([first, successor] as const);
+  const future = { ...view, notes, sides };
+  const { actions, waitsFor = "its successor", problem } = planSideInstance(context, future, successor);
+  return { actions, progress: problem?.message ?? `waiting for ${waitsFor}` };
+}
+
+function planSuccessor(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
+  const { successor, reason } = replicas;
+  const { nowMs, refusal } = context.observed;
+  const { vmi } = successor;
+  const { actions, progress } = planSuccessorInstance(context, view, successor);
+  const waiting = defer(replicas, progress);
+  const starting: VolumeMove = { request: { tag: "prepare", reason, actions } };
+  if (vmi === undefined) {
+    return actions.length > 0 && refusal === undefined ? starting : { ...waiting, actions };
+  }
+  const ageMs = ageOf(vmi, nowMs);
+  if (ageMs < START_TIMEOUT_MS && !isFinal(vmi)) {
+    return starting;
+  }
+  return ageMs < RETRY_MS ? waiting : { ...waiting, actions };
+}
+
+/** Needs no turn, because the VM is unprotected already. */
+function planUnprotected(context: GuestContext, view: PairView, replicas: Replicas): VolumeMove {
+  const { old, successor } = replicas;
+  const runsOnPeer = view.primary === peerOf(view, old) || view.isInTransition;
+  if (!runsOnPeer || old.report?.wantedShape !== "standby") {
+    return {};
+  }
+  if (isRunning(successor.vmi)) {
+    return planRetirement(view, replicas);
+  }
+  return cannotStart(context, view, old) ? { actions: planSuccessorInstance(context, view, successor).actions } : {};
+}
+
+/** The cause may be the old storage, or Multus's isolation of the shared namespace. Then only the move protects the VM. */
+function cannotStart(context: GuestContext, view: PairView, old: PairSide): boolean {
+  const { vmi } = old;
+  const isOverdue = vmi === undefined || isFinal(vmi) || ageOf(vmi, context.observed.nowMs) >= START_TIMEOUT_MS;
+  const isStopping = vmi !== undefined && (isTerminating(vmi) || vmi.status?.phase === "Running");
+  return isOverdue && !isStopping && planSideInstance(context, view, old).actions.length === 0;
+}
+
+function planRetirement({ primary }: PairView, { old, successor, reason }: Replicas): VolumeMove {
+  const retiredNode = old.node;
+  if (primary?.report?.state !== "alone") {
+    return { retiredNode };
+  }
+  if (old.vmi === undefined || isFinal(old.vmi)) {
+    return { retiredNode, moved: successor };
+  }
+  return { retiredNode, actions: isTerminating(old.vmi) ? [] : [deleteInstance(old.vmi, reason)] };
+}

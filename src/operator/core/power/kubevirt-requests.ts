@@ -1,0 +1,127 @@
+/**
+ * Power requests through an adopted VirtualMachine, as virt-api writes them (pkg/virt-api/rest/lifecycle.go):
+ *
+ *   virtctl   runStrategy Manual                          Always               Halted
+ *   stop      status.stateChangeRequests [Stop uid]       runStrategy Halted   -
+ *   restart   [Stop uid, Start]                           the same             -
+ *   start     [Start]; [Stop uid, Start] if the VMI ended -                    runStrategy Always
+ *
+ * A lost pod or a deleted VMI writes none of these. A Stop stays until its VMI is gone, and the chart's policy
+ * guest-stops.yaml leaves that deletion to the operator. A Start is removed within milliseconds, so it is also recognized
+ * by the VMI that it creates.
+ */
+import { parseJsonObject } from "../../../lib/json-merge.ts";
+import type { PairPower } from "../../../api/power.ts";
+import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
+import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { isVmReplaced } from "../../../cluster/core/guest/replaced-vm.ts";
+import { isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
+import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
+import { readRunStrategy, restartsAutomatically } from "../../../cluster/core/guest/run-strategy.ts";
+import { hasLiveInstance, isStopRequested, readPower } from "../../../cluster/core/guest/power-view.ts";
+import { dependsOnOwnVmi } from "../deletion/joint-deletion.ts";
+
+export type KubevirtRequest = {
+  readonly action?: "stop" | "restart" | "start" | undefined;
+  /** What the GuestPair records, so that each request counts once. */
+  readonly seen: Pick<PairPower, "stoppedInstance" | "virtualMachine">;
+};
+
+export const findAdoptedVm = (observed: Observed): VirtualMachine | undefined =>
+  isVmReplaced(observed) ? undefined : observed.virtualMachine;
+
+export function readKubevirtRequest(observed: Observed, view: PairView): KubevirtRequest {
+  const vm = findAdoptedVm(observed);
+  const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
+  const before = readPower(view);
+  if (vm === undefined || own === undefined) {
+    return vm === undefined ? { seen: {} } : readDisplacedRequest(vm, before);
+  }
+  const stoppedInstance = findStopRequest(vm, own, observed.guest) ?? before.stoppedInstance;
+  const seen = { stoppedInstance, virtualMachine: classify(vm, own, view) };
+  if (stoppedInstance !== before.stoppedInstance) {
+    return { action: hasStartRequest(vm) ? "restart" : "stop", seen };
+  }
+  if (isNewlyHalted(vm, before)) {
+    return { action: "stop", seen };
+  }
+  return { action: isStopRequested(view) && isStarted(vm, own, before) ? "start" : undefined, seen };
+}
+
+/** While another replica stands in for the VirtualMachine's own, KubeVirt still accepts a stop if its VMI is stuck on a lost node. */
+function readDisplacedRequest(vm: VirtualMachine, before: PairPower): KubevirtRequest {
+  const [first] = listRequests(vm);
+  const requested = first?.action === "Stop" && !hasStartRequest(vm) ? first.uid : undefined;
+  const stoppedInstance = requested ?? before.stoppedInstance;
+  return { action: stoppedInstance === before.stoppedInstance ? undefined : "stop", seen: { stoppedInstance } };
+}
+
+const listRequests = ({ status }: VirtualMachine) => status?.stateChangeRequests ?? [];
+
+const hasStartRequest = (vm: VirtualMachine): boolean => listRequests(vm).some(({ action }) => action === "Start");
+
+/**
+ * Identifies the pending request by its VMI. A stop replaces a pending restart of the same VMI, so the two must differ. The VMI
+ * may be gone already if a restart has deleted it.
+ */
+function findStopRequest(vm: VirtualMachine, own: PairSide, guest: string): string | undefined {
+  const [first] = listRequests(vm);
+  const isOther = own.vmi !== undefined && (isUnmanagedVmi(own.vmi, guest) || first?.uid !== own.vmi.metadata.uid);
+  if (first?.action !== "Stop" || first.uid === undefined || isOther) {
+    return undefined;
+  }
+  if (!hasStartRequest(vm)) {
+    return first.uid;
+  }
+  // `virtctl start` for a failed replica must not restart a VM that runs on the other one.
+  return hasLiveInstance(own) ? `${first.uid}/restart` : undefined;
+}
+
+/**
+ * A VirtualMachine that was adopted as Halted becomes Halted again whenever its unchanged manifest is applied. During a start its
+ * strategy is Once, which `virtctl stop` also turns into Halted.
+ */
+const isNewlyHalted = ({ spec, metadata }: VirtualMachine, before: PairPower): boolean =>
+  readRunStrategy(spec) === "Halted" &&
+  before.virtualMachine !== "Halted" &&
+  ((before.state === "Running" && before.since !== undefined) ||
+    restartsAutomatically(parseJsonObject(metadata.annotations?.[ORIGINAL_ANNOTATION])));
+
+/** A change from Manual to Always is a reapplied manifest, and starts nothing. */
+function isStarted(vm: VirtualMachine, own: PairSide, { virtualMachine: before }: PairPower): boolean {
+  return readRunStrategy(vm.spec) === "Manual"
+    ? hasStartRequest(vm) || (before === "Idle" && hasLiveInstance(own))
+    : before === "Halted" && restartsAutomatically(vm.spec);
+}
+
+function classify({ spec, status }: VirtualMachine, own: PairSide, view: PairView): PairPower["virtualMachine"] {
+  if (readRunStrategy(spec) === "Halted") {
+    return "Halted";
+  }
+  const isManual = readRunStrategy(spec) === "Manual" && status?.runStrategy === "Manual";
+  return isStopRequested(view) && isManual && !hasLiveInstance(own) ? "Idle" : undefined;
+}
+
+/** KubeVirt recreates a VMI that is deleted before it has removed the request for it. */
+export const isStartPending = ({ virtualMachine }: Observed, side: PairSide): boolean =>
+  side.isVirtualMachine && virtualMachine !== undefined && listRequests(virtualMachine)[0]?.action === "Start";
+
+const awaitsVmi = ({ metadata: { finalizers = [] } }: VirtualMachine): boolean =>
+  finalizers.includes("kubevirt.io/virtualMachineControllerFinalize") && !finalizers.includes("orphan");
+
+/**
+ * KubeVirt's finalizer on a deleted VirtualMachine waits for the VMI, which the chart's policy does not let KubeVirt delete. The
+ * VirtualMachine's volumes follow, so the VMI stays while they may have the only current data.
+ */
+export function planDeletedVmInstance(observed: Observed): readonly Action[] {
+  const { virtualMachine, findVmi, guest } = observed;
+  if (virtualMachine === undefined || !isTerminating(virtualMachine) || !awaitsVmi(virtualMachine)) {
+    return [];
+  }
+  const { namespace = "", name } = virtualMachine.metadata;
+  const vmi = findVmi({ namespace, name });
+  return vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest) && !dependsOnOwnVmi(observed)
+    ? [deleteInstance(vmi, "its VirtualMachine was deleted")]
+    : [];
+}

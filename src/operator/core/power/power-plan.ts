@@ -1,0 +1,313 @@
+/**
+ * Power planning: the actions for a step of the power state machine (power-state.ts), and for pause, resume and reset.
+ *
+ * KubeVirt talks to the guest, so that its own view stays right and a shutdown uses the guest agent if there is one. The
+ * operator deletes the primary's VMI for that, once the engine knows that this is not the loss of a pod.
+ */
+import type { PairPower, PowerStatus } from "../../../api/power.ts";
+import {
+  encodeLastRequest,
+  isRepeatedRequest,
+  POWER_ERROR_ANNOTATION,
+  powerAnnotations,
+  requestAnnotations,
+} from "../../../api/requests.ts";
+import {
+  type DelayedReset,
+  findDelayedReset,
+  RESET_DELAY_SECONDS_MAX,
+} from "../../../cluster/core/objects/delayed-reset.ts";
+import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
+import {
+  type Action,
+  deleteInstance,
+  type Observed,
+  type PlannedEvent,
+} from "../../../cluster/core/guest/plan-types.ts";
+import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
+import { checkRestart, type RestartCheck } from "../../../cluster/core/sides/start-check.ts";
+import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
+import { isStartPending, readKubevirtRequest } from "./kubevirt-requests.ts";
+import { listPowerEvents, reportPower } from "./power-report.ts";
+import {
+  hasLasted,
+  findRunningSide,
+  hasLiveInstance,
+  hasSideStopped,
+  isSideDown,
+  isStopRequested,
+  readPower,
+  isStoppedBySpec,
+} from "../../../cluster/core/guest/power-view.ts";
+import { hasPowerRequest, type PowerInput, stepPower } from "./power-state.ts";
+import { type AutoRestart, planAutoRestart } from "./auto-restart.ts";
+import { isResetObsolete, planLivenessReset } from "./liveness-reset.ts";
+import { planShutdownHold } from "./shutdown-hold.ts";
+
+export type PowerPlan = {
+  /** The GuestPair's spec.power. */
+  readonly power: PairPower | undefined;
+  /** No VMI may be created and no role changed. */
+  readonly isStopping: boolean;
+  /** Set while a restart waits for the VM to move to its other node. */
+  readonly switchoverCause: string | undefined;
+  readonly status: PowerStatus | undefined;
+  readonly autoRestart: AutoRestart;
+  readonly waitsFor: string | undefined;
+  /** To be performed after the GuestPair is applied. */
+  readonly actions: readonly Action[];
+  readonly events: readonly PlannedEvent[];
+};
+
+export const RESET_EVENT: PlannedEvent = { type: "Normal", reason: "Reset", message: "the VM was reset" };
+
+type Outcome = { readonly action: Action; readonly event?: PlannedEvent };
+
+/** After this time a VMI is deleted even though its agent has not ended it. */
+const POWER_OFF_SECONDS = 30;
+
+type PowerLimits = Pick<PowerInput, "hold" | "startBlocker" | "checksVolumes">;
+
+type CheckedInput = PowerInput & { readonly check: RestartCheck };
+
+/** A restart or a hold stops the VM only once it is known to start again. */
+function readPowerInput(observed: Observed, view: PairView, { hold, ...limits }: PowerLimits): CheckedInput {
+  const given = readKubevirtRequest(observed, view);
+  const isAnnotated = hasPowerRequest(observed, powerAnnotations.restart);
+  const impliesStart = hold !== undefined || given.action === "restart" || isAnnotated;
+  const check: RestartCheck = impliesStart ? checkRestart(observed, view) : { tag: "possible" };
+  const isDeferred = check.tag !== "possible";
+  // KubeVirt keeps virtctl's request, so it stays open for as long as it cannot be carried out.
+  const staysOpen =
+    given.action === "restart" ? isDeferred && !isAnnotated : given.action === "stop" && hasStartRequest(observed);
+  const { stoppedInstance } = staysOpen ? readPower(view) : given.seen;
+  const request = { ...given, seen: { ...given.seen, stoppedInstance } };
+  return { observed, view, request, ...limits, hold: isDeferred ? undefined : hold, isDeferred, check };
+}
+
+const awaitsMove = ({ tag }: RestartCheck): boolean => tag === "needsSwitchover" || tag === "moving";
+
+const START_REQUESTS = [requestAnnotations.start, powerAnnotations.restart];
+
+const hasStartRequest = (observed: Observed): boolean => START_REQUESTS.some((each) => hasPowerRequest(observed, each));
+
+function explainRefusedRestart({ startBlocker, check }: CheckedInput): string | undefined {
+  if (startBlocker !== undefined) {
+    return `the VM could not start again: ${startBlocker}`;
+  }
+  return check.tag === "blocked" ? check.message : undefined;
+}
+
+export function planPower(observed: Observed, view: PairView, limits: PowerLimits): PowerPlan {
+  const autoRestart = planAutoRestart(observed, view);
+  const requested = { ...readPowerInput(observed, view, limits), autoRestart: autoRestart.pending };
+  const shutdown = planShutdownHold(requested);
+  const { until, isStoppedForSite } = shutdown;
+  const hold = until === undefined ? requested.hold : `until its nodes have rebooted, or else until ${until}`;
+  const input = { ...requested, hold, isStoppedForSite };
+  const stepped = stepPower(input);
+  const isStopping = stepped.state !== "Running";
+  const pause = isStopping ? { actions: [] } : planPause(input);
+  const power = { ...stepped, paused: pause.paused };
+  const outcomes = [
+    ...planStartRequests(input),
+    ...planReset(input, isStopping),
+    ...planCompleted(input, power),
+    ...planRepeated(observed),
+    ...shutdown.outcomes,
+    ...(isStopping ? [] : planLivenessReset(observed, view)),
+  ];
+  const isUnused = view.pair.spec.power === undefined && !isStopping && pause.paused === undefined;
+  const defined = Object.fromEntries(Object.entries(power).filter(([, value]) => value !== undefined)) as PairPower;
+  return {
+    power: isUnused ? undefined : defined,
+    isStopping,
+    switchoverCause: input.check.tag === "needsSwitchover" ? input.check.cause : undefined,
+    status: reportPower(input, power, until),
+    autoRestart,
+    waitsFor: shutdown.waitsFor ?? pause.waitsFor ?? explainResetWait(observed),
+    actions: [
+      ...pause.actions,
+      ...planRetainedRestart(input),
+      ...outcomes.map(({ action }) => recordRequest(observed, action)),
+      ...planInstances(input, power),
+    ],
+    events: [
+      ...listBlockedRestart(input),
+      ...listPowerEvents(input, power),
+      ...autoRestart.events,
+      ...outcomes.flatMap(({ event }) => event ?? []),
+    ],
+  };
+}
+
+/** `virtctl restart` has returned by now, so only an event can report why nothing happens. */
+function listBlockedRestart(input: CheckedInput): readonly PlannedEvent[] {
+  const message = input.request.action === "restart" ? explainRefusedRestart(input) : undefined;
+  return message === undefined ? [] : [{ type: "Warning", reason: "PowerRefused", message }];
+}
+
+/** KubeVirt drops virtctl's request together with the VMI, which a switchover ends. So it becomes an annotation first. */
+function planRetainedRestart({ observed, request, check }: CheckedInput): readonly Action[] {
+  const isAtRisk = request.action === "restart" && awaitsMove(check);
+  const resultAnnotations = { [powerAnnotations.restart]: new Date(observed.nowMs).toISOString() };
+  return isAtRisk && !hasPowerRequest(observed, powerAnnotations.restart)
+    ? [{ tag: "clearRequest", annotation: POWER_ERROR_ANNOTATION, resultAnnotations }]
+    : [];
+}
+
+const isPaused = ({ report }: PairSide): boolean => report?.guestState === "Paused";
+
+const command = ({ vmiName }: PairSide, verb: "pause" | "unpause"): Action => ({
+  tag: "commandInstance",
+  name: vmiName,
+  verb,
+});
+
+type PausePlan = {
+  readonly actions: readonly Action[];
+  readonly paused?: true | undefined;
+  readonly waitsFor?: string;
+};
+
+/** A pause by virtctl or by an export is lifted only on request. */
+function planPause({ observed, view }: PowerInput): PausePlan {
+  const side = findRunningSide(view);
+  if (observed.protectedVm.spec.runState === "Paused") {
+    return side === undefined || isPaused(side)
+      ? { actions: [], paused: true }
+      : { actions: [command(side, "pause")], paused: true, waitsFor: "KubeVirt to pause the VM" };
+  }
+  if (readPower(view).paused !== true && !hasPowerRequest(observed, powerAnnotations.resume)) {
+    return { actions: [] };
+  }
+  if (side === undefined) {
+    return { actions: [], paused: true };
+  }
+  // Also sent to a VM that seems to run, because the report of its pause may be on its way.
+  const actions = [command(side, "unpause")];
+  return isPaused(side) ? { actions, paused: true, waitsFor: "KubeVirt to resume the VM" } : { actions };
+}
+
+const clear = (annotation: string): Outcome => ({ action: { tag: "clearRequest", annotation } });
+
+const refuse = (annotation: string, message: string): Outcome => ({
+  action: { tag: "clearRequest", annotation, resultAnnotations: { [POWER_ERROR_ANNOTATION]: message } },
+  event: { type: "Warning", reason: "PowerRefused", message },
+});
+
+function recordRequest({ protectedVm: { metadata } }: Observed, action: Action): Action {
+  if (action.tag !== "clearRequest") {
+    return action;
+  }
+  const last = encodeLastRequest(action.annotation, metadata.annotations?.[action.annotation] ?? "");
+  return { ...action, resultAnnotations: { ...action.resultAnnotations, ...last } };
+}
+
+function planRepeated({ protectedVm: { metadata } }: Observed): readonly Outcome[] {
+  return Object.values(powerAnnotations)
+    .filter((each) => isRepeatedRequest(metadata.annotations, each))
+    .map((each) => {
+      const message = `${each} has the same value as last time, and was ignored: remove it from the manifest, or use a new value`;
+      return { ...clear(each), event: { type: "Warning", reason: "PowerRefused", message } };
+    });
+}
+
+/** A start that is not refused here is completed by pair-roles.ts. */
+function planStartRequests(input: CheckedInput): readonly Outcome[] {
+  const { observed, view, request } = input;
+  const requests = START_REQUESTS.filter((each) => hasPowerRequest(observed, each));
+  if (request.action === "stop") {
+    return requests.map(clear); // They would undo the stop in the next pass.
+  }
+  if (isStoppedBySpec(observed)) {
+    return requests.map((each) => refuse(each, "spec.runState is Stopped: set it to Running to start the VM"));
+  }
+  if (!requests.includes(powerAnnotations.restart)) {
+    return [];
+  }
+  const refusal = explainRefusedRestart(input);
+  if (refusal !== undefined) {
+    return [refuse(powerAnnotations.restart, refusal)];
+  }
+  return isStopRequested(view) ? [clear(powerAnnotations.restart)] : [];
+}
+
+function planReset({ observed, view }: PowerInput, isStopping: boolean): readonly Outcome[] {
+  const side = findRunningSide(view);
+  if (!hasPowerRequest(observed, powerAnnotations.reset) || view.isInTransition) {
+    return [];
+  }
+  if (isResetObsolete(observed, view)) {
+    return [clear(powerAnnotations.reset)];
+  }
+  if (side === undefined || isStopping) {
+    return [refuse(powerAnnotations.reset, "only a running VM can be reset")];
+  }
+  // QEMU would return to its state before the first boot, which an engine takes for a QEMU without a guest.
+  return isPaused(side) || observed.protectedVm.spec.runState === "Paused"
+    ? [refuse(powerAnnotations.reset, "a paused VM cannot be reset: resume it first")]
+    : planResetCall(observed, side);
+}
+
+function planResetCall(observed: Observed, { vmiName, report }: PairSide): readonly Outcome[] {
+  const since = new Date(observed.nowMs).toISOString();
+  const current: DelayedReset = { since, vmiName: vmiName.name, resetsCount: report?.resetsCount ?? 0 };
+  const delayed = findDelayedReset(observed.protectedVm.metadata.annotations);
+  if (delayed === undefined) {
+    return [{ action: { tag: "commandInstance", name: vmiName, verb: "reset", delayed: current } }];
+  }
+  if (current.vmiName === delayed.vmiName && current.resetsCount > delayed.resetsCount) {
+    return [{ ...clear(powerAnnotations.reset), event: RESET_EVENT }];
+  }
+  const message = `no reset was seen within ${RESET_DELAY_SECONDS_MAX} s; if the VM hangs, use kubectl twinrun restart --force`;
+  return hasLasted(delayed.since, RESET_DELAY_SECONDS_MAX, observed) ? [refuse(powerAnnotations.reset, message)] : [];
+}
+
+const explainResetWait = ({ protectedVm }: Observed): string | undefined =>
+  findDelayedReset(protectedVm.metadata.annotations) === undefined ? undefined : "KubeVirt to reset the VM";
+
+/** Removes requests whose effect is in the GuestPair. A leftover force-stop would cut the next shutdown short. */
+function planCompleted({ observed, check }: CheckedInput, { state }: PairPower): readonly Outcome[] {
+  const isStopAhead = state === "ShuttingDown" || awaitsMove(check);
+  const completed = [powerAnnotations.resume, ...(isStopAhead ? [] : [powerAnnotations.forceStop])];
+  return completed.filter((each) => hasPowerRequest(observed, each)).map(clear);
+}
+
+function planInstances(input: PowerInput, power: PairPower): readonly Action[] {
+  const { observed, view } = input;
+  if (power.state !== readPower(view).state || power.state === "Running") {
+    return [];
+  }
+  if (power.state === "ShuttingDown") {
+    return planShutdown(input);
+  }
+  return view.sides
+    .filter((side) => mayDelete(input, side, power))
+    .flatMap((side) => planDelete(observed, side, "the VM is stopped"));
+}
+
+function planShutdown({ observed, view }: PowerInput): readonly Action[] {
+  const side = findRunningSide(view);
+  if (side?.report?.power?.state !== "ShuttingDown") {
+    return [];
+  }
+  return [
+    ...(isPaused(side) ? [command(side, "unpause")] : []),
+    ...planDelete(observed, side, "its guest OS is to shut down"),
+  ];
+}
+
+function mayDelete({ observed, view }: PowerInput, side: PairSide, { since, stoppedBy }: PairPower): boolean {
+  const isOverdue = hasLasted(since, POWER_OFF_SECONDS, observed);
+  if (hasLiveInstance(side) && isStartPending(observed, side)) {
+    return false;
+  }
+  // The pod's log may explain why the guest OS has shut down.
+  return stoppedBy === "GuestOS"
+    ? hasLiveInstance(side) && isOverdue
+    : hasSideStopped(view, side) || isSideDown(side) || isOverdue;
+}
+
+const planDelete = ({ guest }: Observed, { vmi }: PairSide, reason: string): readonly Action[] =>
+  vmi === undefined || isTerminating(vmi) || isUnmanagedVmi(vmi, guest) ? [] : [deleteInstance(vmi, reason)];

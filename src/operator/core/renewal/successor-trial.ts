@@ -1,0 +1,214 @@
+/**
+ * Trial of a standby's successor. A new VMI gets the current launcher and hook, whose QEMU may be unable to run the VM. So before
+ * planned work gives up an outdated replica that is in sync, a trial VMI starts beside the standby, and the standby's engine loads
+ * the VM's device state into that machine.
+ *
+ *   the VM's turn --> the trial VMI starts --> the agent reports --fits--> the work proceeds
+ *                            |                        |
+ *                            +------ no result -------+--differs--> the standby is kept, and the turn ends
+ *
+ * The trial VMI is garbage whenever this plan does not name it. A success is not stored: it counts while that VMI exists.
+ */
+import { TRIAL_LABEL } from "../../../api/vmi-contract.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
+import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { encodeTrialVmi, trialNameOf } from "./trial-template.ts";
+import {
+  findCondition,
+  isFinal,
+  isTerminating,
+  type ObjectName,
+  type Vmi,
+} from "../../../cluster/core/objects/cluster-objects.ts";
+import type { TrialNote } from "../../../api/work-notes.ts";
+import { buildReplicaOptions, buildReplicaTemplate } from "../../../cluster/core/sides/side-template.ts";
+import { findStartFailure } from "../../../cluster/core/sides/start-failure.ts";
+import { listActivePods } from "../../../cluster/core/pair/launcher-pods.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import type { WorkPlan } from "../move/planned-work.ts";
+import { findOutdatedPart, identifyRenewalTarget } from "./renewal.ts";
+
+/** Shorter than a turn; see operator/core/move/planned-work.ts. */
+const TRIAL_TIMEOUT_MS = 300_000;
+/** The node is given, so a pod that does not fit there soon never will. */
+const SCHEDULING_TIMEOUT_MS = 30_000;
+/** KubeVirt retries a domain that libvirt refuses for minutes, and all other VMs would wait for their turn. */
+const START_TIMEOUT_MS = 90_000;
+const RETRY_MS = 1_800_000;
+const FINAL_RETRY_MS = 86_400_000;
+const MESSAGE_LENGTH_MAX = 1_024;
+
+type TrialFailure = NonNullable<TrialNote["failure"]>;
+
+export type TrialPlan = {
+  /** Has no request until the trial has passed. */
+  readonly work: WorkPlan;
+  /** The trial VMI, while it is needed. */
+  readonly vmiName?: ObjectName;
+  readonly events?: readonly PlannedEvent[];
+};
+
+/** The stored trial, unless its standby is gone or current, or there is another launcher or hook to try. */
+function findTrial(observed: Observed, { notes: { trial }, sides }: PairView): TrialNote | undefined {
+  const standby = sides.find(({ vmi }) => vmi !== undefined && vmi.metadata.uid === trial?.standby);
+  const isOutdated = findOutdatedPart(observed, standby?.vmi) !== undefined;
+  return isOutdated && trial?.target === identifyRenewalTarget(observed) ? trial : undefined;
+}
+
+export type RetainedStandby = { readonly message: string; readonly isRetryDue: boolean };
+
+/** Set if a trial has failed. */
+export function findRetainedStandby(observed: Observed, view: PairView): RetainedStandby | undefined {
+  const { failure, since = "" } = findTrial(observed, view) ?? {};
+  return (
+    failure && {
+      message: describeFailure(observed, failure),
+      isRetryDue: elapsedSince(Date.parse(since), observed.nowMs) >= (failure.isFinal ? FINAL_RETRY_MS : RETRY_MS),
+    }
+  );
+}
+
+function describeFailure({ protectedVm: { metadata } }: Observed, { isFinal: differs, message }: TrialFailure): string {
+  const restart = `kubectl twinrun restart ${metadata.name} -n ${metadata.namespace ?? ""}`;
+  const kept = "the VM stays on its old launcher pods, and its standby is kept";
+  return differs
+    ? `${kept}: a new standby could not take over (${message}); restart the VM to move it: ${restart}`
+    : `${kept}: a new standby could not be checked (${message}); ` +
+        `fix that, and the trial is repeated within ${RETRY_MS / 60_000} minutes, or restart the VM: ${restart}`;
+}
+
+/** Withholds a request that needs a trial until that has passed. */
+export function planTrial(context: GuestContext, view: PairView, work: WorkPlan): TrialPlan {
+  const stored = findTrial(context.observed, view);
+  const failed = stored?.failure && stored;
+  if (work.request?.needsTrial !== true || view.primary === undefined) {
+    return { work: { ...work, trial: failed } };
+  }
+  const standby = peerOf(view, view.primary);
+  const isNew = stored === undefined || failed !== undefined;
+  return continueTrial(context, view, { work, standby, isNew, note: isNew ? beginTrial(context, standby) : stored });
+}
+
+type Trial = { readonly work: WorkPlan; readonly standby: PairSide; readonly note: TrialNote; readonly isNew: boolean };
+
+function continueTrial(context: GuestContext, view: PairView, { work, standby, note, isNew }: Trial): TrialPlan {
+  const { observed, identity } = context;
+  const vmiName = trialNameOf(identity);
+  const vmi = observed.findVmi(vmiName);
+  if (vmi !== undefined && !isUsable(observed, vmi, note)) {
+    return planWaiting(context, work, { note, actions: [] });
+  }
+  const { pods, result } = readResult(standby, vmi);
+  const trial = { ...note, pods, ...omitUndefined({ syncError: note.syncError ?? readSyncError(vmi) }) };
+  if (result?.outcome === "fits") {
+    return { work: { ...work, trial }, vmiName };
+  }
+  const failure = isNew ? undefined : findFailure(observed, trial, { vmi, result });
+  if (failure !== undefined) {
+    return planFailure(observed, work, { ...note, failure });
+  }
+  const actions = vmi === undefined ? [encodeCreation(context, view, standby)] : [];
+  return { ...planWaiting(context, work, { note: trial, actions }), vmiName };
+}
+
+/** A result counts only if it is about a pod of this VMI. */
+function readResult(
+  { node, report }: PairSide,
+  vmi: Vmi | undefined,
+): Pick<TrialNote, "pods"> & Pick<Progress, "result"> {
+  const pods = vmi === undefined ? [] : listActivePods(vmi, node);
+  const result = report?.trial;
+  return { pods, result: result !== undefined && pods.includes(result.pod) ? result : undefined };
+}
+
+const beginTrial = ({ observed, identity }: GuestContext, { node, vmi }: PairSide): TrialNote => ({
+  standby: vmi?.metadata.uid ?? "",
+  target: identifyRenewalTarget(observed),
+  since: new Date(observed.nowMs).toISOString(),
+  node,
+  namespace: identity.namespace,
+  pods: [],
+});
+
+/** A VMI that is left from an earlier trial, or is outdated itself, proves nothing. */
+const isUsable = (observed: Observed, vmi: Vmi, { standby }: TrialNote): boolean =>
+  !isTerminating(vmi) &&
+  vmi.metadata.labels?.[TRIAL_LABEL] === standby &&
+  findOutdatedPart(observed, vmi) === undefined;
+
+function encodeCreation(context: GuestContext, view: PairView, side: PairSide): Action {
+  const options = buildReplicaOptions({ side, shape: "standby" }, new Map());
+  const object = encodeTrialVmi(buildReplicaTemplate(context, view), options, side.vmi?.metadata.uid ?? "");
+  return { tag: "createObject", object };
+}
+
+type Waiting = { readonly note: TrialNote; readonly actions: readonly Action[] };
+
+function planWaiting({ observed, identity }: GuestContext, work: WorkPlan, { note, actions }: Waiting): TrialPlan {
+  const { name } = trialNameOf(identity);
+  if (isOverdue(observed, note)) {
+    const failure = { isFinal: false, message: `VMI ${name} is in the way` };
+    return planFailure(observed, work, { ...note, failure });
+  }
+  const reason = `${work.message ?? ""}; VMI ${name} checks that a new standby could take over`;
+  return {
+    work: { ...work, request: { tag: "prepare", reason, actions }, message: reason, trial: note },
+    events: actions.length === 0 ? [] : [{ type: "Normal", reason: "TrialStarted", message: reason }],
+  };
+}
+
+function planFailure(observed: Observed, work: WorkPlan, note: TrialNote & { failure: TrialFailure }): TrialPlan {
+  const failure = { ...note.failure, message: note.failure.message.slice(0, MESSAGE_LENGTH_MAX) };
+  const trial = { ...note, since: new Date(observed.nowMs).toISOString(), pods: [], failure };
+  return {
+    work: { ...work, request: undefined, turnAt: undefined, trial },
+    events: [{ type: "Warning", reason: "RenewalBlocked", message: describeFailure(observed, failure) }],
+  };
+}
+
+const isOverdue = ({ nowMs }: Observed, { since }: TrialNote): boolean =>
+  elapsedSince(Date.parse(since), nowMs) >= TRIAL_TIMEOUT_MS;
+
+function cannotStart({ nowMs }: Observed, vmi: Vmi): boolean {
+  const ageMs = elapsedSince(Date.parse(vmi.metadata.creationTimestamp ?? ""), nowMs);
+  return (
+    (findCondition(vmi, "PodScheduled")?.status === "False" && ageMs >= SCHEDULING_TIMEOUT_MS) ||
+    (findCondition(vmi, "Synchronized")?.status === "False" && ageMs >= START_TIMEOUT_MS)
+  );
+}
+
+type Progress = { readonly vmi: Vmi | undefined; readonly result: NonNullable<PairSide["report"]>["trial"] };
+
+function findFailure(observed: Observed, note: TrialNote, { vmi, result }: Progress): TrialFailure | undefined {
+  if (result?.outcome === "differs") {
+    return { isFinal: true, message: result.message };
+  }
+  const hasEnded = vmi === undefined ? observed.refusal !== undefined : isFinal(vmi) || cannotStart(observed, vmi);
+  return hasEnded || isOverdue(observed, note)
+    ? { isFinal: false, message: result?.message ?? explainMissingResult(observed, note, vmi) }
+    : undefined;
+}
+
+function readProblem(vmi: Vmi | undefined, type: "Synchronized" | "PodScheduled"): string | undefined {
+  const condition = vmi && findCondition(vmi, type);
+  return condition?.status === "False" && condition.message !== "" ? condition.message : undefined;
+}
+
+const readSyncError = (vmi: Vmi | undefined): string | undefined =>
+  readProblem(vmi, "Synchronized")?.slice(0, MESSAGE_LENGTH_MAX);
+
+function explainMissingResult(
+  { launchers, refusal }: Observed,
+  { syncError }: TrialNote,
+  vmi: Vmi | undefined,
+): string {
+  if (vmi === undefined) {
+    return refusal ?? "the trial VMI was not created";
+  }
+  const cause = syncError ?? readProblem(vmi, "PodScheduled") ?? findStartFailure(launchers, vmi)?.message;
+  return cause === undefined
+    ? `the trial VMI is ${vmi.status?.phase ?? "Pending"}, and the agent has reported no result`
+    : `the trial VMI did not start: ${cause}`;
+}

@@ -1,0 +1,36 @@
+/**
+ * Thawing of file systems that were frozen during a takeover.
+ *
+ * Backup tools freeze and thaw a guest through its VMI, and KubeVirt thaws it there after a timeout. If that VMI is
+ * lost, the guest resumes frozen on the other side and nothing would thaw it. A freeze seen soon after a takeover is
+ * assumed to predate it; a later one is left to the tool that requested it.
+ *
+ * The window starts when an operator first saw the takeover, because the failed node may have hosted the operator or
+ * the API server.
+ */
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { planTakeoverNote } from "../../../cluster/core/guest/takeover-note.ts";
+import { elapsedSince } from "../../../lib/elapsed.ts";
+
+/** KubeVirt polls the guest agent every few seconds, and may reach the API server later than the operator does. */
+const THAW_WITHIN_MS = 120_000;
+
+export type Thaw = { readonly actions: readonly Action[]; readonly events: readonly PlannedEvent[] };
+
+export function planThaw(view: PairView, nowMs: number): Thaw {
+  const { primary } = view;
+  if (primary?.vmi?.status?.fsFreezeStatus !== "frozen" || !isJustTakenOver(view, nowMs)) {
+    return { actions: [], events: [] };
+  }
+  const message = `its file systems were frozen when it failed over to ${primary.node}, so they are being thawed`;
+  return {
+    actions: [{ tag: "thawInstance", name: primary.vmiName }],
+    events: [{ type: "Normal", reason: "Thawed", message }],
+  };
+}
+
+function isJustTakenOver(view: PairView, nowMs: number): boolean {
+  const note = planTakeoverNote(view, nowMs);
+  return note !== undefined && elapsedSince(Date.parse(note.seenAt), nowMs) <= THAW_WITHIN_MS;
+}

@@ -1,0 +1,192 @@
+/** Resize planning: carries out `spec.hardware` by online growth (claim-growth.ts) and a restart (restart-state.ts). */
+import type { HardwareStatus } from "../../../api/hardware-spec.ts";
+import { readText } from "../../../lib/json-merge.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { listAttachedClaims } from "../../../cluster/core/guest/claim-overrides.ts";
+import { listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { type Action, patchesVm, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import { buildResizedSpec, planVmRewrite } from "../../../cluster/core/guest/resized-spec.ts";
+import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
+import { readHardware, readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import { isPoweredOff, isStopRequested } from "../../../cluster/core/guest/power-view.ts";
+import { checkRestart } from "../../../cluster/core/sides/start-check.ts";
+import { type GrowthPlan, planGrowth, readDiskBytes } from "./claim-growth.ts";
+import { findPendingChange } from "./pending-change.ts";
+import { findRestartDelayMs, type RestartInput, stepRestart } from "./restart-state.ts";
+import type { GuestNotes } from "../../../api/notes-schema.ts";
+import type { GuestPairSpec } from "../../../api/guest-pair.ts";
+
+export type ResizePlan = {
+  readonly note: GuestNotes["resize"];
+  readonly diskSizes: GuestPairSpec["diskSizes"];
+  readonly actions: readonly Action[];
+  readonly status: HardwareStatus;
+};
+
+type Progress = Pick<HardwareStatus, "phase" | "message">;
+
+const AT_RESTART = "this takes effect when the VM is next stopped or restarted (kubectl twinrun restart)";
+
+function readInput(context: GuestContext, view: PairView): RestartInput {
+  const { observed } = context;
+  const note = view.notes.resize ?? {};
+  const pending = findPendingChange(context, view);
+  const hasPlannedEdit = isEditPlanned(context, view, note);
+  const check = hasPlannedEdit ? checkRestart(observed, view) : undefined;
+  const problem = pending.problem ?? (check?.tag === "blocked" ? check.message : undefined);
+  return { observed, view, note, pending: { ...pending, problem }, hasPlannedEdit };
+}
+
+/** An adopted VirtualMachine may have been edited by someone who knows nothing of `restartAt`. */
+const isEditPlanned = ({ observed, source, pendingEdit }: GuestContext, view: PairView, note: ResizeNote): boolean =>
+  pendingEdit !== undefined &&
+  source.virtualMachine === undefined &&
+  !isStopRequested(view) &&
+  (note.step === "Stopping" || findRestartDelayMs(observed, note) !== undefined);
+
+/** The purpose for which the VM has to be stopped, if any. */
+export function findResizeHold(context: GuestContext, view: PairView): string | undefined {
+  const { step } = stepRestart(readInput(context, view));
+  if (step === "Stopping" || step === "Applying") {
+    return "to change its hardware";
+  }
+  return step === "Aborting" || step === "Reverting" ? "to restore its previous hardware" : undefined;
+}
+
+export function planResize(context: GuestContext, view: PairView): ResizePlan {
+  const input = readInput(context, view);
+  const growth = planGrowth(context, view);
+  const note = { ...stepRestart(input), expanded: growth.expanded };
+  const { phase, message } =
+    reportFailedEdit(context, { ...input, note }, growth) ??
+    reportRestart(view, note) ??
+    reportRequest(context, { ...input, note }, growth);
+  return {
+    note: parseResizeNote(note),
+    diskSizes: growth.diskSizes.length === 0 ? undefined : [...growth.diskSizes],
+    actions: listActions(input, growth),
+    status: {
+      phase,
+      ...omitUndefined({ message: message?.slice(0, 2_048) }),
+      ...describeHardware(context, view, growth),
+    },
+  };
+}
+
+/**
+ * A refusal ends a pass, so a resize waits for one without other actions. The exception is a patch of the VirtualMachine,
+ * which may itself be refused because of the hardware that is being rolled back.
+ */
+export function addResizeActions(other: readonly Action[], { actions }: ResizePlan): readonly Action[] {
+  const remaining = actions.some(patchesVm) ? other.filter((action) => !patchesVm(action)) : other;
+  return remaining.length === 0 ? actions : remaining;
+}
+
+function listActions({ observed, view, note, pending }: RestartInput, growth: GrowthPlan): readonly Action[] {
+  if (note.step === "Applying" || note.step === "Reverting") {
+    return planVmRewrite(observed, note.applied);
+  }
+  return note.step === undefined || isPoweredOff(view) ? [...growth.actions, ...pending.actions] : [];
+}
+
+/** A resize that is still open takes precedence, because commands wait for its phase. */
+function reportFailedEdit(
+  { pin = {} }: GuestContext,
+  { note, pending }: RestartInput,
+  growth: GrowthPlan,
+): Progress | undefined {
+  const failure = pin.fallback?.failure;
+  const isResizing =
+    pending.changes.length + growth.messages.length > 0 || (pending.problem ?? growth.problem) !== undefined;
+  if (failure === undefined || (isResizing && note.failed === undefined)) {
+    return undefined;
+  }
+  const resize = note.failed === undefined ? "" : `; spec.hardware is rolled back too: ${note.failed.message}`;
+  return {
+    phase: pin.hasRun === true ? "RolledBack" : "RollingBack",
+    message: `${failure}; correct or revert the edit${resize}`,
+  };
+}
+
+function reportRestart(view: PairView, { step, since, failed }: ResizeNote): Progress | undefined {
+  if (failed !== undefined) {
+    const phase = step === undefined ? "RolledBack" : "RollingBack";
+    return {
+      phase,
+      message: `the VM did not start with the new hardware, and keeps the previous one: ${failed.message}`,
+    };
+  }
+  const staysStopped = step === "Starting" && since === undefined && isStopRequested(view);
+  if (step === undefined || staysStopped) {
+    return undefined;
+  }
+  const message = step === "Stopping" ? "the VM is shutting down" : "the VM is starting with its new hardware";
+  return { phase: "Restarting", message };
+}
+
+const findProblem = (input: RestartInput, growth: GrowthPlan): string | undefined =>
+  input.pending.problem ??
+  growth.problem ??
+  (listActions(input, growth).length > 0 ? input.observed.refusal : undefined);
+
+function reportRequest({ pendingEdit }: GuestContext, input: RestartInput, growth: GrowthPlan): Progress {
+  const { pending } = input;
+  const problem = findProblem(input, growth);
+  if (problem !== undefined) {
+    return { phase: "Refused", message: problem };
+  }
+  const restart = pending.changes.length === 0 ? [] : [`${pending.changes.join(", ")}; ${formatRestartTime(input)}`];
+  const when = input.hasPlannedEdit ? formatRestartTime(input) : AT_RESTART;
+  const edit = pendingEdit === undefined ? [] : [`the template's ${pendingEdit.fields.join(", ")} changed; ${when}`];
+  const message = [...growth.messages, ...restart, ...edit].join("; ");
+  return message === ""
+    ? { phase: "Applied" }
+    : { phase: growth.messages.length > 0 ? "Growing" : "RestartRequired", message };
+}
+
+function formatRestartTime({ observed, note }: RestartInput): string {
+  const delayMs = findRestartDelayMs(observed, note);
+  if (delayMs === undefined) {
+    return AT_RESTART;
+  }
+  return delayMs > 0
+    ? `the VM restarts at ${observed.protectedVm.spec.hardware?.restartAt ?? ""}`
+    : "the VM restarts as soon as both replicas are ready";
+}
+
+function describeHardware(
+  context: GuestContext,
+  view: PairView,
+  { limits }: GrowthPlan,
+): Omit<HardwareStatus, keyof Progress> {
+  const { observed, source } = context;
+  const { cpus, memory, disks, nics } = readHardware({ template: { spec: source.spec } });
+  const growable = listWritableVolumes(source).map(readItemName);
+  const instancetype =
+    source.expansion && readText(buildResizedSpec(observed, view.notes.resize?.applied), "instancetype", "name");
+  const bytesOf = (name: string): number | undefined =>
+    growable.includes(name) ? readDiskBytes(context, view, name) : undefined;
+  const attached = listAttachedClaims(view.notes.resize?.applied);
+  const claimOf = (name: string): string | undefined => attached.find(({ disk }) => disk === name)?.claim;
+  return {
+    cpus,
+    ...omitUndefined({ memory: memory === "" ? undefined : memory, instancetype }),
+    disks: disks.map(({ name }) => ({
+      name,
+      ...omitUndefined({ claimName: claimOf(name), bytes: bytesOf(name), limit: limits.get(name) }),
+    })),
+    interfaces: [...nics],
+  };
+}
+
+export function listResizeEvents(before: Progress | undefined, now: Progress | undefined): readonly PlannedEvent[] {
+  if (now === undefined || now.phase === (before?.phase ?? "Applied") || now.phase === "RolledBack") {
+    return [];
+  }
+  const { phase, message = "the VM has the requested hardware" } = now;
+  return ["Refused", "RollingBack"].includes(phase)
+    ? [{ type: "Warning", reason: "ResizeFailed", message }]
+    : [{ type: "Normal", reason: phase === "Applied" ? "Resized" : "Resizing", message }];
+}

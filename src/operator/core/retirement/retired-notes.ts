@@ -1,0 +1,160 @@
+/**
+ * The record of retired volumes in the pair's notes. A volume is recorded in the same write that takes it out of use: when its
+ * side leaves the pair, or its disk is detached.
+ */
+import { hasSideSuffix } from "../../../api/guest-names.ts";
+import { RETIRED_VOLUMES_MAX, type RetiredNote } from "../../../api/retired-volumes.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import { isRequestedDisk, listDetachedVolumes } from "../../../cluster/core/sides/detached-volumes.ts";
+import { findReleaseBlocker } from "./retired-list.ts";
+import { STATE_VOLUME } from "../../../cluster/core/objects/persistent-state.ts";
+import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
+import {
+  findNotedVolume,
+  findStoredVolume,
+  isBackInUse,
+  isNoteOf,
+  listManagedVolumes,
+  parseDiskName,
+  type StoredVolume,
+  isNewerThanRun,
+} from "../../../cluster/core/sides/stored-volumes.ts";
+import { continuesPeer, isEmptyOrNew, isStillContinued, readContinuation } from "./volume-disposal.ts";
+import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
+import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
+
+type DiskVolume = { readonly disk: string; readonly volume: StoredVolume };
+type Verdict = Pick<RetiredNote, "reason" | "continuedBy" | "isNewest" | "content" | "review">;
+
+/** `leaving` are the sides that this pass takes out of the pair. Volumes beyond the limit stay too, without a record. */
+export function planRetiredNote(
+  context: GuestContext,
+  view: PairView,
+  leaving: readonly PairSide[],
+): readonly RetiredNote[] {
+  const { observed } = context;
+  const known = (view.notes.retired ?? []).flatMap((note) => updateNote(observed, view, noteSerial(view, note)) ?? []);
+  const detached = listDetachedVolumes(context, view)
+    .filter(
+      ({ volume }) => !known.some((note) => isNoteOf(note, volume)) && !isGivenBack(observed, view, volume, "Detached"),
+    )
+    .map(({ side, isNewest, ...each }) =>
+      encodeNote(observed, side, each, {
+        reason: "Detached",
+        isNewest,
+        content: isNewest === true ? readContent(side) : undefined,
+      }),
+    );
+  const retained = [...known, ...detached];
+  const left = leaving
+    .flatMap((side) => retireSide(context, view, side))
+    .filter(({ uid }) => !retained.some((note) => note.uid === uid));
+  return [...retained, ...left].slice(0, RETIRED_VOLUMES_MAX);
+}
+
+function encodeNote({ nowMs }: Observed, side: PairSide, { disk, volume }: DiskVolume, verdict: Verdict): RetiredNote {
+  return {
+    claim: volume.name,
+    namespace: volume.namespace,
+    uid: volume.uid,
+    disk,
+    node: side.node,
+    replica: side.vmiName.name,
+    since: new Date(nowMs).toISOString(),
+    isOrigin: side.isOrigin || undefined,
+    ...verdict,
+  };
+}
+
+function retireSide(context: GuestContext, view: PairView, side: PairSide): readonly RetiredNote[] {
+  const { observed } = context;
+  const continuedBy = side === view.primary ? undefined : readContinuation(view);
+  const isContinued = continuesPeer(observed, view);
+  const review = planReview(view, side);
+  const attached = listAttachedVolumes(context, side);
+  const others = listManagedVolumes(observed)
+    .filter(({ name }) => hasSideSuffix(name, side.suffix))
+    .filter((volume) => !attached.some((each) => each.volume.uid === volume.uid))
+    .map((volume) => ({ disk: parseDiskName(volume.name), volume }));
+  // These were prepared for a resize or for a move to another namespace, and have never been attached.
+  const isPrepared = ({ disk, volume }: DiskVolume): boolean =>
+    isRequestedDisk(observed, disk) || volume.namespace !== side.vmiName.namespace || isNewerThanRun(view, volume);
+  const decide = ({ volume }: DiskVolume): Verdict =>
+    continuedBy !== undefined && (isContinued || isEmptyOrNew(view, volume))
+      ? { reason: "Replaced", continuedBy, review }
+      : { reason: "Diverged", review };
+  return [
+    ...attached.map((each) => encodeNote(observed, side, each, { ...decide(each), content: readContent(side) })),
+    ...others.filter(isPrepared).map((each) => encodeNote(observed, side, each, decide(each))),
+  ];
+}
+
+function readContent({ report }: PairSide): RetiredNote["content"] {
+  const content = report?.content;
+  return content && { state: content.state, ...omitUndefined({ time: content.time }) };
+}
+
+function listAttachedVolumes(context: GuestContext, side: PairSide): readonly DiskVolume[] {
+  const { observed, source, identity } = context;
+  return [
+    ...listSideVolumes(source, side, identity.namespace).map(({ volume, claim }) => ({ disk: volume, name: claim })),
+    ...listSideState(context, side).map(({ name }) => ({ disk: STATE_VOLUME, name })),
+  ].flatMap(({ disk, name }) => {
+    const volume = findStoredVolume(observed, name);
+    return volume === undefined ? [] : [{ disk, volume }];
+  });
+}
+
+/** Returns undefined if the volume is no longer retired. */
+function updateNote(observed: Observed, view: PairView, note: RetiredNote): RetiredNote | undefined {
+  const volume = findNotedVolume(observed, note);
+  if (volume === undefined || isGivenBack(observed, view, volume, note.reason)) {
+    return undefined;
+  }
+  if (note.reason === "Detached") {
+    return updateDetached(view, note);
+  }
+  if (isBackInUse(view, note)) {
+    return undefined;
+  }
+  if (note.reason !== "Replaced") {
+    return reviewDiverged(observed, view, note);
+  }
+  if (!isStillContinued(view, note)) {
+    return { ...note, reason: "Diverged", continuedBy: undefined };
+  }
+  return !volume.isManaged && isCurrentStandbyInSync(view) ? undefined : note;
+}
+
+/** The release of a user's own claim deletes nothing but its note. */
+function isGivenBack(
+  observed: Observed,
+  view: PairView,
+  { uid, isManaged }: StoredVolume,
+  reason: RetiredNote["reason"],
+): boolean {
+  const release = observed.previous?.volumeRelease;
+  const isReleased = release?.phase === "Deleting" && release.uids.includes(uid);
+  return !isManaged && isReleased && findReleaseBlocker(observed, view, reason) === undefined;
+}
+
+/** The note stays until the VM has run with the disk, because the resize may be rolled back before that. */
+function updateDetached(view: PairView, note: RetiredNote): RetiredNote | undefined {
+  const { notes, pair } = view;
+  if (!pair.spec.disks.includes(note.disk) || findRunningSide(view) === undefined || notes.resize?.step !== undefined) {
+    return note;
+  }
+  if (isBackInUse(view, note)) {
+    return undefined;
+  }
+  const runsFromNewest = notes.retired?.some(
+    (each) =>
+      each.disk === note.disk && each.isNewest === true && each.node === view.primary?.node && isBackInUse(view, each),
+  );
+  const continuedBy = runsFromNewest === true ? readContinuation(view) : undefined;
+  return { ...note, reason: continuedBy === undefined ? "Diverged" : "Replaced", continuedBy, isNewest: undefined };
+}

@@ -1,0 +1,167 @@
+/**
+ * Reporting and release of retired volumes. A request moves into the status before anything is deleted, so an operator can die at
+ * any step.
+ *
+ *   annotation --all of its volumes are retired--> Deleting --none of them is retired any more--> Succeeded
+ *        +--otherwise--> Failed
+ */
+import {
+  encodeReleaseBasis,
+  formatReleaseCommand,
+  RELEASE_VOLUMES_ANNOTATION,
+  type ReleaseRequest,
+  releaseRequest,
+  type RetiredVolume,
+  type VolumeRelease,
+} from "../../../api/retired-volumes.ts";
+import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
+import {
+  type Action,
+  limitActions,
+  type Observed,
+  type Plan,
+  type PlannedEvent,
+} from "../../../cluster/core/guest/plan-types.ts";
+import { findReleaseBlocker, formatClaims, listRetiredVolumes, planVolumeDeletion } from "./retired-list.ts";
+import { findStoredVolume } from "../../../cluster/core/sides/stored-volumes.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+
+const RECHECK_MS = 1_000;
+
+export function addRetiredVolumes(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
+  const retired = listRetiredVolumes(observed, view);
+  const text = observed.protectedVm.metadata.annotations?.[RELEASE_VOLUMES_ANNOTATION];
+  const { accepted, refusal } = text === undefined ? {} : admitRequest(observed, view, retired, text);
+  const { release, actions } =
+    accepted === undefined ? advance(observed, view, retired) : { release: accepted, actions: [] };
+  const clear: readonly Action[] =
+    text === undefined ? [] : [{ tag: "clearRequest", annotation: RELEASE_VOLUMES_ANNOTATION }];
+  const refusals: readonly PlannedEvent[] =
+    refusal === undefined ? [] : [{ type: "Warning", reason: "ReleaseRefused", message: refusal }];
+  const work = chooseWork(observed, plan, actions);
+  return {
+    actions: [...clear, ...work.actions],
+    status: {
+      ...plan.status,
+      ...omitUndefined({ retiredVolumes: retired.length === 0 ? undefined : retired, volumeRelease: release }),
+    },
+    events: [...work.events, ...refusals],
+    changes: [...plan.changes, ...listRetirementEvents(observed, retired), ...listReleaseEvents(observed, release)],
+    recheckAfterMs: release?.phase === "Deleting" ? RECHECK_MS : plan.recheckAfterMs,
+  };
+}
+
+/** A full quota may refuse the other actions until the release has freed space. A refused deletion must not block them either. */
+function chooseWork({ refusal }: Observed, plan: Plan, deletions: readonly Action[]): Pick<Plan, "actions" | "events"> {
+  const wasRefused = deletions.some(
+    (action) => action.tag === "deleteObject" && refusal?.includes(action.name.name) === true,
+  );
+  return deletions.length === 0 || (wasRefused && plan.actions.length > 0)
+    ? plan
+    : { actions: limitActions(deletions), events: [] };
+}
+
+function parseRequest(text: string): ReleaseRequest | undefined {
+  try {
+    return releaseRequest.safeParse(JSON.parse(text)).data;
+  } catch {
+    return undefined;
+  }
+}
+
+type Admission = { readonly accepted?: VolumeRelease; readonly refusal?: string };
+
+/** A request that is malformed or out of turn leaves the status alone, which is the basis of the next one. */
+function admitRequest(
+  observed: Observed,
+  view: PairView | undefined,
+  retired: readonly RetiredVolume[],
+  text: string,
+): Admission {
+  const { metadata } = observed.protectedVm;
+  const last = observed.previous?.volumeRelease;
+  const request = parseRequest(text);
+  const command = formatReleaseCommand(metadata, ["CLAIM"]);
+  if (request === undefined) {
+    return { refusal: `annotation ${RELEASE_VOLUMES_ANNOTATION} must be JSON with id, uids and basis; use ${command}` };
+  }
+  if (request.id === last?.id) {
+    return {};
+  }
+  if (request.basis !== encodeReleaseBasis(metadata.uid, last)) {
+    return { refusal: `request ${request.id} is outdated, or was made for another object; repeat it with ${command}` };
+  }
+  if (last?.phase === "Deleting") {
+    return { refusal: `request ${last.id} is still in progress; wait until it ends` };
+  }
+  const { id, uids } = request;
+  const problem = findReleaseProblem(view, retired, request);
+  const message = problem ?? `releasing ${formatClaims(retired.filter(({ uid }) => uids.includes(uid)))}`;
+  return { accepted: { id, uids, phase: problem === undefined ? "Deleting" : "Failed", message } };
+}
+
+function findReleaseProblem(
+  view: PairView | undefined,
+  retired: readonly RetiredVolume[],
+  { uids }: ReleaseRequest,
+): string | undefined {
+  const other = uids.find((uid) => !retired.some((volume) => volume.uid === uid));
+  if (other !== undefined) {
+    return `no retired volume has the UID ${other}; see status.retiredVolumes`;
+  }
+  return view === undefined ? "the VM's GuestPair is missing or being restored; see the condition Stalled" : undefined;
+}
+
+type Step = { readonly release: VolumeRelease | undefined; readonly actions: readonly Action[] };
+
+/** A user's own claim only loses its note; see retired-notes.ts. */
+function advance(observed: Observed, view: PairView | undefined, retired: readonly RetiredVolume[]): Step {
+  const release = observed.previous?.volumeRelease;
+  if (release?.phase !== "Deleting") {
+    return { release, actions: [] };
+  }
+  const remaining = retired.filter(({ uid }) => release.uids.includes(uid));
+  if (remaining.length === 0) {
+    const message = "none of the volumes is retired any more";
+    return { release: { ...release, phase: "Succeeded", message }, actions: [] };
+  }
+  const blocker = remaining
+    .map(({ reason }) => (view === undefined ? "the VM's GuestPair" : findReleaseBlocker(observed, view, reason)))
+    .find((each) => each !== undefined);
+  const actions = remaining
+    .flatMap(({ namespace, claim }) => findStoredVolume(observed, { namespace, name: claim }) ?? [])
+    .filter(({ isManaged }) => isManaged && blocker === undefined)
+    .flatMap((volume) =>
+      planVolumeDeletion(volume, { isGivenUp: release.uids.includes(volume.uid) }, "a user has released it"),
+    );
+  const message = blocker === undefined ? `releasing ${formatClaims(remaining)}` : `waiting for ${blocker}`;
+  return { release: { ...release, message }, actions };
+}
+
+/** A previous standby needs no attention, because it is deleted without a release. */
+function listRetirementEvents(
+  { previous, protectedVm }: Observed,
+  retired: readonly RetiredVolume[],
+): readonly PlannedEvent[] {
+  const before = previous?.retiredVolumes ?? [];
+  const added = retired.filter(
+    ({ uid, reason }) => reason !== "Replaced" && !before.some((each) => each.uid === uid && each.reason === reason),
+  );
+  const message =
+    `data that the VM does not use is retained in ${formatClaims(added)}; see status.retiredVolumes, and free the space with ` +
+    formatReleaseCommand(protectedVm.metadata, ["CLAIM"]);
+  const type = added.every(({ reason }) => reason === "Detached") ? "Normal" : "Warning";
+  return added.length === 0 ? [] : [{ type, reason: "VolumesRetired", message }];
+}
+
+function listReleaseEvents({ previous }: Observed, release: VolumeRelease | undefined): readonly PlannedEvent[] {
+  if (release === undefined || release.id === previous?.volumeRelease?.id) {
+    return [];
+  }
+  const { phase, message } = release;
+  return [
+    phase === "Failed"
+      ? { type: "Warning", reason: "ReleaseRefused", message }
+      : { type: "Normal", reason: "VolumesReleased", message },
+  ];
+}

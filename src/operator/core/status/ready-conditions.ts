@@ -1,0 +1,295 @@
+/** The conditions Ready, Reconciling and Stalled of a ProtectedVM, which tools that follow kstatus read. */
+import { findComparisons } from "../../../replication/core/comparison-reason.ts";
+import type { ProtectedVmReason, ReadyReason, StalledReason } from "../../../api/conditions.ts";
+import type { ProtectedVmSpec } from "../../../api/protected-vm.ts";
+import { isPausedForFailback } from "../../../api/failback.ts";
+import { isCold, isHandingOver, type PairView, peerOf, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
+import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import type { RecoveryReport } from "../../../recovery/core/plan/recovery-report.ts";
+import { findLostPort } from "../../../cluster/core/objects/switchover-preconditions.ts";
+import { findFailoverProblem } from "./failover-readiness.ts";
+import { decideRunning } from "./running-condition.ts";
+import type { Findings } from "../plan-findings.ts";
+import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
+import { describeEngineState, formatSyncMessage, readSyncCause } from "../../../replication/core/engine-states.ts";
+import { addWebhookOutage } from "./webhook-outage.ts";
+
+/** The VM has run before, but the operator has no GuestPair whose reports it can use. */
+const WITHOUT_REPORTS: readonly (StalledReason | undefined)[] = [
+  "PairLost",
+  "RestoreIncomplete",
+  "RestoreUnconfirmed",
+  "IdentityConflict",
+];
+
+type StateContext = {
+  readonly recovery: RecoveryReport | undefined;
+  /** Why the primary's report cannot be trusted. */
+  readonly stale: string | undefined;
+  readonly mode: ProtectedVmSpec["mode"];
+  readonly webhookOutage?: string | undefined;
+};
+
+export function decideState(
+  findings: Findings,
+  { recovery, stale, mode, webhookOutage }: StateContext,
+): { readonly ready: Verdict<ReadyReason>; readonly running: Verdict } {
+  const { view, stalled } = findings;
+  const elsewhere = decideElsewhere(findings, recovery);
+  const isElsewhere = elsewhere !== undefined || isPausedForFailback(findings.recovery?.return);
+  const reported = elsewhere ?? decideReady(findings, mode);
+  const ready = addWebhookOutage(isElsewhere ? reported : discardIfStale(reported, stale), webhookOutage, "True");
+  const unreported =
+    view === undefined && WITHOUT_REPORTS.includes(stalled?.reason)
+      ? "no agent reports on the VM; see the condition Stalled"
+      : stale;
+  const { power, isBackingOff } = findings;
+  return { ready, running: decideRunning({ view, ready, unreported, isElsewhere, power, isBackingOff }) };
+}
+
+const discardIfStale = (ready: Verdict<ReadyReason>, stale: string | undefined): Verdict<ReadyReason> =>
+  stale === undefined || ready.reason === "Deleting" || ready.reason === "NotRunning"
+    ? ready
+    : { status: "Unknown", reason: "NotReported", message: stale };
+
+/** While another site runs the guest, the local sides keep attempting boots, which are refused. */
+function decideElsewhere(
+  { view, deleting }: Findings,
+  recovery: RecoveryReport | undefined,
+): Verdict<ReadyReason> | undefined {
+  const isOff = view?.primary === undefined || isCold(view.primary) || stopsAlone(view);
+  return recovery?.verdict.reason === "Superseded" && isOff && deleting === undefined
+    ? { status: "False", reason: "NotRunning", message: recovery.verdict.message }
+    : undefined;
+}
+
+/** A primary that has stopped its superseded VM still reports itself as running alone. */
+const stopsAlone = ({ pair, isInSync }: PairView): boolean =>
+  !isInSync && pair.spec.recovery?.whenSuperseded === "Stop";
+
+function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict<ReadyReason> {
+  const { view, deleting } = findings;
+  if (findings.ready !== undefined) {
+    return findings.ready;
+  }
+  if (deleting !== undefined) {
+    return { status: "False", reason: "Deleting", message: deleting };
+  }
+  const message = explainStop(findings);
+  if (message !== undefined) {
+    return { status: "False", reason: "NotRunning", message };
+  }
+  return view?.primary === undefined
+    ? decideUnready(findings)
+    : addLostPort(decideReadyOf({ ...view, mode }, view.primary, findings), view.primary);
+}
+
+/** No client reaches such a VM until it has switched over. */
+function addLostPort(ready: Verdict<ReadyReason>, { report }: PairSide): Verdict<ReadyReason> {
+  const lost = findLostPort(report);
+  if (lost === undefined) {
+    return ready;
+  }
+  const outage = `${lost.message}, so clients cannot reach the VM until it switches over`;
+  return ready.status === "True"
+    ? { status: "False", reason: "Unprotected", message: outage }
+    : { ...ready, message: `${outage}; ${ready.message}` };
+}
+
+/** Undefined while the guest runs, as it does during its shutdown. */
+function explainStop({ view, power, waitsFor }: Findings): string | undefined {
+  if (view === undefined || findRunningSide(view) !== undefined) {
+    return undefined;
+  }
+  if (power !== undefined) {
+    return waitsFor === undefined ? power.message : `${power.message}; waiting for ${waitsFor}`;
+  }
+  return view.hasShutDown ? "the VM has shut down; to start it: kubectl twinrun start" : undefined;
+}
+
+/** Decides Ready when no side reports being the primary. */
+function decideUnready(findings: Findings): Verdict<ReadyReason> {
+  const { view, stalled } = findings;
+  if (stalled !== undefined) {
+    return { status: "False", reason: "Stalled", message: stalled.message };
+  }
+  if (view?.isInTransition === true) {
+    return {
+      status: "False",
+      reason: "ChangingSides",
+      message: `waiting for a replica to report that it runs the VM (${formatSides(view)})`,
+    };
+  }
+  return view === undefined || view.isNew
+    ? { status: "False", reason: "Creating", message: formatWaiting(findings) ?? "being created" }
+    : { status: "False", reason: "NotRunning", message: formatNotRunning(view, findings) };
+}
+
+/** The mode is that of the spec: the pair learns of it a moment later. */
+type ModeView = PairView & { readonly mode: ProtectedVmSpec["mode"] };
+
+function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): Verdict<ReadyReason> {
+  if (isCold(primary)) {
+    return decideReadyCold(view, primary, findings);
+  }
+  const found = primary.report?.conditions.find(({ type }) => type === "InSync");
+  if (found?.reason === "NotConverging") {
+    const how = view.isInSync ? "as in HighAvailability" : "alone";
+    const message = `${formatLocation(primary)} ${how}: ${found.message}`;
+    return { status: "False", reason: "NotConverging", message };
+  }
+  if (view.isInSync) {
+    return decideReadyInSync(view, primary, findings);
+  }
+  if (found?.reason === "Synchronising") {
+    // The message has no percentage, because an event would be sent with every change.
+    const message = `${formatLocation(primary)}; ${formatResync(found.message)}`;
+    return { status: "False", reason: "Synchronising", message };
+  }
+  return decideAlone(primary, findings, found?.message);
+}
+
+function formatResync(reported: string): string {
+  const comparisons = findComparisons(reported);
+  return `its standby is being resynced${comparisons === undefined ? "" : `: ${comparisons}`}`;
+}
+
+function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findings): Verdict<ReadyReason> {
+  const problem = findFailoverProblem(view, primary);
+  if (problem !== undefined) {
+    return problem;
+  }
+  if (isUpgradingMode(view, primary)) {
+    const message = `${formatLocation(primary)}; its standby has its disks and receives its memory as well`;
+    return { status: "False", reason: "Synchronising", message };
+  }
+  const failoverAction = rebootsOnFailover(view.mode) ? "boot it from its disks" : "take over";
+  const message = `${formatLocation(primary)}, and ${peerOf(view, primary).node} could ${failoverAction} at any moment`;
+  const caveat = warning === undefined ? "" : `; but ${warning}`;
+  return { status: "True", reason: "Protected", message: `${message}${formatBlankDisks(view)}${caveat}` };
+}
+
+/** A user who only applies a ProtectedVM never sees doctor's warning, and would find out after a takeover. */
+function formatBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
+  const nodes = sides.filter(({ isOrigin }) => !isOrigin).map(({ node }) => node);
+  return blank.length === 0
+    ? ""
+    : `; but not all CDs and read-only disks were copied: on ${nodes.join(" or ")} the VM reads zeros from ${blank.join(", ")}`;
+}
+
+/** Formats where the guest runs and, if it is paused, how to resume it. */
+function formatLocation({ node, report }: PairSide): string {
+  switch (report?.guestState) {
+    case "Paused":
+      return `the VM is paused on ${node} (kubectl twinrun resume)`;
+    case "Asleep":
+      return `the VM is suspended on ${node}, until a key or its clock wakes it`;
+    case undefined:
+      return `the VM runs on ${node}`;
+  }
+}
+
+/** FaultTolerant is requested, but output is still handled as in HighAvailability. */
+const isUpgradingMode = ({ mode }: ModeView, { report }: PairSide): boolean =>
+  !rebootsOnFailover(mode) && report?.outputMode === "leased";
+
+/** Whether the guest boots again after the loss of its side, or resumes with its memory. */
+export const rebootsOnFailover = (mode: ProtectedVmSpec["mode"]): boolean => mode === "HighAvailability";
+
+function decideAlone(primary: PairSide, findings: Findings, found = ""): Verdict<ReadyReason> {
+  const { node } = primary;
+  if (isHandingOver(primary)) {
+    return {
+      status: "False",
+      reason: "ChangingSides",
+      message: `the VM is moving from ${node} to its other node`,
+    };
+  }
+  // This message already says "alone", so only another state is worth naming.
+  const reported = primary.report?.state === "alone" ? readSyncCause(found) : formatSyncMessage(found);
+  const why = findings.stalled?.message ?? formatWaiting(findings) ?? reported;
+  const message = `${formatLocation(primary)} alone${why === "" ? "" : `: ${why}`}`;
+  return { status: "False", reason: "Unprotected", message };
+}
+
+function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Findings): Verdict<ReadyReason> {
+  if (notes.inSyncTerm === undefined) {
+    return { status: "False", reason: "Creating", message: formatWaiting(findings) ?? `the VM starts on ${node}` };
+  }
+  const next =
+    findings.stalled?.reason === "VolumeLost" ? findings.stalled.message : `${node} restarts it from its disks`;
+  const message = `no replica has the VM's memory any more; ${next}`;
+  return { status: "False", reason: "NotRunning", message };
+}
+
+const formatWaiting = ({ waitsFor }: Findings): string | undefined =>
+  waitsFor === undefined ? undefined : `waiting for ${waitsFor}`;
+
+const formatNotRunning = (view: PairView, { remedy }: Findings): string =>
+  `no replica runs the VM (${formatSides(view)})${remedy === undefined ? "" : `: ${remedy}`}`;
+
+function formatSides({ sides }: PairView): string {
+  const messages = sides.map(({ node, isUnresponsive, report, state }) => {
+    const reported = report === undefined ? "no report" : (report.trouble ?? describeEngineState(report.state));
+    const why = isUnresponsive ? (state.blocker ?? "unavailable") : reported;
+    return `${node}: ${why}`;
+  });
+  return messages.join("; ");
+}
+
+export function decideReconciling(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
+  const { deleting, stalled, moving = findings.work } = findings;
+  if (deleting !== undefined) {
+    return { status: "True", reason: "Deleting", message: deleting };
+  }
+  if (stalled !== undefined) {
+    return { status: "False", reason: "Settled", message: "user action is required; see condition Stalled" };
+  }
+  if (isPausedForFailback(findings.recovery?.return)) {
+    return { status: "False", reason: "Settled", message: "the VM is not to run here any more" };
+  }
+  if (findings.power !== undefined) {
+    const { phase, message } = findings.power;
+    return phase === "Stopped"
+      ? { status: "False", reason: "Settled", message }
+      : { status: "True", reason: phase, message };
+  }
+  if (moving !== undefined) {
+    return { status: "True", reason: "ChangingSides", message: moving };
+  }
+  // Without Reconciling or Stalled, tools that follow kstatus would show the VM as settled.
+  return ready === "NotReported"
+    ? { status: "True", reason: ready, message: "waiting for the primary to report" }
+    : decideProgress(findings, ready);
+}
+
+function decideSettled({ pause, renewalBlocked, deferred }: Findings): Verdict<ProtectedVmReason["Reconciling"]> {
+  if (pause !== undefined) {
+    return { status: "False", reason: "PlannedWorkPaused", message: pause };
+  }
+  return renewalBlocked === undefined
+    ? { status: "False", reason: "Settled", message: deferred ?? "the cluster matches the spec" }
+    : { status: "False", reason: "RenewalBlocked", message: renewalBlocked };
+}
+
+function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
+  const waiting = formatWaiting(findings);
+  if (ready === "Synchronising") {
+    return { status: "True", reason: "Synchronising", message: "the standby is being resynced" };
+  }
+  if (ready === "NotConverging") {
+    return { status: "True", reason: ready, message: "waiting for the VM to change less of its memory" };
+  }
+  if (waiting !== undefined || ready === "Creating") {
+    return { status: "True", reason: "Creating", message: waiting ?? "being created" };
+  }
+  return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasShutDown === false
+    ? { status: "True", reason: "ChangingSides", message: "waiting for a replica to run the VM" }
+    : decideSettled(findings);
+}
+
+export function decideStalled({ stalled }: Findings): Verdict<StalledReason> {
+  return stalled === undefined
+    ? { status: "False", reason: "NotStalled", message: "nothing is blocked" }
+    : { status: "True", ...stalled };
+}

@@ -1,0 +1,46 @@
+/** The content of each replica's volumes, for the status of a ProtectedVM. */
+import type { ProtectedVmStatus } from "../../../api/protected-vm.ts";
+import type { ReplicaContent } from "../../../api/replica-content.ts";
+import { isCold, type PairSide, type PairView } from "../../../cluster/core/guest/pair-view.ts";
+import { findRunningSide, isSideDown } from "../../../cluster/core/guest/power-view.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import { listReplicaChoices } from "../../../cluster/core/sides/replica-choice.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+
+/** Uses the operator's own check of an override, so that the plugin refuses only what the operator would refuse. */
+export const listUnknownContentNodes = (context: GuestContext, view: PairView): readonly string[] =>
+  listReplicaChoices(context, view)
+    .filter(({ retired, content }) => retired === undefined && content === undefined)
+    .map(({ side }) => side.node);
+
+/** Empty until an agent reports the content of its replica. */
+export function encodeReplicas(view: PairView, unknownOn: readonly string[] = []): Pick<ProtectedVmStatus, "replicas"> {
+  const replicas = view.sides.map((side) => ({
+    node: side.node,
+    ...omitUndefined({ content: unknownOn.includes(side.node) ? undefined : contentOf(view, side) }),
+  }));
+  return view.sides.some(({ report }) => report?.content !== undefined) ? { replicas } : {};
+}
+
+/** The time of a current replica advances with every report, and would cause a status write for each. */
+function contentOf(view: PairView, side: PairSide): ReplicaContent | undefined {
+  const { primary, isInSync } = view;
+  const content = readContent(view, side);
+  const isCurrent = side === primary ? !isCold(side) : isInSync;
+  if (content === undefined || !isCurrent) {
+    return content;
+  }
+  const { state, message, hasAllCommits, isDisputed, generation, volumes } = content;
+  return { state, ...omitUndefined({ message, hasAllCommits, isDisputed, generation }), volumes };
+}
+
+/** A standby's last report does not show the commits that the VM has made without it, or may have made while its node is down. */
+function readContent(view: PairView, side: PairSide): ReplicaContent | undefined {
+  const content = side.report?.content;
+  const isRunningAlone = findRunningSide(view) !== undefined && !view.isInSync;
+  if (content === undefined || !(isRunningAlone || isSideDown(side))) {
+    return content;
+  }
+  const { state, volumes } = content;
+  return { state, ...omitUndefined({ ...content, hasAllCommits: undefined }), volumes };
+}
