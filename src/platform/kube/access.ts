@@ -76,6 +76,7 @@ function readServiceAccount(directory: string, environment: NodeJS.ProcessEnv): 
     server: new URL(`https://${formatHostPort({ host, port })}`),
     tls: { ca: read("ca.crt") },
     headers: { authorization: `Bearer ${read("token").trim()}` },
+    isBalanced: true,
     namespace: existsSync(namespacePath) ? readFileSync(namespacePath, "utf8").trim() : undefined,
   };
 }

@@ -1,6 +1,8 @@
 import { afterEach, describe, expect, test } from "@jest/globals";
+import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { type AddressInfo, createServer as createTcpServer, type Socket } from "node:net";
+import { type AddressInfo, connect, createServer as createTcpServer, type Socket } from "node:net";
+import { Worker } from "node:worker_threads";
 import type { AccessSource } from "./access.ts";
 import { HttpConnection } from "./http-connection.ts";
 import { KubeFailure } from "./kube-failure.ts";
@@ -21,6 +23,7 @@ async function serve(respond: Responder, path = ""): Promise<{ connection: HttpC
     count += 1;
     respond(request, response, count);
   });
+  server.keepAliveTimeout = 90_000;
   server.on("connection", (socket) => sockets.add(socket));
   await new Promise<void>((resolve) => {
     server.listen(0, "127.0.0.1", resolve);
@@ -119,6 +122,57 @@ describe("a request", () => {
     }
     expect(sockets.size).toBe(1);
   });
+});
+
+describe("behind a Service that still includes a server without power", () => {
+  /** Its queue of connections is full and is never read, so the kernel ignores further attempts. */
+  async function listenSilently(): Promise<URL> {
+    const script = `const server = require("net").createServer().listen({ host: "127.0.0.1", port: 0, backlog: 1 }, () => {
+      require("worker_threads").parentPort.postMessage(server.address().port);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    });`;
+    const worker = new Worker(script, { eval: true });
+    const [port] = (await once(worker, "message")) as [number];
+    const queued = [1, 2].map(() => connect(port, "127.0.0.1").on("error", () => undefined));
+    await Promise.all(queued.map((socket) => once(socket, "connect")));
+    opened.push({ close: () => void worker.terminate() }, ...queued.map((each) => ({ close: () => each.destroy() })));
+    return new URL(`http://127.0.0.1:${port}`);
+  }
+
+  /** The first `silentCount` connections go to the dead server. */
+  async function balance(silentCount: number): Promise<{ connection: HttpConnection; sockets: Set<Socket> }> {
+    const live = await serve((request, response) => response.end(`${request.method}\n`));
+    const [dead, access] = [await listenSilently(), await live.connection.readAccess()];
+    let count = 0;
+    const read = async () => ({ ...access, isBalanced: true, ...(count++ < silentCount && { server: dead }) });
+    const connection = new HttpConnection({ read, invalidate: () => undefined });
+    opened.push(connection);
+    return { connection, sockets: live.sockets };
+  }
+
+  test("even a POST is tried again, because nothing was sent", async () => {
+    const { connection } = await balance(2);
+    expect(await connection.send({ ...get, method: "POST", body: "{}" })).toBe("POST\n");
+  });
+
+  test("a watch is tried again", async () => {
+    const { connection } = await balance(1);
+    const lines: string[] = [];
+    await connection.stream({ ...get, idleTimeoutMs: 5_000 }, (line) => lines.push(line));
+    expect(lines).toEqual(["GET"]);
+  });
+
+  test("a request keeps its deadline", async () => {
+    const { connection } = await balance(Infinity);
+    expect(await codeOf(connection.send({ ...get, timeoutMs: 1_500 }))).toBe("TimedOut");
+  });
+
+  test("an idle connection is closed before its server can die unnoticed", async () => {
+    const { connection, sockets } = await balance(0);
+    await connection.send(get);
+    await Promise.all([...sockets].map((socket) => once(socket, "end")));
+    expect(sockets.size).toBe(1);
+  }, 30_000);
 });
 
 describe("with a proxy in the environment", () => {

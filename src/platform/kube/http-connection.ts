@@ -2,8 +2,8 @@
  * HTTP client for one API server: requests with a deadline, and line streams with an idle timeout.
  *
  * Every error is a {@link KubeFailure}. Connections are reused until the certificate or the CA changes. Only safe cases
- * are retried: a rejected token after reloading it, status 429 after Retry-After, and anything but a POST on a reused
- * connection that turns out to be closed.
+ * are retried: a rejected token after reloading it, status 429 after Retry-After, a connection attempt that a pod's Service
+ * has sent to a dead server, and anything but a POST on a reused connection that turns out to be closed.
  *
  * Uses node:https instead of the library's client (undici): it costs 6 MiB instead of 27, and exposes TCP keep-alive,
  * which detects a half-open watch.
@@ -22,6 +22,8 @@ export type StreamRequest = HttpRequest & { readonly idleTimeoutMs: number };
 
 /** Shorter than the API server's idle timeout (90 s), so that a request rarely reuses a connection that is being closed. */
 const idleSocketMs = 45_000;
+/** A request to a dead server waits for its whole deadline, while a new connection finds another server. */
+const balancedIdleSocketMs = 1_500;
 const responseLengthMax = 256 * 1024 * 1024;
 const attemptsMax = 5;
 
@@ -43,11 +45,11 @@ export class HttpConnection {
 
   /** For callers that connect in another way: the access, and the agent to connect with. */
   async readTransport(): Promise<{ readonly access: Access; readonly agent: HttpAgent }> {
-    const access = await this.#source.read();
-    const proxy = access.proxyUrl === undefined ? findProxy(access.server, process.env) : parseProxy(access.proxyUrl);
-    const agent = await this.#agentFor(access, proxy);
-    // Shared sessions do not go through proxies.
-    return { access: proxy === undefined ? access : { ...access, sessions: undefined }, agent };
+    const given = await this.#source.read();
+    const proxy = given.proxyUrl === undefined ? findProxy(given.server, process.env) : parseProxy(given.proxyUrl);
+    // Shared sessions do not go through proxies, and a proxy makes its own connections to the server.
+    const access = proxy === undefined ? given : { ...given, sessions: undefined, isBalanced: false };
+    return { access, agent: await this.#agentFor(access, proxy) };
   }
 
   /** Returns the body of a successful response. */
@@ -78,17 +80,23 @@ export class HttpConnection {
   /** Calls `onLine` until the server ends the stream, the signal is aborted or no data arrives for `idleTimeoutMs`. */
   async stream(request: StreamRequest, onLine: (line: string) => void): Promise<void> {
     let rest = "";
-    const exchange = new Exchange(request, (part) => {
+    const onData = (part: string): void => {
       const lines = part.split("\n");
       for (const line of lines.slice(0, -1)) {
         onLine(rest + line);
         rest = "";
       }
       rest += lines.at(-1) ?? "";
-    });
-    const failure = await this.#run(exchange);
-    if (failure !== undefined) {
-      throw failure;
+    };
+    for (let attempt = 1; ; attempt += 1) {
+      const exchange = new Exchange(request, onData);
+      const failure = await this.#run(exchange);
+      if (failure === undefined) {
+        return;
+      }
+      if (!exchange.wasUnanswered || attempt === attemptsMax) {
+        throw failure;
+      }
     }
   }
 
@@ -121,13 +129,14 @@ export class HttpConnection {
     }
   }
 
-  async #agentFor({ server, tls }: Access, proxy: URL | undefined): Promise<HttpAgent> {
+  async #agentFor({ server, tls, isBalanced }: Access, proxy: URL | undefined): Promise<HttpAgent> {
     const fingerprint = createHash("sha256")
       .update(JSON.stringify([server.href, tls.servername, tls.rejectUnauthorized, proxy?.href]))
       .update(["", tls.ca ?? "", tls.cert ?? "", tls.key ?? ""].join("\n"))
       .digest("base64");
     if (this.#transport?.fingerprint !== fingerprint) {
-      const options = { keepAlive: true, timeout: idleSocketMs, maxFreeSockets: 16, ...tls };
+      const timeout = isBalanced === true ? balancedIdleSocketMs : idleSocketMs;
+      const options = { keepAlive: true, timeout, maxFreeSockets: 16, ...tls };
       const agent = await createAgent(server, proxy, options);
       // A concurrent request may have been first. Requests on a replaced agent end by themselves; its idle connections time out.
       this.#transport = this.#transport?.fingerprint === fingerprint ? this.#transport : { agent, fingerprint };
@@ -139,7 +148,7 @@ export class HttpConnection {
 /** The delay before a retry; undefined if a retry is unsafe or useless. */
 function decideRetry(
   failure: KubeFailure,
-  { method, isOnReusedSocket, wasStreamRefused }: Exchange,
+  { method, isOnReusedSocket, wasStreamRefused, wasUnanswered }: Exchange,
   attempt: number,
 ): number | undefined {
   const { detail } = failure;
@@ -148,5 +157,5 @@ function decideRetry(
   }
   const isStaleToken = detail.code === "Unauthorized" && attempt === 1;
   const isStaleSocket = detail.code === "Unreachable" && (wasStreamRefused || (isOnReusedSocket && method !== "POST"));
-  return isStaleToken || isStaleSocket ? 0 : undefined;
+  return isStaleToken || isStaleSocket || wasUnanswered ? 0 : undefined;
 }

@@ -19,7 +19,9 @@ export type HttpRequest = {
 };
 
 /** A dead watch is detected ten seconds after this delay (libuv sends ten probes, a second apart). */
-const keepAliveAfterMs = 10_000;
+const keepAliveAfterMs = 1_000;
+/** TCP would repeat its first packet now, to the same server. A new connection can reach another one. */
+const balancedConnectMs = 1_000;
 const refusalLengthMax = 1024 * 1024;
 /** An error code of HTTP/2 (RFC 9113, section 7). */
 const REFUSED_STREAM = 7;
@@ -35,6 +37,7 @@ export class Exchange {
   readonly #onData: (chunk: string) => void;
   #stopTimer: (() => void) | undefined;
   #outgoing: Outgoing | undefined;
+  #wasUnanswered = false;
 
   /** If `onData` throws, the exchange ends. */
   constructor(request: HttpRequest & { readonly idleTimeoutMs?: number }, onData: (chunk: string) => void) {
@@ -55,6 +58,11 @@ export class Exchange {
   /** True if the server reported that it did not process the request, as happens while a session closes. */
   get wasStreamRefused(): boolean {
     return this.#outgoing !== undefined && isShared(this.#outgoing) && this.#outgoing.rstCode === REFUSED_STREAM;
+  }
+
+  /** True if the attempt to connect was given up in favor of another server. Nothing was sent. */
+  get wasUnanswered(): boolean {
+    return this.#wasUnanswered;
   }
 
   /** Aborts the exchange if it uses a shared session. Other exchanges end when their HTTP agent is destroyed. */
@@ -93,7 +101,7 @@ export class Exchange {
     });
   }
 
-  #open({ server, headers, sessions }: Access, agent: Agent): Outgoing {
+  #open({ server, headers, sessions, isBalanced }: Access, agent: Agent): Outgoing {
     const { method, path, query, body, contentType } = this.#request;
     const url = withQuery(resolvePath(server, path), query);
     const bodyHeaders = {
@@ -119,6 +127,13 @@ export class Exchange {
     });
     outgoing.on("socket", (socket) => {
       socket.setKeepAlive(true, keepAliveAfterMs);
+      if (isBalanced === true && socket.connecting) {
+        const stop = startLateTimer(balancedConnectMs, () => {
+          this.#wasUnanswered = true;
+          outgoing.destroy(timedOut(formatRequestLine(this.#request), balancedConnectMs));
+        });
+        socket.once("connect", stop).once("close", stop);
+      }
     });
     return outgoing.end(body);
   }

@@ -19,6 +19,8 @@ export type Access = {
   readonly headers: Readonly<Record<string, string | readonly string[]>>;
   /** Only for an access whose credentials are all in `headers`. */
   readonly sessions?: SharedSessions | undefined;
+  /** Each connection to `server` may reach another API server, even one that has lost power in the last half minute. */
+  readonly isBalanced?: boolean | undefined;
   /** The namespace of the pod or of the context. */
   readonly namespace?: string | undefined;
   /** A proxy for this server. Without it the environment decides (HTTPS_PROXY, NO_PROXY). */
