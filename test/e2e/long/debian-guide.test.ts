@@ -74,6 +74,8 @@ async function connect(): Promise<void> {
   await waitForReplies();
 }
 
+const otherThan = (host: DebianHost): DebianHost => (host === a ? b : a);
+
 async function findServer(role: "primary" | "standby"): Promise<DebianHost> {
   await waitUntil("the VM is protected", () => isReady(readLatest()));
   return readLatest().status?.[role]?.node === a.name ? a : b;
@@ -83,37 +85,56 @@ async function findServer(role: "primary" | "standby"): Promise<DebianHost> {
 const canFailOver = (): Promise<unknown> =>
   Promise.all([a, b].map((host) => host.run("pgrep qemu; ls /sys/class/net/br1/brif/veth*")));
 
-/** The fault must end the status `Protected`, which may return only when the fault is over and a failover would work. */
-async function survive(fault: (noticed: Promise<unknown>) => Promise<unknown>): Promise<void> {
+/**
+ * The fault must end the status `Protected`, which may return only when the fault is over and a failover would work. `fault` gets a
+ * function that tells whether the status has shown the fault.
+ */
+async function survive(fault: (isShown: () => boolean) => Promise<void>): Promise<void> {
   const start = states.length;
   const listSinceFault = (): ProtectedVm[] =>
     states.slice(start).filter((_, index, all) => !all.slice(0, index + 1).every(isReady));
-  await fault(waitUntil("the status shows the fault", () => listSinceFault().length > 0));
+  await fault(() => listSinceFault().length > 0);
   expect(listSinceFault().filter(isReady).map(formatState)).toEqual([]);
   await waitUntil("the VM is protected again", () => listSinceFault().some(isReady));
   await canFailOver();
   await waitForReplies();
 }
 
-const reboot = (host: DebianHost): Promise<void> => survive(() => host.reboot());
+const restartNetwork = (host: DebianHost): Promise<void> =>
+  survive(async (isShown) => {
+    await run(host, "systemctl restart networking");
+    await waitUntil("the status shows the fault", isShown);
+  });
 
-/** The status can show the fault only if an operator runs on the other server. */
+const reboot = (host: DebianHost): Promise<void> =>
+  survive(async (isShown) => {
+    log(`${host.name} reboots`);
+    await host.reboot();
+    expect(isShown()).toBe(true);
+  });
+
+/** Only an operator on the other server can report the loss. It must not wait for Kubernetes, which takes most of a minute. */
 const cutPower = (host: DebianHost): Promise<void> =>
-  survive(async (noticed) => {
+  survive(async (isShown) => {
+    log(`${host.name} loses power`);
     await host.cutPower();
-    await noticed;
+    await waitUntil("the status shows the fault", isShown);
+    const nodeStatus = `kubectl get node ${host.name} --no-headers --request-timeout 5s`;
+    expect(await waitUntil("the API responds", () => otherThan(host).run(nodeStatus))).toMatch(/ Ready /);
     await waitUntil("an operator reports the other server as the primary", () => {
       const { primary, conditions } = readLatest().status ?? {};
       return primary?.node !== host.name && conditions?.find(({ type }) => type === "Ready")?.status === "False";
     });
     await waitForReplies();
+    log(`${host.name} has power`);
     await host.powerOn();
   });
 
 const step = createSteps(async () => {
-  for (const host of [a, b].filter(({ isPoweredOn }) => isPoweredOn)) {
+  for (const host of [a, b, witness].filter(({ isPoweredOn }) => isPoweredOn)) {
     log(await host.run("kubectl get pods,vmi --all-namespaces --output wide --request-timeout 10s").catch(String));
-    log(await host.run("journalctl --unit k3s --lines 20; tail --lines 20 /var/log/kubelet.log").catch(String));
+    log(await host.run("journalctl --unit k3s --lines 20").catch(String));
+    log(await host.run("tail --lines 20 /var/log/{kubelet,etcd,kube-apiserver}.log").catch(String));
   }
 });
 
@@ -162,15 +183,34 @@ describeOnCluster(import.meta.filename)("the page for two servers, on Debian", (
   });
 
   for (const role of ["primary", "standby"] as const) {
-    step(`a restart of the network on the ${role}'s server`, async () => {
+    step(`a restart of the network on the ${role}'s server`, async () => restartNetwork(await findServer(role)));
+  }
+
+  for (const role of ["primary", "standby"] as const) {
+    step(`a reboot of the ${role}'s server, and then a power loss of the other`, async () => {
       const host = await findServer(role);
-      await survive(() => run(host, "systemctl restart networking"));
+      await reboot(host);
+      await cutPower(otherThan(host));
     });
   }
 
-  step("a reboot of the primary's server, and then a power loss of the other", async () => {
-    const host = await findServer("primary");
-    await reboot(host);
-    await cutPower(host === a ? b : a);
+  step("a power loss of the standby's server", async () => cutPower(await findServer("standby")));
+
+  step("the client has had every reply once and in order, on its first connections", async () => {
+    const { faults, repliesCount } = await client.stop();
+    log(`${repliesCount} replies`);
+    expect(faults).toEqual([]);
+  });
+
+  step("the VM returns after the UPS's command on both servers and a power cycle of all hosts", async () => {
+    const command = present(/kubectl twinrun stop --all .*/.exec(read("docs/guides/ups.md").text)?.[0], "a command");
+    await Promise.all([a, b].map((host) => run(host, command)));
+    await Promise.all([a, b].map((host) => waitUntil("no QEMU is left", () => host.run("! pgrep qemu"))));
+    await Promise.all([a, b, witness].map((host) => host.powerOff()));
+    log("all hosts are off");
+    await Promise.all([a, b, witness].map((host) => host.powerOn()));
+    await findServer("primary");
+    await canFailOver();
+    await connect();
   });
 });
