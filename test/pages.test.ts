@@ -12,6 +12,7 @@ import { customResources } from "../src/api/custom-resources.ts";
 import { parseWatchdogConfig } from "../src/monitoring/api/watchdog-config.ts";
 import { parseCommandLine } from "../src/ui/cli/shell/command-line.ts";
 import { isJson, type Json } from "../src/lib/json-merge.ts";
+import { parseVaultConfig } from "../src/recovery/api/vault-config.ts";
 import { parseVaultCommand, VAULT_PROGRAM } from "../src/recovery/vault/cli/vault-command.ts";
 import { parseWatchdogCommand } from "../src/monitoring/watchdog/watchdog-command.ts";
 import { expectNone, markdown, read, root, sources, texts } from "./repository.ts";
@@ -357,6 +358,11 @@ test("the watchdog accepts the configuration that its page shows", () => {
   const [, sample = ""] =
     /^# \/etc\/twinrun\/watchdog[.]yaml\n(.*?)^```/ms.exec(read("docs/guides/monitoring/alerting.md").text) ?? [];
   expect(() => parseWatchdogConfig(parse(sample), "the sample")).not.toThrow();
+});
+
+test("the vault accepts the configuration that the page about backups shows", () => {
+  const [, sample = ""] = /^```yaml\n(.*?)^```/ms.exec(read("docs/guides/backup.md").text) ?? [];
+  expect(() => parseVaultConfig(parse(sample), "the sample")).not.toThrow();
 });
 
 describe("the page about troubleshooting", () => {

@@ -1,5 +1,5 @@
 /**
- * The page "Replace or remove a server", followed command by command. The VM is an adopted
+ * The pages "A server has failed" and "Replace or remove a server", followed command by command. The VM is an adopted
  * VirtualMachine whose own replica is on node-b, so that KubeVirt has to create its volume again.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -18,7 +18,7 @@ import { ClusterWitness, describeOnCluster, faultMsMax, log, setUpMsMax, testNot
 
 const guest = { name: "web", kind: "busybox", address: "10.77.0.71" } as const;
 const PAGE = "replace-server.md";
-const lostNode = (step: number): readonly string[] => readStep(PAGE, step, "Recover from a lost server");
+const lostNode = (step: number): readonly string[] => readStep("../troubleshooting/server-failed.md", step);
 const replacement = (step: number): readonly string[] => readStep(PAGE, step, "Replace a server");
 
 describeOnCluster(import.meta.filename)("following the manual,", () => {
@@ -77,8 +77,8 @@ describeOnCluster(import.meta.filename)("following the manual,", () => {
         / Down .*node-b=Consistent/.test(await twinrun(platform, "status", "--all-namespaces", "--output", "wide")),
       );
 
-      expect(await runBlocks(platform, lostNode(2))).toContain("node-b=Consistent");
-      expect(await runBlocks(platform, lostNode(3))).toContain("node-b owns the VM now");
+      expect(await runBlocks(platform, lostNode(4))).toContain("node-b=Consistent");
+      expect(await runBlocks(platform, lostNode(5))).toContain("node-b owns the VM now");
       await waitUntil("the VM runs", async () =>
         (await twinrun(platform, "status", "--all-namespaces")).includes("Unprotected"),
       );
