@@ -394,8 +394,8 @@ spec:
                       maximum: 95
                     verifyEvery:
                       description: "How often the standby's memory and disks are verified against the running primary,
-                        such as 24h, 7d or 2w. Differences are copied again and recorded as a fault.
-                        Default: 7d."
+                        such as 24h, 7d or 2w. Memory that differs is copied again. Disks that
+                        differ are both kept until you choose one. Default: 7d."
                       type: string
                       minLength: 1
                       maxLength: 16

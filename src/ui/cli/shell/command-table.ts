@@ -1,7 +1,7 @@
 /**
  * Table of all commands and flags. Parsing, help and completion derive from it, so they stay consistent.
  *
- * A flag means the same in every command that takes it. Only the defaults of --wait and --timeout differ (`waits`).
+ * A command can word the help of a shared flag itself (`flagHelp`), and has its own defaults of --wait and --timeout (`waits`).
  */
 import { type FlagSpec, type FlagType, integerValue } from "../../../lib/flag-table.ts";
 import { RESIZE_COMMAND, RESIZE_FLAGS } from "./resize-command.ts";
@@ -55,7 +55,7 @@ const flagTable = {
   nodes: { value: "A,B", help: "the two nodes; the VM starts on the first", completes: "node" },
   "preferred-node": { value: "NODE", help: "the node that the VM returns to whenever it can", completes: "node" },
   selector: { value: "KEY=VALUE,...", short: "l", help: "label selector for eligible nodes" },
-  name: { value: "NAME", help: "the name of the ProtectedVM (default: that of the VM, OVA or template)" },
+  name: { value: "NAME", help: "the name of the ProtectedVM (default: that of the VM)" },
   "max-added-latency": { value: DURATION_VALUE, help: "the maximum latency that protection may add (default 50ms)" },
   "detection-timeout": {
     value: DURATION_VALUE,
@@ -67,14 +67,14 @@ const flagTable = {
   "max-pause": { value: DURATION_VALUE, help: "the maximum pause of a running VM while it migrates (default 300ms)" },
   "keep-stopped": { help: "leave a stopped VM stopped, instead of starting it" },
   "switch-back": { help: "return a running VM to its original node once it is protected, with a second pause" },
-  force: { help: "continue even if a check fails; stop, restart: power off without a shutdown" },
+  force: { help: "continue even if a check fails" },
   "smoke-test": { help: "also protect a temporary VM, fail it over, verify it and delete it" },
   "dry-run": { help: "only run the checks, and print what would be created" },
   to: { value: "NODE", help: "the target node (default: the standby's)", completes: "node" },
   file: {
     value: "FILE",
     short: "f",
-    help: 'the file to write (support-bundle: "-" is standard output)',
+    help: "the file to write",
     completes: "file",
   },
   since: { value: DURATION_VALUE, help: "only include the last DURATION (default: all)" },
@@ -90,12 +90,9 @@ const flagTable = {
     help: "confirm that the other replica is not running the VM and will not start it, whatever the cluster reports",
   },
   client: { help: "show only the client version" },
-  format: {
-    value: "FORMAT",
-    help: "the file format (default: import detects it, export uses the file extension)",
-  },
-  memory: { value: "SIZE", help: "the VM's memory, such as 2Gi (default for import: that of the OVA)" },
-  cpus: { value: COUNT_VALUE, help: "the number of CPUs (default for import: that of the OVA, else 1)" },
+  format: { value: "FORMAT", help: "the file format (default: detected from the content)" },
+  memory: { value: "SIZE", help: "the VM's memory, such as 2Gi (default: that of the OVA)" },
+  cpus: { value: COUNT_VALUE, help: "the number of CPUs (default: that of the OVA, else 1)" },
   network: { value: "NAME,...", help: "the network of each NIC: a NetworkAttachmentDefinition, or pod" },
   firmware: { value: "KIND", help: "bios or efi (default: that of the OVA, else what the first disk needs)" },
   configuration: { value: "NAME", help: "the OVF deployment option to use (default: the OVF's default)" },
@@ -123,11 +120,7 @@ const flagTable = {
     help: "where disks are converted to raw, with space for one disk (default: a directory in TMPDIR)",
     completes: "file",
   },
-  disk: {
-    value: "DISK",
-    multiple: true,
-    help: "export, restore: the disk's name, if there are several; resize: NAME=SIZE,... to grow",
-  },
+  disk: { value: "DISK", multiple: true, help: "the disk's name, if there are several" },
   "to-claim": { value: "CLAIM", help: "restore one disk into this new claim, and leave the VM as it is" },
   ...RESIZE_FLAGS,
   ...UNPROTECT_FLAGS,
@@ -192,6 +185,8 @@ export type Command = {
   readonly incrementalFlags?: readonly FlagName[];
   /** Flags that have another type for other commands. */
   readonly redefinedFlags?: Readonly<Partial<Record<FlagName, Flag>>>;
+  /** The help of flags that mean something more specific in this command. */
+  readonly flagHelp?: Readonly<Partial<Record<FlagName, string>>>;
   /** Valid values of -o. */
   readonly outputs?: Choice;
   readonly waits?: WaitDefaults;
@@ -270,8 +265,8 @@ const commandTable = {
       "A running VM is protected without a restart. Its disks and memory are copied to the second node while it runs; " +
         "then it pauses briefly and resumes there, and its original node gets the standby. --wait shows the progress " +
         "and the length of the pause. From then on, KubeVirt shows the standby under the VM's name, until " +
-        "a switchover brings the VM back. That follows automatically, unless you pass --no-switch-back. An installation " +
-        "that retains the defaults of 0.3.0 needs --switch-back, and --wait offers it in a terminal.",
+        "a switchover brings the VM back. That follows automatically, unless you pass --no-switch-back. With the chart " +
+        "value guests.switchBack=false it needs --switch-back, and --wait offers it in a terminal.",
       "A VM that cannot migrate keeps running, and the command reports why. Repeat it with --max-pause if the VM dirties " +
         "its memory too fast, or with --allow-restart. Both also update a ProtectedVM that was refused or is still copying; " +
         "--nodes is optional then. Without either flag, a failed migration is retried.",
@@ -304,7 +299,7 @@ const commandTable = {
     examples: [{ line: "switchover web --to node-b", summary: "move the VM before node-a is taken down" }],
   },
   failover: {
-    summary: "kill the primary and let the standby take over, as after a fault",
+    summary: "fail a VM over as after a fault, or start it after its server is lost",
     usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["yes", "force-owner", "retired", "reason", "i-know-the-other-side-is-down", "wait", "timeout"],
@@ -312,7 +307,8 @@ const commandTable = {
     details: [
       "Use it for drills, or for a primary that is degraded but still running. The primary's QEMU is killed, and the standby " +
         "resumes from the last acknowledged checkpoint. Use switchover if the primary still works.",
-      "Use --force-owner as a last resort, when a site or the quorum is permanently lost and the VM cannot start. " +
+      "Use --force-owner as a last resort, when a server, a site or the quorum is permanently lost and the VM cannot start. " +
+        "See docs/troubleshooting/server-failed.md. " +
         "The node becomes the VM's owner: it resumes from the state that it has, or boots the VM from its " +
         "disks. If the other replica also runs the VM, the result is split brain. The command is therefore refused while " +
         "the other replica's node or agent is up, unless both agents report a conflict, or you add " +
@@ -327,8 +323,8 @@ const commandTable = {
     examples: [
       { line: "failover web", summary: "asks you to type the name first" },
       {
-        line: 'failover web --force-owner node-b --reason "site A burnt down"',
-        summary: "site A is permanently lost; asks you to type the name first",
+        line: 'failover web --force-owner node-b --reason "node-a is destroyed"',
+        summary: "node-a is permanently lost; asks you to type the name first",
       },
     ],
   },
@@ -411,6 +407,7 @@ const commandTable = {
     usage: "NAME SNAPSHOT|POINT|TIME",
     arguments: { min: 2, max: 2, completes: "protectedVm" },
     flags: ["to-claim", "disk", "yes", "wait", "timeout"],
+    flagHelp: { disk: "with --to-claim: the disk to restore (default: the first)" },
     waits: { isDefault: true, until: "the VM or the claim is restored", timeoutMs: 120 * MINUTE_MS },
     details: [
       "The VM is shut down, and its present disks are saved as a snapshot. Then the blocks that differ are copied from " +
@@ -439,6 +436,7 @@ const commandTable = {
       ...(["all", "wait", "timeout"] as const),
     ],
     outputs: ["table", "csv", "json", "yaml"],
+    flagHelp: { name: "the name of the new ProtectedVM, or with credentials that of the Secret" },
     waits: {
       isDefault: true,
       until: "the VM is running, or the failback or test is complete",
@@ -490,6 +488,7 @@ const commandTable = {
       ...(["dry-run", "wait", "timeout"] as const),
       ...(["configuration", "keep-identity"] as const),
     ],
+    flagHelp: { name: "the name of the ProtectedVM (default: that of the OVA or template)" },
     waits: { isDefault: false, until: "the VM is protected", timeoutMs: 30 * MINUTE_MS },
     details: [
       "An ISO is uploaded into the volume --name, for use as a CD; no VM is created.",
@@ -517,6 +516,7 @@ const commandTable = {
     usage: "NAME",
     arguments: oneProtectedVm,
     flags: ["file", "format", "disk", "retired", "live", "image", "pull-secret", "yes"],
+    flagHelp: { format: "the file format (default: that of the file's extension)" },
     details: [
       "The VM must be shut down, so that the disk is consistent. With --live the VM may keep running: the " +
         "disk is copied, then the VM is paused, the changes are copied, and the VM resumes. " +
@@ -622,6 +622,11 @@ const commandTable = {
     usage: "[NAME...]",
     arguments: someProtectedVms,
     flags: ["all-namespaces", "output", "smoke-test", "nodes", "selector", "network", "timeout"],
+    flagHelp: {
+      nodes: "with --smoke-test: the two nodes of its VM",
+      selector: "with --smoke-test: label selector for the nodes of its VM",
+      network: "with --smoke-test: the network of its VM, which is a NetworkAttachmentDefinition or pod",
+    },
     outputs: ["table", "wide", "json", "yaml"],
     waits: { isDefault: true, until: "a step of the smoke test is done", timeoutMs: 2 * MINUTE_MS },
     details: [
@@ -693,6 +698,7 @@ const commandTable = {
     usage: "[NAME...]",
     arguments: someProtectedVms,
     flags: ["all-namespaces", "file", "since", "tail"],
+    flagHelp: { file: 'the file to write; "-" is standard output' },
     details: [
       "Writes a tar archive for troubleshooting. Secrets are never read. Passwords, tokens, keys, " +
         "cloud-init data and the environment of containers are removed from everything else. Review the archive " +

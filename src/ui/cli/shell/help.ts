@@ -74,7 +74,7 @@ export function formatCommandHelp(name: CommandName): readonly string[] {
 
 /** Returns a flag's help with this command's formats and defaults. */
 export function describeFlag(name: CommandName, flag: FlagName): string {
-  const { outputs, waits } = COMMANDS[name];
+  const { outputs, waits, flagHelp } = COMMANDS[name];
   if (flag === "output" && outputs !== undefined) {
     return `output format: ${outputs.join(", ")}`;
   }
@@ -84,7 +84,7 @@ export function describeFlag(name: CommandName, flag: FlagName): string {
   if (flag === "timeout" && waits !== undefined) {
     return `how long to wait${waits.isDefault ? "" : " with --wait"} (default ${formatAge(waits.timeoutMs)})`;
   }
-  return resolveFlags(name)[flag].help;
+  return flagHelp?.[flag] ?? resolveFlags(name)[flag].help;
 }
 
 function formatExamples(examples: readonly { readonly line: string; readonly summary: string }[]): readonly string[] {

@@ -22,9 +22,9 @@ export const INSTALL_COMMAND = {
   usage: "",
   arguments: { min: 0, max: 0 },
   flags: ["values", "links", "witness", "dry-run", "yes", "timeout"],
-  redefinedFlags: {
-    "dry-run": { help: "only run the checks, and print the values" },
-    yes: { short: "y", help: "enable a missing feature gate of KubeVirt, or change the quorum, without asking" },
+  flagHelp: {
+    "dry-run": "only run the checks, and print the values",
+    yes: "enable a missing feature gate of KubeVirt, or change the quorum, without asking",
   },
   waits: { isDefault: true, until: "the pods are ready", timeoutMs: 600_000 },
   details: [

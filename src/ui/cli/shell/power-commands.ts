@@ -1,11 +1,12 @@
 /** The power commands of the command table. */
-import { DURATION_VALUE } from "./duration-flag.ts";
 
 const common = { usage: "NAME", arguments: { min: 1, max: 1, completes: "protectedVm" } } as const;
 
 const oneOrAll = { usage: "NAME | --all", arguments: { ...common.arguments, min: 0 } } as const;
 
 const waitUntil = (until: string) => ({ isDefault: true, until, timeoutMs: 600_000 });
+
+const POWER_OFF = "power off without a shutdown";
 
 const SHUTDOWN =
   "The guest OS is asked to shut down, and is powered off after the VM's terminationGracePeriodSeconds. That time is added " +
@@ -16,7 +17,7 @@ export const POWER_COMMANDS = {
     ...oneOrAll,
     summary: "boot a stopped VM",
     flags: ["all", "all-namespaces", "wait", "timeout"],
-    redefinedFlags: { all: { help: "start the VMs that `stop --all` has stopped" } },
+    flagHelp: { all: "start the VMs that `stop --all` has stopped" },
     waits: waitUntil("the VM runs"),
     details: ["The VM boots on the node that ran it last or, after a clean stop, on the other one if necessary."],
     examples: [
@@ -28,9 +29,10 @@ export const POWER_COMMANDS = {
     ...oneOrAll,
     summary: "shut a VM down and keep it off, or shut all down before a power loss",
     flags: ["all", "all-namespaces", "for", "force", "yes", "wait", "timeout"],
-    redefinedFlags: {
-      all: { help: "stop all VMs until their nodes have rebooted" },
-      for: { value: DURATION_VALUE, help: "with --all: when they start without a reboot (default: --timeout plus 5m)" },
+    flagHelp: {
+      all: "stop all VMs until their nodes have rebooted",
+      for: "with --all: when they start without a reboot (default: --timeout plus 5m)",
+      force: POWER_OFF,
     },
     waits: waitUntil("the VM is stopped"),
     details: [
@@ -50,6 +52,7 @@ export const POWER_COMMANDS = {
     ...common,
     summary: "shut a VM down, and boot it in new pods",
     flags: ["force", "yes", "wait", "timeout"],
+    flagHelp: { force: POWER_OFF },
     waits: waitUntil("the VM runs again"),
     details: [SHUTDOWN],
     examples: [{ line: "restart web", summary: "ask for confirmation, and restart the VM" }],

@@ -31,6 +31,11 @@ export const RESIZE_COMMAND = {
     ...(["restart", "cancel", "yes", "wait", "timeout"] as const),
   ],
   incrementalFlags: ["cpus"],
+  flagHelp: {
+    disk: "grow disks, each given as NAME=SIZE",
+    cpus: "the new number of CPUs",
+    memory: "the new size of the memory, such as 2Gi",
+  },
   waits: { isDefault: true, until: "the change is made, or waits for a later restart", timeoutMs: 1_800_000 },
   details: [
     "Edits spec.hardware of the ProtectedVM. --disk NAME=SIZE expands the claims of both replicas, and grows the disk while " +

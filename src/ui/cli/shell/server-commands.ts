@@ -7,9 +7,9 @@ export const SERVER_COMMANDS = {
     usage: "NODE",
     arguments: { min: 1, max: 1, completes: "node" },
     flags: ["to", "dry-run", "yes", "wait", "timeout"],
-    redefinedFlags: {
-      to: { value: "NODE", help: "the name of the new server (default: the same)", completes: "node" },
-      "dry-run": { help: "only run the checks, and print what would be done" },
+    flagHelp: {
+      to: "the name of the new server (default: the same)",
+      "dry-run": "only run the checks, and print what would be done",
     },
     waits: { isDefault: true, until: "the old server is removed", timeoutMs: 3_600_000 },
     details: [

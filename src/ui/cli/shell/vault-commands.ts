@@ -23,6 +23,11 @@ export const CHART_VAULT_COMMAND = {
   arguments: { min: 1, max: 2, first: CHART_VAULT_SUBCOMMANDS },
   flags: ["output", "at", "group", "since", "disk", "file", "allow-damaged", "give-back", "force", "yes"],
   outputs: ["table", "json", "csv"],
+  flagHelp: {
+    since: "the period of the report (default 90d)",
+    force:
+      "remove even locked points, snapshots and the record of a failover, or give back a VM that this cluster has started",
+  },
   details: [
     "VM is NAMESPACE/NAME at its source site. The Role twinrun-vault-viewer in Twinrun's namespace allows status, points and " +
       "report, and twinrun-vault-admin allows all subcommands. For a standalone vault, run `twinrun vault` on its host.",
