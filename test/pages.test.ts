@@ -92,6 +92,22 @@ const findHelmMistake: CommandValidator = (words) => {
   return unknown === undefined ? undefined : `the chart has no value ${unknown}`;
 };
 
+/** An empty map, such as `vault.sites`, takes any name. */
+function listUnknownValues(given: unknown, known: unknown): readonly string[] {
+  if (!isJson(given) || !isJson(known) || Object.keys(known).length === 0) {
+    return [];
+  }
+  return Object.entries(given).flatMap(([name, value]) =>
+    name in known ? listUnknownValues(value, known[name]) : [name],
+  );
+}
+
+/** The guides write chart values to a file with `echo 'NAME: { ... }'`. */
+const findEchoMistake: CommandValidator = ([text = ""]) => {
+  const [unknown] = /^\w+: [{]/.test(text) ? listUnknownValues(parse(text), chartValues) : [];
+  return unknown === undefined ? undefined : `the chart has no value ${unknown}`;
+};
+
 /** A program of this checkout takes the flags that it names, itself or in a file that it imports. */
 const findNodeMistake: CommandValidator = ([path = "", ...words]) => {
   const program = sources.find((file) => file.path === path);
@@ -146,6 +162,7 @@ const findByProgram: Readonly<Record<string, CommandValidator>> = {
   make: findMakeMistake,
   kubectl: findKubectlMistake,
   helm: findHelmMistake,
+  echo: findEchoMistake,
   curl: findCurlMistake,
   node: findNodeMistake,
   "node_modules/.bin/node": findNodeMistake,
@@ -258,6 +275,7 @@ describe("every page", () => {
       "kubectl get protectedvmz",
       "helm install twinrun charts/twinrun --set quorum.stor=lease",
       "--set nothing=1",
+      "echo 'hardware: { polcy: Move }'",
       "node src/main/pki.ts --directory pki",
       "node src/main/nothing.ts -x",
       "npx twinrun pki --directory pki",

@@ -149,7 +149,7 @@ Other objects:
       - "true"
       - >-
         Label that allows the deletion of the VMI or pod in which a VM runs, of a ProtectedVM, of its VirtualMachine, claims and
-        namespace, or of the vault's namespace. See docs/guides/protect.md.
+        namespace, or of the vault's namespace. See docs/guides/unprotect.md.
     rotate-authority:
       - TEXT
       - Annotation of a CA Secret. Any value starts a CA rotation. See docs/guides/certificates.md.

@@ -4,18 +4,15 @@
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { parseProtectedVm, type ProtectedVm } from "../../../src/api/protected-vm.ts";
-import { present } from "../../../src/lib/assert.ts";
 import { type Json, mergeJson, readObject } from "../../../src/lib/json-merge.ts";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
 import { findMissingInImage } from "../../lab/clients/synced-disk.ts";
 import { guestPorts } from "../../lab/guests.ts";
 import { provideTwinrunImages } from "../../lab/kubernetes/images.ts";
-import { requirePrograms } from "../../lab/kubernetes/programs.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readStep, runBlocks } from "../manual-steps.ts";
 import { sloReasonOf } from "../monitored-shop.ts";
 import {
-  chart,
   chartValues,
   isReady,
   type Platform,
@@ -107,10 +104,7 @@ describeOnCluster(import.meta.filename)("the disaster recovery walk-through", ()
     async () => {
       await platform.waitUntilReady("web", waitTimeoutMs);
       homeCount = await writeFrom(platform.lab, 0);
-      const helm = present(requirePrograms(["helm"]).get("helm"), "helm");
-      const install = readCommands(1)
-        .replace(/^helm (.*) oci:\S+ --version \S+/, `${helm} $1 ${chart}`)
-        .replace("2Ti", "4Gi");
+      const install = readCommands(1).replace("2Ti", "4Gi");
       const invitation = (await run(install)).trim().split("\n").at(-1) ?? "";
       await runAtRecoverySite(2);
       await copyNetworks();

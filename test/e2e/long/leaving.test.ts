@@ -42,7 +42,9 @@ describeOnCluster(import.meta.filename)("leaving Twinrun", () => {
   /** A test has no terminal, so it cannot confirm. */
   async function unprotectAsShown(flags: string): Promise<void> {
     const [commands = [], outputs = []] = ["sh", "text"].map((each) =>
-      readBlocks("protect.md", "End protection", each),
+      ["Release a VirtualMachine", "Keep a VM from a template"].flatMap((heading) =>
+        readBlocks("unprotect.md", heading, each),
+      ),
     );
     const index = commands.findIndex((each) => each.endsWith(`-n ${tenantNamespace} ${flags}\n`));
     const command = present(commands[index], `an unprotect with ${flags}`).replace("\n", " --yes");

@@ -9,7 +9,7 @@ import { provideTwinrunImages } from "../../lab/kubernetes/images.ts";
 import { buildProtectedGuest } from "../guest-manifests.ts";
 import { kubectl, twinrun } from "../kubectl.ts";
 import { readBlocks, runBlocks } from "../manual-steps.ts";
-import { chart, type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
+import { type Platform, startPlatform, systemNamespace, tenantNamespace } from "../platform.ts";
 import { guestOptions, listDisks, writeFrom, waitTimeoutMs } from "../recovered-guest.ts";
 import { waitUntil } from "../wait-until.ts";
 import { describeOnCluster, faultMsMax, log, setUpMsMax } from "../witness.ts";
@@ -42,9 +42,7 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
     runBlocks(
       platform,
       blocks.map((block) =>
-        block
-          .replace(/oci:\S+ --version \S+/, chart)
-          .replaceAll(/^kubectl twinrun .*/gm, `$& --namespace ${tenantNamespace} --yes`),
+        block.replaceAll(/^kubectl twinrun (?!install).*/gm, `$& --namespace ${tenantNamespace} --yes`),
       ),
     );
   const follow = async (heading: string): Promise<string> => mask(await runPage(...readBlocks(PAGE, heading)));
@@ -64,7 +62,7 @@ describeOnCluster(import.meta.filename)("snapshots on a cluster", () => {
       await platform.apply(buildProtectedGuest(db));
       await platform.waitUntilReady("db", waitTimeoutMs);
       await expect(run("snapshot", "db")).rejects.toThrow("set the chart value snapshots.enabled=true");
-      expect(await runPage(enable, backUp)).toContain(backUp);
+      expect(await runPage("exec 2>&1\n", enable, backUp)).toContain(backUp);
     },
     faultMsMax,
   );
