@@ -266,7 +266,7 @@ const commandTable = {
         "then it pauses briefly and resumes there, and its original node gets the standby. --wait shows the progress " +
         "and the length of the pause. From then on, KubeVirt shows the standby under the VM's name, until " +
         "a switchover brings the VM back. That follows automatically, unless you pass --no-switch-back. With the chart " +
-        "value guests.switchBack=false it needs --switch-back, and --wait offers it in a terminal.",
+        "value `guests.switchBack=false` it needs --switch-back, and --wait offers it in a terminal.",
       "A VM that cannot migrate keeps running, and the command reports why. Repeat it with --max-pause if the VM dirties " +
         "its memory too fast, or with --allow-restart. Both also update a ProtectedVM that was refused or is still copying; " +
         "--nodes is optional then. Without either flag, a failed migration is retried.",
