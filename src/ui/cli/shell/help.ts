@@ -74,7 +74,7 @@ export function formatCommandHelp(name: CommandName): readonly string[] {
 
 /** Returns a flag's help with this command's formats and defaults. */
 export function describeFlag(name: CommandName, flag: FlagName): string {
-  const { outputs, waits, flagHelp } = COMMANDS[name];
+  const { outputs, waits } = COMMANDS[name];
   if (flag === "output" && outputs !== undefined) {
     return `output format: ${outputs.join(", ")}`;
   }
@@ -84,8 +84,11 @@ export function describeFlag(name: CommandName, flag: FlagName): string {
   if (flag === "timeout" && waits !== undefined) {
     return `how long to wait${waits.isDefault ? "" : " with --wait"} (default ${formatAge(waits.timeoutMs)})`;
   }
-  return flagHelp?.[flag] ?? resolveFlags(name)[flag].help;
+  return findFlagHelp(name, flag);
 }
+
+const findFlagHelp = (name: CommandName, flag: FlagName): string =>
+  COMMANDS[name].flagHelp?.[flag] ?? resolveFlags(name)[flag].help;
 
 function formatExamples(examples: readonly { readonly line: string; readonly summary: string }[]): readonly string[] {
   return examples.flatMap(({ line, summary }) => [`  # ${summary}`, `  kubectl twinrun ${line}`]);
