@@ -62,7 +62,11 @@ const ONE = new BigUint64Array([1n]);
 /** Null where the kernel has no asynchronous I/O. */
 let emptyRequest: EmptyRequest | null | undefined;
 
-/** A write to an eventfd blocks while its counter is full, and takes no flag. The kernel's own signal to one never blocks. */
+/**
+ * A write to an eventfd blocks while its counter is full, and takes no flag. The kernel's own signal to one never blocks.
+ *
+ * It costs 2 µs more than a write. And the kernel frees the context before it closes a dead process's sockets, which takes some 30 ms.
+ */
 export function signalNoWait(eventfd: number): void {
   if (emptyRequest === undefined) {
     const context = aio.createContext();

@@ -4,9 +4,9 @@
  * tell whether a standby has lost a sector.
  */
 import { DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
-import { type ByteRange, maskOf } from "./sector-mask.ts";
+import { addSectors, type ByteRange, joinMaskWords, type MaskWords } from "./sector-mask.ts";
 
-/** About 1 MiB. Granules in dispute get as many again, so that a long outage of the standby does not crowd them out. */
+/** About 2 MiB. Granules in dispute get as many again, so that a long outage of the standby does not crowd them out. */
 const MASKS_MAX = 16 * 1024;
 /** A larger change, such as a trim of the whole disk, would take too long granule by granule. */
 const EXACT_BYTES_MAX = 32 * GRANULE_BYTES;
@@ -18,7 +18,7 @@ export class ChangeMarks {
   #granules: DirtyMap;
   /** The granules that have a change whose sectors are not known. */
   #inexact: DirtyMap;
-  readonly #masks = new Map<number, bigint>();
+  readonly #masks = new Map<number, MaskWords>();
 
   constructor(diskBytes: number) {
     this.#granules = new DirtyMap(diskBytes);
@@ -35,7 +35,8 @@ export class ChangeMarks {
 
   /** The sectors that were written. They are all of the granule's changes unless it is in `inexact`. */
   readMask(granule: number): bigint {
-    return this.#masks.get(granule) ?? 0n;
+    const words = this.#masks.get(granule);
+    return words === undefined ? 0n : joinMaskWords(words);
   }
 
   /** Records that something has changed in the granules of this range. */
@@ -62,11 +63,17 @@ export class ChangeMarks {
     for (let granule = Math.floor(write.offset / GRANULE_BYTES); granule * GRANULE_BYTES < end; granule += 1) {
       const whole = { offset: granule * GRANULE_BYTES, bytes: GRANULE_BYTES };
       if (hasRoom || (this.#masks.size < 2 * MASKS_MAX && overlapsAny(whole, disputed))) {
-        this.#masks.set(granule, this.readMask(granule) | maskOf(granule, write, true));
+        addSectors(this.#masks.get(granule) ?? this.#addMask(granule), granule, write);
       } else {
         this.mark(whole);
       }
     }
+  }
+
+  #addMask(granule: number): MaskWords {
+    const words: MaskWords = [0, 0, 0, 0];
+    this.#masks.set(granule, words);
+    return words;
   }
 
   /** Forgets the sectors of the granules that match, and returns those granules. They stay marked. */

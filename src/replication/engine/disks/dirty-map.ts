@@ -259,7 +259,16 @@ export class DirtyMap {
   }
 
   #listDirtyParts(): number[] {
-    return [...this.#counts.keys()].filter((part) => this.#counts[part] !== 0);
+    const parts: number[] = [];
+    // Most maps that are cleared at each confirmed position are empty.
+    for (let part = 0, left = this.#dirtyCount; left > 0 && part < this.#counts.length; part += 1) {
+      const count = this.#counts[part] ?? 0;
+      if (count > 0) {
+        parts.push(part);
+        left -= count;
+      }
+    }
+    return parts;
   }
 
   #bitsOf(part: number): Uint8Array {

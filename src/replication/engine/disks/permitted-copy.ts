@@ -19,6 +19,15 @@ export class DisputedCopyFailure extends Failure<{ readonly code: "DisksDisputed
   }
 }
 
+/** Allocates nothing, because it sees every granule of every resync, also those of holes. */
+function isWhollyPermitted(permit: DiskPermit["permit"], offset: number, bytes: number): boolean {
+  let at = 0;
+  while (at < bytes && permit(offset + at, "Granule") !== undefined) {
+    at += GRANULE_BYTES;
+  }
+  return at >= bytes;
+}
+
 /** Give the result only granules that a change record lists, or whose disk has a proof. */
 export function limitCopy(
   stream: CopyStream,
@@ -28,6 +37,9 @@ export function limitCopy(
   /** Undefined if the whole range may be overwritten. */
   const listParts = (disk: number, offset: number, bytes: number): readonly ByteRange[] | undefined => {
     const { permit } = present(permits[disk], "a permit");
+    if (isWhollyPermitted(permit, offset, bytes)) {
+      return undefined;
+    }
     const granules = Array.from({ length: Math.ceil(bytes / GRANULE_BYTES) }, (_, index) => ({
       offset: offset + index * GRANULE_BYTES,
       bytes: Math.min(GRANULE_BYTES, bytes - index * GRANULE_BYTES),
@@ -40,9 +52,7 @@ export function limitCopy(
       }
       return written;
     };
-    return granules.every(isPermitted)
-      ? undefined
-      : granules.flatMap((granule) => (isPermitted(granule) ? [granule] : listSectors(granule)));
+    return granules.flatMap((granule) => (isPermitted(granule) ? [granule] : listSectors(granule)));
   };
   return {
     sendDisk: (disk, offset, data) => {
