@@ -10,10 +10,10 @@ import { createLab, type Lab, removeLabsOnSignal, runCommand } from "../lab/host
 import { cachePath } from "../lab/images.ts";
 import { pairHosts, type PlacedGuest } from "../lab/placement.ts";
 import type { Bench } from "./bench.ts";
-import { buildNativeGuest, CHECKPOINT_BASELINE, NATIVE_NAME, placeNativeGuestOnDisk } from "./native-guest.ts";
+import { buildNativeGuest, NATIVE_NAME, placeNativeGuestOnDisk } from "./native-guest.ts";
 import { startMirror, startStockQemu } from "./qemu-peers.ts";
 
-/** `off` and `on` are this checkout, without and with `durableCommits`. */
+/** `off` and `on` are this checkout, without and with `durableCommits`. The baseline has them if its release does. */
 export const VARIANTS = ["unprotected", "mirror", "baseline", "off", "on"] as const;
 export type Variant = (typeof VARIANTS)[number];
 
@@ -91,10 +91,10 @@ async function startVm(bench: Bench, lab: Lab, variant: Variant, setup: SharedSe
     source.monitor.close();
     return { variant, lab, guest, qemuPid: present(source.qemu.pid, "QEMU"), enginePids: [] };
   }
-  const sourceTree = variant === "baseline" ? provideBaseline() : checkout;
+  const sourceTree = variant === "baseline" ? provideBaseline(bench.baseline) : checkout;
   const shim = setup.libraries.get(sourceTree) ?? buildNativeGuest(lab, sourceTree);
   setup.libraries.set(sourceTree, shim);
-  const checkpoint = { durableCommits: variant === "on" };
+  const checkpoint = { durableCommits: variant !== "off" };
   const cluster = await bench.protect(lab, [guest], { mode: setup.mode, checkpoint, failover, sourceTree, shim });
   const { sides } = await cluster.readGuest(NATIVE_NAME);
   const enginePids = pairHosts.map((host) => present(sides[host]?.enginePid, "an engine"));
@@ -102,11 +102,11 @@ async function startVm(bench: Bench, lab: Lab, variant: Variant, setup: SharedSe
 }
 
 /** Later runs reuse it. The shim is built last, and the packages may be a link to a checkout that is gone. */
-function provideBaseline(): string {
-  const tree = join(cachePath(), `baseline-${CHECKPOINT_BASELINE}`);
+function provideBaseline(commit: string): string {
+  const tree = join(cachePath(), `baseline-${commit}`);
   if (!["build/twinrun-shim.so", "node_modules"].every((path) => existsSync(join(tree, path)))) {
     rmSync(tree, { recursive: true, force: true });
-    buildSourceTree(CHECKPOINT_BASELINE, tree);
+    buildSourceTree(commit, tree);
   }
   return tree;
 }

@@ -6,7 +6,8 @@
  *
  * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
- * --baseline names the release or commit that the parts `baseline` (0.1.0) and `vault-cost` (0.3.0) compare this checkout with.
+ * --baseline names the release or commit that this checkout is compared with: in the part `baseline` (0.1.0), and in `vault-cost` and
+ * the native parts other than `native-copy` (0.3.0). The targets remain those for these defaults.
  * The flags of the second line are for the parts `native-disk` and `native-commits` (native-disk.ts).
  * --quick shortens everything to test the benchmark itself; its results are meaningless.
  */
@@ -95,7 +96,7 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   "recovery-resume": measureRecoveryResume,
   "recovery-start": measureRecoveryStart,
   "vault-store": measureVaultStore,
-  "vault-cost": (bench) => measureVaultCost(bench, flags.baseline ?? "0.3.0"),
+  "vault-cost": (bench) => measureVaultCost(bench, bench.baseline),
   watchdog: measureWatchdog,
   monitoring: measureMonitoring,
   "monitoring-turns": measureMonitoringTurns,
@@ -169,6 +170,7 @@ const chosen = chooseParts();
 const diskOptions = parseDiskOptions(flags);
 const images = { busybox: await provideImage("busybox", log), debian: await provideImage("debian", log) };
 const bench = new Bench(images, flags.quick ? 0.2 : 1, log);
+bench.baseline = flags.baseline ?? bench.baseline;
 const results: BenchResult[] = [];
 const broken: string[] = [];
 for (const name of chosen) {

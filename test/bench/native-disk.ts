@@ -14,7 +14,6 @@ import type { Bench } from "./bench.ts";
 import { readCpuSeconds, readThreadsMs } from "./cpu-time.ts";
 import { describeDevices, type DiskSetup, type DiskVm, type Variant, VARIANTS, withDiskVms } from "./disk-variants.ts";
 import {
-  CHECKPOINT_BASELINE,
   commandNative,
   compareNative,
   type Comparison,
@@ -86,10 +85,9 @@ const DEFAULTS: Readonly<Record<AvailabilityMode, { variants: readonly Variant[]
   FaultTolerant: { variants: ["baseline", "off", "on"], loads: ["commit1", "commit16"] },
 };
 
-const TITLES: Readonly<Record<Variant, string>> = {
+const TITLES: Readonly<Record<Exclude<Variant, "baseline">, string>> = {
   unprotected: "an unprotected QEMU",
   mirror: "QEMU's mirror",
-  baseline: CHECKPOINT_BASELINE,
   off: "durableCommits off",
   on: "durableCommits on",
 };
@@ -139,7 +137,7 @@ export function measureNativeDisk(bench: Bench, mode: AvailabilityMode, options:
       const turns: Turns = await takeTurns(options.turnsCount ?? bench.count(TURNS_COUNT), candidates);
       bench.log(`  ${load.name}:`);
       variants.forEach((variant) => bench.log(`    ${variant.padEnd(11)} ${formatTurns(turns[variant] ?? [])}`));
-      results.push(...summarize(load, mode, turns));
+      results.push(...summarize(load, mode, turns, bench.baseline));
     }
     return results.map(({ row, samples }) => ({ row: { ...row, detail: { ...row.detail, devices } }, samples }));
   });
@@ -202,7 +200,7 @@ function formatTurns(turns: readonly Turn[]): string {
   ].join("; ");
 }
 
-function summarize(load: Load, mode: AvailabilityMode, turns: Turns): BenchResult[] {
+function summarize(load: Load, mode: AvailabilityMode, turns: Turns, baseline: string): BenchResult[] {
   if (load.client?.[0] === "read") {
     return VARIANTS.flatMap((variant) => summarizeLatency(`${mode}, ${load.name}`, variant, turns));
   }
@@ -217,7 +215,11 @@ function summarize(load: Load, mode: AvailabilityMode, turns: Turns): BenchResul
     const name = `${mode}, ${load.name}${key === "rate" ? "" : ", CPU time of the engines"}: ${variant} against ${of}`;
     const bound = targets.find((target) => variant === "on" && target.key === key && target.of === of)?.bound;
     const unit = key === "rate" ? load.unit : "µs";
-    const { row, samples } = compareNative({ name, unit, reference: TITLES[of], bound }, own, other);
+    const { row, samples } = compareNative(
+      { name, unit, reference: of === "baseline" ? baseline : TITLES[of], bound },
+      own,
+      other,
+    );
     return [{ row: key === "rate" && unprotected ? { ...row, unprotected: median(unprotected) } : row, samples }];
   };
   const keys = new Set(["rate" as const, ...targets.map(({ key }) => key)]);

@@ -8,7 +8,6 @@ import { withBaseline } from "./baseline.ts";
 import type { Bench } from "./bench.ts";
 import { readThreadsMs } from "./cpu-time.ts";
 import {
-  CHECKPOINT_BASELINE,
   commandNative,
   compareNative,
   fillNativeMemory,
@@ -39,7 +38,7 @@ type Burst = Readonly<Record<"medianMs" | "longestMs" | "pagesPerSecond" | "paus
 };
 
 export function measureNativePages(bench: Bench): Promise<BenchResult[]> {
-  return withBaseline(bench, CHECKPOINT_BASELINE, protectNativeGuest.bind(undefined, bench), async (clusters) => {
+  return withBaseline(bench, bench.baseline, protectNativeGuest.bind(undefined, bench), async (clusters) => {
     const results = [await compareIdle(bench, clusters)];
     for (const cluster of Object.values(clusters)) {
       await startRelay(cluster.lab);
@@ -50,7 +49,7 @@ export function measureNativePages(bench: Bench): Promise<BenchResult[]> {
       const baseline = await measureBurst(clusters.baseline, rate, bench.durationMs(seconds));
       bench.log(`  ${rate} pages a second: ${JSON.stringify({ current, baseline })}`);
       const name = `longest wait of a protected VM's client, ${rate} pages offered a second`;
-      const comparison = { name, unit: "ms", reference: CHECKPOINT_BASELINE, bound };
+      const comparison = { name, unit: "ms", reference: bench.baseline, bound };
       const { row, samples } = compareNative(comparison, [current.longestMs], [baseline.longestMs]);
       results.push({ row: { ...row, met: row.met && current.isProtected, detail: { current, baseline } }, samples });
     }
@@ -75,7 +74,7 @@ async function compareIdle(bench: Bench, { baseline, current }: Clusters): Promi
   });
   const name = "CPU time of an idle VM's engines and QEMUs";
   return compareNative(
-    { name, unit: "% of a core", reference: CHECKPOINT_BASELINE, bound: ["≤", 1] },
+    { name, unit: "% of a core", reference: bench.baseline, bound: ["≤", 1] },
     turns.own,
     turns.other,
   );
