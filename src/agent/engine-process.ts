@@ -36,6 +36,10 @@ export type EngineEnded = {
 const NODE_FLAGS = ["--max-semi-space-size=8", "--expose-gc", "--max-old-space-size=192", "--v8-pool-size=1"];
 export const ENGINE_MARKER = "TWINRUN_ENGINE";
 const WARM_UP_TIMEOUT_MS = 20_000;
+/** The engine maps unsealed memory of any QEMU that claims such a shim (platform/memory/pod-files.ts). */
+const BUS_ERROR =
+  "signal SIGBUS; a QEMU with the shim of an earlier release causes that if it truncates its shared memory: " +
+  "replace this replica, or restart the VM";
 
 /** Starts the engine of the guest with this run directory. It loads its code, and then waits to be configured. */
 export function forkEngine(program: EngineProgram, runDirectory: string): ChildProcess {
@@ -45,6 +49,13 @@ export function forkEngine(program: EngineProgram, runDirectory: string): ChildP
     UV_THREADPOOL_SIZE: "12",
     [ENGINE_MARKER]: runDirectory,
   });
+}
+
+function formatExitStatus(code: number | null, signal: NodeJS.Signals | null): string {
+  if (signal === null) {
+    return `status ${code ?? "unknown"}`;
+  }
+  return signal === "SIGBUS" ? BUS_ERROR : `signal ${signal}`;
 }
 
 export class EngineProcess extends IpcChild<AgentMessage> {
@@ -73,7 +84,7 @@ export class EngineProcess extends IpcChild<AgentMessage> {
     // "exit" may fire before the last messages are read. "close" waits for the channel, but a grandchild could hold it
     // open forever. So wait for "disconnect" after the exit, plus one event loop turn.
     child.on("exit", (code, signal) => {
-      const exitStatus = signal === null ? `status ${code ?? "unknown"}` : `signal ${signal}`;
+      const exitStatus = formatExitStatus(code, signal);
       if (child.connected) {
         const timer = setTimeout(() => this.#onExit(exitStatus), 200);
         child.once("disconnect", () => {
