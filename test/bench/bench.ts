@@ -49,7 +49,7 @@ const protectTimeoutMs = 300_000;
 
 export class Bench {
   readonly log: (line: string) => void;
-  /** The release or commit that the native parts compare with. By default it is the last one that checkpoints through QEMU's monitor. */
+  /** The release or commit that the native parts compare with. 0.3.0 is the last that checkpoints through QEMU's monitor. */
   baseline = "0.3.0";
   readonly #images: Readonly<Record<GuestKind, GuestImage>>;
   readonly #timeFactor: number;

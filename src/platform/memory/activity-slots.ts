@@ -1,4 +1,5 @@
 /** Client of the shim's activity log: the shared memory that `struct activity` in shim/activity-log.c lays out. */
+import { PodRefusal } from "./pod-files.ts";
 import { mapSealedMemory } from "./sealed-memory.ts";
 
 export const ACTIVITY_EXTENTS = 16_384;
@@ -68,7 +69,12 @@ export class ActivitySlots {
 
   /** Returns the successor of the last generation of any engine, so that no extent counts as marked in it. */
   allocateGeneration(): number {
-    return Atomics.add(this.#header, HEADER.lastGeneration, 1) + 1;
+    const generation = Atomics.add(this.#header, HEADER.lastGeneration, 1) + 1;
+    // Sweeps would take centuries to get here. The stored word would be 0, which turns the log off.
+    if (generation === 2 ** 32) {
+      throw new PodRefusal("has corrupted the generation of its activity log");
+    }
+    return generation;
   }
 
   /** Makes QEMU use the table of `generation`, in which `extents` have to be durably marked. */

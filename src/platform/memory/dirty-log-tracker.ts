@@ -1,8 +1,8 @@
 /** Tracking by QEMU's own dirty log (dirty-log.ts). It works on every kernel, and is the default. */
-import { assert } from "../../lib/assert.ts";
 import { type Steps, runStepsSync } from "./cooperative-yield.ts";
 import type { DirtyLog } from "./dirty-log.ts";
 import type { PageRuns } from "./page-runs.ts";
+import { PodRefusal } from "./pod-files.ts";
 import type { GuestActivity, Tracker } from "./tracker.ts";
 
 /** 4 GiB, which take about 10 ms if every page is dirty. */
@@ -38,7 +38,9 @@ export class DirtyLogTracker implements Tracker {
       runStepsSync(this.scanInSteps(runs));
       return;
     }
-    assert(this.#log.checkpointsCount !== this.#checkpointsCount, "the shim has synced the dirty log for a checkpoint");
+    if (this.#log.checkpointsCount === this.#checkpointsCount) {
+      throw new PodRefusal("has not synced its dirty log for a checkpoint");
+    }
     runStepsSync(this.#collect(runs, guest));
   }
 

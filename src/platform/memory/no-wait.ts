@@ -65,7 +65,8 @@ let emptyRequest: EmptyRequest | null | undefined;
 /**
  * A write to an eventfd blocks while its counter is full, and takes no flag. The kernel's own signal to one never blocks.
  *
- * It costs 2 µs more than a write. And the kernel frees the context before it closes a dead process's sockets, which takes some 30 ms.
+ * It costs 2 µs more than a write. The kernel also takes some 30 ms to free the context of a process that has died, and closes
+ * its sockets only then.
  */
 export function signalNoWait(eventfd: number): void {
   if (emptyRequest === undefined) {

@@ -3,10 +3,11 @@ import { closeSync, fstatSync, mkdtempSync, openSync, readdirSync, readlinkSync,
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { runInNewContext } from "node:vm";
-import { afterAll, expect, test } from "@jest/globals";
+import { afterAll, afterEach, expect, jest, test } from "@jest/globals";
 import { FakeGuest } from "../../../test/fixtures/replication/fake-guest.ts";
 import { duplicateDescriptor, openDuplicate, openPidfd } from "./libc.ts";
 import { OutputGate } from "./output-gate.ts";
+import { PodDescriptor } from "./pod-files.ts";
 import { SKIP, WORD } from "./shim-layout.ts";
 
 const RING_BYTES = 4096;
@@ -17,6 +18,8 @@ const pidfd = openPidfd(process.pid);
 const memory = new ArrayBuffer(2 * RING_BYTES);
 const [words, ring] = [new Uint32Array(memory), new Uint32Array(memory, RING_BYTES)];
 const gate = new OutputGate({ pid: process.pid, pidfd, wake, memory, ringOffset: RING_BYTES, ringBytes: RING_BYTES });
+
+afterEach(() => void jest.restoreAllMocks());
 
 afterAll(() => {
   gate.close();
@@ -74,4 +77,44 @@ test.each(["discard", "releaseAll"] as const)("%s empties a ring with any counte
   // Jest's own timeout cannot interrupt a synchronous loop.
   expect(runInNewContext("listStuck()", { listStuck }, { timeout: 60_000 })).toEqual([]);
   expect(fstatSync(file).size).toBe(0);
+});
+
+/** Releases a ring with 65,536 packets, and returns the number that were sent. */
+function releaseMany(fdOf: (packet: number) => number): number {
+  const ringBytes = 2 ** 20;
+  const large = new Uint32Array((RING_BYTES + ringBytes) / 4);
+  for (let packet = 0; packet < ringBytes / 16; packet += 1) {
+    large.set([8, fdOf(packet)], RING_BYTES / 4 + 4 * packet);
+  }
+  large[WORD.head] = ringBytes;
+  using opened = new DisposableStack();
+  const options = { pid: process.pid, pidfd, wake, memory: large.buffer, ringOffset: RING_BYTES, ringBytes };
+  const { packets, dropped } = opened.adopt(new OutputGate(options), (each) => each.close()).releaseAll();
+  expect(packets + dropped).toBe(65_536);
+  return packets;
+}
+
+const createTap = (write: PodDescriptor["write"]): PodDescriptor =>
+  ({ fd: -1, write, [Symbol.dispose]: () => undefined }) as unknown as PodDescriptor;
+
+test("a release looks up a limited number of descriptors", () => {
+  const find = jest.spyOn(PodDescriptor, "find").mockReturnValue(undefined);
+  releaseMany((packet) => packet);
+  expect(find.mock.calls.length).toBeLessThanOrEqual(10_000);
+});
+
+test("the packets of an unplugged NIC do not cost another one its own", () => {
+  const tap = createTap(() => "written");
+  const find = jest.spyOn(PodDescriptor, "find").mockImplementation((_, fd) => (fd === 21 ? tap : undefined));
+  expect(releaseMany((packet) => (packet < 65_000 ? 20 : 21))).toBe(536);
+  expect(find).toHaveBeenCalledTimes(2);
+});
+
+test("a release waits for a full tap a limited number of times", () => {
+  let writesCount = 0;
+  jest
+    .spyOn(PodDescriptor, "find")
+    .mockReturnValue(createTap(() => ((writesCount += 1) % 2 === 1 ? "full" : "written")));
+  expect(releaseMany(() => 20)).toBeGreaterThan(5_000);
+  expect(writesCount).toBeLessThanOrEqual(65_536 + 10_000);
 });

@@ -13,6 +13,7 @@ import {
   openDuplicate,
   openLargeMapping,
   openMapping,
+  SystemCallFailure,
   watchReadable,
 } from "./libc.ts";
 import { readNoWait, signalNoWait, writeNoWait } from "./no-wait.ts";
@@ -32,6 +33,7 @@ export const TUN_DEVICE = (10 << 8) | 200;
  * Maps the start of a memfd; undefined if it is too short or could shrink. The result is valid until `opened` is disposed of.
  *
  * `isLegacy` accepts a file without a seal. It is for shims that never sealed it, whose VMs stay protected until they are renewed.
+ * Only the pod says which shim it has, so any pod can still kill its own engine this way. The agent then reports the cause.
  */
 export function mapPodFile(
   fd: number,
@@ -57,6 +59,17 @@ function isOfKind(fd: number, kind: DescriptorKind): boolean {
   return stats.isCharacterDevice() && stats.rdev === TUN_DEVICE;
 }
 
+function findDuplicate(pidfd: number, fdInQemu: number): number | undefined {
+  try {
+    return openDuplicate(pidfd, fdInQemu);
+  } catch (error) {
+    if (error instanceof SystemCallFailure && error.detail.error === "EBADF") {
+      return undefined;
+    }
+    throw error;
+  }
+}
+
 /** A duplicate of a descriptor of QEMU. The duplicate is checked, because QEMU can reuse the number at any time. */
 export class PodDescriptor implements Disposable {
   /** For calls that neither read nor write, such as ioctl. */
@@ -66,9 +79,12 @@ export class PodDescriptor implements Disposable {
     this.fd = fd;
   }
 
-  /** Undefined if QEMU's descriptor is of another kind. */
+  /** Undefined if QEMU's descriptor is closed, or of another kind. */
   static find(pidfd: number, fdInQemu: number, kind: DescriptorKind): PodDescriptor | undefined {
-    const fd = openDuplicate(pidfd, fdInQemu);
+    const fd = findDuplicate(pidfd, fdInQemu);
+    if (fd === undefined) {
+      return undefined;
+    }
     if (isOfKind(fd, kind)) {
       return new PodDescriptor(fd);
     }

@@ -16,7 +16,7 @@ export function maskOf(granule: number, { offset, bytes }: ByteRange, isPartial:
   return to <= from ? 0n : (1n << BigInt(to)) - (1n << BigInt(from));
 }
 
-/** A mask as four words of 32 sectors, the lowest first. Unlike a bigint it changes without an allocation, which every write needs. */
+/** A mask as four words of 32 sectors, the lowest first. Unlike a bigint it changes without an allocation. */
 export type MaskWords = [number, number, number, number];
 
 /** Adds the sectors of `granule` that lie in `range`, also in part. */

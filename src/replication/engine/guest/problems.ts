@@ -46,11 +46,12 @@ export class Problems extends Map<string, string> {
     }
   }
 
-  recordClock(problem: string | undefined): void {
+  /** For a problem that does not end the protection. It is logged once. */
+  recordWarning(component: "clock" | "output", problem: string | undefined): void {
     if (problem === undefined) {
-      this.delete("clock");
-    } else if (this.get("clock") !== problem) {
-      this.set("clock", problem);
+      this.delete(component);
+    } else if (this.get(component) !== problem) {
+      this.set(component, problem);
       this.#log.warn({}, problem);
     }
   }

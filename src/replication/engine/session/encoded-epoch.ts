@@ -25,7 +25,10 @@ export function copyEncodedPages({ areas, pagesCount }: EncodedEpoch, slot: Slot
   areas.pages.copy(deltas.data, 0, fullBytes, fullBytes + changedBytes);
 }
 
-/** Returns the state's changes, which lie in `target`. If it returns undefined, `target` has the whole state. */
+/**
+ * Returns the state's changes, which lie in `target`. If it returns undefined, `target` has the whole state. Throws if a change lies
+ * beyond the state.
+ */
 export function copyEncodedState(encoded: EncodedEpoch, target: Buffer): StateDelta | undefined {
   const { areas, stateBytes } = encoded;
   if (!encoded.hasStateDelta) {
@@ -34,6 +37,10 @@ export function copyEncodedState(encoded: EncodedEpoch, target: Buffer): StateDe
   }
   const masks = new Uint32Array(target.buffer, target.byteOffset, Math.ceil(stateBytes / STATE_MASK_BYTES));
   areas.stateMasks.copy(target, 0, 0, masks.byteLength);
+  const blocksOfLast = Math.ceil(stateBytes / WIRE_BLOCK_BYTES) % 32;
+  if (blocksOfLast > 0 && (masks.at(-1) ?? 0) >>> blocksOfLast !== 0) {
+    throw new RangeError("the shim names a change beyond the end of the device state");
+  }
   const bytes = areas.stateChanges.copy(target, STATE_MASKS_BYTES, 0, countSetBits(masks) * WIRE_BLOCK_BYTES);
   return { rawBytes: stateBytes, masks, data: target.subarray(STATE_MASKS_BYTES, STATE_MASKS_BYTES + bytes) };
 }

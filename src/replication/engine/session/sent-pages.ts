@@ -60,7 +60,7 @@ export class DeltaBuffer {
 /** `runs` has all pages, including those that did not change. */
 type SortedPages = { readonly runs?: PageRuns; readonly full: PageRuns; readonly deltas: DeltaBuffer };
 
-/** Fills the lists from the first `count` entries of the encoder's table. */
+/** Fills the lists from the first `count` entries of the encoder's table. Throws unless their pages ascend. */
 export function listSortedPages(
   { pages, masks, isFull }: PageTable,
   count: number,
@@ -69,8 +69,12 @@ export function listSortedPages(
   runs?.clear();
   full.clear();
   deltas.clear(count);
-  for (let at = 0; at < count; at += 1) {
+  for (let at = 0, previous = -1; at < count; at += 1) {
     const page = pages[at] as number;
+    if (page <= previous) {
+      throw new RangeError(`the shim lists page ${page} after page ${previous}`);
+    }
+    previous = page;
     runs?.add(page, 1);
     if (isFull[at] === 0) {
       deltas.add(page, masks[2 * at] as number, masks[2 * at + 1] as number);
