@@ -9,7 +9,7 @@ import type { GuestAssignment } from "../replication/core/assignment.ts";
 import { LeftoverSweep, type LeftoverSweepOptions, UNASSIGNED_MS_MIN } from "./leftover-sweep.ts";
 
 const GUEST = `swept-${process.pid}`;
-const [RUN_FILE, WRITE_LOG] = [`run/${GUEST}/holding.json`, `state/recovery/${GUEST}/1/log`];
+const [RUN_FILE, WRITE_LOG] = [`run/${GUEST}/holding.json`, `state/recovery/${GUEST}/0123abcd/1.log`];
 const LEFTOVERS = [RUN_FILE, WRITE_LOG, `state/verifications/${GUEST}@a.json`];
 const RETAINED = [
   ...["generation", "1.replica"].map((suffix) => `state/generations/${GUEST}@a.${suffix}`),
@@ -106,4 +106,11 @@ test("a standalone host finds the unsent writes by the VM's last assignment", as
   sweep.setAssignments([{ guest: GUEST, recovery }]);
   sweep.setAssignments([]);
   expect(await listRemovedAfter()).toContain(WRITE_LOG);
+});
+
+test("a user's files beside the unsent writes stay, although no record marks them as a volume", async () => {
+  const backup = `state/recovery/${GUEST}/backup.qcow2`;
+  write(backup);
+  sweep.setAssignments([]);
+  expect([await listRemovedAfter(), existsSync(join(directory, backup))]).toEqual([LEFTOVERS, true]);
 });

@@ -12,6 +12,7 @@ import { listEnvironments } from "../platform/linux/linux-process.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import type { GuestAssignment } from "../replication/core/assignment.ts";
+import { removeWriteLogs } from "../replication/engine/journal/write-log.ts";
 import { REPLICA_SUFFIX } from "../replication/engine/volumes/record-reader.ts";
 
 export type LeftoverSweepOptions = {
@@ -90,20 +91,20 @@ export class LeftoverSweep {
   async #remove(guest: string): Promise<void> {
     const { runDirectory, stateDirectory, node, log } = this.#options;
     const recoveryDirectory = this.#options.recoveryDirectory ?? this.#recoveryDirectories.get(guest);
-    const paths = [
-      ...[runDirectory, recoveryDirectory].flatMap((parent) => (parent === undefined ? [] : [join(parent, guest)])),
-      join(stateDirectory, "verifications", `${guest}@${node}.json`),
+    const own = join(runDirectory, guest);
+    const hasVolume = (await listFiles(own)).some(
+      (name) => name.endsWith(REPLICA_SUFFIX) || name.endsWith(".generation"),
+    );
+    const steps = [
+      () => (hasVolume ? undefined : rm(own, { recursive: true, force: true })),
+      () => (recoveryDirectory === undefined ? undefined : removeWriteLogs(join(recoveryDirectory, guest))),
+      () => rm(join(stateDirectory, "verifications", `${guest}@${node}.json`), { force: true }),
     ];
-    for (const path of paths) {
-      const hasVolume = (await listFiles(path)).some(
-        (name) => name.endsWith(REPLICA_SUFFIX) || name.endsWith(".generation"),
-      );
+    for (const step of steps) {
       if (!this.#isUnassigned(guest)) {
         return;
       }
-      if (!hasVolume) {
-        await rm(path, { recursive: true, force: true });
-      }
+      await step();
     }
     log.debug({ guest }, "removed the files of a VM that is no longer assigned to this node");
     this.#recoveryDirectories.delete(guest);

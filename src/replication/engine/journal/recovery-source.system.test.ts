@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import {
   chmodSync,
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readFileSync,
   readdirSync,
@@ -14,7 +15,7 @@ import {
 } from "node:fs";
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { until } from "../../../../test/fixtures/replication/agent-host.ts";
@@ -208,6 +209,20 @@ test("[journal-unwritable] a directory that cannot be written to costs the log, 
   await expectPoint();
   await write(10);
   expect((await expectPoint()).copiedCount).toBeGreaterThan(0);
+});
+
+test("only the logs of earlier engines are removed, also if the directory is the one with the VM's disks", async () => {
+  await source.close();
+  const own = ["web/disk.img", "web/20270104/disk.img", "web/tpm/1.log"].map((name) => join(directory, "logs", name));
+  const left = join(directory, "logs/web/0123abcd/1.log");
+  for (const path of [...own, left]) {
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, "");
+  }
+  source = start();
+  await source.close();
+  expect([own.filter((path) => existsSync(path)), existsSync(dirname(left))]).toEqual([own, false]);
+  source = start();
 });
 
 test("[journal-restart] the next engine has the changed blocks, unless the disks may have been written in between", async () => {

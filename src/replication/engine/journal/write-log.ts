@@ -7,7 +7,7 @@
  * request to the log's disk is in flight, so a hung disk blocks only one thread.
  */
 import { randomBytes } from "node:crypto";
-import { type FileHandle, mkdir, open, rm, statfs } from "node:fs/promises";
+import { type FileHandle, mkdir, open, readdir, rm, rmdir, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FrameParts } from "../../core/frames.ts";
@@ -36,6 +36,20 @@ export const WRITE_LOG_LIMITS: WriteLogLimits = {
 const PARTS_MAX = 1024;
 const BATCH_BYTES_MAX = 4 * 1024 * 1024;
 
+/**
+ * Removes the logs that engines have left in a guest's directory, and nothing else. On a standalone host a user chooses its parent,
+ * so the VM's disks may be there too. What cannot be removed only takes space, until the next attempt.
+ */
+export async function removeWriteLogs(directory: string): Promise<void> {
+  const list = async (parent: string, pattern: RegExp): Promise<readonly string[]> =>
+    (await readdir(parent).catch(() => [])).filter((name) => pattern.test(name)).map((name) => join(parent, name));
+  for (const instance of await list(directory, /^[0-9a-f]{8}$/)) {
+    await Promise.allSettled((await list(instance, /^\d+\.log$/)).map((path) => rm(path)));
+    await rmdir(instance).catch(() => undefined);
+  }
+  await rmdir(directory).catch(() => undefined);
+}
+
 export class WriteLog {
   readonly limits: WriteLogLimits;
   /** A directory of this instance alone, because its successor may start before its files are removed. */
@@ -48,7 +62,7 @@ export class WriteLog {
   /** The size of all existing log files. */
   #bytes = 0;
 
-  /** `directory` is for the logs of this guest alone: what others have left in it is removed. */
+  /** `directory` has the logs of this guest alone: those of earlier engines are removed. */
   constructor(directory: string, log: Log, limits: WriteLogLimits = WRITE_LOG_LIMITS) {
     this.#directory = join(directory, randomBytes(4).toString("hex"));
     this.#log = log;
@@ -56,7 +70,7 @@ export class WriteLog {
     this.#bytesMax = limits.bytesMax;
     this.#requests = Promise.resolve();
     void this.request(async () => {
-      await rm(directory, { recursive: true, force: true });
+      await removeWriteLogs(directory);
       await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     });
   }
