@@ -1070,6 +1070,9 @@ export class SimulatedAgents {
     } else if (side.role === "standby" && this.#findQemu(pair, node) !== undefined) {
       this.replicaOf(pair.spec.guest, node).release(assign(pair, node).request.releasedTerm);
       side.wanted = undefined;
+      // Without the quorum, a standby whose primary is gone keeps asking for the VM.
+      const isAsking = isOwnerGone && record.peer === node && record.isInSync && this.#holdsState(pair, node);
+      side.state = isAsking ? "asking" : side.state.replace("asking", "waiting");
       this.#claimColdStart(pair, { node, side, record });
     } else if (this.#isFresh(pair, node, "standby") || this.#hasWaited(pair, node, side)) {
       this.#claimQemu(pair, node);

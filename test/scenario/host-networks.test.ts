@@ -121,6 +121,28 @@ test.each([
   expect(listLines(scenario, DELETION)).toEqual([]);
 });
 
+const MOVE = 'spec db {"placement":{"nodes":["node-a","node-c"]}}';
+
+test.each(
+  [
+    ["its node is drained", "wait 1", "drain node-b"],
+    ["it can get a new port", "cordon node-b; restart-network node-b", "uncordon node-b"],
+    ["its pod is renewed", "wait 1", "outdate-hook"],
+    ["it is to move", "node node-c", MOVE],
+  ].flatMap(([trigger = "", before, after]) => [
+    // For the first seconds, the dead node is still Ready.
+    [trigger, "waits for the quorum", before, `blind node-b preferred; power node-a off; wait 2; ${after}`],
+    [trigger, "cannot report", before, `mute node-b; power node-a off; wait 7; ${after}`],
+  ]),
+)("the standby of a dead primary keeps the VM's memory when %s while it %s", async (_, __, before, fault) => {
+  const scenario = await protect();
+  await run(scenario, `${before}; wait 15; ${fault}; wait 20`);
+  expect(listLines(scenario, DELETION)).toEqual([]);
+  await run(scenario, "sees node-b preferred; unmute node-b; wait 5");
+  expect(scenario.agents.recordOf("db-00000000")?.owner).toBe("node-b");
+  expect(listLines(scenario, /boots|lost its QEMU/)).toEqual([]);
+});
+
 test("a late report of a lost port does not cost the next standby", async () => {
   const scenario = await protect();
   await run(scenario, "restart-network node-b; wait 33; mute node-b; wait 60; unmute node-b");

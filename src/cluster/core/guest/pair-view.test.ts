@@ -5,7 +5,7 @@ import { buildGuestPair } from "../../../../test/fixtures/cluster/resources.ts";
 import { parseGuestPair } from "../../../api/guest-pair.ts";
 import type { PairReport } from "../objects/cluster-objects.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../objects/guest-notes.ts";
-import { type PairView, viewPair } from "./pair-view.ts";
+import { mayBeFailingOver, type PairView, viewPair } from "./pair-view.ts";
 import type { Observed } from "./plan-types.ts";
 import { explainStaleReport, findReportExpiry } from "./stale-report.ts";
 
@@ -55,6 +55,22 @@ test.each([
     expect(seen.primary?.node).toBe(runs);
   },
 );
+
+test.each([
+  { when: "all is well", state: "holding", is: false },
+  { when: "the standby asks for the VM", state: "asking", is: true },
+  { when: "the standby asks in vain, because the primary runs alone", state: "asking", isInSync: false, is: false },
+  { when: "the standby resumes the VM in the next term", state: "activating", term: 9, is: true },
+  { when: "the standby waits for the next term's primary", state: "waiting", term: 9, is: false },
+  { when: "the primary has not reported since its node was lost", state: "holding", areReady: false, is: true },
+  { when: "only the kubelets are gone", state: "holding", areReady: false, ageMs: 19_000, is: false },
+  { when: "the standby asked long ago, and is lost", state: "asking", areReady: false, ageMs: 0, is: false },
+] as const)("the VM may be failing over if $when: $is", (row) => {
+  const { state, term, isInSync, areReady, ageMs } = { term: 1, isInSync: true, areReady: true, ageMs: 20_000, ...row };
+  const primary = { ...report("node-a", { term: 1 }, ageMs), conditions: isInSync ? [inSync] : [] };
+  const standby = report("node-b", { role: "standby", state, term }, 90_000);
+  expect(mayBeFailingOver(view([primary, standby], areReady))).toBe(row.is);
+});
 
 test("an unresponsive side is not a standby unless the primary is in sync with it", () => {
   const primary = { ...report("node-a", { state: "alone" }, 5_000), conditions: [] };

@@ -6,7 +6,7 @@ import type { HardwareFault } from "../../../api/hardware-fault.ts";
 import { requestAnnotations } from "../../../api/requests.ts";
 import { CREATED_BY_LABEL, OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
 import { present } from "../../../lib/assert.ts";
-import { isTerminating, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
+import { isFinal, isTerminating, type ObjectName, type PairReport, type Vmi } from "../objects/cluster-objects.ts";
 import { mergeFaults } from "../faults/component-faults.ts";
 import { type GuestNotes, parseNotes, readRecordedTerm, readHeldClaims } from "../objects/guest-notes.ts";
 import { sideSuffix, parseSideSuffix } from "../../../api/guest-names.ts";
@@ -189,6 +189,25 @@ export const isHandingOver = ({ report }: PairSide): boolean => report?.state ==
  * over in a later term or it becomes unresponsive, and in both cases it stops counting as primary.
  */
 export const isSwitchingOver = ({ primary }: PairView): boolean => primary !== undefined && isHandingOver(primary);
+
+export const reportsTakeover = ({ report, isUnresponsive }: PairSide): boolean =>
+  !isUnresponsive && (report?.state === "asking" || report?.state === "activating");
+
+/**
+ * True if the standby may have the only copy of the VM's memory, or run the VM already. A dead primary's last report still says that
+ * it is in sync, and its node stays Ready for a while. So any other sign of a failover counts.
+ */
+export function mayBeFailingOver({ primary, sides, isInSync }: PairView): boolean {
+  return primary === undefined
+    ? sides.some(reportsTakeover)
+    : isInSync && (sides.some(reportsTakeover) || seemsDead(primary));
+}
+
+/** A report from after the node's loss shows that only its kubelet is gone. */
+function seemsDead({ vmi, report, state: { node, unavailableSinceMs = 0 } }: PairSide): boolean {
+  const isSilent = !isNodeReady(node) && Date.parse(report?.reportedAt ?? "") <= unavailableSinceMs;
+  return isSilent || (vmi !== undefined && isFinal(vmi));
+}
 
 /**
  * True if the current standby is in sync. After a side is replaced, the primary's last report still describes the

@@ -21,6 +21,7 @@ import {
   isUnavailableFor,
   isSideInMaintenance,
   isSwitchingOver,
+  mayBeFailingOver,
   type PairView,
   peerOf,
   type PairSide,
@@ -182,7 +183,7 @@ function findBlocker(observed: Observed, view: PairView, request: WorkRequest): 
     findPause(observed, view) ??
     (request.tag === "switchover"
       ? (findSwitchoverBlocker(view) ?? findRetryDelay(observed, view))
-      : findUnmetFailoverCondition(view.primary?.report));
+      : findStandbyNeed(view));
   if (unmet !== undefined) {
     return `for ${unmet}`;
   }
@@ -190,6 +191,10 @@ function findBlocker(observed: Observed, view: PairView, request: WorkRequest): 
     ? undefined
     : findClusterBlocker(observed, view, request);
 }
+
+/** Finds why the standby must not end now. */
+const findStandbyNeed = (view: PairView): string | undefined =>
+  mayBeFailingOver(view) ? "the end of a failover" : findUnmetFailoverCondition(view.primary?.report);
 
 function findClusterBlocker(
   observed: Observed,
