@@ -1,4 +1,4 @@
-/** The real operator of 0.3.0 meets the objects that this release has left, as after a rollback. */
+/** The real operator of 0.3.0 meets the objects that this release has left, as after a rollback. This one meets those of 0.4.0. */
 import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,22 +8,28 @@ import { extractCommit } from "../e2e/releases.ts";
 import { World } from "./random/world.ts";
 
 const RELEASE_0_3_0 = "c0a902cc";
+const RELEASE_0_4_0 = "13b69404";
 const TO_OTHER_NODES = 'spec db {"placement":{"nodeSelector":null,"nodes":["node-b","node-c"]}}; wait 40';
 const TO_OTHER_CLASS = 'spec db {"storage":{"first":{"storageClassName":"nvme"}}}; wait 40';
 
-let tree: string;
+const trees: string[] = [];
 let earlier: typeof ProtectedVmReconciler;
 
-beforeAll(async () => {
-  tree = mkdtempSync(join(tmpdir(), "twinrun-test-"));
-  extractCommit(RELEASE_0_3_0, tree, "src", "package.json");
+async function loadOperator(commit: string): Promise<typeof ProtectedVmReconciler> {
+  const tree = mkdtempSync(join(tmpdir(), "twinrun-test-"));
+  trees.push(tree);
+  extractCommit(commit, tree, "src", "package.json");
   symlinkSync(join(import.meta.dirname, "../../node_modules"), join(tree, "node_modules"));
   const path = join(tree, "src/operator/protected-vm-reconciler.ts");
-  earlier = ((await import(path)) as { ProtectedVmReconciler: typeof earlier }).ProtectedVmReconciler;
+  return ((await import(path)) as { ProtectedVmReconciler: typeof earlier }).ProtectedVmReconciler;
+}
+
+beforeAll(async () => {
+  earlier = await loadOperator(RELEASE_0_3_0);
 });
 
 afterAll(() => {
-  rmSync(tree, { recursive: true, force: true });
+  trees.forEach((tree) => rmSync(tree, { recursive: true, force: true }));
 });
 
 async function install(world: World, reconcilerClass: typeof earlier): Promise<void> {
@@ -71,3 +77,18 @@ test("0.3.0 releases an adopted VM of which only the standby has moved", async (
   await world.play("delete db; wait 30");
   expect([world.vm, world.oracle.running?.metadata.name, world.oracle.violations]).toEqual([undefined, "db", []]);
 });
+
+test("an attached claim that 0.4.0 has lost from its notes is found again, so the VM boots there alone", async () => {
+  const world = await World.create({ source: "template", hasLocalVolumes: true });
+  await install(world, await loadOperator(RELEASE_0_4_0));
+  await world.play('spec db {"storage":{"first":{"storageClassName":"sata"}}}; wait 30');
+  // The replica that gets the claim moves again, and then runs the VM.
+  await world.play("annotate db twinrun.dev/switchover-to S; wait 20; attach now; wait 40");
+  await world.play("annotate db twinrun.dev/switchover-to S; wait 20; power node-b off; wait 10");
+  await install(world, ProtectedVmReconciler);
+  const { bootsCount } = world.oracle;
+  await world.play("kill node-a; wait 40");
+  expect([world.oracle.bootsCount, world.oracle.violations]).toEqual([bootsCount + 1, []]);
+  await world.play("power node-b on; wait 90");
+  expect([world.isReady, world.oracle.violations]).toEqual([true, []]);
+}, 600_000);

@@ -6,12 +6,14 @@
  * The holder is the origin, which has all other claims of the user too. If the origin was replaced, the notes name another side.
  */
 import type { HardwareSpec } from "../../../api/hardware-spec.ts";
+import { readObjects } from "../../../lib/json-merge.ts";
 import {
   type AttachedClaim,
   findResizedDisk,
   listAttachedClaims,
   listUncopiedClaims,
 } from "../guest/claim-overrides.ts";
+import { claimNameOf } from "../guest/guest-source.ts";
 import { type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import type { Observed } from "../guest/plan-types.ts";
 import { findOwnerSide } from "../guest/power-view.ts";
@@ -32,10 +34,11 @@ export function planHolderNote(
   origin: string | undefined,
 ): GuestNotes["claimHolder"] {
   const { claimHolder, resize = {} } = view.notes;
-  const before = view.sides.find(({ heldClaims }) => heldClaims !== undefined);
+  const noted = view.sides.find(({ heldClaims }) => heldClaims !== undefined);
   if (origin !== undefined) {
-    return before !== undefined && isTerminating(observed.protectedVm) ? claimHolder : undefined;
+    return noted !== undefined && isTerminating(observed.protectedVm) ? claimHolder : undefined;
   }
+  const before = noted ?? findUnnotedHolder(view);
   const inUse = [resize.applied, resize.previous].flatMap((each) => listAttachedClaims(each)).map(({ disk }) => disk);
   const held = [...(before?.heldClaims ?? [])].filter(([disk]) => inUse.includes(disk));
   // A disk that the VM has already must stay on its volume, even if a refused request names another claim.
@@ -48,6 +51,19 @@ export function planHolderNote(
   const holder = before !== undefined && held.length > 0 ? before : chooseHolder(observed, view, requested);
   const claims = Object.fromEntries([...held, ...requested.map(({ disk, claim }) => [disk, claim] as const)]);
   return { replica: holder.vmiName.name, claims };
+}
+
+/** Release 0.4.0 could drop the note when the holder moved to another storage class. Its VMI still shows which claims it uses. */
+function findUnnotedHolder({ sides, notes }: PairView): PairSide | undefined {
+  const attached = listAttachedClaims(notes.resize?.applied);
+  const holders = sides.map((side) => {
+    const volumes = side.isOrigin ? [] : readObjects(side.vmi?.spec, "volumes");
+    const used = attached.filter(({ disk, claim }) =>
+      volumes.some((volume) => volume["name"] === disk && claimNameOf(volume) === claim),
+    );
+    return { ...side, heldClaims: new Map(used.map(({ disk, claim }) => [disk, claim])) };
+  });
+  return holders.find(({ heldClaims }) => heldClaims.size > 0);
 }
 
 /** Prefers the owner, which needs no switchover. */
