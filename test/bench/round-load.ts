@@ -42,6 +42,7 @@ const guests = Array.from({ length: MONITORED_COUNT }, (_, at): ProbedGuest => {
     standby,
     isInSync: true,
     hasDurableCommits: true,
+    lostPorts: [],
   };
 });
 const names = guests.map(({ name }) => name);

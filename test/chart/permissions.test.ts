@@ -581,7 +581,7 @@ async function waitForPolicies(): Promise<void> {
     beforeAll(async () => {
       const settings = present(readProberSettings(renderChart()), "settings of probers");
       const probes = [{ name: "db", port: 5_432, postgres: { credentialsSecretRef: { name: "probe" } } }];
-      const expected = present(listDesiredProbers([viewShop({ monitoring: { probes } })], settings)[0], "a prober");
+      const expected = present(listDesiredProbers([viewShop({ monitoring: { probes } })], settings, 0)[0], "a prober");
       prober = mergeJson(encodeProberPod(expected, settings, "uid-1"), { metadata: { namespace: null } });
       const labels = { "pod-security.kubernetes.io/enforce": "restricted" };
       await requestAsAdmin("POST", "/api/v1/namespaces", { metadata: { name: restricted, labels } });

@@ -123,6 +123,35 @@ test.each<[string, FakeMonitoring["kubelet"], Names]>([
   expect([readProblem(), countCalls("create Pod"), world.assignments.size]).toEqual([textWith(message), 2, 0]);
 });
 
+test("a prober that has started before Multus gets no assignment, and is replaced", async () => {
+  world = new FakeMonitoring({});
+  world.kubelet = (pod) => ({ status: startPod(pod)["status"] });
+  await world.advance(120);
+  expect([readProblem(), world.assignments.size]).toEqual([textWith("without the network shop/lan", "Multus"), 0]);
+  expect(countCalls("create Pod")).toBeLessThanOrEqual(2 * 6);
+  world.kubelet = startPod;
+  await world.advance(330);
+  expect(world.read()?.probes).toMatchObject([{ state: "Met" }]);
+});
+
+test("a prober is replaced once after a VM's port on its node has left its bridge", async () => {
+  world = new FakeMonitoring({});
+  await world.advance(60);
+  // The node's clock is ahead.
+  const lastAt = new Date(world.nowMs + 32_000).toISOString();
+  const times = { firstAt: lastAt, lastAt, count: 1, incidents: [] };
+  const fault = { ...times, code: "UplinkDown", state: "InService", message: "down", done: "none", remedy: "none" };
+  const faults = [
+    { ...fault, node: "node-a", component: "uplink/eno1" },
+    { ...fault, node: "node-b", component: "uplink/port:veth01" },
+  ];
+  const readTimes = (): unknown[] =>
+    [...world.pods.values()].map((pod) => [nodeOfPod(pod), (pod.metadata.creationTimestamp ?? "") > lastAt]);
+  world.put({ status: { faults } });
+  await world.advance(700);
+  expect([countCalls("remove Pod"), ...readTimes()]).toEqual([1, ["node-a", false], ["node-b", true]]);
+});
+
 test("a drained node gets its prober back when it is uncordoned, and the guest is probed meanwhile", async () => {
   world = new FakeMonitoring({});
   world.nodes.set("node-b", buildShopNode("node-b", { unschedulable: true }));

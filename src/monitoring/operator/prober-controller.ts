@@ -119,7 +119,7 @@ export class ProberController {
   #readPlanInput(namespace: string, guests: readonly ProbedGuest[]): ProberPlanInput {
     const { settings, findNode, nowMs } = this.#options;
     return {
-      desired: listDesiredProbers(guests, settings),
+      desired: listDesiredProbers(guests, settings, nowMs()),
       pods: this.#pods?.listBy("namespace", namespace) ?? [],
       attempts: this.#tenants.get(namespace)?.attempts ?? new Map<string, ProberAttempts>(),
       findNode,

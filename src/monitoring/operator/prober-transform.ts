@@ -13,10 +13,10 @@ export type RawProberPod = KubeObject & {
 const ERROR_LENGTH_MAX = 300;
 
 export function transformProberPod({ metadata, status = {} }: RawProberPod): ProberPod {
-  const { namespace, name, uid, deletionTimestamp, annotations = {} } = metadata;
+  const { namespace, name, uid, creationTimestamp, deletionTimestamp, annotations = {} } = metadata;
   const hasEnded = status["phase"] === "Failed" || status["phase"] === "Succeeded";
   return {
-    metadata: { namespace, name, uid, deletionTimestamp },
+    metadata: { namespace, name, uid, creationTimestamp, deletionTimestamp },
     specHash: annotations[SPEC_HASH_ANNOTATION]?.slice(0, 64),
     hasEnded,
     host: !hasEnded && isTrue(status.conditions, "Ready") ? readText(status, "podIP") : undefined,

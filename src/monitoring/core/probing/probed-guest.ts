@@ -1,5 +1,6 @@
 /** Monitoring view of a guest with probes: its nodes, network and address. */
 import { isTrue } from "../../../api/conditions.ts";
+import type { FaultStatus } from "../../../api/fault.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import type { MonitoringSpec } from "../../../api/monitoring.ts";
 import type { MonitoringStatus } from "../../../api/monitoring-status.ts";
@@ -13,6 +14,7 @@ import {
   type Vmi,
   type VmiInterface,
 } from "../../../cluster/core/objects/cluster-objects.ts";
+import { isLostPort } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { claimNameOf } from "../../../cluster/core/guest/guest-source.ts";
 
 export type ProbeTarget = NonNullable<MonitoringStatus["target"]>;
@@ -43,6 +45,8 @@ export type ProbedGuest = {
   /** Undefined while the guest has no instance. */
   readonly network: ProbedNetwork | undefined;
   readonly tolerations: readonly Json[];
+  /** When a port of the guest has left its bridge. The other pods in that bridge have lost theirs too. */
+  readonly lostPorts: readonly Pick<FaultStatus, "node" | "lastAt">[];
   readonly primary: ProbedSide | undefined;
   readonly standby: ProbedSide | undefined;
   readonly isInSync: boolean;
@@ -78,6 +82,7 @@ export function viewProbedGuest(facts: ProbedFacts): ProbedGuest {
     mode: spec.mode,
     spec: spec.monitoring ?? {},
     nodes: sides.map(({ node }) => node),
+    lostPorts: status.faults?.filter(isLostPort) ?? [],
     primary: primary && encodeProbedSide(primary),
     standby: standby && encodeProbedSide(standby),
     isInSync: isTrue(status.conditions, "InSync"),

@@ -45,7 +45,9 @@ export function planProbers({ desired, pods, attempts, findNode, nowMs }: Prober
     findNodeProblem(findNode(node)) === undefined && isRetryDue(attempts.get(name), nowMs);
   const shouldDelete = (pod: ProberPod): boolean => {
     const match = desired.find(({ name }) => name === pod.metadata.name);
-    return match === undefined || ((pod.hasEnded || pod.specHash !== match.specHash) && isDue(match));
+    return (
+      match === undefined || ((pod.hasEnded || isOutdated(pod, match) || lacksNetwork(pod, match)) && isDue(match))
+    );
   };
   return {
     create: desired.filter((each) => isDue(each) && !pods.some(({ metadata }) => metadata.name === each.name)),
@@ -54,6 +56,14 @@ export function planProbers({ desired, pods, attempts, findNode, nowMs }: Prober
     ),
   };
 }
+
+/** Only a new pod gets a port again. */
+const isOutdated = ({ specHash, metadata }: ProberPod, desired: DesiredProber): boolean =>
+  specHash !== desired.specHash || Date.parse(metadata.creationTimestamp ?? "") <= desired.portsLostAtMs;
+
+/** After a reboot, a pod can start before Multus. It then never gets its interface, and would blame the VM. */
+const lacksNetwork = ({ host, addresses }: ProberPod, { attachment }: DesiredProber): boolean =>
+  attachment !== undefined && host !== undefined && addresses === undefined;
 
 /** Creating a pod on a cordoned node would undo its drain. */
 function findNodeProblem(node: ClusterNode | undefined): string | undefined {
@@ -115,7 +125,7 @@ const formatReplaced = (node: string, nodeProblem: string | undefined): string =
 
 function explainPod(desired: DesiredProber, pod: ProberPod, { findNode }: ProberPlanInput): string | undefined {
   const { node, attachment } = desired;
-  if (isTerminating(pod) || pod.specHash !== desired.specHash) {
+  if (isTerminating(pod) || isOutdated(pod, desired)) {
     return formatReplaced(node, findNodeProblem(findNode(node)));
   }
   if (pod.host === undefined) {
@@ -123,7 +133,14 @@ function explainPod(desired: DesiredProber, pod: ProberPod, { findNode }: Prober
       ? undefined
       : `the prober on ${node} is not running; ${formatDescribeHint(desired)}: ${pod.error}`;
   }
-  return attachment !== undefined && pod.addresses !== undefined && pod.addresses[attachment] === undefined
+  return attachment === undefined ? undefined : explainNetwork(pod, node, attachment);
+}
+
+function explainNetwork({ addresses }: ProberPod, node: string, attachment: string): string | undefined {
+  if (addresses === undefined) {
+    return `the prober on ${node} has started without the network ${attachment}, and is replaced; if this repeats, check Multus`;
+  }
+  return addresses[attachment] === undefined
     ? `the prober gets no address in network ${attachment}: put a NetworkAttachmentDefinition of the same network ` +
         "that has an ipam section into spec.monitoring.network.attachment"
     : undefined;

@@ -44,15 +44,23 @@ export type DesiredProber = {
   readonly secrets: readonly string[];
   readonly tolerations: readonly Json[];
   readonly specHash: string;
+  /** The last time at which the node's pods have lost their ports; 0 if they never have. */
+  readonly portsLostAtMs: number;
 };
 
 /** `guests` are those of one namespace. */
-export function listDesiredProbers(guests: readonly ProbedGuest[], settings: ProberSettings): readonly DesiredProber[] {
+export function listDesiredProbers(
+  guests: readonly ProbedGuest[],
+  settings: ProberSettings,
+  nowMs: number,
+): readonly DesiredProber[] {
   const connected = guests.filter(({ network }) => network !== undefined);
   return [...Map.groupBy(connected, ({ network }) => network?.attachment)].flatMap(([attachment, members]) => {
     const secrets = [...new Set(members.flatMap(listCredentials))].sort();
     const specHash = sha256(JSON.stringify([encodeProberSpec(settings, secrets), attachment])).slice(0, 16);
     const tolerations = new Map(members.flatMap((each) => each.tolerations).map((one) => [JSON.stringify(one), one]));
+    // A fault from the future would outdate each new pod too.
+    const lostPorts = members.flatMap((each) => each.lostPorts).filter(({ lastAt }) => Date.parse(lastAt) <= nowMs);
     return [...new Set(members.flatMap(({ nodes }) => nodes))].sort().map((node) => ({
       namespace: members[0]?.namespace ?? "",
       name: PROBER_PREFIX + sha256(`${node} ${attachment ?? ""}`).slice(0, 10),
@@ -61,6 +69,7 @@ export function listDesiredProbers(guests: readonly ProbedGuest[], settings: Pro
       secrets,
       tolerations: [...tolerations.values()],
       specHash,
+      portsLostAtMs: Math.max(0, ...lostPorts.flatMap((each) => (each.node === node ? Date.parse(each.lastAt) : []))),
     }));
   });
 }
