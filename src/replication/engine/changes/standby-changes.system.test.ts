@@ -300,6 +300,28 @@ test("a former primary's block device counts as modified if it has lost one of i
   expect(await findDoubt()).toBe("Modified");
 });
 
+test("a block device that has lost one of its last writes no longer holds the end of a clean stop", async () => {
+  const device = { isDevice: true };
+  const { changes, disk } = await startEngine(device);
+  const data = Buffer.alloc(512, 1);
+  changes.beginSession("a", [disk]).beforeWrite({ tag: "diskWrite", disk: 0, offset: 512, data });
+  disk.write(512, data);
+  await changes.close(true, { epoch: 7, cleanStop: { term: 1 } });
+  expect((await startEngine(device)).record.cleanStop).toEqual({ term: 1 });
+  writeFileSync(imagePath(), Buffer.alloc(BYTES));
+  expect((await startEngine(device)).record.cleanStop).toBeUndefined();
+});
+
+test("a primary forgets its last writes when its mirrors start again, because it has missed the writes in between", async () => {
+  const disks = await PrimaryDisks.open([{ id: "disk", path: imagePath(), isReadOnly: true }] as never);
+  Object.assign(disks.opened[0] ?? {}, { isDevice: true });
+  disks.writeDisk(0, 512, Buffer.alloc(512, 1));
+  const before = disks.readLastWrites("disk");
+  await disks.startMirrors({} as never, { own: join(directory, "mirror.sock") } as never);
+  await disks.close();
+  expect([before?.length, disks.readLastWrites("disk")]).toEqual([1, []]);
+});
+
 test("a position is stored on request, as soon as its epoch is committed", async () => {
   const { changes, disk, sent } = await startEngine();
   const progress = changes.beginSession("a", [disk]);

@@ -117,6 +117,9 @@ export class StandbyChanges {
     const modified = [...missingWrites].flatMap(([id, offsets]) =>
       isExact && offsets.length > 0 ? [[id, "Modified"] as const] : [],
     );
+    if (modified.length > 0) {
+      record.dropCleanStop();
+    }
     if (known !== undefined && this.#known === known) {
       this.#known = { ...known, missingWrites, doubts: new Map([...(known.doubts ?? []), ...modified]) };
     }

@@ -138,6 +138,11 @@ export class VolumeChangeRecord {
     return this.#cleanStop;
   }
 
+  /** Call it if a volume turns out to lack a write. */
+  dropCleanStop(): void {
+    this.#cleanStop = undefined;
+  }
+
   /** True if the previous engine has stored its record after the last write to the volumes. */
   get isExact(): boolean {
     return this.#found?.isExact === true;
