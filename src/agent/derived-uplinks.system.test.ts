@@ -76,10 +76,11 @@ test("the uplink of a VM in a pod is the cable of the node's bridge, also after 
     const [cable, port] = [{ name: "cable", up: true }, "veth01"];
     node.ip("link delete lan", "link add lan up type bridge", "link set cable master lan");
     await waitFor(true);
-    expect(await read()).toEqual({ uplinks: [cable], lostPorts: [{ name: port }] });
+    const lostPorts = [{ name: port, repair: { tag: "attach", bridge: "lan" } }];
+    expect(await read()).toEqual({ uplinks: [cable], lostPorts });
     node.child.stdin.write("0 0\n");
     await node.readLine();
-    expect(await read()).toEqual({ uplinks: [], lostPorts: [{ name: port }] });
+    expect(await read()).toEqual({ uplinks: [], lostPorts });
     node.ip(`link set ${port} master lan`);
     expect(await read()).toEqual({ uplinks: [cable], lostPorts: [] });
 

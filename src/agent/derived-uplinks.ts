@@ -7,7 +7,13 @@ import { isSameJson } from "../lib/json-merge.ts";
 import { readStateFile, removeStateFile, tryWriteStateFile } from "../platform/linux/state-file.ts";
 import type { Log } from "../platform/telemetry/log.ts";
 import { type KnownPort, listDetachedPorts, type LostPort, mayAttach, rememberPorts } from "./core/port-watch.ts";
-import { type DerivedUplink, deriveUplink, type ReadInterface, type UplinkPath } from "./core/uplink-derivation.ts";
+import {
+  type DerivedUplink,
+  deriveUplink,
+  POD_PORT,
+  type ReadInterface,
+  type UplinkPath,
+} from "./core/uplink-derivation.ts";
 import {
   type Attachment,
   identifyPorts,
@@ -122,7 +128,8 @@ function readPorts(attachments: readonly Attachment[], known: readonly KnownPort
   const detached = listDetachedPorts(ports, seen).map((port): LostPort => {
     const { name, bridge } = port;
     const isOnHost = attachments.some((each) => "name" in each && each.name === name && each.isOnHost);
-    const isRepairable = isOnHost && mayAttach(port, readBridge(bridge.name));
+    // A pod's macvlan leads to an interface of the host itself, which is not the agent's to configure.
+    const isRepairable = (isOnHost || POD_PORT.test(name)) && mayAttach(port, readBridge(bridge.name));
     return isRepairable ? { name, repair: { tag: "attach", bridge: bridge.name } } : { name };
   });
   const isDeleted = attachments.some((each) => "isDeleted" in each);

@@ -1,4 +1,4 @@
-/** Repair of a guest's lost ports on a standalone host, where no operator replaces a replica. */
+/** Repair of a guest's lost ports. Only a standalone host replaces a QEMU for that: in a cluster, the operator replaces the pod. */
 import { isTrue } from "../api/conditions.ts";
 import { attachToBridge } from "../platform/linux/bridge-port.ts";
 import type { Log } from "../platform/telemetry/log.ts";

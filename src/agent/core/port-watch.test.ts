@@ -40,3 +40,9 @@ test.each([
 ])("whether a tap may return to a bridge that %s", (_, before, now, expected) => {
   expect(mayAttach({ nic: "tap0", name: "tap0", bridge: before }, now)).toBe(expected);
 });
+
+test("a port that was never in the bridge itself is not added to it", () => {
+  expect(mayAttach({ nic: "lan-nic", name: "veth2", bridge, isInherited: true }, { ...bridge, index: "8" })).toBe(
+    false,
+  );
+});

@@ -25,7 +25,7 @@ export type KnownPort = Omit<ObservedPort, "master"> & { readonly bridge: Bridge
 
 export type LostPort = {
   readonly name: string;
-  /** What the agent of a standalone host can do. A pod's port belongs to its CNI plugin, so only a new pod gets one. */
+  /** What the agent can do. Without a repair, only a new pod or the user gives the VM a port again. */
   readonly repair?: { readonly tag: "attach"; readonly bridge: string } | { readonly tag: "replaceQemu" } | undefined;
 };
 
@@ -50,6 +50,9 @@ export function rememberPorts(known: readonly KnownPort[], seen: readonly Observ
 export const listDetachedPorts = (known: readonly KnownPort[], seen: readonly ObservedPort[]): readonly KnownPort[] =>
   known.filter(({ name }) => seen.some((each) => each.name === name && each.master === "none"));
 
-/** A port that has left a bridge which still exists was removed on purpose. One without its settings would reach other networks. */
-export const mayAttach = ({ bridge }: KnownPort, now: Bridge | undefined): boolean =>
-  now !== undefined && now.index !== bridge.index && bridge.isPlain && now.isPlain;
+/**
+ * A port that has left a bridge which still exists was removed on purpose. One without its settings would reach other networks, and
+ * so might one that only a predecessor has had in that bridge.
+ */
+export const mayAttach = ({ bridge, isInherited }: KnownPort, now: Bridge | undefined): boolean =>
+  now !== undefined && now.index !== bridge.index && bridge.isPlain && now.isPlain && isInherited !== true;
