@@ -350,6 +350,7 @@ export class Agent implements NodeControl {
       return {
         ...status,
         clientNetwork,
+        failoverBlocker: this.findFailoverBlocker(guest),
         pairStore,
         recovery: this.#couriers.readReport(guest),
         faults: this.#faults.read(guest),
@@ -360,6 +361,10 @@ export class Agent implements NodeControl {
   /** Returns the guest's runner, or undefined if the guest is not assigned to this node. */
   findGuest(guest: string): GuestRunner | undefined {
     return this.#guests.runners.get(guest);
+  }
+
+  findFailoverBlocker(guest: string): string | undefined {
+    return this.#uplinks.findFailoverBlocker(guest);
   }
 
   /** Input for the report of the guest's side (agent/core/side-status.ts); undefined when it is not assigned here. */

@@ -38,6 +38,7 @@ export interface NodeControl {
   formatMetrics(): string;
   readStatus(): unknown;
   readStats(guests: readonly string[]): Promise<NodeStats>;
+  findFailoverBlocker(guest: string): string | undefined;
   /** Undefined when there is no such guest. */
   findGuest(
     guest: string,
@@ -194,6 +195,10 @@ export class LocalEndpoint {
       return runner.releaseVolumes()
         ? messageReply(202, "the volumes are released; the primary overwrites them")
         : messageReply(409, "this replica is not retired: /status shows report.isRetired on the host that has one");
+    }
+    const blocker = action === "switchover" ? this.#control.findFailoverBlocker(guest) : undefined;
+    if (blocker !== undefined) {
+      return messageReply(409, blocker);
     }
     const { accepted, message } =
       action === "switchover" ? await runner.requestSwitchover() : runner.startEnded(action === "start-here");

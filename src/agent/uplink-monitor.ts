@@ -83,6 +83,15 @@ export class UplinkMonitor {
     return runner && this.#guests.get(runner)?.seen;
   }
 
+  /** Says why a primary's standby is of no use although it may be in sync. A peer that is silent proves nothing. */
+  findFailoverBlocker(guest: string): string | undefined {
+    const { runners, heartbeats } = this.#options;
+    const { peerNode = "", report } = runners.get(guest)?.readStatus() ?? {};
+    return report?.role === "primary" && heartbeats?.readPeerUplinks(peerNode, guest) === false
+      ? `clients could not reach the VM on ${peerNode}, where an uplink or its port is down: see the faults in that host's /status`
+      : undefined;
+  }
+
   #check(): void {
     const { runners, uplinks, derivesUplinks, heartbeats } = this.#options;
     const nowMs = monotonicMs();

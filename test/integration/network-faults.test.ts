@@ -66,6 +66,11 @@ test("[uplink-lost] a guest whose clients cannot reach it any more moves to the 
         expect(cluster.listTransitions(guest.name, pulledAtMs).map(({ to }) => to)).toContain("handingOver");
         expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
 
+        // The standby is in sync, but the primary's agent says that it is of no use.
+        const blocker = expect.stringContaining("clients could not reach");
+        expect((await cluster.readGuest(guest.name)).sides[standby]).toMatchObject({ failoverBlocker: blocker });
+        expect(await cluster.switchOver(standby, guest.name)).toEqual({ accepted: false, message: blocker });
+
         // It does not move to a host whose uplink is also down.
         lab.pullCable("guest", standby);
         await sleep(3000);

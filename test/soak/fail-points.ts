@@ -144,13 +144,13 @@ const triggers: Readonly<Record<Trigger, (context: FaultContext, arm: () => Prom
   },
 };
 
-/** Retries while the quorum is unreachable: it may still be restarting after the previous fault. */
+/** Retries while the quorum or the standby's uplink is unusable: it may still be returning from the previous fault. */
 async function requestSwitchover(cluster: Cluster, host: PairHost, guest: string): Promise<void> {
   const deadlineMs = Date.now() + triggerTimeoutMs;
   const isTooEarly = async (): Promise<boolean> => {
     // The engine may crash before it responds.
     const respond = await cluster.switchOver(host, guest).catch(() => undefined);
-    return respond?.accepted === false && respond.message.includes("needs the quorum");
+    return respond?.accepted === false && /needs the quorum|clients could not reach/.test(respond.message);
   };
   while ((await isTooEarly()) && Date.now() < deadlineMs) {
     await sleep(100);
