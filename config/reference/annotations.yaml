@@ -141,7 +141,9 @@ Other objects:
         local-path. See docs/guides/resize.md.
     speedups:
       - "off"
-      - Annotation of a VM's template. Turns the shim's speed-ups off from the next restart. See docs/troubleshooting/symptoms.md.
+      - >-
+        Annotation of a VM's template. Turns the shim's speed-ups off from the next restart. With `all`, they are used even on an
+        untested QEMU. See docs/troubleshooting/symptoms.md.
     allow-stale:
       - "true"
       - Label of a snapshot, clone or export. Allows the copy of a stale claim. See docs/guides/backup-restore.md.

@@ -10,6 +10,7 @@
 #   windows_guest  the Linux guest image for the machine that Windows gets: Secure Boot and a TPM
 #   debian_host    the root file system of the lab's hosts with systemd
 #   qemu10         a newer QEMU in addition to the host's, for the tests that run against both
+#   qemu11         Debian's newest QEMU, from backports, for the contract tests
 #   ovn            OVN and Open vSwitch of Debian 13, unpacked and not installed
 #   control_plane  the control plane of Kubernetes, kubectl and Helm (test/lab/kubernetes/build.sh)
 #   kubernetes     the same, and the programs of a node
@@ -49,8 +50,9 @@ list_members() {
     for-windows) echo for-hosts swtpm strace xorriso windows_guest ;;
     for-debian-hosts) echo for-lab iputils-ping debian_host ;;
     for-qemu10) echo qemu10 ;;
+    for-qemu11) echo qemu11 ;;
     for-ovn) echo for-hosts for-api ovn ;;
-    for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin strace qemu10 glibc launcher ;;
+    for-contract) echo for-hosts for-api libvirt swtpm libcap2-bin strace qemu10 qemu11 glibc launcher ;;
     for-browser) echo pages chromium openssl qemu-utils ;;
     for-prometheus) echo modules openssl prometheus prometheus-alertmanager ;;
     for-s3) echo host-tools seaweedfs ;;
@@ -72,7 +74,7 @@ list_members() {
     busybox_guest) echo modules debian-archive-keyring cpio xz-utils ;;
     windows_guest) echo modules debian-archive-keyring cpio xz-utils openssl binutils sbsigntool mtools fdisk swtpm-tools ;;
     debian_guest | debian_host | launcher | older_launcher) echo modules bootstrap ;;
-    qemu10 | ovn) echo bootstrap ;;
+    qemu10 | qemu11 | ovn) echo bootstrap ;;
     kvm) echo modules qemu10 cpio e2fsprogs ;;
     control_plane | kubernetes | oldest_api | helm | helm4 | actionlint | seaweedfs | minio | glibc) echo ca-certificates ;;
     *) [[ "${requirements[*]} " == *" $1 "* ]] || fail "unknown need $1: see the usage in $0" ;;
@@ -380,9 +382,12 @@ setup_debian_guest() { build_guest debian; }
 setup_debian_host() { build_guest host; }
 setup_windows_guest() { build_guest windows; }
 
-setup_qemu10() {
+setup_qemu10() { install_qemu 10; }
+setup_qemu11() { install_qemu 11; }
+
+install_qemu() {
   local line
-  bash test/lab/qemu10.sh 2>&1 >/dev/null | while IFS= read -r line; do
+  bash test/lab/debian-qemu.sh "$1" 2>&1 >/dev/null | while IFS= read -r line; do
     case $line in
       *": ready: "*) ;;
       *) report "$line" ;;
@@ -513,5 +518,5 @@ fi
 if is_needed modules && ! has_modules; then
   run_step modules
 fi
-run_in_parallel launcher debian_guest qemu10 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
+run_in_parallel launcher debian_guest qemu10 qemu11 kubernetes control_plane oldest_api busybox_guest seaweedfs minio glibc pages shim
 run_in_parallel older_launcher debian_host kvm ovn windows_guest helm helm4 actionlint stryker

@@ -24,7 +24,7 @@ export const vmiAnnotations = {
   macTranslation: "twinrun.dev/mac-translation",
   /** The image of the hook, and so of the shim, that the VMI was created with. */
   hookImage: "twinrun.dev/hook-image",
-  /** Written by the user. Any value but `on` turns the shim's optional speed-ups off, so a typo cannot prevent a start. */
+  /** Written by the user. `all` allows the shim's speed-ups on an untested QEMU. A typo means `off`, and cannot prevent a start. */
   speedups: "twinrun.dev/speedups",
 } as const;
 

@@ -18,12 +18,12 @@ import {
   cloneRamBlocks,
   cloneMemory,
   GuestQemu,
-  provideQemuBuilds,
+  provideContractBuilds,
   readGuestMemory,
 } from "../fixtures/replication/guest-qemu.ts";
 
 const STATE_BYTES_MAX = 2 << 20;
-const builds = await provideQemuBuilds();
+const builds = await provideContractBuilds();
 const cleanUps: (() => Promise<void> | void)[] = [];
 
 afterEach(async () => {

@@ -14,11 +14,11 @@ import { encodeCacheRecord, findCacheRecordSpace } from "../../src/platform/qemu
 import { allocateState, Checkpointer } from "../../src/platform/qemu/device-state.ts";
 import { ShimCheckpointer } from "../../src/platform/qemu/shim-checkpointer.ts";
 import { SHIM_PATH } from "../fixtures/replication/fake-guest.ts";
-import { provideQemuBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
+import { provideContractBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
 import { writeRegisters } from "../fixtures/replication/qtest.ts";
 import { addKubevirtDevices } from "../lab/kubevirt-devices.ts";
 
-const builds = await provideQemuBuilds();
+const builds = await provideContractBuilds();
 const cleanUps: (() => Promise<void>)[] = [];
 
 afterEach(async () => {
@@ -110,8 +110,11 @@ function writeHaltingBios(): string {
   return join(directory, "bios");
 }
 
-const listMissingMarks = (state: Buffer): string[] =>
-  ["MARK", "CHIP", "virtio/ringsize"].filter((mark) => !state.includes(mark));
+/** QEMU 11.1 no longer saves the original size of a resized ring. */
+function expectMarks(state: Buffer, { qmp }: Qemu): void {
+  const marks = ["MARK", "CHIP", "virtio/ringsize"];
+  expect(marks.filter((mark) => state.includes(mark))).toEqual(qmp.version.major < 11 ? marks : ["MARK", "CHIP"]);
+}
 
 async function save({ qmp, directory }: Qemu): Promise<Buffer> {
   const filename = join(directory, "state");
@@ -134,7 +137,7 @@ describe.each(builds)("$name", (build) => {
     expect(findDifference(await save(fast), await save(stock))).toBeUndefined();
     await Promise.all([stock, fast].map((qemu) => writeRegisters(qemu, listWrites(queuesCount))));
     const state = await save(fast);
-    expect(listMissingMarks(state)).toEqual([]);
+    expectMarks(state, fast);
     expect(findDifference(state, await save(stock))).toBeUndefined();
   });
 
@@ -175,7 +178,7 @@ describe.each(builds)("$name", (build) => {
       }
     }
     const loaded = await save(fast);
-    expect(listMissingMarks(loaded)).toEqual([]);
+    expectMarks(loaded, fast);
     expect(findDifference(loaded, await save(stock))).toBeUndefined();
   });
 

@@ -10,7 +10,7 @@ import { present } from "../../src/lib/assert.ts";
 import { runStepsSync } from "../../src/platform/memory/cooperative-yield.ts";
 import { PageRuns } from "../../src/platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../src/platform/memory/ram-blocks.ts";
-import { GuestQemu, type GuestQemuOptions, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { GuestQemu, type GuestQemuOptions, provideContractBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { reserveHugePages } from "../fixtures/replication/huge-pages.ts";
 import { TrackedCopy } from "../fixtures/replication/tracked-copy.ts";
 
@@ -62,7 +62,7 @@ function firstPageOf({ memory }: TrackedCopy, block: string): PageRuns {
   return runs;
 }
 
-describe.each(await provideQemuBuilds())("$name", (build) => {
+describe.each(await provideContractBuilds())("$name", (build) => {
   test(
     "no write is missed while Linux boots on two CPUs and reads its disk with O_DIRECT",
     async () => {
@@ -111,8 +111,8 @@ describe.each(await provideQemuBuilds())("$name", (build) => {
         ...["-drive", "if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.fd"],
         ...["-drive", `if=pflash,format=raw,file=${variables}`],
         ...["-chardev", `socket,id=tpm,path=${socket}`, "-tpmdev", "emulator,id=tpm,chardev=tpm"],
-        // QEMU 7.2 does not reveal the address of the PPI block.
-        ...["-device", `tpm-crb,tpmdev=tpm,ppi=${build.system === undefined ? "off" : "on"}`, "-S"],
+        // QEMU 7.2 does not reveal the address of the PPI block. Later versions have it by default, and 11.1 always.
+        ...["-device", `tpm-crb,tpmdev=tpm${build.system === undefined ? ",ppi=off" : ""}`, "-S"],
       ];
       const { guest, copy } = await start({ build, machine: "q35", extra });
       await copy.copyRunning();

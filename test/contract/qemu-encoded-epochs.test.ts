@@ -11,7 +11,7 @@ import { PageRuns } from "../../src/platform/memory/page-runs.ts";
 import { PAGE_TABLE_BYTES } from "../../src/platform/memory/page-table.ts";
 import { openMemfd } from "../../src/platform/memory/shim.ts";
 import { Standby } from "../../src/platform/qemu/standby.ts";
-import { GuestQemu, provideQemuBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
+import { GuestQemu, provideContractBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
 import { blockUntil, runHuman, SCRATCH_PORT } from "../fixtures/replication/shim-checkpoints.ts";
 import { TrackedCopy } from "../fixtures/replication/tracked-copy.ts";
 
@@ -49,7 +49,7 @@ async function start(build: QemuBuild) {
   return { guest, copy, run, sharedFd, budget: present(copy.checkpointer.budget, "a budget") };
 }
 
-describe.each(await provideQemuBuilds())("$name", (build) => {
+describe.each(await provideContractBuilds())("$name", (build) => {
   test("a standby resumes from deltas alone, with a device field that changed before a discarded save", async () => {
     const { guest, copy, run } = await start(build);
     for (let round = 0; round < 20; round += 1) {

@@ -21,7 +21,7 @@ import {
   COUNT_DISK_OFFSET,
   GuestQemu,
   type GuestQemuOptions,
-  provideQemuBuilds,
+  provideContractBuilds,
   readGuestMemory,
 } from "../fixtures/replication/guest-qemu.ts";
 import { blockUntil, runHuman, SCRATCH_PORT } from "../fixtures/replication/shim-checkpoints.ts";
@@ -80,7 +80,7 @@ function withShared<Result>({ pid }: GuestQemu, use: (fd: number) => Result): Re
 const overwriteShared = (guest: GuestQemu, offset: number, value: number): number =>
   withShared(guest, (fd) => writeSync(fd, Uint32Array.of(value), 0, 4, offset));
 
-describe.each(await provideQemuBuilds())("$name", (build) => {
+describe.each(await provideContractBuilds())("$name", (build) => {
   test.each(["virtio", "scsi", "sata"] as const)(
     "no write to a %s disk is in flight at a stop, and no monitor sees the stop",
     async (bus) => {

@@ -31,7 +31,7 @@ export type ScenarioGuest = Partial<GuestRequest> &
   Pick<LabOptions, "volatileCaches"> &
   Pick<
     ClusterOptions,
-    "mode" | "installation" | "checkpoint" | "failover" | "uplinks" | "environment" | "store" | "sourceTree"
+    "mode" | "installation" | "checkpoint" | "failover" | "uplinks" | "environment" | "store" | "sourceTree" | "qemu"
   > & {
     /** Runs when disks and configuration exist, before any process starts. */
     readonly prepare?: (scenario: Scenario) => Promise<void> | void;
@@ -43,6 +43,7 @@ export async function runGuestScenario(
     mode = "FaultTolerant",
     installation,
     sourceTree,
+    qemu,
     checkpoint = {},
     failover = {},
     uplinks = [],
@@ -67,6 +68,7 @@ export async function runGuestScenario(
       environment,
       store,
       ...(installation === undefined ? {} : { installation }),
+      ...(qemu === undefined ? {} : { qemu }),
       ...(sourceTree === undefined ? {} : { sourceTree }),
     });
     await prepare?.({ lab, cluster, guest });

@@ -2,7 +2,7 @@
 # Unpacks OVN and Open vSwitch of Debian 13 into $TWINRUN_CACHE/ovn, else ~/.cache/twinrun/ovn, for test/lab/ovn.ts.
 #
 # No package is installed, so no maintainer script runs and no service starts. The commands in bin/ start each program with
-# Debian 13's loader and libraries, as those of qemu10.sh do. They include ethtool, and the nft of the agent's image.
+# Debian 13's loader and libraries, as those of debian-qemu.sh do. They include ethtool, and the nft of the agent's image.
 # Needs root (debootstrap) and a Debian mirror; see debian-mirror.sh.
 set -euo pipefail
 

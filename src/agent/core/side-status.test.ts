@@ -89,6 +89,13 @@ test("why trackers were skipped is reported, within the limits of the API", () =
   });
 });
 
+test("more reasons than the API has entries are all reported", () => {
+  const trackersPassedOver = Array.from({ length: 10 }, (_, index) => `reason ${index}`);
+  const side = plan({ report: buildReport({ tracker: "dirtyLog", trackersPassedOver }) });
+  const { tracking } = parseGuestPair(buildGuestPair({}, { sides: [side] }), "status").status?.sides?.[0] ?? {};
+  expect(tracking?.passedOver?.join("; ")).toBe(trackersPassedOver.join("; "));
+});
+
 describe("faults", () => {
   const failed: FaultEvent = {
     tag: "faulted",

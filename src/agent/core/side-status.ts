@@ -287,7 +287,9 @@ function planStats(view: SideView): StatsPart {
 }
 
 function planTracking({ tracker, trackersPassedOver = [] }: EngineReport): Pick<SideStatus, "tracker" | "tracking"> {
-  const passedOver = trackersPassedOver.map((reason) => reason.slice(0, TEXT_MAX));
+  // The API allows eight entries, so the last one takes all further reasons.
+  const [first, rest] = [trackersPassedOver.slice(0, 7), trackersPassedOver.slice(7)];
+  const passedOver = first.concat(rest.length === 0 ? [] : rest.join("; ")).map((reason) => reason.slice(0, TEXT_MAX));
   return {
     tracker: tracker === "dirtyLog" ? "none" : tracker,
     tracking: { method: tracker, ...(passedOver.length === 0 ? {} : { passedOver }) },

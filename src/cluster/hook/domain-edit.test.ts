@@ -121,6 +121,7 @@ describe("command line", () => {
     [undefined, undefined],
     ["on", undefined],
     ["off", "off"],
+    ["all", "all"],
     ["false", "off"],
   ])("twinrun.dev/speedups: %s reaches the shim as %s", (speedups, value) => {
     const edited = edit(domain(""), { ...request, ...parseVmi(aVmi({ speedups })) });

@@ -17,7 +17,7 @@
  *   -incoming defer, standby only                QEMU waits for the device state of a takeover
  *   emulator, TWINRUN_QEMU_DIRECTORY             start-qemu.sh, without which KubeVirt's QEMU ignores LD_PRELOAD
  *   LD_PRELOAD, TWINRUN_SHIM, TWINRUN_OUTPUT     the shim, which buffers output until an engine releases it
- *   TWINRUN_SPEEDUPS, on request                 turns the shim's optional speed-ups off
+ *   TWINRUN_SPEEDUPS, on request                 turns the shim's speed-ups off, or on for an untested QEMU
  *   TWINRUN_GUEST, TWINRUN_NODE                  identify this QEMU to the agent
  *
  * A guest that was started without the hook keeps its running machine (machine-edit.ts), including free page reporting,

@@ -18,7 +18,7 @@ export type HookedVmi = {
   readonly tscFrequency?: number | undefined;
   /** The interfaces whose pod requests another MAC address than the VM's, or whose peer does. */
   readonly macTranslations?: readonly MacTranslation[] | undefined;
-  readonly speedups?: "off" | undefined;
+  readonly speedups?: "off" | "all" | undefined;
 };
 
 export type VmiFailureDetail =
@@ -84,8 +84,13 @@ export function parseVmi(json: string): HookedVmi {
   };
 }
 
-const readSpeedups = (annotations: unknown): HookedVmi["speedups"] =>
-  (readField(annotations, vmiAnnotations.speedups) ?? "on") === "on" ? undefined : "off";
+function readSpeedups(annotations: unknown): HookedVmi["speedups"] {
+  const value = readField(annotations, vmiAnnotations.speedups) ?? "on";
+  if (value === "on") {
+    return undefined;
+  }
+  return value === "all" ? value : "off";
+}
 
 function readMacTranslations(annotations: unknown): readonly MacTranslation[] | undefined {
   const text = readField(annotations, vmiAnnotations.macTranslation);

@@ -23,7 +23,7 @@ import { PodDescriptor, watchPodEventfd } from "./pod-files.ts";
 import { PAGE_BYTES } from "./ram-blocks.ts";
 import { mapSealedMemory, type SealedMemory } from "./sealed-memory.ts";
 import { SPEEDUPS_OFF_REASON } from "./shim-layout.ts";
-import { LOCK_EX_NB } from "./shim.ts";
+import { LOCK_EX_NB, readShortcutCause } from "./shim.ts";
 
 export const CAPTURE_PROGRESS = { none: 0, stopped: 1, saved: 2, resumed: 3, declined: 4 } as const;
 
@@ -89,7 +89,8 @@ export class CapturePermit {
         throw new Error(OTHER_RELEASE);
       }
       if (this.#load(WORD.status) !== STATUS.ready) {
-        throw new Error(this.#load(WORD.status) === STATUS.noSymbols ? NO_SYMBOLS : SPEEDUPS_OFF_REASON);
+        const reason = this.#load(WORD.status) === STATUS.noSymbols ? NO_SYMBOLS : SPEEDUPS_OFF_REASON;
+        throw new Error(readShortcutCause(pid, "fast checkpoints") ?? reason);
       }
       const pidfd = opened.adopt(openPidfd(pid), closeSync);
       this.#permitFd = opened.use(PodDescriptor.open(pidfd, this.#load(WORD.permitFd), "eventfd"));
@@ -229,7 +230,7 @@ export class CapturePermit {
 function openCapture(pid: number, opened: DisposableStack): SealedMemory {
   const memory = mapSealedMemory(pid, LINK, CAPTURE_BYTES, opened);
   if (memory === undefined) {
-    throw new Error(OTHER_RELEASE);
+    throw new Error(readShortcutCause(pid, "fast checkpoints") ?? OTHER_RELEASE);
   }
   // SAFETY: integers only.
   if (flock(memory.fd, LOCK_EX_NB) !== 0) {

@@ -58,7 +58,7 @@ export const CLOCKS = ["unknown", "kept", "loses"] as const;
 export type ClockCompensation = (typeof CLOCKS)[number];
 
 export const SPEEDUPS_OFF_REASON =
-  'the annotation twinrun.dev/speedups or the variable TWINRUN_SPEEDUPS is not "on": remove it and restart the VM';
+  'the annotation twinrun.dev/speedups or the variable TWINRUN_SPEEDUPS is neither "on" nor "all": remove it and restart the VM';
 
 /** Why QEMU saves unused virtio queues the slow way, for each value of the word `queueSaving`. */
 export const SLOW_SAVING_REASONS = [

@@ -16,6 +16,7 @@ import { mapPodFile, PodDescriptor, PodRefusal } from "./pod-files.ts";
 import type { RecordedMapping } from "./ram-blocks.ts";
 import { explainMissingShim } from "./missing-shim.ts";
 import * as layout from "./shim-layout.ts";
+import { explainShortcut, listInactiveShortcuts, type Shortcut } from "./shortcuts.ts";
 
 const { WORD } = layout;
 export const LOCK_EX_NB = 6;
@@ -51,6 +52,8 @@ export interface Shim {
   readonly clock: layout.ClockCompensation;
   /** Why QEMU saves unused virtio queues field by field; undefined if it does not. Valid once the monitor responds. */
   readonly slowSavingReason: string | undefined;
+  /** The inactive shortcuts, with their causes. Some are tested only when they are first needed. */
+  readonly inactiveShortcuts: readonly string[];
   /** False for an older shim, which lets libvirt resize the disks. */
   readonly filtersResize: boolean;
   /** The value last set by any engine; undefined if never set. */
@@ -109,6 +112,16 @@ export function openShim(pid: number): Shim {
 export function readRecordedMappings(pid: number): readonly RecordedMapping[] {
   using opened = new DisposableStack();
   return readMappings(pid, readHeader(pid, opened.adopt(openSharedMemory(pid), closeSync)));
+}
+
+/** Returns why a shortcut is inactive in QEMU `pid`. Undefined if the shim does not say, or if QEMU has exited. */
+export function readShortcutCause(pid: number, shortcut: Shortcut): string | undefined {
+  using opened = new DisposableStack();
+  try {
+    return explainShortcut(readHeader(pid, opened.adopt(openSharedMemory(pid), closeSync)), shortcut);
+  } catch {
+    return undefined;
+  }
 }
 
 /** True for a shim of release 0.4.0 or earlier, which does not seal all of its memory. */
@@ -186,6 +199,10 @@ class OpenShim implements Shim {
 
   get slowSavingReason(): string | undefined {
     return layout.SLOW_SAVING_REASONS[Atomics.load(this.#words, WORD.queueSaving)];
+  }
+
+  get inactiveShortcuts(): readonly string[] {
+    return listInactiveShortcuts(this.#words);
   }
 
   get filtersResize(): boolean {

@@ -4,7 +4,8 @@
  * can, and the VM does not wait for this process at all.
  *
  * The monitor still takes the first checkpoint, those of a VM that does not run, and all of them if the shim cannot. Before the
- * shim's first checkpoint comes a self-test: a save that is discarded, and must end with the same device as the monitor's.
+ * shim's first checkpoint comes a self-test: a save that is discarded, and must end with the same device as the monitor's. During
+ * it the shim compares every section with QEMU's own save (../memory/shim/device-save.c).
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { messageOf } from "../../lib/failure.ts";
@@ -12,6 +13,7 @@ import { CAPTURE_TIME } from "../memory/capture-layout.ts";
 import { CAPTURE_PROGRESS, CapturePermit, type EncodedEpoch, type EncodingTerms } from "../memory/capture-permit.ts";
 import { waitUntilReadable } from "../memory/libc.ts";
 import type { PageBudget } from "../memory/page-budget.ts";
+import { readShortcutCause } from "../memory/shim.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
 import {
   type Capture,
@@ -31,13 +33,13 @@ import { QmpFailure } from "./qmp-failure.ts";
 
 /** A full stop flushes the disks. One at this interval keeps a switchover's flush short, and notices a disk that hangs. */
 const FULL_STOP_INTERVAL_MS = 250;
-/** The shorter stop repeats the steps of `vm_stop` and `vm_start`. Compare them with a later QEMU's before raising this. */
-const SHORT_STOP_MAJOR_MAX = 10;
 /** Only for an engine that hangs. A slow copy must succeed, because the next one would be no faster. */
 const PERMIT_MS = 60_000;
 const SELF_TEST_FAILED =
   "the shim saves other devices than QEMU's monitor: report the QEMU version and the VM's devices";
-const SAVE_FAILED = "the shim could not save the devices, or their state exceeds 4 MiB: see QEMU's log";
+/** For a shim that names no cause. */
+const SAVE_FAILED =
+  "the shim could not save the devices: replace this replica or restart the VM, to load this release's shim";
 const TOO_OLD =
   "this QEMU could run a monitor command during a checkpoint: use QEMU 9.0 or later, or 7.2.9 or a later 7.2";
 
@@ -65,6 +67,7 @@ type PermitRequest = {
 };
 
 export class ShimCheckpointer {
+  readonly #pid: number;
   readonly #qmp: QmpClient;
   readonly #monitor: Checkpointer;
   readonly #permit: CapturePermit | undefined;
@@ -84,6 +87,7 @@ export class ShimCheckpointer {
   /** Takes ownership of `monitor`. */
   constructor(pid: number, qmp: QmpClient, monitor: Checkpointer, permitMs = PERMIT_MS) {
     this.#permitMs = permitMs;
+    this.#pid = pid;
     this.#qmp = qmp;
     this.#monitor = monitor;
     try {
@@ -254,15 +258,16 @@ export class ShimCheckpointer {
     return { stateBytes, phases: measurePhases({ sentAtMs, stoppedAtMs, copiedAtMs, savedAtMs }), isByShim: true };
   }
 
-  #fallBack(reason: string): CheckpointFailure {
+  /** Prefers the cause that the shim reports. */
+  #fallBack(symptom: string): CheckpointFailure {
+    const reason = readShortcutCause(this.#pid, "fast checkpoints") ?? symptom;
     this.#fallbackReason = reason;
     this.endEncoding();
     return new CheckpointFailure({ code: "StateMalformed", stateBytes: 0 }, reason);
   }
 
   #chooseFullStop(nowMs: number): boolean {
-    const isFull =
-      nowMs - this.#fullStopAtMs >= FULL_STOP_INTERVAL_MS || this.#qmp.version.major > SHORT_STOP_MAJOR_MAX;
+    const isFull = nowMs - this.#fullStopAtMs >= FULL_STOP_INTERVAL_MS;
     this.#fullStopAtMs = isFull ? nowMs : this.#fullStopAtMs;
     return isFull;
   }

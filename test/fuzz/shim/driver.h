@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <unistd.h>
-#include "shim.h"
+#include "shortcuts.h"
 
 /* Runs one seed in a new process, so it need not free anything. Returns whether an input got past the parser's checks. */
 bool fuzz(void);

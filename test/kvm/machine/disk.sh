@@ -4,7 +4,7 @@
 #   usage: disk.sh            the last two lines on standard output are the folder, with root.ext4 and
 #                             KERNEL/{vmlinuz,initrd.img}, and a file system of this checkout's node_modules
 #
-# The system is that of the second QEMU (test/lab/qemu10.sh), Debian 13, with the programs the lab needs and three kernels:
+# The system is that of the second QEMU (test/lab/debian-qemu.sh), Debian 13, with the programs the lab needs and three kernels:
 #   trixie       Debian 13's newest, from its security archive
 #   backports    Debian 12's newest from its backports, 6.12.95, whose PAGEMAP_SCAN passes over memory that has no page table
 #   bookworm     Debian 12's own, 6.1, which has no PAGEMAP_SCAN
@@ -21,7 +21,7 @@ packages=(busybox-static iproute2 iputils-ping kmod nftables openssl procps psmi
 say() { echo "kvm: $*" >&2; }
 
 hash_recipe() {
-  cat "$here/disk.sh" "$here/init.sh" "$here/../../lab/qemu10.sh" | sha256sum | cut -c1-16
+  cat "$here/disk.sh" "$here/init.sh" "$here/../../lab/debian-qemu.sh" | sha256sum | cut -c1-16
 }
 
 # The suite's archive at the mirror that the system below is from.

@@ -235,7 +235,7 @@ bool log_activity(int fd, off_t offset, size_t bytes) {
   return true;
 }
 
-/* ---- the calls with which QEMU's file driver changes an image; fallocate is in shim.c ---- */
+/* ---- the calls with which QEMU's file driver changes an image; fallocate is in guest-memory.c ---- */
 
 static bool log_vector(int fd, off_t offset, const struct iovec *iov, int count) {
   return log_activity(fd, offset, sum_bytes(iov, count < 0 ? 0 : (size_t)count));

@@ -65,8 +65,11 @@ uint32_t save_devices(void) {
   }
   known_paddings_count = paddings_count;
   state_bytes = paddings_count = 0;
-  if (!save_device_state(file) || state_bytes > STATE_BYTES_MAX) {
+  if (!save_device_state(file)) {
     return 0;
+  }
+  if (state_bytes > STATE_BYTES_MAX) {
+    return disable_shortcut(CHECKPOINTS, CAUSE_TOO_LARGE, "");
   }
   size_t record_at = find_cache_record_space(capture->state, state_bytes);
   if (record_at != 0) {
@@ -92,7 +95,6 @@ bool encode_state(bool has_base) {
   return is_delta;
 }
 
-bool init_state_capture(int fd) {
+void init_state_capture(int fd) {
   stream_fd = fd;
-  return qio_channel_file_new_fd && qemu_file_new_output && can_save_devices();
 }

@@ -8,7 +8,7 @@
  * QEMU exports no way to read the count, so it is located by changing it in a backend that nothing else uses.
  */
 #include <malloc.h>
-#include "shim.h"
+#include "shortcuts.h"
 
 enum { NOT_SEARCHED = -2, NOT_FOUND = -1 };
 
@@ -28,10 +28,6 @@ static bool is_request_count(uint32_t *backend, size_t word) {
 }
 
 static int find_request_count(void) {
-  if (!qemu_get_aio_context || !blk_new || !blk_unref || !blk_all_next || !blk_get_aio_context || !blk_inc_in_flight
-      || !blk_dec_in_flight) {
-    return NOT_FOUND;
-  }
   uint32_t *backend = blk_new(qemu_get_aio_context(), 0, 0);
   int found = NOT_FOUND, matches = 0;
   for (size_t word = 0; word < malloc_usable_size(backend) / sizeof *backend; word++) {
@@ -44,13 +40,21 @@ static int find_request_count(void) {
   return matches == 1 ? found : NOT_FOUND;
 }
 
+void init_idle_disks(void) {
+  enable_shortcut(IDLE_DISKS, FIND_MISSING(qemu_get_aio_context, blk_new, blk_unref, blk_all_next, blk_get_aio_context,
+                                           blk_inc_in_flight, blk_dec_in_flight));
+}
+
 bool are_disks_idle(void) {
   static int word = NOT_SEARCHED;
+  if (!is_shortcut_active(IDLE_DISKS)) {
+    return false;
+  }
   if (word == NOT_SEARCHED) {
     word = find_request_count();
   }
   if (word == NOT_FOUND) {
-    return false;
+    return disable_shortcut(IDLE_DISKS, CAUSE_NOT_RECOGNIZED, "BlockBackend");
   }
   for (uint32_t *backend = blk_all_next(NULL); backend != NULL; backend = blk_all_next(backend)) {
     /* An iothread could begin a request after its count has been read. */

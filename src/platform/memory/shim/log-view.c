@@ -28,7 +28,9 @@ static int find_logs(void *first_block, void *unused) {
 }
 
 bool open_log_view(void) {
-  return ram_list && qemu_ram_foreach_block && qemu_ram_foreach_block(find_logs, NULL) && logs != NULL;
+  return enable_shortcut(LOG_VIEW, FIND_MISSING(ram_list, qemu_ram_foreach_block))
+         && ((qemu_ram_foreach_block(find_logs, NULL) && logs != NULL)
+             || disable_shortcut(LOG_VIEW, CAUSE_NOT_RECOGNIZED, "RAMList"));
 }
 
 static const uint64_t *locate_word(uint64_t word) {

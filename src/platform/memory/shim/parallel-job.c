@@ -44,12 +44,14 @@ static void start_thread(void) {
   sigset_t all, before;
   sigfillset(&all);
   sigprocmask(SIG_SETMASK, &all, &before);
-  g_thread_try_new("twinrun-pages", serve_jobs, NULL, NULL);
+  if (g_thread_try_new("twinrun-pages", serve_jobs, NULL, NULL) == NULL) {
+    disable_shortcut(PAGE_THREAD, CAUSE_NO_RESOURCE, "thread");
+  }
   sigprocmask(SIG_SETMASK, &before, NULL);
 }
 
 void start_job(void (*run)(void)) {
-  if (job == NULL && g_thread_try_new) {
+  if (job == NULL && enable_shortcut(PAGE_THREAD, FIND_MISSING(g_thread_try_new))) {
     start_thread();
   }
   job = run;

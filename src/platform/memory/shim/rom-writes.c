@@ -39,7 +39,8 @@ static uint32_t write_flash(void *device, uint64_t at, uint64_t value, unsigned 
 
 /* In a MemoryRegion, the pointer to the callbacks is followed by their argument, the device. All flash devices share them. */
 static bool watch_flash(void **region, void *device) {
-  for (size_t word = 0; word < REGION_HEAD_WORDS; word++) {
+  bool has_program = find_qemu_program();
+  for (size_t word = 0; has_program && word < REGION_HEAD_WORDS; word++) {
     struct callbacks *callbacks = region[word];
     if (region[word + 1] != device || !is_structure(callbacks, sizeof *callbacks) || callbacks->read || callbacks->write) {
       continue;
@@ -48,26 +49,37 @@ static bool watch_flash(void **region, void *device) {
       stock_write_flash = callbacks->write_with_attributes;
       write_constant(&callbacks->write_with_attributes, &(write_callback *){ write_flash }, sizeof(void *));
     }
-    return callbacks->write_with_attributes == write_flash;
+    if (callbacks->write_with_attributes == write_flash) {
+      return true;
+    }
+    if (callbacks->write_with_attributes == stock_write_flash && stock_write_flash != NULL) {
+      return disable_shortcut(ROM_WATCH, CAUSE_READ_ONLY, "");
+    }
+    break;
   }
-  return false;
+  return disable_shortcut(ROM_WATCH, CAUSE_NOT_RECOGNIZED, "cfi.pflash01");
 }
 
-bool watch_rom(void *block, void *region) {
-  static const char *const names[] = { "pc.bios", "isa-bios", "*.rom", "/rom@*" };
+bool open_rom_watch(void) {
   static bool watches_resets;
-  if (!qemu_ram_get_idstr || !qemu_register_reset || !memory_region_owner || !object_dynamic_cast) {
+  if (!enable_shortcut(ROM_WATCH,
+                       FIND_MISSING(qemu_ram_get_idstr, qemu_register_reset, memory_region_owner, object_dynamic_cast))) {
     return false;
   }
   if (!watches_resets) {
     qemu_register_reset(on_reset, NULL);
     watches_resets = true;
   }
+  return true;
+}
+
+bool watch_rom(void *block, void *region) {
+  static const char *const names[] = { "pc.bios", "isa-bios", "*.rom", "/rom@*" };
   for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
     if (fnmatch(names[i], qemu_ram_get_idstr(block), 0) == 0) {
       return true;
     }
   }
   void *flash = object_dynamic_cast(memory_region_owner(region), "cfi.pflash01");
-  return flash != NULL && find_qemu_program() && watch_flash(region, flash);
+  return flash != NULL && watch_flash(region, flash);
 }

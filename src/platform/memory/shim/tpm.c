@@ -22,7 +22,7 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-#include "shim.h"
+#include "shortcuts.h"
 
 enum { CMD_INIT = 2, CMD_GET_STATEBLOB = 12, CMD_SET_STATEBLOB = 13, CMD_SET_DATAFD = 16, CMD_LOCK_STORAGE = 19 };
 enum { BLOB_PERMANENT = 1, BLOB_VOLATILE, BLOB_SAVESTATE };
@@ -83,6 +83,7 @@ static void detect_sockets(int fd, const struct msghdr *message) {
     control_inode = read_inode(fd);
     data_fd = last_pair[0];
     shared->has_tpm = 1;
+    enable_shortcut(TPM_CACHE, NULL);
   }
 }
 
@@ -114,7 +115,7 @@ static bool respond_with_blob(uint32_t type) {
     return respond(zeros, BLOB_HEADER_BYTES);
   }
   struct blob *blob = &blobs[type - BLOB_PERMANENT];
-  bool is_cached = uses_speedups && is_checkpoint && is_complete(blob);
+  bool is_cached = is_shortcut_active(TPM_CACHE) && is_checkpoint && is_complete(blob);
   is_checkpoint &= type != BLOB_SAVESTATE;
   if (is_cached) {
     return respond(blob->response, blob->bytes);

@@ -36,16 +36,16 @@ bool find_qemu_program(void) {
   return dl_iterate_phdr(select_qemu, NULL) != 0;
 }
 
-uint32_t find_and_replace(const char *name, uint32_t (*replace)(void **found, void *context), void *context) {
+enum cause find_and_replace(const char *name, enum cause (*replace)(void **found, void *context), void *context) {
   size_t name_bytes = strlen(name) + 1;
-  uint32_t result = QUEUES_NOT_FOUND;
+  enum cause result = CAUSE_NOT_RECOGNIZED;
   for (const ElfW(Phdr) *segment = program.dlpi_phdr; segment < program.dlpi_phdr + program.dlpi_phnum; segment++) {
     if (segment->p_type != PT_LOAD || !(segment->p_flags & PF_W)) {
       continue;
     }
     void **word = (void **)((program.dlpi_addr + segment->p_vaddr) & -sizeof *word),
          **end = word + segment->p_filesz / sizeof *word;
-    for (; result == QUEUES_NOT_FOUND && word + DESCRIPTION_WORDS <= end; word++) {
+    for (; result == CAUSE_NOT_RECOGNIZED && word + DESCRIPTION_WORDS <= end; word++) {
       if ((uintptr_t)*word > program.dlpi_addr && is_readable(*word, name_bytes) && memcmp(*word, name, name_bytes) == 0) {
         result = replace(word, context);
       }
@@ -68,14 +68,76 @@ bool write_constant(void *target, const void *value, size_t bytes) {
   return true;
 }
 
-size_t count_fields(const struct field *fields) {
-  for (size_t count = 0; count <= FIELDS_MAX && is_structure(&fields[count], sizeof *fields); count++) {
-    const struct field *field = &fields[count];
-    if (field->name == NULL) {
+/* ---- fields ---- */
+
+/* Every layout begins with the name, and ends with these members. */
+struct field_end {
+  const struct field_type *type;
+  int flags;
+  void **description;
+  int version, struct_version;
+  void *exists;
+};
+
+/* Byte offsets in a VMStateField. */
+static const struct field_layout {
+  size_t offset, size, count, end;
+} layouts[] = {
+  { .offset = 16, .size = 24, .count = 40, .end = 64 }, /* QEMU 7.2 to 10.2 */
+  { .offset = 8, .size = 16, .count = 48, .end = 56 },  /* QEMU 11.1 */
+}, *layout = layouts;
+
+bool select_field_layout(size_t index) {
+  bool exists = index < sizeof layouts / sizeof *layouts;
+  layout = exists ? &layouts[index] : layouts;
+  return exists;
+}
+
+size_t measure_fields(size_t count) {
+  return count * (layout->end + sizeof(struct field_end));
+}
+
+struct qemu_field *locate_field(const void *fields, size_t index) {
+  return (struct qemu_field *)((uintptr_t)fields + measure_fields(index));
+}
+
+int *locate_count(struct qemu_field *field) {
+  return (int *)((uint8_t *)field + layout->count);
+}
+
+struct field read_field(const void *fields, size_t index) {
+  const uint8_t *from = (const uint8_t *)locate_field(fields, index);
+  struct field_end end;
+  memcpy(&end, from + layout->end, sizeof end);
+  struct field field = {
+    .type = end.type, .flags = end.flags, .description = end.description, .version = end.version, .exists = end.exists
+  };
+  memcpy(&field.name, from, sizeof field.name);
+  memcpy(&field.offset, from + layout->offset, sizeof field.offset);
+  memcpy(&field.size, from + layout->size, sizeof field.size);
+  memcpy(&field.count, from + layout->count, sizeof field.count);
+  return field;
+}
+
+void write_field(struct qemu_field *target, struct field field) {
+  uint8_t *to = (uint8_t *)target;
+  struct field_end end;
+  memcpy(&end, to + layout->end, sizeof end);
+  end = (struct field_end){ field.type, field.flags, field.description, field.version, end.struct_version, field.exists };
+  memcpy(to + layout->end, &end, sizeof end);
+  memcpy(to, &field.name, sizeof field.name);
+  memcpy(to + layout->offset, &field.offset, sizeof field.offset);
+  memcpy(to + layout->size, &field.size, sizeof field.size);
+  memcpy(to + layout->count, &field.count, sizeof field.count);
+}
+
+size_t count_fields(const void *fields) {
+  for (size_t count = 0; count <= FIELDS_MAX && is_structure(locate_field(fields, count), measure_fields(1)); count++) {
+    struct field field = read_field(fields, count);
+    if (field.name == NULL) {
       return count;
     }
-    if (!is_readable(field->name, 1) || field->exists != NULL || field->offset >= DEVICE_BYTES_MAX
-        || field->size > ITEM_BYTES_MAX) {
+    if (!is_readable(field.name, 1) || field.exists != NULL || field.offset >= DEVICE_BYTES_MAX || field.size > ITEM_BYTES_MAX) {
       break;
     }
   }
@@ -97,10 +159,14 @@ size_t measure_plain(const struct field *field) {
   return is_plain && count > 0 && field->size <= ITEM_BYTES_MAX ? field->size * (size_t)count : 0;
 }
 
-bool has_hooks(void **description, int fields_word, int expected) {
-  int pointers = 0;
-  for (int word = 1; word <= fields_word + 1; word++) {
-    pointers += word != fields_word && is_readable(description[word], 1);
+int count_hooks(void **description, int fields_word) {
+  int count = 0;
+  for (int word = 1; word < fields_word; word++) {
+    count += is_readable(description[word], 1);
   }
-  return pointers != expected;
+  return count;
+}
+
+bool has_only_fields(void **description, int fields_word) {
+  return count_hooks(description, fields_word) == 0 && !is_readable(description[fields_word + 1], 1);
 }

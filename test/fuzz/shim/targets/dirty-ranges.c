@@ -36,7 +36,7 @@ uint64_t qemu_ram_get_used_length(void *block) {
   return guest_ram.pages * PAGE_BYTES;
 }
 void memory_global_dirty_log_sync(bool is_last_stage) {}
-struct snapshot *cpu_physical_memory_snapshot_and_clear_dirty(void *region, uint64_t at, uint64_t bytes, unsigned client) {
+struct snapshot *physical_memory_snapshot_and_clear_dirty(void *region, uint64_t at, uint64_t bytes, unsigned client) {
   CHECK(at % WORD_SPAN_BYTES == 0 && bytes > 0 && at + bytes <= guest_ram.pages * PAGE_BYTES);
   uint64_t words = (bytes + WORD_SPAN_BYTES - 1) / WORD_SPAN_BYTES;
   struct snapshot *snapshot = calloc(2 + words, 8);
@@ -61,8 +61,10 @@ static void start_tracking(void) {
   header->groups_count = SEGMENT_PAGES / 32 / GROUP_WORDS;
   header->blocks_count = 1;
   header->blocks[0] = (struct block){ .address = ADDRESS, .pages = (uint32_t)guest_ram.pages };
+  speedups = SPEEDUPS_ALL;
+  CHECK(enable_shortcut(GLOBAL_SYNC, NULL));
   CHECK(ftruncate(memfd, SEGMENT_PAGES) == 0 && allocate_buffers() && open_log_view());
-  uses_speedups = is_logging = has_view = true;
+  is_logging = has_view = true;
 }
 
 bool fuzz(void) {

@@ -1,4 +1,5 @@
 /* The descriptions of virtio queues in an unknown QEMU: the shim leaves them alone, or the saved bytes stay the same. */
+#include "sample-saves.c"
 #include "virtio-queues.c"
 #include "driver.h"
 
@@ -7,7 +8,7 @@ enum { FIELDS_WORD = 9 };
 const struct field_type vmstate_info_bool = { .name = "bool" }, vmstate_info_uint32 = { .name = "uint32" };
 
 /* Padded, because the shim may read whatever follows them in QEMU's data. */
-static struct field device_fields[2 * FIELDS_MAX], queue_fields[2 * FIELDS_MAX];
+static void *device_fields[2 * FIELDS_MAX * FIELD_WORDS_MAX], *queue_fields[2 * FIELDS_MAX * FIELD_WORDS_MAX];
 static void *device_description[DESCRIPTION_WORDS], *queue_description[DESCRIPTION_WORDS];
 static _Alignas(8) char other_data[1024];
 
@@ -31,13 +32,15 @@ int qemu_fclose(void *file) {
   return close((int)(intptr_t)file);
 }
 int vmstate_save_state(void *file, void *description, void *device, void *json, void *error) {
-  for (const struct field *field = ((void **)description)[FIELDS_WORD]; field->name != NULL; field++) {
+  const void *fields = ((void **)description)[FIELDS_WORD];
+  for (size_t number = 0; read_field(fields, number).name != NULL; number++) {
+    const struct field decoded = read_field(fields, number), *field = &decoded;
     uint8_t *at = find_queues(field, device);
-    for (int index = 0; index < (field->flags & VMS_ARRAY ? field->count : 1); index++, at += field->size) {
+    for (int index = 0; index < count_items(field); index++, at += field->size) {
       if (field->flags & VMS_STRUCT) {
         vmstate_save_state(file, field->description, at, NULL, NULL);
       } else if (field->type->save != NULL) {
-        field->type->save(file, at, field->size, field);
+        field->type->save(file, at, field->size, locate_field(fields, number));
       } else {
         for (size_t left = field->size; left > 0; left--) {
           qemu_put_buffer(file, at + left - 1, 1);
@@ -73,16 +76,18 @@ static void draw_descriptions(void) {
   uint32_t plain = draw(draw(2) ? 2 : FIELDS_MAX + 2);
   for (uint32_t index = 0; index < plain; index++) {
     struct field field = { .name = "plain", .size = 4, .type = &vmstate_info_uint32, .flags = VMS_SINGLE };
-    device_fields[index] = index == 0 ? mutate_field(field) : field;
+    write_field(locate_field(device_fields, index), index == 0 ? mutate_field(field) : field);
   }
   int flags = VMS_STRUCT | VMS_ARRAY | (draw(2) ? VMS_POINTER : 0);
-  device_fields[plain] = mutate_field((struct field){ .offset = 64, .size = 32, .count = QUEUES, .flags = flags });
-  queue_fields[0] = mutate_field((struct field){ .offset = 8, .size = 4, .count = 2, .flags = VMS_ARRAY });
+  write_field(locate_field(device_fields, plain),
+              mutate_field((struct field){ .offset = 64, .size = 32, .count = QUEUES, .flags = flags }));
+  write_field(locate_field(queue_fields, 0),
+              mutate_field((struct field){ .offset = 8, .size = 4, .count = 2, .flags = VMS_ARRAY }));
 }
 
 static void compare_random_device(void **stock) {
-  static uint8_t expected[sizeof stream], actual[sizeof stream];
-  const struct field *queues = arrays->queues;
+  static uint8_t expected[SAMPLE_BYTES_MAX], actual[SAMPLE_BYTES_MAX];
+  const struct field *queues = &arrays->queues;
   uint8_t *device = calloc(1, DEVICE_BYTES_MAX + QUEUES * ITEM_BYTES_MAX);
   if (queues->flags & VMS_POINTER) {
     *(void **)(device + queues->offset) = calloc(QUEUES, queues->size);
@@ -90,21 +95,25 @@ static void compare_random_device(void **stock) {
   for (uint32_t marks = draw(10); marks > 0; marks--) {
     find_queues(queues, device)[draw(QUEUES * queues->size)] = 1;
   }
-  ssize_t bytes = save(stock, device, expected, sizeof expected);
-  CHECK(bytes > 0 && save(device_description, device, actual, sizeof actual) == bytes && memcmp(expected, actual, bytes) == 0);
-  add_plain_array(arrays->queues, FIELDS_WORD);
+  ssize_t bytes = save(stock, device, expected);
+  CHECK(bytes > 0 && save(device_description, device, actual) == bytes && memcmp(expected, actual, bytes) == 0);
+  add_plain_array(arrays->shortened, FIELDS_WORD);
   save_arrays_directly(true);
-  CHECK(arrays->queues->flags & VMS_SINGLE);
-  CHECK(save(device_description, device, actual, sizeof actual) == bytes && memcmp(expected, actual, bytes) == 0);
+  CHECK(read_field(arrays->shortened, 0).flags & VMS_SINGLE);
+  CHECK(save(device_description, device, actual) == bytes && memcmp(expected, actual, bytes) == 0);
 }
 
 bool fuzz(void) {
   CHECK(find_qemu_program());
   for (int step = 0; step < 20; step++) {
+    size_t layout = draw(2);
+    CHECK(select_field_layout(layout));
     draw_descriptions();
+    CHECK(select_field_layout(draw(8) ? layout : !layout)); /* The shim tries each. */
     void **stock = copy_bytes(device_description, sizeof device_description).iov_base;
-    if (replace_fields(device_description, arrays) == QUEUES_FAST) {
+    if (replace_fields(device_description, arrays) == CAUSE_NONE) {
       compare_random_device(stock);
+      CHECK(select_patches(0) && memcmp(stock, device_description, sizeof device_description) == 0);
       return true;
     }
     CHECK(memcmp(stock, device_description, sizeof device_description) == 0);

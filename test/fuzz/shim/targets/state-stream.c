@@ -1,5 +1,6 @@
 /* The device states that QEMU writes, however they are divided: shared memory has each, and their deltas bring a standby to it. */
 #include "virtio-queues.c"
+#include <sys/mman.h>
 #define save_device_state write_drawn_state
 bool write_drawn_state(void *file);
 #include "capture-state.c"

@@ -70,7 +70,7 @@ static void send_mutated_control(void) {
 
 bool fuzz(void) {
   start_shim((char *[]){ NULL });
-  uses_speedups = draw(4) != 0;
+  speedups = draw(4) != 0 ? SPEEDUPS_ALL : SPEEDUPS_OFF;
   CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, control) == 0 && socketpair(AF_UNIX, SOCK_STREAM, 0, data) == 0);
   while (!shared->has_tpm) {
     pass_data_socket();
@@ -94,7 +94,7 @@ bool fuzz(void) {
     }
     for (uint32_t type = BLOB_PERMANENT; type <= BLOB_SAVESTATE; type++) {
       bool is_cached = save_blob(type);
-      CHECK(!is_cached || (uses_speedups && !is_migration));
+      CHECK(!is_cached || (speedups == SPEEDUPS_ALL && !is_migration));
       has_cached |= is_cached;
     }
   }

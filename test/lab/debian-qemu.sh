@@ -1,12 +1,12 @@
 #!/bin/bash
-# Puts QEMU 10 (Debian 13) beside the machine's own QEMU, so that tests run against both, and prints the path of a
-# command that starts it.
+# Puts a QEMU of Debian 13 beside the machine's own, so that tests run against both, and prints the path of a command that
+# starts it.
 #
-#   usage: qemu10.sh            the last line on standard output is the path of qemu-system-x86_64
+#   usage: debian-qemu.sh 10|11     10 is the stable one, 11 is from backports. Standard output ends with the path
 #
-# A minimal Debian 13 root is made by debootstrap under $TWINRUN_CACHE/qemu10, else ~/.cache/twinrun/qemu10 (about 30 s,
-# 700 MB), and its QEMU runs on this host through that root's own dynamic loader and libraries: no container, no chroot at
-# run time, so the files, sockets and /proc of the host are QEMU's as well, and LD_PRELOAD works as usual. Run again it
+# A minimal Debian 13 root is made by debootstrap under $TWINRUN_CACHE/qemu10 or qemu11, by default in ~/.cache/twinrun (about
+# 30 s, 700 MB), and its QEMU runs on this host through that root's own dynamic loader and libraries: no container, no chroot
+# at run time, so the files, sockets and /proc of the host are QEMU's as well, and LD_PRELOAD works as usual. Run again it
 # only checks.
 # Needs root (debootstrap), debootstrap and a Debian mirror; TWINRUN_DEBIAN_MIRROR names another one. Debian keeps only
 # the newest build of a stable package on its mirrors, so the pin is the suite and the major version; for an exact
@@ -14,12 +14,17 @@
 set -euo pipefail
 
 suite=trixie
-major=10
-cache=${TWINRUN_CACHE:-${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/twinrun}/qemu10
+major=${1:-}
+case $major in
+  10) qemu_suite=$suite ;;
+  11) qemu_suite=$suite-backports ;;
+  *) echo "usage: $0 10|11" >&2; exit 2 ;;
+esac
+cache=${TWINRUN_CACHE:-${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/twinrun}/qemu$major
 root=$cache/root
 command=$cache/qemu-system-x86_64
 
-say() { echo "qemu10: $*" >&2; }
+say() { echo "qemu$major: $*" >&2; }
 
 is_ready() {
   [ -x "$command" ] && "$command" --version 2>/dev/null | grep -q "version $major\."
@@ -29,7 +34,7 @@ write_command() {
   local name=$1
   cat >"$cache/$name.new" <<END
 #!/bin/sh
-# Made by test/lab/qemu10.sh: Debian 13's $name with its own loader, libraries, modules and firmware.
+# Made by test/lab/debian-qemu.sh: Debian 13's $name with its own loader, libraries, modules and firmware.
 root=$root
 export QEMU_MODULE_DIR=\$root/usr/lib/x86_64-linux-gnu/qemu
 exec "\$root/usr/lib64/ld-linux-x86-64.so.2" --argv0 "$name" \\
@@ -70,10 +75,11 @@ if [ -d /etc/apt/apt.conf.d ]; then # A proxy that the machine needs is needed i
   grep -rhi '^ *acquire::.*proxy' /etc/apt/apt.conf /etc/apt/apt.conf.d 2>/dev/null \
     >"$cache/root.new/etc/apt/apt.conf.d/90proxy" || true
 fi
+[ "$qemu_suite" = "$suite" ] || echo "deb $mirror $qemu_suite main" >>"$cache/root.new/etc/apt/sources.list"
 {
   DEBIAN_FRONTEND=noninteractive chroot "$cache/root.new" apt-get -q update &&
     DEBIAN_FRONTEND=noninteractive chroot "$cache/root.new" apt-get -q -y --no-install-recommends install \
-      qemu-system-x86 qemu-system-common qemu-system-data qemu-utils seabios ipxe-qemu ovmf &&
+      -t "$qemu_suite" qemu-system-x86 qemu-system-common qemu-system-data qemu-utils seabios ipxe-qemu ovmf &&
     chroot "$cache/root.new" apt-get clean
 } >>"$cache/setup.log" 2>&1 || { tail -5 "$cache/setup.log" >&2; say "apt-get failed, see $cache/setup.log"; exit 1; }
 mv "$cache/root.new" "$root"

@@ -1,0 +1,57 @@
+/* Installs the shortcuts that change QEMU's descriptions of device state, once the machine has been created. */
+#include "vmstate.h"
+
+extern void qemu_add_machine_init_done_notifier(void *notifier) QEMU_SYMBOL;
+
+static const enum shortcut installed[] = { RING_ADDRESSES, RING_SIZES, PCI_QUEUES, UNCREATED_QUEUES, CHIPSET_BLOCK, PLAIN_ARRAYS };
+
+static void inherit_cause(void) {
+  for (size_t i = 0; i < sizeof installed / sizeof *installed; i++) {
+    require_shortcut(installed[i], RING_ADDRESSES);
+  }
+}
+
+static uint32_t summarize_queues(void) {
+  for (enum shortcut shortcut = RING_ADDRESSES; shortcut <= PCI_QUEUES; shortcut++) {
+    enum cause cause = read_cause(shortcut);
+    if (cause != CAUSE_NONE) {
+      return cause == CAUSE_TURNED_OFF  ? QUEUES_TURNED_OFF
+             : cause == CAUSE_DIFFERENT ? QUEUES_DIFFERENT
+             : cause == CAUSE_READ_ONLY ? QUEUES_READ_ONLY
+                                        : QUEUES_NOT_FOUND;
+    }
+  }
+  return QUEUES_FAST;
+}
+
+static void on_machine_ready(void *notifier, void *unused) {
+  (void)notifier, (void)unused;
+  int fields_word = 0;
+  void **recognized = NULL;
+  for (size_t layout = 0; recognized == NULL && select_field_layout(layout); layout++) {
+    recognized = patch_virtio_queues(&fields_word);
+  }
+  if (recognized == NULL) {
+    disable_shortcut(RING_ADDRESSES, CAUSE_NOT_RECOGNIZED, "VMStateField");
+    inherit_cause();
+  } else {
+    patch_chipset(recognized, fields_word);
+    find_plain_arrays(fields_word);
+  }
+  shared->queue_saving = summarize_queues();
+}
+
+void init_device_shortcuts(void) {
+  static struct {
+    void (*notify)(void *, void *);
+    void *links[2];
+  } notifier = { .notify = on_machine_ready };
+  const char *missing = FIND_MISSING(qemu_add_machine_init_done_notifier, qemu_put_buffer, &vmstate_info_bool);
+  if (enable_shortcut(RING_ADDRESSES, missing ?: find_missing_sample_symbol())
+      && (find_qemu_program() || disable_shortcut(RING_ADDRESSES, CAUSE_NOT_RECOGNIZED, "ELF segments"))) {
+    qemu_add_machine_init_done_notifier(&notifier);
+    return;
+  }
+  inherit_cause();
+  shared->queue_saving = summarize_queues();
+}
