@@ -94,7 +94,8 @@ describe.each(builds)("$name", (build) => {
       "DeviceWritesMemoryFromOutside",
       "DiskNotRaw",
       "MigrationBlocked", // qcow2, and
-      "MigrationBlocked", // nvme.
+      "MigrationBlocked", // nvme,
+      ...(guest.qmp.version.major < 11 ? ["MigrationBlocked"] : []), // which an older QEMU refuses too.
     ]);
     expect(blockers.find(({ code }) => code === "DiskNotRaw")?.message).toContain("more.qcow2");
   });

@@ -171,17 +171,15 @@ describe("devices with untracked memory writes or unreplicated state", () => {
     ["virtio-pmem-pci", "DeviceStateIsElsewhere"],
     ["nvdimm", "DeviceStateIsElsewhere"],
     ["virtio-mem-pci", "MemoryHotplug"],
+    ["nvme", "MigrationBlocked"],
   ])("%s is refused by its name", (model, code) => {
     const [blocker] = evaluateDevice({ path: "/machine/peripheral/dev0", model });
     expect(blocker).toMatchObject({ code, message: expect.stringMatching(`^${model} dev0: .+; .+`) });
   });
 
-  test.each(["virtio-net-pci", "virtio-balloon-pci", "pc-dimm", "virtio-blk-pci", "VGA", "nvme"])(
-    "%s is fine",
-    (model) => {
-      expect(evaluateDevice({ path: "/machine/peripheral/dev0", model })).toEqual([]);
-    },
-  );
+  test.each(["virtio-net-pci", "virtio-balloon-pci", "pc-dimm", "virtio-blk-pci", "VGA"])("%s is fine", (model) => {
+    expect(evaluateDevice({ path: "/machine/peripheral/dev0", model })).toEqual([]);
+  });
 
   test("a NIC that another process serves is detected by its netdev", () => {
     const text =

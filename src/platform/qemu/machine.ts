@@ -300,6 +300,12 @@ const DEVICE_RULES: readonly DeviceRule[] = [
     message: "its content is stored in a file that is not replicated; use a disk",
   },
   {
+    // QEMU 11.1 can migrate it. But its save cancels queued work, and writes to memory after the pages were copied.
+    models: /^nvme$/,
+    code: "MigrationBlocked",
+    message: "an emulated NVMe controller cannot be saved while the VM continues; use a virtio, SCSI or SATA disk",
+  },
+  {
     models: /^virtio-mem/,
     code: "MemoryHotplug",
     message: "it hotplugs memory; give the VM all its memory at startup",
