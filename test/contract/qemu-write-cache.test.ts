@@ -11,7 +11,7 @@ import { resetMachine, Standby } from "../../src/platform/qemu/standby.ts";
 import { completeCacheRecord, readWriteThroughDisks } from "../../src/platform/qemu/write-cache.ts";
 import { failureWith } from "../fixtures/messages.ts";
 import { DISK_DRIVERS, runScsi } from "../fixtures/replication/disk-drivers.ts";
-import { cloneMemory, GuestQemu, provideQemuBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
+import { cloneMemory, GuestQemu, provideContractBuilds, type QemuBuild } from "../fixtures/replication/guest-qemu.ts";
 
 type Bus = keyof typeof DISK_DRIVERS;
 type Options = { readonly extra?: readonly string[]; readonly hasShim?: boolean; readonly scsiBytes?: number };
@@ -110,7 +110,7 @@ async function failOver(build: QemuBuild, source: GuestQemu, state: Buffer, opti
   return target;
 }
 
-describe.each(await provideQemuBuilds())("$name", (build) => {
+describe.each(await provideContractBuilds())("$name", (build) => {
   test.each(BUSES)("the cache of a %s disk is as it was at the checkpoint, in one move after another", async (bus) => {
     const others = BUSES.filter((other) => other !== bus);
     const first = await startSource(build, [bus]);

@@ -15,9 +15,9 @@ import { type DiskStream, PrimaryDisks } from "../../src/replication/engine/disk
 import { until } from "../fixtures/replication/agent-host.ts";
 import { DISK_DRIVERS } from "../fixtures/replication/disk-drivers.ts";
 import { SHIM_PATH } from "../fixtures/replication/fake-guest.ts";
-import { provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { provideContractBuilds } from "../fixtures/replication/guest-qemu.ts";
 
-const builds = await provideQemuBuilds();
+const builds = await provideContractBuilds();
 const MIB = 2 ** 20;
 const NAMES = ["a", "b"];
 /** The mirror serializes writes within this many bytes. */

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { connectWithRetry, QmpClient, type QmpEvent } from "../../src/platform/qemu/qmp-client.ts";
 import type { QmpCommandName } from "../../src/platform/qemu/qmp-commands.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { GuestQemu, provideContractBuilds } from "../fixtures/replication/guest-qemu.ts";
 import { FakeQemu } from "../fixtures/replication/guest-qemu-fake.ts";
 
 type Monitor = { readonly path: string; readonly end: () => Promise<void> | void };
@@ -25,7 +25,7 @@ const kinds: readonly Kind[] = [
       };
     },
   },
-  ...(await provideQemuBuilds()).map((build): Kind => ({
+  ...(await provideContractBuilds()).map((build): Kind => ({
     name: build.name,
     start: async (directory) => {
       const guest = await GuestQemu.start({ build, directory });

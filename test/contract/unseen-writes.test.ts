@@ -6,9 +6,9 @@ import { join } from "node:path";
 import { MirrorTarget } from "../../src/replication/engine/disks/mirror-target.ts";
 import { DiskMirror } from "../../src/platform/qemu/mirror.ts";
 import { UnmirroredWrites, type UnmirroredWrite } from "../../src/platform/qemu/unmirrored-writes.ts";
-import { GuestQemu, provideQemuBuilds } from "../fixtures/replication/guest-qemu.ts";
+import { GuestQemu, provideContractBuilds } from "../fixtures/replication/guest-qemu.ts";
 
-const builds = await provideQemuBuilds();
+const builds = await provideContractBuilds();
 
 describe.each(builds)("$name", (build) => {
   let directory: string;
