@@ -322,6 +322,16 @@ test("a primary forgets its last writes when its mirrors start again, because it
   expect([before?.length, disks.readLastWrites("disk")]).toEqual([1, []]);
 });
 
+test("a record that is distrusted while the last writes are being read is not offered", async () => {
+  await (await receive()).changes.close(false);
+  const { changes, disk } = await startEngine();
+  expect(changes.describe([disk]).positions).toHaveLength(1);
+  const opening = changes.open([disk]);
+  changes.reset();
+  await opening;
+  expect(changes.describe([disk]).positions).toEqual([]);
+});
+
 test("a position is stored on request, as soon as its epoch is committed", async () => {
   const { changes, disk, sent } = await startEngine();
   const progress = changes.beginSession("a", [disk]);

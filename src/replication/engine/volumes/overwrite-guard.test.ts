@@ -252,6 +252,12 @@ test.each<[string, (changes: DiskChangeRecord) => void, string | undefined]>([
   ["the sector before it", (changes) => changes.recordWrite(1, { offset: 512, bytes: 512 }), "StandbyAltered"],
   ["the sector after it", (changes) => changes.recordWrite(1, { offset: 1536, bytes: 512 }), "StandbyAltered"],
   ["that sector", (changes) => changes.recordWrite(1, { offset: 1024, bytes: 512 }), undefined],
+  [
+    "that sector and another",
+    (changes) => [0, 1024].forEach((offset) => changes.recordWrite(1, { offset, bytes: 512 })),
+    undefined,
+  ],
+  ["nothing", () => undefined, "StandbyAltered"],
   ["an unknown part of its granule", (changes) => changes.mark(1, 0, 512), undefined],
 ])("a standby lacks one of its last writes, and the VM has since written %s", (_what, write, proof) => {
   const [primary, standby] = [createReplica(), createReplica()];
