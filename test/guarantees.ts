@@ -15,6 +15,9 @@ export const guaranteeTests: Readonly<Record<string, readonly string[]>> = {
   ],
   "Primary's disk fails, fills up or hangs": ["primary-disk-fails", "primary-disk-hangs"],
   "Primary's uplink loses its carrier": ["uplink-lost"],
+  "Primary's port leaves its bridge": ["bridge-recreated", "network-restarts", "pod-port-lost"],
+  "Standby's port leaves its bridge": ["bridge-recreated", "network-restarts", "portless-standby-stays"],
+  "Standby's node shuts down": ["standby-node-shuts-down"],
   "Standby's QEMU, engine, agent, host or disk": [
     "standby-processes-killed",
     "powerOffStandby",

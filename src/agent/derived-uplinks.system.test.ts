@@ -39,7 +39,7 @@ function startInNamespaces(...command: readonly string[]) {
   };
 }
 
-test("the uplink of a VM in a pod is the cable of the node's bridge, also after its port or that cable has disappeared", async () => {
+test("[pod-port-lost] the uplink of a VM in a pod is the cable of the node's bridge, also after its port or that cable has disappeared", async () => {
   const taps = ["tap0", "tap1"].flatMap((tap) => ["-netdev", `tap,id=${tap},ifname=${tap},script=no,downscript=no`]);
   const pod = startInNamespaces(qemuBinary, "-M", "none", "-display", "none", "-qmp", "stdio", ...taps);
   const node = startInNamespaces(process.execPath, "--input-type=module", "--eval", READER, runDirectory);

@@ -82,7 +82,7 @@ test("[uplink-lost] a guest whose clients cannot reach it any more moves to the 
     ),
   ));
 
-test("a guest keeps its connections and is protected again when the bridge is recreated on either host, or on both", () =>
+test("[bridge-recreated] a guest keeps its connections and is protected again when the bridge is recreated on either host, or on both", () =>
   withPair((pair) =>
     expectUnnoticed(
       pair,

@@ -44,13 +44,16 @@ test.each(
     { nodes: ["node-b"], primary: "node-a", replaced: 1, crashes },
     { nodes: ["node-a", "node-b"], primary: "node-b", replaced: 1, crashes },
   ]),
-)("the network of $nodes restarts (the operator crashes: $crashes)", async ({ nodes, primary, replaced, crashes }) => {
-  const scenario = await protect({ crashes });
-  await run(scenario, nodes.map((node) => `restart-network ${node}`).join(";"));
-  await expectRecovery(scenario, 90);
-  expect(scenario.agents.recordOf("db-00000000")?.owner).toBe(primary);
-  expect(listLines(scenario, /operator +delete .*has left its bridge/)).toHaveLength(replaced);
-});
+)(
+  "[network-restarts] the network of $nodes restarts (the operator crashes: $crashes)",
+  async ({ nodes, primary, replaced, crashes }) => {
+    const scenario = await protect({ crashes });
+    await run(scenario, nodes.map((node) => `restart-network ${node}`).join(";"));
+    await expectRecovery(scenario, 90);
+    expect(scenario.agents.recordOf("db-00000000")?.owner).toBe(primary);
+    expect(listLines(scenario, /operator +delete .*has left its bridge/)).toHaveLength(replaced);
+  },
+);
 
 test("a primary without its port is not called protected while it waits for its switchover", async () => {
   const scenario = await protect();
@@ -86,7 +89,7 @@ test.each([
     'spec db {"failover":{"reprotect":"Manual"}}',
     'spec db {"failover":{"reprotect":"Automatic"}}',
   ],
-])("a standby without its port stays in sync while %s", async (_, fault, repair) => {
+])("[portless-standby-stays] a standby without its port stays in sync while %s", async (_, fault, repair) => {
   const scenario = await protect();
   await run(scenario, `${fault}; wait 2; restart-network node-b; wait 40`);
   expect(listLines(scenario, DELETION)).toEqual([]);

@@ -58,7 +58,7 @@ test("is False while only the standby's bridge has no physical port", async () =
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "True" });
 });
 
-test("is False while the standby's node shuts down, and the VM does not move there", async () => {
+test("[standby-node-shuts-down] is False while the standby's node shuts down, and the VM does not move there", async () => {
   const scenario = await protectAndRun("begin-shutdown node-b; wait 15");
   const message = "the standby on node-b ends, because its node is shutting down";
   expect(readCondition(scenario, "Ready")).toMatchObject({ status: "False", reason: "Unprotected", message });
