@@ -425,7 +425,11 @@ spec:
                       minimum: 50
                       maximum: 60000
                       description: "How long all links must be silent before the other replica is considered failed, in
-                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability. Any
+                        value turns off the host probes, which detect a failed host earlier."
+                    probeHosts:
+                      description: If true, a failed host or link is detected before the timeout.
+                      type: boolean
                   description: Failure detection settings.
                 fullResync:
                   description: Any change of this value triggers a full resync.

@@ -42,4 +42,4 @@ spec:
     first: { storageClassName: fast-a }
     second: { storageClassName: fast-b }
   checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1000, verifyEvery: 7d, durableCommits: true }
-  failover: { detectionTimeoutMs: 500, reprotect: Automatic }
+  failover: { reprotect: Automatic }

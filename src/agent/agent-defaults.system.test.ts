@@ -5,7 +5,9 @@ import { dirname, join } from "node:path";
 import { parse } from "yaml";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { readObjects } from "../lib/json-merge.ts";
+import type { GuestAssignment } from "../replication/core/assignment.ts";
 import { resolveHostDefaults } from "./agent-defaults.ts";
+import type { AgentConfig } from "./api/agent-config.ts";
 import { FileAssignmentSource } from "./assignments/file-assignment-source.ts";
 
 const sample: unknown = parse(readFileSync(join(import.meta.dirname, "../../config/samples/assignments.yaml"), "utf8"));
@@ -31,25 +33,31 @@ async function start(deriveUplinks?: boolean, assignments = at("assignments")): 
   return (await resolveHostDefaults({ ...buildHost(), assignments, deriveUplinks }, silentLog)).deriveUplinks;
 }
 
-/** Starts, and returns the `maxSlowdownPercent` of each VM. */
-async function listSlowdownLimits(configured?: boolean): Promise<readonly unknown[]> {
+/** Starts, and returns what the engines get. */
+async function listAssignments(
+  configured: Pick<AgentConfig, "limitSlowdown" | "probeHosts">,
+): Promise<GuestAssignment[]> {
   const host = buildHost();
-  const { limitSlowdown } = await resolveHostDefaults({ ...host, limitSlowdown: configured }, silentLog);
+  const { limitSlowdown, probeHosts } = await resolveHostDefaults({ ...host, ...configured }, silentLog);
   const source = new FileAssignmentSource({
     ...host,
     node: "host-a",
     path: host.assignments,
     limitSlowdown,
+    probeHosts,
     log: silentLog,
   });
-  const limits: unknown[] = [];
+  const assignments: GuestAssignment[] = [];
   source.watch({
-    onAssignments: (guests) => limits.push(...guests.map(({ checkpoint }) => checkpoint.maxSlowdownPercent)),
+    onAssignments: (guests) => assignments.push(...guests),
     onProblem: (problem) => expect(problem).toBeUndefined(),
   });
   source.close();
-  return limits;
+  return assignments;
 }
+
+const listSlowdownLimits = async (limitSlowdown?: boolean): Promise<readonly unknown[]> =>
+  (await listAssignments({ limitSlowdown })).map(({ checkpoint }) => checkpoint.maxSlowdownPercent);
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), "twinrun-defaults-"));
@@ -106,4 +114,20 @@ test.each([
   mkdirSync(at("state"));
   writeFileSync(at("state/agent-compatibility-version"), `${version}\n`);
   expect(await resolveHostDefaults(buildHost(), silentLog)).toMatchObject(expected);
+});
+
+test.each([
+  ["a new host", undefined, undefined, {}, true],
+  ["a host of 0.3.0", "0.3.0", undefined, {}, undefined],
+  ["a host of 0.4.0", "0.4.0", undefined, {}, undefined],
+  ["a host of 0.4.0 that has decided", "0.4.0", true, {}, true],
+  ["a VM with a timeout", undefined, true, { failover: { detectionTimeoutMs: 500 } }, undefined],
+  ["a HighAvailability VM", undefined, true, { mode: "HighAvailability" }, undefined],
+] as const)("host probes of %s", async (...[, version, probeHosts, change, expected]) => {
+  write("assignments", { guests: readObjects(assigned, "guests").map((guest) => ({ ...guest, ...change })) });
+  if (version !== undefined) {
+    mkdirSync(at("state"));
+    writeFileSync(at("state/agent-compatibility-version"), `${version}\n`);
+  }
+  expect((await listAssignments({ probeHosts })).map(({ failover }) => failover.probeHosts)).toEqual([expected]);
 });

@@ -16,23 +16,26 @@ import { parseAssignments } from "./api/assignment-file.ts";
 import { LAST_ASSIGNMENTS_FILE } from "./assignments/file-assignment-source.ts";
 
 type HostDefaults = Readonly<
-  Record<"deriveUplinks" | "limitSlowdown" | "relaxConntrack" | "allowUserNetworking", boolean>
+  Record<"deriveUplinks" | "limitSlowdown" | "probeHosts" | "relaxConntrack" | "allowUserNetworking", boolean>
 >;
 type Host = Pick<AgentConfig, "node" | "assignments" | "runDirectory" | keyof HostDefaults> & {
   readonly stateDirectory: string;
 };
 
-const CURRENT_VERSION = "0.4.0";
+const CURRENT_VERSION = "0.5.0";
 const DEFAULTS: HostDefaults = {
   deriveUplinks: true,
   limitSlowdown: false,
+  probeHosts: true,
   relaxConntrack: true,
   allowUserNetworking: false,
 };
-const BEFORE_0_4_0 = { limitSlowdown: true, relaxConntrack: false, allowUserNetworking: true };
+const BEFORE_0_5_0 = { probeHosts: false };
+const BEFORE_0_4_0 = { ...BEFORE_0_5_0, limitSlowdown: true, relaxConntrack: false, allowUserNetworking: true };
 const RETAINED = new Map<string, Partial<HostDefaults>>([
   ["0.2.0", { ...BEFORE_0_4_0, deriveUplinks: false }], // Also stands for 0.1.0.
   ["0.3.0", BEFORE_0_4_0],
+  ["0.4.0", BEFORE_0_5_0],
 ]);
 
 /** Call it before the agent starts, because its engines replace the evidence of an earlier release. */
@@ -48,6 +51,7 @@ export async function resolveHostDefaults(host: Host, log: Log): Promise<HostDef
   return {
     deriveUplinks: resolve("deriveUplinks"),
     limitSlowdown: resolve("limitSlowdown"),
+    probeHosts: resolve("probeHosts"),
     relaxConntrack: resolve("relaxConntrack"),
     allowUserNetworking: resolve("allowUserNetworking"),
   };

@@ -20,6 +20,7 @@ export function encodeEngineConfig(
   return {
     ...assignment,
     node,
+    agentStartedAtMs: Math.round(performance.timeOrigin),
     quorum: assignment.quorums?.preferred ?? quorum,
     tls,
     runDirectory,

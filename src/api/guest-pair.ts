@@ -172,9 +172,13 @@ const baseSpec = withRule(
     diskSizes: diskSizes.optional(),
     port: port.describe("The port on which the engines of this VM listen on every link."),
     checkpoint: checkpointContract,
-    failover: struct({ detectionTimeoutMs: detectionTimeoutMs.default(DETECTION_MS.FaultTolerant) }).describe(
-      "Failure detection settings.",
-    ),
+    failover: struct({
+      detectionTimeoutMs: detectionTimeoutMs.default(DETECTION_MS.FaultTolerant),
+      probeHosts: z
+        .boolean("true or false")
+        .optional()
+        .describe("If true, a failed host or link is detected before the timeout."),
+    }).describe("Failure detection settings."),
     fullResync: text(253).optional().describe("Any change of this value triggers a full resync."),
     verify: text(253).optional().describe("Any change of this value triggers a verification of the standby."),
     recovery: pairRecovery.optional(),

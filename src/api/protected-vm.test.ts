@@ -53,7 +53,7 @@ test("defaults are filled in, those of the contract as in the agent's assignment
     failover: { reprotect: "Automatic" },
   });
   expect(spec.checkpoint).toEqual(assignment?.checkpoint);
-  expect(decideDetectionMs(spec)).toBe(assignment?.failover.detectionTimeoutMs);
+  expect(decideDetectionMs(spec)).toBe(assignment && decideDetectionMs(assignment));
 });
 
 test("template fields that only KubeVirt knows are preserved", () => {

@@ -710,8 +710,10 @@ function connect(shell: Shell, name: string, dialer: HostIndex): void {
 }
 
 function detectLinkDown(shell: Shell, name: string, host: HostIndex): void {
+  // The model has no time, so the two causes are one move. Host probes are the first to close a link, even a sound one.
+  const isInUse = shell.world.links.find((link) => link.name === name)?.up.every(Boolean) === true;
   shell.dropEnd(name, host);
-  shell.post(host, { tag: "linkDown", link: name, by: "silent" });
+  shell.post(host, { tag: "linkDown", link: name, by: isInUse ? "unreachable" : "silent" });
 }
 
 function deliver(shell: Shell, { name, queues }: Link, host: HostIndex): void {

@@ -137,6 +137,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
   omitsReadyWhenStopped = true;
   limitsSlowdown = false;
   hasDurableCommits = false;
+  probesHosts = false;
   hardwarePolicy: HardwarePolicy = "Report";
   /** These replace the operator's settings above. */
   settings: Partial<Observed["settings"]> = {};
@@ -413,6 +414,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
         omitsReadyWhenStopped: this.omitsReadyWhenStopped,
         limitsSlowdown: this.limitsSlowdown,
         hasDurableCommits: this.hasDurableCommits,
+        probesHosts: this.probesHosts,
         hardwarePolicy: this.hardwarePolicy,
         ...this.settings,
       },

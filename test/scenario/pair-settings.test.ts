@@ -58,3 +58,21 @@ test.each([
     expect(JSON.stringify(scenario.cluster.listKind("GuestPair")[0]?.spec).includes(field)).toBe(given !== null);
   }
 });
+
+test.each([
+  { installation: "a new", probesHosts: true, unset: { detectionTimeoutMs: 500, probeHosts: true } },
+  { installation: "an upgraded", probesHosts: false, unset: { detectionTimeoutMs: 500 } },
+])(
+  "in $installation installation, only a VM without a timeout can have host probes",
+  async ({ probesHosts, unset }) => {
+    const scenario = await protect();
+    scenario.cluster.probesHosts = probesHosts;
+    await scenario.play("operator on");
+    for (const detectionTimeoutMs of [null, 500, null]) {
+      scenario.edit("ProtectedVM", { failover: { detectionTimeoutMs } });
+      await scenario.play("wait 2");
+      const [pair] = scenario.cluster.listKind("GuestPair");
+      expect(readPath(pair, "spec", "failover")).toEqual(detectionTimeoutMs === null ? unset : { detectionTimeoutMs });
+    }
+  },
+);

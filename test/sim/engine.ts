@@ -12,6 +12,7 @@ import { ResyncWatch } from "../../src/replication/engine/session/resync-progres
 import { Sessions } from "../../src/replication/engine/session/sessions.ts";
 import { SideMachine, type AppliedStep } from "../../src/replication/engine/side-machine.ts";
 import { GuestTakeover } from "../../src/replication/engine/takeover.ts";
+import { decideProbeRole, type ProbeLimit } from "../../src/replication/core/host-probe.ts";
 import type { StandbyPosition, MachineLayout, Message } from "../../src/replication/core/messages.ts";
 import {
   type Effect,
@@ -112,6 +113,10 @@ export class SimEngine {
     return this.side.state.tag;
   }
 
+  get probeLimit(): ProbeLimit {
+    return this.#links.prober.limit;
+  }
+
   get acceptsLinks(): boolean {
     return !this.#process.isDead && this.#links.isListening;
   }
@@ -121,6 +126,11 @@ export class SimEngine {
       world: this.#world,
       node: this.#host.node,
       process: this.#process,
+      probes: {
+        agentId: this.#host.bootsCount,
+        role: () => decideProbeRole({ probeHosts: this.#world.probesHosts }, this.side),
+        hasPairStore: () => this.#world.pairStore !== undefined,
+      },
       onUp: (link) => {
         this.post({ tag: "linkUp", link });
       },

@@ -34,6 +34,7 @@ export class SimHost {
   /** Given to each engine. */
   coldStart: ColdStartRequest | undefined;
   isOn = true;
+  bootsCount = 0;
   isAgentUp = false;
   /** Extra time for a write. */
   slowDiskMs = 0;
@@ -166,6 +167,7 @@ export class SimHost {
   }
 
   powerOn(): void {
+    this.bootsCount += 1;
     this.isOn = true;
     this.#world.clock.after(100 + this.#world.random.below(400), () => {
       this.#world.pairStore?.start(this.node);

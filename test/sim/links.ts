@@ -1,7 +1,9 @@
 /**
- * Links of a simulated engine, over the fake network of network.ts. Heartbeats and reconnect backoff are production code.
+ * Links of a simulated engine, over the fake network of network.ts. Heartbeats, host probes and reconnect backoff are
+ * production code.
  */
 import { type HeartbeatLimits, Heartbeats } from "../../src/replication/engine/session/heartbeats.ts";
+import { HostProber, type HostProberOptions } from "../../src/replication/engine/session/host-prober.ts";
 import { DIAL_TIMING, planPauseMs } from "../../src/replication/engine/session/peer-links.ts";
 import type { Message } from "../../src/replication/core/messages.ts";
 import type { LinkLossCause } from "../../src/replication/core/side-state.ts";
@@ -13,6 +15,7 @@ export type SimLinksOptions = {
   readonly world: World;
   readonly node: NodeName;
   readonly process: SimProcess;
+  readonly probes: Pick<HostProberOptions, "agentId" | "role" | "hasPairStore">;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LinkLossCause) => void;
   readonly onEchoed: (sinceMs: number, leaseMs: number) => void;
@@ -21,6 +24,7 @@ export type SimLinksOptions = {
 };
 
 export class SimLinks {
+  readonly prober: HostProber;
   readonly #options: SimLinksOptions;
   readonly #heartbeats: Heartbeats;
   readonly #endpoints = new Map<LinkName, Endpoint>();
@@ -30,7 +34,14 @@ export class SimLinks {
 
   constructor(options: SimLinksOptions) {
     this.#options = options;
+    this.prober = new HostProber({
+      ...options.probes,
+      time: options.process.time,
+      readProgress: (link) => this.find(link)?.readProgress(),
+      onUnreachable: (link) => this.find(link)?.abandon("unreachable"),
+    });
     this.#heartbeats = new Heartbeats({
+      prober: this.prober,
       time: options.process.time,
       send: (link, heartbeat) => {
         this.send(link, heartbeat);

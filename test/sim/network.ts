@@ -3,7 +3,9 @@
  *
  * Like FrameConnection, a connection has two lanes per direction, and urgent frames may overtake the rest. Packet loss
  * appears as delay, as with TCP. A dying process closes its connections; a host that loses power does not.
+ * The kernel of a host that has power acknowledges each frame as late as Linux may, whatever its engine does.
  */
+import type { TcpProgress } from "../../src/replication/core/host-probe.ts";
 import type { Message } from "../../src/replication/core/messages.ts";
 import type { LinkLossCause } from "../../src/replication/core/side-state.ts";
 import type { Cell, History } from "./history.ts";
@@ -29,6 +31,8 @@ export type Frame =
 export type NodeName = "a" | "b";
 export type LinkName = "one" | "two";
 export const LINKS: readonly LinkName[] = ["one", "two"];
+
+const DELAYED_ACK_MS = 50;
 
 export function peerOf(node: NodeName): NodeName {
   return node === "a" ? "b" : "a";
@@ -57,6 +61,8 @@ export class Endpoint {
   readonly link: LinkName;
   readonly connection: Connection;
   isOpen = true;
+  /** The kernel's view, in frames. */
+  readonly tcp = { sentCount: 0, acknowledgedCount: 0, receivedCount: 0, heardAtMs: 0 };
   #isClosing = false;
   #onFrame: ((frame: Frame) => void) | undefined;
   #onClosed: (by: LinkLossCause) => void = () => undefined;
@@ -80,6 +86,12 @@ export class Endpoint {
         onClosed("closed");
       });
     }
+  }
+
+  readProgress(): TcpProgress {
+    const { sentCount, acknowledgedCount, heardAtMs } = this.tcp;
+    const silentMs = this.connection.nowMs - heardAtMs;
+    return { sentBytes: sentCount, acknowledgedBytes: acknowledgedCount, silentMs };
   }
 
   send(frame: Frame, isUrgent: boolean): void {
@@ -146,6 +158,7 @@ export class Connection {
   readonly #link: LinkName;
   readonly #lanes: Record<NodeName, { urgent: Lane; plain: Lane }>;
   readonly #stalled: Record<NodeName, (() => void)[]> = { a: [], b: [] };
+  readonly #acknowledging = new Set<Endpoint>();
 
   constructor(world: World, link: LinkName) {
     this.#world = world;
@@ -155,7 +168,13 @@ export class Connection {
     this.#lanes = { a: lanes(), b: lanes() };
   }
 
+  get nowMs(): number {
+    return this.#world.clock.nowMs;
+  }
+
   transmit(from: NodeName, frame: Frame, isUrgent: boolean): void {
+    const acknowledgedCount = this.ends[from].tcp.receivedCount;
+    this.ends[from].tcp.sentCount += 1;
     const lanes = this.#lanes[from];
     const arriveMs = this.#arrivalMs(from, isUrgent ? lanes.urgent : lanes.plain);
     if (!isUrgent) {
@@ -165,9 +184,32 @@ export class Connection {
     this.#scheduleArrival(from, isUrgent ? arriveMs : lanes.plain.lastMs, () => {
       const to = this.ends[peerOf(from)];
       if (to.isOpen) {
+        to.tcp.receivedCount += 1;
+        this.#hear(to, acknowledgedCount);
+        this.#acknowledgeLater(to);
         to.receive(frame);
       } else if (this.ends[from].isOpen && this.#world.hosts[to.node].isOn) {
         this.transmitClose(peerOf(from)); // A closed end responds with a reset.
+      }
+    });
+  }
+
+  #hear({ tcp }: Endpoint, acknowledgedCount: number): void {
+    tcp.heardAtMs = this.nowMs;
+    tcp.acknowledgedCount = Math.max(tcp.acknowledgedCount, acknowledgedCount);
+  }
+
+  #acknowledgeLater(end: Endpoint): void {
+    if (!this.#world.probesHosts || this.#acknowledging.has(end)) {
+      return;
+    }
+    const path = this.#world.path(this.#link, end.node);
+    this.#acknowledging.add(end);
+    this.later(DELAYED_ACK_MS, () => {
+      const { receivedCount } = end.tcp;
+      this.#acknowledging.delete(end);
+      if (end.isOpen && !path.isCut) {
+        this.later(path.propagationMs + path.slowMs, () => this.#hear(this.ends[peerOf(end.node)], receivedCount));
       }
     });
   }

@@ -49,6 +49,8 @@ export type WorldOptions = {
   /** Overrides of the random healing time and round-trip time. */
   readonly healedMs?: number;
   readonly roundTripMs?: number;
+  /** Selects the default timeout, with or without host probes. Otherwise most seeds with that timeout have them. */
+  readonly probesHosts?: boolean;
 };
 
 export type Outcome = Readonly<Counts> & {
@@ -70,6 +72,7 @@ export class World {
   readonly clock = new Clock();
   readonly random: Random;
   readonly timing: Timing;
+  readonly probesHosts: boolean;
   readonly recordsTraces: boolean;
   readonly checks: Checks;
   readonly quorum: SimQuorum;
@@ -107,7 +110,7 @@ export class World {
     this.seed = seed;
     this.rules = rules;
     this.random = new Random(seed);
-    this.timing = planTiming(this.random.chance(0.7) ? undefined : 200 + this.random.below(2_000));
+    ({ timing: this.timing, probesHosts: this.probesHosts } = drawDetection(this, options));
     this.recordsTraces = recordsTraces;
     this.#log = log;
     this.#script = options.script;
@@ -275,6 +278,12 @@ export class World {
       this.checks.afterEvent();
     }
   }
+}
+
+function drawDetection({ random, seed }: World, { probesHosts }: WorldOptions): Pick<World, "timing" | "probesHosts"> {
+  return probesHosts !== undefined || random.chance(0.7)
+    ? { timing: planTiming(), probesHosts: probesHosts ?? seed % 4 !== 0 }
+    : { timing: planTiming(200 + random.below(2_000)), probesHosts: false };
 }
 
 /** Resolves after all pending microtasks, so that an event's consequences happen at its virtual time. */

@@ -208,3 +208,8 @@ quorum.tolerations:
     - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
   wasDefault: true
   addedLater: restore
+guests.probeHosts:
+  since: 0.5.0
+  default: true
+  earlier: false
+  effect: clients wait for the whole detection timeout when a host or link fails

@@ -323,6 +323,7 @@ data:
       "guests.moveEitherReplica": false,
       "guests.namespace": "",
       "guests.omitReadyWhenStopped": false,
+      "guests.probeHosts": false,
       "guests.raiseMemoryLimits": false,
       "guests.shareNewReplicas": false,
       "guests.switchBack": false,
@@ -376,6 +377,10 @@ data:
       "guests.omitReadyWhenStopped": {
         "default": true,
         "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
+      },
+      "guests.probeHosts": {
+        "default": true,
+        "effect": "clients wait for the whole detection timeout when a host or link fails"
       },
       "guests.raiseMemoryLimits": {
         "default": true,
@@ -1793,7 +1798,11 @@ spec:
                       minimum: 50
                       maximum: 60000
                       description: "How long all links must be silent before the other replica is considered failed, in
-                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability. Any
+                        value turns off the host probes, which detect a failed host earlier."
+                    probeHosts:
+                      description: If true, a failed host or link is detected before the timeout.
+                      type: boolean
                   description: Failure detection settings.
                 fullResync:
                   description: Any change of this value triggers a full resync.
@@ -4278,7 +4287,8 @@ spec:
                       minimum: 50
                       maximum: 60000
                       description: "How long all links must be silent before the other replica is considered failed, in
-                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability. Any
+                        value turns off the host probes, which detect a failed host earlier."
                     reprotect:
                       default: Automatic
                       description: "What happens after the loss of a replica. Automatic: a new replica is created as soon
@@ -8335,6 +8345,8 @@ spec:
             - name: TWINRUN_LIMIT_SLOWDOWN
               value: "true"
             - name: TWINRUN_DURABLE_COMMITS
+              value: "false"
+            - name: TWINRUN_PROBE_HOSTS
               value: "false"
             - name: TWINRUN_MOVE_EITHER_REPLICA
               value: "false"

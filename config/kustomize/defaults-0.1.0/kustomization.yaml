@@ -49,6 +49,7 @@ patches:
             "guests.moveEitherReplica": false,
             "guests.namespace": "twinrun-guests",
             "guests.omitReadyWhenStopped": false,
+            "guests.probeHosts": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": true,
             "guests.switchBack": false,
@@ -162,6 +163,10 @@ patches:
             "guests.omitReadyWhenStopped": {
               "default": true,
               "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
+            },
+            "guests.probeHosts": {
+              "default": true,
+              "effect": "clients wait for the whole detection timeout when a host or link fails"
             },
             "guests.raiseMemoryLimits": {
               "default": true,
@@ -673,6 +678,8 @@ patches:
           - name: TWINRUN_LIMIT_SLOWDOWN
             value: "true"
           - name: TWINRUN_DURABLE_COMMITS
+            value: "false"
+          - name: TWINRUN_PROBE_HOSTS
             value: "false"
           - name: TWINRUN_MOVE_EITHER_REPLICA
             value: "false"

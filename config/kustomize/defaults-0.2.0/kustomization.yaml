@@ -57,6 +57,7 @@ patches:
             "guests.moveEitherReplica": false,
             "guests.namespace": "twinrun-guests",
             "guests.omitReadyWhenStopped": false,
+            "guests.probeHosts": false,
             "guests.raiseMemoryLimits": false,
             "guests.shareNewReplicas": false,
             "guests.switchBack": false,
@@ -152,6 +153,10 @@ patches:
             "guests.omitReadyWhenStopped": {
               "default": true,
               "effect": "Helm 4 waits in vain for a stopped VM, and its rollback starts the VM again"
+            },
+            "guests.probeHosts": {
+              "default": true,
+              "effect": "clients wait for the whole detection timeout when a host or link fails"
             },
             "guests.raiseMemoryLimits": {
               "default": true,
@@ -566,7 +571,7 @@ patches:
         path: /spec/template/spec/containers/0/env/2/value
         value: "false"
       - op: replace
-        path: /spec/template/spec/containers/0/env/10/value
+        path: /spec/template/spec/containers/0/env/11/value
         value: "false"
   - target:
       kind: Deployment

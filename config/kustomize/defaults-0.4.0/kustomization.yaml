@@ -76,6 +76,7 @@ patches:
             "guests.moveEitherReplica": true,
             "guests.namespace": "",
             "guests.omitReadyWhenStopped": true,
+            "guests.probeHosts": false,
             "guests.raiseMemoryLimits": true,
             "guests.shareNewReplicas": false,
             "guests.switchBack": true,
@@ -109,7 +110,12 @@ patches:
       - op: replace
         path: /data/retained
         value: |
-          {}
+          {
+            "guests.probeHosts": {
+              "default": true,
+              "effect": "clients wait for the whole detection timeout when a host or link fails"
+            }
+          }
   - target:
       kind: DaemonSet
       name: twinrun-agent
@@ -199,13 +205,13 @@ patches:
         path: /spec/template/spec/containers/0/env/7/value
         value: "true"
       - op: replace
-        path: /spec/template/spec/containers/0/env/8/value
-        value: "true"
-      - op: replace
         path: /spec/template/spec/containers/0/env/9/value
         value: "true"
       - op: replace
-        path: /spec/template/spec/containers/0/env/11/value
+        path: /spec/template/spec/containers/0/env/10/value
+        value: "true"
+      - op: replace
+        path: /spec/template/spec/containers/0/env/12/value
         value: |-
           {
             "agentPort": 7002,

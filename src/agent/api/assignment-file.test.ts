@@ -1,5 +1,6 @@
 import { expect, test } from "@jest/globals";
 import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
+import { planFailover } from "../../api/fault-tolerance.ts";
 import type { GuestAssignment } from "../../replication/core/assignment.ts";
 import { parseAssignments } from "./assignment-file.ts";
 import { InputFailure } from "../../api/checked-input.ts";
@@ -16,12 +17,12 @@ const baseline = {
 
 test("defaults are filled in, and the result is what the agent hands to engines", () => {
   const [guest] = parseAssignments({ guests: [baseline] }, "file");
-  expect(guest satisfies Omit<GuestAssignment, "qemu" | "recovery"> | undefined).toBeDefined();
+  expect(guest satisfies Omit<GuestAssignment, "qemu" | "recovery" | "failover"> | undefined).toBeDefined();
   expect(guest).toEqual({
     ...baseline,
     mode: "FaultTolerant",
     checkpoint: { maxAddedLatencyMs: 50, maxIntervalMs: 1_000 },
-    failover: { detectionTimeoutMs: 500 },
+    failover: {},
     tracker: "auto",
   });
 });
@@ -48,7 +49,7 @@ test.each([
   { when: "the user says so", guest: { mode: "HighAvailability", failover: { detectionTimeoutMs: 300 } }, ms: 300 },
 ])("the other side counts as lost after $ms ms of silence when $when", ({ guest, ms }) => {
   const [parsed] = parseAssignments({ guests: [{ ...baseline, ...guest }] }, "file");
-  expect(parsed?.failover).toEqual({ detectionTimeoutMs: ms });
+  expect(parsed && planFailover(parsed)).toEqual({ detectionTimeoutMs: ms });
 });
 
 test.each<{ when: string; guest?: object; file?: unknown; message: Names }>([

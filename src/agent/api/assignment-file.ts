@@ -2,7 +2,7 @@
 import { z } from "zod";
 import { parseHostPort } from "../../lib/host-port.ts";
 import { parseInput } from "../../api/checked-input.ts";
-import { checkpointContract, decideDetectionMs, detectionTimeoutMs } from "../../api/fault-tolerance.ts";
+import { checkpointContract, detectionTimeoutMs } from "../../api/fault-tolerance.ts";
 import { NAME_LENGTH_MAX, NAME_PATTERN } from "../../api/fields.ts";
 import { isTimeZone, TIME_ZONE_HINT } from "../../lib/time-zone.ts";
 import { consistency, recoveryMemory, rpoSecondsSchema, whenSuperseded } from "../../api/recovery-schemas.ts";
@@ -136,7 +136,7 @@ const recovery = object("an object with vault, tls and directory", {
     .describe("The VM's ID in the vault. Change it for a different VM with the same name. Default: the VM's name."),
 });
 
-const baseGuest = object("a VM", {
+const guest = object("a VM", {
   guest: name("the name of the VM")
     .refine((input) => !input.endsWith(".sock"), {
       message: "must not end in .sock, because it names a directory beside the agent's socket",
@@ -221,10 +221,6 @@ const baseGuest = object("a VM", {
   }
   rejectDuplicates(context, "disks", assignment.disks, ["id", "path"]);
 });
-const guest = baseGuest.transform((input) => ({
-  ...input,
-  failover: { detectionTimeoutMs: decideDetectionMs(input) },
-}));
 
 export const assignmentFile = object("an object with the field guests", {
   guests: z

@@ -12,7 +12,7 @@ import { basename, dirname, join } from "node:path";
 import { type AssignmentFile, parseAssignments } from "../api/assignment-file.ts";
 import { listAssignmentProblems } from "../core/assignment-change.ts";
 import { deriveMachine } from "../../recovery/core/node/recovered-machine.ts";
-import { applySlowdownDefault } from "../../api/fault-tolerance.ts";
+import { applySlowdownDefault, planFailover } from "../../api/fault-tolerance.ts";
 import { present } from "../../lib/assert.ts";
 import { parseConfigYaml } from "../../platform/kube/config-yaml.ts";
 import { readConfigText } from "../../platform/linux/config-text.ts";
@@ -29,6 +29,7 @@ export type FileAssignmentSourceOptions = {
   readonly node: string;
   readonly runDirectory: string;
   readonly limitSlowdown?: boolean | undefined;
+  readonly probeHosts?: boolean | undefined;
   readonly log: Log;
 };
 
@@ -130,7 +131,8 @@ export class FileAssignmentSource implements AssignmentSource {
   #toAssignment(guest: AssignmentFile["guests"][number]): GuestAssignment {
     const recovery = planRecovery(guest, this.#options.log);
     const checkpoint = applySlowdownDefault(guest.checkpoint, this.#options.limitSlowdown);
-    return { ...guest, checkpoint, qemu: { tag: "local", ...guest.qemu }, recovery };
+    const failover = planFailover(guest, this.#options.probeHosts);
+    return { ...guest, checkpoint, failover, qemu: { tag: "local", ...guest.qemu }, recovery };
   }
 
   #useLastGood(listener: AssignmentListener): void {

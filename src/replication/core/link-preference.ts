@@ -32,7 +32,7 @@ export const recordLinkUp = (links: LinkHistories, name: string, nowMs: number):
 /** A connection that was closed has not failed: every session ends that way. */
 export function recordLinkDown(links: LinkHistories, name: string, by: LinkLossCause, nowMs: number): LinkHistories {
   const after = links.map((link) => {
-    const failedAtMs = by === "silent" ? [...link.failedAtMs, nowMs].slice(-FAILURES_MAX) : link.failedAtMs;
+    const failedAtMs = by === "closed" ? link.failedAtMs : [...link.failedAtMs, nowMs].slice(-FAILURES_MAX);
     return link.name === name ? { name, failedAtMs } : link;
   });
   return after.some(({ upSinceMs }) => upSinceMs !== undefined)

@@ -83,6 +83,12 @@ export function echoedAtMs(liveness: Liveness, link: string, heartbeat: { readon
   return liveness[link]?.sent.find(({ sequence }) => sequence === heartbeat.echo)?.atMs;
 }
 
+/** Lists the round trips that rest on enough samples. The first few of a connection are often those of a busy process. */
+export const listSettledRttsMs = (liveness: Liveness): number[] =>
+  Object.values(liveness).flatMap(({ rttSamplesMs, rttMs }) =>
+    rttSamplesMs.length < RTT_SAMPLES_MAX ? [] : (rttMs ?? []),
+  );
+
 /** Discounts time in which this process was stalled and could not receive anything. A link may already have been read since. */
 export function discountStall(liveness: Liveness, stallMs: number, nowMs: number): Liveness {
   const adjusted = Object.entries(liveness).map(([link, state]) => {

@@ -155,9 +155,17 @@ export const aMessage = aVariant({
   refuse: { code: aRefusalCode, message: aString, term: aNumber },
   /**
    * `waitedUs`: microseconds since the sender received the echoed number. `timeoutMs`: the sender's detection timeout (timing.ts).
-   * Each is only sent to peers that support it (revision.ts).
+   * The others offer host probes (host-probe.ts). Each is only sent to peers that support it (revision.ts).
    */
-  heartbeat: { sequence: aNumber, echo: aNumber, waitedUs: optional(aNumber), timeoutMs: optional(aNumber) },
+  heartbeat: {
+    sequence: aNumber,
+    echo: aNumber,
+    waitedUs: optional(aNumber),
+    timeoutMs: optional(aNumber),
+    probeMs: optional(aNumber),
+    probeReason: optional(aName),
+    agentId: optional(aNumber),
+  },
   syncBegin: { session: aName, ram: aBasis, disks: aBasis },
   ack: { session: aName, epoch: aNumber },
   /** The standby's disks are making progress, and the next acknowledgement is waiting for them. */

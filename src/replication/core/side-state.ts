@@ -42,8 +42,8 @@ export type TimerName =
   /** Standby with only its disks: time for the owner to continue or boot the VM; see cold-start.ts. */
   | "bootGrace";
 
-/** The cause of the last link's loss, which determines a standby's grace period. */
-export type LinkLossCause = "closed" | "silent";
+/** The cause of the last link's loss, which determines a standby's grace period. `unreachable`: see host-probe.ts. */
+export type LinkLossCause = "closed" | "silent" | "unreachable";
 
 /** The state in which a new engine found its guest. */
 export type FoundGuestState = "none" | "incoming" | "running";

@@ -12,7 +12,8 @@
  *   primary, impaired   840 ms     yields for a healthy standby's two requests; if that is down, clients wait 450 ms longer
  *   standby, impaired   1098 ms
  *
- * Timing only determines the likely winner. Safety depends on the quorum alone.
+ * Timing only determines the likely winner. Safety depends on the quorum alone. Host probes (host-probe.ts) find a failed host or
+ * link earlier, in the same order.
  *
  * In HighAvailability, output passes under a lease of `leaseMs`, measured from the send time of the heartbeat that the
  * standby last echoed. The standby therefore waits at least `graceLeasedMs` after its last contact on any link, by when
@@ -34,6 +35,8 @@ export type Timing = {
   readonly graceSilentMs: number;
   /** All links were closed by the peer: either its process died, or it contacts the quorum within a few milliseconds. */
   readonly graceClosedMs: number;
+  /** Host probes have closed the links, and a live primary has done so no later. */
+  readonly graceUnreachableMs: number;
   /** The grace periods of an impaired standby, and how long an impaired primary lets the standby go first. */
   readonly graceSilentImpairedMs: number;
   readonly graceClosedImpairedMs: number;
@@ -74,6 +77,7 @@ export function planTiming(detectionTimeoutMs: number = DETECTION_TIMEOUT_MS): T
     resyncSilenceMs: Math.max(5_000, detectionTimeoutMs),
     graceSilentMs: Math.round(detectionTimeoutMs * 0.17),
     graceClosedMs: 15,
+    graceUnreachableMs: 30,
     graceSilentImpairedMs: Math.round(detectionTimeoutMs * 0.5) + 300,
     graceClosedImpairedMs: 300,
     yieldSilentMs: Math.round(detectionTimeoutMs * 0.5) + 150,
@@ -135,10 +139,12 @@ export function timerMs(
 
 function graceMs(timing: Timing, context: Parameters<typeof timerMs>[2]): number {
   const { lostBy, isImpaired, isLeased } = context;
-  const [healthyMs, impairedMs] =
-    lostBy === "closed"
-      ? [timing.graceClosedMs, timing.graceClosedImpairedMs]
-      : [timing.graceSilentMs, timing.graceSilentImpairedMs];
+  const byCause: Readonly<Record<LinkLossCause, readonly [healthyMs: number, impairedMs: number]>> = {
+    closed: [timing.graceClosedMs, timing.graceClosedImpairedMs],
+    silent: [timing.graceSilentMs, timing.graceSilentImpairedMs],
+    unreachable: [timing.graceUnreachableMs, timing.graceSilentImpairedMs],
+  };
+  const [healthyMs, impairedMs] = byCause[lostBy];
   return Math.max(isLeased === true ? leasedGraceMs(timing, context) : 0, isImpaired === true ? impairedMs : healthyMs);
 }
 

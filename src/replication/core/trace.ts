@@ -155,7 +155,7 @@ const eventFields: { readonly [Tag in SideEvent["tag"]]: FieldParsers } = {
   guestDied: {},
   guestShutDown: {},
   linkUp: { link: aLongText },
-  linkDown: { link: aLongText, by: anEnum("closed", "silent") },
+  linkDown: { link: aLongText, by: anEnum("closed", "silent", "unreachable") },
   linkPreferred: { link: aLongText },
   received: { link: aLongText, message: aWireMessage },
   copied: { session: aLongText },

@@ -1,5 +1,6 @@
 /** The fields of `describe`, which the console shows as a VM's details. */
 import { decideDetectionMs } from "../../api/fault-tolerance.ts";
+import { findHostDetection } from "../../replication/core/host-probe.ts";
 import { virtualMachineNameOf } from "../../api/recover-from.ts";
 import { formatAge, formatAgeOf } from "../../lib/age.ts";
 import type { Palette } from "../../lib/colors.ts";
@@ -66,6 +67,7 @@ export function listPlacementFields({ spec = {}, status = {} }: ProtectedVmView)
     ...listGroupingFields({ spec, status }),
     ["Reprotect", failover?.reprotect],
     ["Detection", formatDetection(spec)],
+    ["Host detection", findHostDetection(status.conditions?.find(({ type }) => type === "LinksHealthy")?.message)],
     ...listCheckpointFields(spec),
   ];
 }

@@ -141,7 +141,7 @@ describeWith(["etcd", "kube-apiserver", "helm4"], import.meta.filename)("Helm 4"
       "twinrun",
       chartPath,
       "--namespace=twinrun",
-      "--set=compatibilityVersion=0.4.0",
+      "--set=compatibilityVersion=0.5.0",
     );
     const ofKind = (prefix: string) => parseObjects(rendered).filter(({ kind }) => kind.startsWith(prefix));
     const namespace = { apiVersion: "v1", kind: "Namespace", metadata: { name: "shop" } };

@@ -700,7 +700,8 @@ spec:
                       minimum: 50
                       maximum: 60000
                       description: "How long all links must be silent before the other replica is considered failed, in
-                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability."
+                        milliseconds. Default: 500 in FaultTolerant, 2000 in HighAvailability. Any
+                        value turns off the host probes, which detect a failed host earlier."
                     reprotect:
                       default: Automatic
                       description: "What happens after the loss of a replica. Automatic: a new replica is created as soon

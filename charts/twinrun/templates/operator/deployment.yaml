@@ -154,6 +154,8 @@ spec:
               value: {{ .Values.guests.limitSlowdown | quote }}
             - name: TWINRUN_DURABLE_COMMITS
               value: {{ .Values.guests.durableCommits | quote }}
+            - name: TWINRUN_PROBE_HOSTS
+              value: {{ .Values.guests.probeHosts | quote }}
             - name: TWINRUN_MOVE_EITHER_REPLICA
               value: {{ .Values.guests.moveEitherReplica | quote }}
             - name: TWINRUN_UNIQUE_HOSTNAMES

@@ -10,6 +10,7 @@ import {
   addLink,
   echoedAtMs,
   discountStall,
+  listSettledRttsMs,
   type Liveness,
   recordLinkActivity,
   recordLinkHeartbeat,
@@ -22,6 +23,7 @@ import { isPrimary } from "../../core/side.ts";
 import type { Side } from "../../core/side-state.ts";
 import { planTiming, type Timing } from "../../core/timing.ts";
 import type { ProcessTime } from "../../../platform/telemetry/clock.ts";
+import type { HostProber } from "./host-prober.ts";
 
 type Heartbeat = Extract<Message, { readonly tag: "heartbeat" }>;
 export type HeartbeatLimits = {
@@ -33,6 +35,8 @@ export type HeartbeatLimits = {
 
 export type HeartbeatsOptions = {
   readonly time: ProcessTime;
+  /** Uses the heartbeats as its probes. */
+  readonly prober?: HostProber | undefined;
   readonly send: (link: string, heartbeat: Heartbeat) => void;
   /** Called when the peer was silent on a link for too long: the link must be closed. */
   readonly onSilent: (link: string) => void;
@@ -82,6 +86,11 @@ export class Heartbeats {
     return Math.min(this.#limits.timing.heartbeatMs, this.#peerTiming?.heartbeatMs ?? Infinity);
   }
 
+  /** Host probes need more heartbeats, but do not change when one counts as overdue. */
+  get #tickMs(): number {
+    return Math.min(this.#heartbeatMs, this.#options.prober?.intervalMs ?? Infinity);
+  }
+
   /** Sets the limits. The first call starts the heartbeats. */
   setLimits(limits: HeartbeatLimits): void {
     if (limits.timing.timeoutMs < this.#limits.timing.timeoutMs) {
@@ -105,11 +114,13 @@ export class Heartbeats {
   /** To be called when the link has a connection. */
   add(link: string): void {
     this.#liveness = addLink(this.#liveness, link, this.#nowMs);
+    this.#options.prober?.add(link);
   }
 
   remove(link: string): void {
     this.#paused.delete(link);
     this.#liveness = removeLink(this.#liveness, link);
+    this.#options.prober?.remove(link);
   }
 
   /** To be called when anything came in on the link. */
@@ -157,6 +168,7 @@ export class Heartbeats {
     const sinceMs = echoedAtMs(this.#liveness, link, heartbeat);
     this.#recordContact();
     this.#liveness = recordLinkHeartbeat(this.#liveness, link, heartbeat, this.#lastSeenAtMs);
+    this.#options.prober?.receive(heartbeat);
     const { timeoutMs } = heartbeat;
     this.#changeInterval(() => (this.#peerTiming = timeoutMs === undefined ? undefined : planTiming(timeoutMs)));
     if (sinceMs !== undefined) {
@@ -185,12 +197,15 @@ export class Heartbeats {
   close(): void {
     this.#stopTicking?.();
     this.#stopSilenceTimer();
+    this.#options.prober?.close();
   }
 
   #scheduleTick(): void {
-    this.#stopTicking = this.#options.time.afterReading(this.#heartbeatMs, () => {
+    const dueAtMs = this.#nowMs + this.#tickMs;
+    this.#stopTicking = this.#options.time.afterReading(this.#tickMs, () => {
       this.#scheduleTick();
       this.#tick();
+      this.#options.prober?.check(this.#nowMs - dueAtMs, this.#tickMs);
     });
   }
 
@@ -210,7 +225,7 @@ export class Heartbeats {
       this.#options.onPeerSilent?.();
     }
     // Every tick is due: a timer that fires a millisecond early must not leave one out.
-    this.#step(nowMs, heartbeatMs / 2);
+    this.#step(nowMs, this.#tickMs / 2);
     const inMs = nextLinkTimeoutMs(this.#liveness, nowMs, this.#isPeerStalled ? stallMs : silenceMs);
     if (inMs !== undefined && inMs < heartbeatMs) {
       this.#checkSilenceAt(nowMs + inMs + 1);
@@ -242,13 +257,14 @@ export class Heartbeats {
     const limits = { heartbeatMs, silenceMs: stalledMs > 0 ? stallMs : silenceMs };
     const { liveness, actions } = stepLiveness(this.#liveness, nowMs, limits);
     this.#liveness = liveness;
+    const offer = this.#options.prober?.renewOffer(listSettledRttsMs(liveness));
     for (const action of actions) {
       if (action.tag === "timedOut") {
         this.#options.onSilent(action.link);
       } else {
         const { link, sequence, echo, waitedUs } = action;
         this.#grantedUntilMs = Math.max(this.#grantedUntilMs, this.#lastSeenAtMs + timing.graceLeasedMs);
-        this.#options.send(link, { tag: "heartbeat", sequence, echo, waitedUs, timeoutMs: timing.timeoutMs });
+        this.#options.send(link, { tag: "heartbeat", sequence, echo, waitedUs, timeoutMs: timing.timeoutMs, ...offer });
       }
     }
   }

@@ -2,7 +2,7 @@
  * Replication links of one engine: manages the connections and reports their events to the state machine.
  *
  * A link is up while its connection has recently received data (heartbeats.ts). A silent one is closed here, which the
- * state machine gets as `linkDown` by "silent".
+ * state machine gets as `linkDown` by "silent". If the peer's kernel is silent too, that happens earlier, by "unreachable".
  */
 import type { Link } from "../../core/assignment.ts";
 import { encodeMessage, type Frame } from "../../core/frames.ts";
@@ -12,12 +12,13 @@ import { downgradeMessage } from "../../core/revision.ts";
 import type { LinkLossCause } from "../../core/side-state.ts";
 import { isTakeoverState } from "../../core/standby.ts";
 import type { ClosedReason, FrameConnection } from "../../../platform/net/frame-connection.ts";
-import { limitUnsentBytes } from "../../../platform/memory/libc.ts";
+import { limitUnsentBytes, readTcpProgress } from "../../../platform/memory/libc.ts";
 import type { NetFailure } from "../../../platform/net/net-failure.ts";
 import { PeerDialer, PeerListener, type PeerLinksOptions } from "./peer-links.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { processTime } from "../../../platform/telemetry/clock.ts";
 import { type HeartbeatLimits, Heartbeats, type HeartbeatsOptions } from "./heartbeats.ts";
+import { HostProber, type HostProberOptions } from "./host-prober.ts";
 import { LinkChooser } from "./link-chooser.ts";
 import { payloadMemory } from "../../../platform/memory/payload-memory.ts";
 
@@ -28,6 +29,7 @@ export type LinksOptions = {
   readonly credentials: TlsCredentials;
   /** The name of the state machine's state. */
   readonly state: () => string;
+  readonly probes?: Pick<HostProberOptions, "agentId" | "role" | "hasPairStore" | "onFalseAlarm"> | undefined;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LinkLossCause) => void;
   readonly onEchoed: HeartbeatsOptions["onEchoed"];
@@ -47,6 +49,7 @@ export class Links {
   /** The revision of the newest connection, also after its end. */
   peerRevision: number | undefined;
   readonly chooser: LinkChooser;
+  readonly prober: HostProber;
   readonly #options: LinksOptions;
   readonly #connections = new Map<string, FrameConnection<Frame>>();
   #mode: "dial" | "listen" | undefined;
@@ -57,18 +60,19 @@ export class Links {
   constructor(options: LinksOptions) {
     this.#options = options;
     this.chooser = new LinkChooser({ ...options, links: options.links.map(({ name }) => name), time: processTime });
+    this.prober = new HostProber({
+      ...(options.probes ?? { agentId: 0, role: () => "disabled", hasPairStore: () => false }),
+      time: processTime,
+      readProgress: (link) => readTcpProgress(this.#connections.get(link)?.fileDescriptor ?? -1),
+      onUnreachable: (link) => this.#abandon(link, "unreachable"),
+    });
     this.#heartbeats = new Heartbeats({
       time: processTime,
+      prober: this.prober,
       // No heartbeat has the number 0.
       send: (link, heartbeat) =>
         this.send(link, isTakeoverState(options.state()) ? { ...heartbeat, echo: 0 } : heartbeat),
-      onSilent: (link) => {
-        const connection = this.#connections.get(link);
-        if (connection !== undefined) {
-          this.#detach(link, connection, "silent");
-          connection.destroy();
-        }
-      },
+      onSilent: (link) => this.#abandon(link, "silent"),
       onEchoed: options.onEchoed,
       onPeerAlive: options.onPeerAlive,
       onPeerSilent: options.onPeerSilent,
@@ -229,6 +233,14 @@ export class Links {
       this.chooser.receive(link, frame.message);
     } else {
       this.#options.onData(link, frame);
+    }
+  }
+
+  #abandon(link: string, by: LinkLossCause): void {
+    const connection = this.#connections.get(link);
+    if (connection !== undefined) {
+      this.#detach(link, connection, by);
+      connection.destroy();
     }
   }
 

@@ -24,7 +24,7 @@ export type ViewSituation = {
   readonly counts: OwnerCounts;
 };
 
-/** Three heartbeats. */
+/** Three heartbeats. Host probes wait as long with this store (core/host-probe.ts). */
 const URGENT_SILENCE_MS = 150;
 /** Longer than the default detection timeouts, so that the engines' requests decide which server claims first. */
 const IDLE_SILENCE_MS = 3_000;

@@ -1,0 +1,106 @@
+/** Host probes between two real hosts: what they detect, what they leave to the timeout, and a peer that has none. */
+import { expect, jest, test } from "@jest/globals";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { present } from "../../../src/lib/assert.ts";
+import { createCluster } from "../../lab/cluster.ts";
+import { defaultFailover, readDetection, waitForHostProbes } from "../../lab/detection.ts";
+import { waitForGuest } from "../../lab/guest-health.ts";
+import { withLab } from "../../lab/hosts.ts";
+import { provideImage } from "../../lab/images.ts";
+import { pairHosts, type PairHost, placeGuest } from "../../lab/placement.ts";
+import { expectUnnoticed, runWithClients, type Scenario, waitTimeoutMs, waitUntilOn } from "../guest-scenario.ts";
+import { buildEarlierRelease, installOnHosts } from "../installed-release.ts";
+
+jest.setTimeout(4 * waitTimeoutMs);
+
+const countUnreachable = ({ lab }: Scenario, host: PairHost): number =>
+  readFileSync(join(lab.logDirectory, `agent-${host}.log`), "utf8").split("does not respond on a link").length - 1;
+
+async function waitForDetection({ cluster }: Scenario, text: string): Promise<void> {
+  await cluster.waitFor(text, (views) => views.every((view) => readDetection(view).includes(text)), waitTimeoutMs);
+}
+
+/** Returns the number of links that the other host's probes have closed. */
+async function losePower(scenario: Scenario, host: PairHost, survivor: PairHost): Promise<number> {
+  const { cluster } = scenario;
+  const before = countUnreachable(scenario, survivor);
+  await cluster.powerOff(host);
+  await cluster.waitFor(
+    "the VM runs alone",
+    ([view]) => view?.sides[survivor]?.report?.state === "alone",
+    waitTimeoutMs,
+  );
+  cluster.powerOn(host);
+  await waitUntilOn(scenario, survivor);
+  return countUnreachable(scenario, survivor) - before;
+}
+
+test("the probes find a failed primary, standby and link, and clients notice nothing", () =>
+  runWithClients({ failover: defaultFailover }, async (scenario) => {
+    const { lab, cluster, guest } = scenario;
+    await waitForHostProbes(cluster, waitTimeoutMs);
+    expect(await losePower(scenario, "a", "b")).toBeGreaterThan(0);
+    await waitForHostProbes(cluster, waitTimeoutMs);
+    expect(await losePower(scenario, "a", "b")).toBeGreaterThan(0);
+    await waitForHostProbes(cluster, waitTimeoutMs);
+    await waitForDetection(scenario, "derived from the round trip");
+
+    const [sinceMs, before] = [Date.now(), countUnreachable(scenario, "b")];
+    lab.cutLink("replication1");
+    await waitForDetection(scenario, "need two links");
+    expect(countUnreachable(scenario, "b")).toBe(before + 1);
+    expect(cluster.listTransitions(guest.name, sinceMs)).toEqual([]);
+  }));
+
+test("a stopped engine is left to the timeout, and a partition makes the probes back off", () =>
+  runWithClients({ failover: defaultFailover }, async (scenario) => {
+    const { lab, cluster } = scenario;
+    for (const host of pairHosts) {
+      const [view] = await waitForHostProbes(cluster, waitTimeoutMs);
+      const pid = present(view?.sides[host]?.enginePid, "an engine");
+      process.kill(pid, "SIGSTOP");
+      await sleep(200);
+      process.kill(pid, "SIGCONT");
+      await sleep(1_500);
+    }
+    expect(pairHosts.map((host) => countUnreachable(scenario, host))).toEqual([0, 0]);
+
+    await waitForHostProbes(cluster, waitTimeoutMs);
+    lab.separateHosts(true);
+    await cluster.waitFor("the VM runs alone", ([view]) => view?.report?.state === "alone", waitTimeoutMs);
+    lab.separateHosts(false);
+    await waitForDetection(scenario, "after a false alarm");
+  }));
+
+test("a peer of 0.4.0 works in both roles, with the timeout alone", () =>
+  withLab({}, async (lab) => {
+    buildEarlierRelease(lab, "0.4.0");
+    const image = await provideImage("busybox", () => undefined);
+    const guest = placeGuest(lab, { name: "guest", kind: "busybox", image, index: 0 }, "a");
+    const sourceTree = installOnHosts(lab, "current");
+    const cluster = await createCluster(lab, {
+      guests: [guest],
+      firstPrimary: "a",
+      sourceTree,
+      failover: defaultFailover,
+    });
+    const scenario = { lab, cluster, guest };
+    cluster.startQuorum();
+    cluster.startAgent("a");
+    await waitForGuest(guest, waitTimeoutMs);
+    // A running agent has resolved the link, so A stays on this release.
+    installOnHosts(lab, "earlier");
+    cluster.startAgent("b");
+    await waitUntilOn(scenario, "a");
+    await waitForDetection(scenario, "runs a release before 0.5.0");
+    await expectUnnoticed(scenario, async () => {
+      expect(await losePower(scenario, "b", "a")).toBe(0);
+      await cluster.switchOver("a", guest.name);
+      await waitUntilOn(scenario, "b");
+      expect(await losePower(scenario, "b", "a")).toBe(0);
+      installOnHosts(lab, "current");
+      await losePower(scenario, "a", "b");
+    });
+  }));
