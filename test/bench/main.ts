@@ -6,8 +6,8 @@
  *
  * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
- * --baseline names the release or commit that this checkout is compared with: in the part `baseline` (0.1.0), and in `vault-cost` and
- * the native parts other than `native-copy` (0.3.0). The targets remain those for these defaults.
+ * --baseline names the release or commit that this checkout is compared with: in the part `baseline` (0.1.0), in `vault-cost` and
+ * the native parts other than `native-copy` (0.3.0), and in the detection parts (0.4.0). The targets remain those for these defaults.
  * The flags of the second line are for the parts `native-disk` and `native-commits` (native-disk.ts).
  * --quick shortens everything to test the benchmark itself; its results are meaningless.
  */
@@ -25,6 +25,8 @@ import { measureCluster } from "./cluster.ts";
 import { measureConsole } from "./console.ts";
 import { measureCopiedMemory } from "./copied-memory.ts";
 import { measureDatabase } from "./database.ts";
+import { measureDetection, measureDetectionCost, measureNodeFailover } from "./detection.ts";
+import { measureFalseAlarms, measureStalls } from "./false-alarms.ts";
 import { measureFirstCopy } from "./first-copy.ts";
 import { measureLiveProtection } from "./live-protection.ts";
 import { measureMacTranslation } from "./mac-translation.ts";
@@ -73,6 +75,14 @@ const parts: Readonly<Record<string, (bench: Bench) => Promise<BenchResult[]>>> 
   processor: measureCpu,
   neighbour: measureNeighbour,
   takeover: measureTakeovers,
+  detection: (bench) => measureDetection(bench, flags.baseline ?? "0.4.0", 1),
+  "detection-crowd": (bench) => measureDetection(bench, flags.baseline ?? "0.4.0", 8),
+  "detection-cost": (bench) => measureDetectionCost(bench, flags.baseline ?? "0.4.0"),
+  "node-failover": measureNodeFailover,
+  stalls: measureStalls,
+  "alarms-saturated": (bench) => measureFalseAlarms(bench, "saturated"),
+  "alarms-jitter": (bench) => measureFalseAlarms(bench, "jitter"),
+  "alarms-flapping": (bench) => measureFalseAlarms(bench, "flapping"),
   "pair-store": measurePairStore,
   switchover: measureSwitchovers,
   "switchover-turns": compareSwitchovers,

@@ -58,7 +58,7 @@ const subnet: Readonly<Record<NetworkName, number>> = { guest: 0, replication1: 
 const hostNumber: Readonly<Record<HostName, number>> = { a: 1, b: 2, q: 3, c: 4 };
 
 /** Interface names are limited to 15 characters, and need no prefix in a private namespace. */
-const deviceName: Readonly<Record<NetworkName, string>> = {
+export const deviceName: Readonly<Record<NetworkName, string>> = {
   guest: "guest",
   replication1: "repl1",
   replication2: "repl2",
@@ -374,7 +374,7 @@ export class Lab {
 
 const namespaceName = (id: string, host: HostName): string => `${id}-${host}`;
 export const switchName = (id: string): string => `${id}-switch`;
-const portName = (host: HostName, network: NetworkName): string => `${host}-${deviceName[network]}`;
+export const portName = (host: HostName, network: NetworkName): string => `${host}-${deviceName[network]}`;
 
 /** Creates a lab, after removing the leftovers of dead runs. */
 export async function createLab(options: LabOptions = {}): Promise<Lab> {

@@ -11,8 +11,8 @@ export class DelayedLink {
     this.#relay = relay;
   }
 
-  /** Inserts the relay at `port` of `bridge`. Frames in flight are lost. */
-  static async open(namespace: string, port: string, bridge: string): Promise<DelayedLink> {
+  /** Inserts the relay at `port` of `bridge`. Frames in flight are lost. A real-time relay never waits for a CPU. */
+  static async open(namespace: string, port: string, bridge: string, isRealTime = false): Promise<DelayedLink> {
     const { far, farBridge } = namesOf(port);
     runBatch(namespace, [
       `link set ${port} down`,
@@ -24,7 +24,7 @@ export class DelayedLink {
       `link set ${farPortOf(port)} up`,
     ]);
     // CPU load must not add latency, and the relay needs little CPU itself.
-    const highPriority = ["chrt", "--other", "0", "nice", "--adjustment=-20"];
+    const highPriority = isRealTime ? ["chrt", "--fifo", "1"] : ["chrt", "--other", "0", "nice", "--adjustment=-20"];
     const command = [process.execPath, join(import.meta.dirname, "slow-wire.ts"), port, far];
     const relay = spawn("ip", ["netns", "exec", namespace, ...highPriority, ...command], {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
@@ -39,9 +39,9 @@ export class DelayedLink {
     return new DelayedLink(relay);
   }
 
-  /** Sets the one-way delay. */
-  setDelay(ms: number): void {
-    this.#relay.send(ms);
+  /** Sets the one-way delay, from which each frame deviates by up to `jitterMs`. */
+  setDelay(ms: number, jitterMs = 0): void {
+    this.#relay.send([ms, jitterMs]);
   }
 
   close(): void {

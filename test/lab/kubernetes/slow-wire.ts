@@ -1,5 +1,5 @@
 /**
- * Latency relay between two networks: `node slow-wire.ts NEAR FAR`. It receives the one-way delay in milliseconds over
+ * Latency relay between two networks: `node slow-wire.ts NEAR FAR`. It receives the one-way delay and its jitter over
  * IPC, creates both taps in its network namespace, and forwards frames between them in order. It replaces netem, which
  * this kernel lacks, at a cost of some ten microseconds per frame.
  *
@@ -14,7 +14,7 @@ const IFF_NO_PI = 0x1000;
 const FRAME_BYTES = 65_536;
 const INTERFACE_REQUEST_BYTES = 40;
 
-let delayMs = 0;
+let [delayMs, jitterMs] = [0, 0];
 
 function openTap(name: string): number {
   const fd = openSync("/dev/net/tun", constants.O_RDWR);
@@ -53,7 +53,10 @@ function forward(from: number, to: number): void {
   const receive = (): void => {
     read(from, buffer, 0, FRAME_BYTES, null, (error, bytes) => {
       if (error === null) {
-        queue.push({ dueMs: performance.now() + delayMs, frame: Buffer.from(buffer.subarray(0, bytes)) });
+        queue.push({
+          dueMs: performance.now() + delayMs + jitterMs * (2 * Math.random() - 1),
+          frame: Buffer.from(buffer.subarray(0, bytes)),
+        });
         arm();
         receive();
       } else {
@@ -80,7 +83,7 @@ const ends = [openTap(near), openTap(far)] as const;
 forward(ends[0], ends[1]);
 forward(ends[1], ends[0]);
 process.on("message", (message) => {
-  delayMs = Number(message);
+  [delayMs, jitterMs] = message as [number, number];
 });
 process.on("disconnect", () => process.exit(0));
 process.send?.("ready");
