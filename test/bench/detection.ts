@@ -32,7 +32,7 @@ async function losePower(cluster: Cluster, host: PairHost): Promise<() => void> 
 const cutDataLink: Inject = async (cluster) => {
   const [view] = await cluster.readGuests();
   const link = present(
-    view?.report?.links.find(({ carriesData }) => carriesData),
+    view?.report?.links.find(({ carriesData }) => carriesData === true),
     "a data link",
   ).name as NetworkName;
   cluster.lab.cutLink(link, "a");
@@ -60,7 +60,9 @@ async function settle(cluster: Cluster, hasProbes: boolean): Promise<PairHost> {
   await cluster.waitFor(
     "all VMs run on one host, with all links",
     (all) =>
-      all.every((view) => view.isProtected && view.primary === host && view.report?.links.every(({ alive }) => alive)),
+      all.every(
+        (view) => view.isProtected && view.primary === host && view.report?.links.every(({ alive }) => alive) === true,
+      ),
     PROTECT_MS,
   );
   await (hasProbes ? waitForHostProbes(cluster, PROTECT_MS) : undefined);

@@ -1,5 +1,5 @@
 /** False alarms of the failure detection, with default settings: conditions in which a VM must stay protected. */
-import { spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { availableParallelism, loadavg } from "node:os";
 import { join } from "node:path";
@@ -36,7 +36,7 @@ const runs = {
 
 /** Adds busy loops until two processes compete for each CPU. */
 function saturate(lab: Lab): Promise<() => void> {
-  const burn = (): ReturnType<typeof spawn> => lab.spawn("c", ["sh", "-c", "while :; do :; done"]);
+  const burn = (): ChildProcess => lab.spawn("c", ["sh", "-c", "while :; do :; done"]);
   const burners = Array.from({ length: Math.ceil(2 * availableParallelism() - (loadavg()[0] ?? 0)) }, burn);
   return Promise.resolve(() => burners.forEach((burner) => burner.kill("SIGKILL")));
 }

@@ -7,7 +7,8 @@
  * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
  * --baseline names the release or commit that this checkout is compared with: in the part `baseline` (0.1.0), in `vault-cost` and
- * the native parts other than `native-copy` (0.3.0), and in the detection parts (0.4.0). The targets remain those for these defaults.
+ * the native parts other than `native-copy` (0.3.0), and in the detection parts (0.4.0).
+ * The targets remain those for these defaults.
  * The flags of the second line are for the parts `native-disk` and `native-commits` (native-disk.ts).
  * --quick shortens everything to test the benchmark itself; its results are meaningless.
  */

@@ -34,7 +34,9 @@ function start(role: ProbeRole, readKernel: (nowMs: number) => TcpProgress | und
     prober.receive(offer);
   };
   const pass = (ms: number): void => {
-    for (const { atMs } = clock.after(ms, () => undefined); clock.nowMs < atMs; clock.step());
+    for (const { atMs } = clock.after(ms, () => undefined); clock.nowMs < atMs;) {
+      clock.step();
+    }
   };
   const tick = (count: number): void => {
     for (let index = 0; index < count; index += 1) {

@@ -59,7 +59,9 @@ const flagTable = {
   "max-added-latency": { value: DURATION_VALUE, help: "the maximum latency that protection may add (default 50ms)" },
   "detection-timeout": {
     value: DURATION_VALUE,
-    help: "how long a replica may be unresponsive before it is considered lost; turns off host probes (default 500ms; 2s in HighAvailability)",
+    help:
+      "how long a replica may be unresponsive before it is considered lost; " +
+      "turns off host probes (default 500ms; 2s in HighAvailability)",
   },
   mode: { value: "LEVEL", help: "FaultTolerant (default) or HighAvailability" },
   "allow-restart": { help: "restart a running VM once, instead of protecting it while it runs" },
