@@ -62,6 +62,11 @@ export default tseslint.config(
     },
   },
   {
+    // A planner's decision is easier to check as one list of cases than as a chain of small functions.
+    files: ["src/operator/core/**/*.ts", "src/cluster/core/**/*.ts"],
+    rules: { complexity: ["error", { max: 20, variant: "modified" }] },
+  },
+  {
     // node-probe.ts maps only its own memory.
     files: ["src/**/*.ts"],
     ignores: ["**/*.test.ts", "src/platform/memory/{pod-files,node-probe}.ts"],

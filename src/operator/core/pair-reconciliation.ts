@@ -4,39 +4,29 @@ import { findUnmanagedVmi, planAdoption } from "../../cluster/core/sides/adoptio
 import type { PartialPlan } from "./creation/creation.ts";
 import type { GuestSource } from "../../cluster/core/guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION } from "../../cluster/core/guest/original-spec.ts";
-import { shouldAvoidStandby } from "./move/degraded-nodes.ts";
-import { findGroupSwitchoverReason, type Group, viewGroup } from "../../cluster/core/pair/guest-group.ts";
 import { planDrainCancelled } from "../../cluster/core/sides/cancelled-drain.ts";
 import { planMetadataRepair } from "../../cluster/core/sides/object-labels.ts";
-import { findMisplacement } from "./move/misplacement.ts";
-import { noWork, planWork, type WorkPlan } from "./move/planned-work.ts";
-import {
-  type PlannedSwitchover,
-  planRoles,
-  refuseRoleRequests,
-  type RolePlan,
-} from "../../cluster/core/pair/pair-roles.ts";
-import { isApplied, type Replacement, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import { refuseRoleRequests, type RolePlan, planRoles } from "../../cluster/core/pair/pair-roles.ts";
+import { isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
 import {
   isCurrentStandbyInSync,
-  isSideInMaintenance,
   isSwitchingOver,
   type PairView,
   type PairSide,
 } from "../../cluster/core/guest/pair-view.ts";
 import { planBlockClaimsNote, planClaimNotes } from "../../cluster/core/sides/owner-volumes.ts";
 import { planPairTeardown } from "../../cluster/core/sides/rebound-volume.ts";
+import { type Action, deleteInstance, type DesiredPair, type Observed } from "../../cluster/core/guest/plan-types.ts";
 import {
-  type Action,
-  deleteInstance,
-  type DesiredPair,
-  type Observed,
-  type PlannedEvent,
-} from "../../cluster/core/guest/plan-types.ts";
-import type { Findings } from "./plan-findings.ts";
+  type Findings,
+  type PairPass,
+  type TableRow,
+  type PairFacts,
+  NOTHING_PLANNED,
+  runOperations,
+} from "./operation.ts";
 import { planSideInstance } from "../../cluster/core/sides/side-instance.ts";
 import type { SidePlan } from "../../cluster/core/sides/side-template.ts";
-import { type VolumeMove, planVolumeMove } from "./move/volume-move.ts";
 import { hasLeftOwnVolumes, planClaimHandover } from "./deletion/claim-handover.ts";
 import { planThaw } from "./replicas/thaw.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
@@ -44,42 +34,45 @@ import { pruneDetachedNodes } from "../../cluster/core/sides/detached-volumes.ts
 import { planVolumeGarbage } from "./retirement/retired-list.ts";
 import { planRetiredNote } from "./retirement/retired-notes.ts";
 import { findUnusableOwner } from "./power/unusable-owner.ts";
-import { findOutdatedRecord } from "./retirement/last-copy.ts";
 import { findGenerationConflict } from "../../cluster/core/guest/replica-conflict.ts";
 import { findReleaseCommand } from "../../cluster/core/sides/override-loser.ts";
 import { adviseNewerReplica } from "../../cluster/core/sides/replica-choice.ts";
-import { planDisplacedVm, planLoserReplacement, planOverrideNote } from "./override/loser-replacement.ts";
+import { planDisplacedVm, planOverrideNote, planLoserReplacement } from "./override/loser-replacement.ts";
 import { findUnlistedOwner, findUnlistedPrimary } from "./restore/outdated-objects.ts";
 import { planOverrideRequest } from "./override/override-request.ts";
 import { findIdentityConflict } from "./restore/restore.ts";
 import {
-  findSubstitute,
-  findReplacement,
-  findReturnRequest,
-  buildReplacementEvent,
   findIsolatedSide,
   findMissingNode,
   findUnschedulableSide,
+  buildReplacementEvent,
 } from "./move/side-replacement.ts";
 import { planVmUpkeep } from "./power/adopted-vm.ts";
 import { planPower, type PowerPlan } from "./power/power-plan.ts";
 import { readRunStrategy } from "../../cluster/core/guest/run-strategy.ts";
 import { adviseOnLostOwner, findBlockedStart, planColdStart } from "./power/cold-start-plan.ts";
-import { findSideMismatch } from "../../cluster/core/pair/replica-fit.ts";
 import { planRestart } from "./replicas/adoption-restart.ts";
 import { planFirstStartNote } from "./creation/first-start.ts";
 import { findStopHold } from "./stop-holds.ts";
 import { isSameJson } from "../../lib/json-merge.ts";
 import { addResizeActions, planResize, type ResizePlan } from "./resize/resize-plan.ts";
 import { describeDiskCopy } from "../../cluster/core/guest/snapshot-needs.ts";
-import { canCheckTrials, planRenewal, type Renewal } from "./renewal/renewal.ts";
-import { findRetainedStandby, type RetainedStandby, planTrial, type TrialPlan } from "./renewal/successor-trial.ts";
+import { planRenewal, planStandbyRecreation } from "./renewal/renewal.ts";
+import { planTrial } from "./renewal/successor-trial.ts";
 import type { HandBack } from "./deletion/deletion-step.ts";
-import { findRequestedCheck, isCheckingVolumes, planCheckEnd, planCheckNote } from "./power/volume-check.ts";
+import { findRequestedCheck, planCheckEnd, planCheckNote } from "./power/volume-check.ts";
 import { planRebootNote } from "../../cluster/core/pair/failed-switchovers.ts";
 import { encodeNotes, NOTES_ANNOTATION } from "../../cluster/core/objects/guest-notes.ts";
 import { TRIAL_LABEL } from "../../api/vmi-contract.ts";
 import { encodePairUpdate } from "./pair-update.ts";
+import {
+  planSuccessorObjects,
+  holdInDoubt,
+  planVolumeMove,
+  planTurn,
+  planMoveSwitchover,
+  planNodeReplacement,
+} from "./move/moves.ts";
 
 export function planPaired(context: GuestContext, view: PairView): PartialPlan {
   const teardown = planPairTeardown(context, view);
@@ -190,39 +183,42 @@ type ReplicaGoal = Pick<PowerPlan, "power" | "isStopping" | "switchoverCause" | 
   readonly volumeCheck: PairView["notes"]["volumeCheck"];
 };
 
-type RoleChanges = Moves & { readonly rolePlan: RolePlan; readonly otherVolumesOn?: string | undefined };
+type RoleChanges = PairPass & { readonly rolePlan: RolePlan; readonly otherVolumesOn?: string | undefined };
 
 function planRoleChanges(context: GuestContext, view: PairView, goal: ReplicaGoal): RoleChanges {
-  const { handBackTo, isStopping } = goal;
+  const { handBackTo, isStopping, switchoverCause: cause } = goal;
+  const start = { ...NOTHING_PLANNED, context, view };
   if (isStopping) {
     // Without a primary nothing moves, but a node's maintenance still needs to know that.
-    const moves = handBackTo === undefined && view.primary === undefined ? planMoves(context, view) : noMoves;
+    const moves = handBackTo === undefined && view.primary === undefined ? runOperations(MOVES, start) : start;
     return { ...moves, rolePlan: refuseRoleRequests(context.observed, view) };
   }
   const override = planOverrideRequest(context, view);
-  return override === undefined ? planUnforcedChanges(context, view, goal) : { ...noMoves, ...override };
-}
-
-function planUnforcedChanges(context: GuestContext, view: PairView, goal: ReplicaGoal): RoleChanges {
-  const { handBackTo } = goal;
+  if (override !== undefined) {
+    const { replacement } = override;
+    return { ...start, ...override, events: replacement === undefined ? [] : [buildReplacementEvent(replacement)] };
+  }
   const { move, switchover, deferred } = planLoserReplacement(context, view) ?? {};
   if (move !== undefined || switchover !== undefined) {
-    return { ...noMoves, move: move ?? {}, rolePlan: planRoles(context.observed, view, { switchover }) };
+    return { ...start, move: move ?? {}, rolePlan: planRoles(context.observed, view, { switchover }) };
   }
+  const before: PairPass = {
+    ...start,
+    findings: { deferred },
+    switchover: cause === undefined ? undefined : { cause, reason: "Evacuating" },
+  };
   const moves =
-    handBackTo === undefined ? planMoves(context, view) : { ...noMoves, move: planClaimHandover(context, view) ?? {} };
-  const rolePlan = planRoles(context.observed, view, { handBackTo, switchover: chooseSwitchover(goal, moves) });
-  return { ...moves, waiting: { ...moves.waiting, deferred: moves.waiting.deferred ?? deferred }, rolePlan };
+    handBackTo === undefined
+      ? runOperations(MOVES, before)
+      : { ...before, move: planClaimHandover(context, view) ?? {} };
+  return { ...moves, rolePlan: planRoles(context.observed, view, { handBackTo, switchover: moves.switchover }) };
 }
-
-/** A restart that needs the other node does not wait for a turn. */
-const chooseSwitchover = ({ switchoverCause: cause }: ReplicaGoal, { switchover }: Moves): Moves["switchover"] =>
-  cause === undefined ? switchover : { cause, reason: "Evacuating" };
 
 function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal): PartialPlan {
   const { observed } = context;
-  const { work, replacement, move, rolePlan, trial, waiting, otherVolumesOn } = planRoleChanges(context, view, goal);
-  const renewal = planRecreation(work, trial);
+  const pass = planRoleChanges(context, view, goal);
+  const { replacement, move, rolePlan, otherVolumesOn } = pass;
+  const renewal = planStandbyRecreation(pass);
   const thaw = planThaw(view, observed.nowMs);
   const retained = view.sides.filter(({ node }) => node !== replacement?.lost.node);
   // Reinstated volumes stay different from the recorded ones, so that the VM does not boot from them before the override.
@@ -241,7 +237,7 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
     resize: { ...goal.resize, note: pruneDetachedNodes(context, goal.resize.note, retired) },
     retired,
     override: planOverrideNote(context, view, { ...move, replacement, otherVolumesOn }),
-    work,
+    work: { ...pass.notes, settledFor: pass.settledFor },
     claims,
     blockClaims: planBlockClaimsNote(context, view),
     firstStart: planFirstStartNote(context, view),
@@ -269,25 +265,19 @@ function planReplicas(context: GuestContext, view: PairView, goal: ReplicaGoal):
       ...sides.flatMap(({ actions }) => actions),
       ...retained.flatMap((side) => [...planRepair(context, view, side), ...planDrainCancelled(side)]),
       ...planDisplacedVm(context, view),
-      ...renewal.actions,
-      ...planGarbageCollection(context, view, desired, { move, trial }),
+      ...(renewal.actions ?? []),
+      ...planGarbageCollection(context, view, desired, pass),
       ...thaw.actions,
-      ...listMoveActions(work, move), // Last, because a quota may refuse them.
+      ...(planSuccessorObjects(pass).actions ?? []),
     ],
     findings: {
       stalled: error ?? missing(),
       remedy: adviseOnLostOwner(context, view),
       waitsFor: sides.find(({ waitsFor }) => waitsFor !== undefined)?.waitsFor,
       moving: rolePlan.message,
-      work: work.message,
-      ...waiting,
+      ...pass.findings,
     },
-    events: [
-      ...rolePlan.events,
-      ...(replacement === undefined ? [] : [buildReplacementEvent(replacement)]),
-      ...renewal.events,
-      ...thaw.events,
-    ],
+    events: [...rolePlan.events, ...pass.events, ...(renewal.events ?? []), ...thaw.events],
   };
 }
 
@@ -324,101 +314,13 @@ function planSide(context: GuestContext, view: PairView, side: PairSide, { isSto
   return { actions: side.isVirtualMachine && !staysHalted ? planAdoption(context, view) : [] };
 }
 
-type Moves = {
-  readonly work: WorkPlan;
-  readonly replacement: Replacement | undefined;
-  readonly switchover: PlannedSwitchover | undefined;
-  readonly move: VolumeMove;
-  readonly trial: Omit<TrialPlan, "work">;
-  readonly waiting: Pick<Findings, "deferred" | "renewalBlocked">;
-};
-const noMoves: Moves = {
-  work: noWork,
-  replacement: undefined,
-  switchover: undefined,
-  move: {},
-  trial: {},
-  waiting: {},
-};
-
-/**
- * A replica that is replaced loses its volumes, which may be the newer ones. A check of the volumes looks like a start, but copies
- * nothing to a new standby, and may show that the present one has the only copy.
- */
-const mustKeepReplicas = (context: GuestContext, view: PairView): boolean =>
-  isCheckingVolumes(view) ||
-  (findGenerationConflict(view) ?? findOutdatedRecord(view) ?? findUnusableOwner(context, view)) !== undefined;
-
-function planMoves(context: GuestContext, view: PairView): Moves {
-  if (mustKeepReplicas(context, view)) {
-    return noMoves;
-  }
-  const { observed } = context;
-  const unlisted = findUnlistedPrimary(observed, view);
-  if (unlisted !== undefined) {
-    return { ...noMoves, waiting: { deferred: unlisted } };
-  }
-  const group = viewGroup(observed);
-  const move = planVolumeMove(context, view);
-  const renewal = deferIfUnfit(context, view, planRenewal(observed, view));
-  const kept = findRetainedStandby(observed, view);
-  const { work, ...trial } = planProvenWork(context, view, { group, move, renewal, kept });
-  const replacement = awaitsTrial(view, work, { renewal, kept }) ? undefined : findReplacement(context, view, work);
-  return {
-    work,
-    trial,
-    waiting: { deferred: move.deferred ?? renewal.deferred, renewalBlocked: kept?.message ?? renewal.blocked },
-    replacement,
-    move: replacement === undefined ? move : {},
-    switchover: findSwitchoverReason(observed, work, group, view),
-  };
-}
-
-/** A renewal ends both VMIs in turn, and a node that the VM's rules now exclude would not get a new one. */
-function deferIfUnfit(context: GuestContext, view: PairView, renewal: Renewal): Renewal {
-  const [first, second] = view.sides;
-  const mismatch =
-    renewal.request && (findSideMismatch(context, first, second) ?? findSideMismatch(context, second, first));
-  return mismatch === undefined
-    ? renewal
-    : { deferred: `its renewal waits, because a new replica could not start on ${mismatch}` };
-}
-
-type RenewalState = { readonly renewal: Renewal; readonly kept: RetainedStandby | undefined };
-
-function planProvenWork(
-  context: GuestContext,
-  view: PairView,
-  { group, move, renewal, kept }: RenewalState & { readonly group: Group | undefined; readonly move: VolumeMove },
-): TrialPlan {
-  const { observed } = context;
-  const misplaced = findMisplacement(observed, view, group);
-  const substitute = mustKeepStandby(view, kept) ? undefined : findSubstitute(context, view, misplaced);
-  const isTrialFutile = kept?.isRetryDue === false || !canCheckTrials(observed, view);
-  const returning = misplaced === undefined ? findReturnRequest(context, view) : undefined;
-  const input = { substitute, misplaced, move: move.request, renewal: renewal.request, returning, isTrialFutile };
-  return planTrial(context, view, planWork(observed, view, input));
-}
-
-/** A standby that violates a new placement is otherwise replaced at once, without a turn. */
-const awaitsTrial = (view: PairView, { request }: WorkPlan, { renewal, kept }: RenewalState): boolean =>
-  hasOutdatedStandby(view) &&
-  (kept !== undefined || renewal.request !== undefined) &&
-  request?.tag !== "relocateStandby";
-
-/** On any other node the standby would get the current launcher, which only a trial can prove. */
-const hasOutdatedStandby = ({ isInSync, standby }: PairView): boolean => isInSync && standby?.isOutdated === true;
-
-/** No trial can be repeated on a node in maintenance. */
-const mustKeepStandby = (view: PairView, kept: RetainedStandby | undefined): boolean =>
-  kept !== undefined && hasOutdatedStandby(view) && (!kept.isRetryDue || view.sides.some(isSideInMaintenance));
-
-function listMoveActions({ request }: WorkPlan, { actions = [] }: VolumeMove): readonly Action[] {
-  if (request === undefined) {
-    return actions;
-  }
-  return request.tag === "prepare" ? request.actions : [];
-}
+const MOVES: readonly TableRow<PairPass>[] = [
+  holdInDoubt,
+  ...[planRenewal, planVolumeMove, planTurn, planTrial, planMoveSwitchover, planNodeReplacement].map((plan) => ({
+    plan,
+    heldBy: ["doubt"] as const,
+  })),
+];
 
 /** Comes before the pair leaves the shared namespace, because nothing shows afterwards that there are copies. */
 function planCopyGarbage({ identity }: GuestContext, { pair }: PairView, desired: DesiredPair): readonly Action[] {
@@ -427,43 +329,12 @@ function planCopyGarbage({ identity }: GuestContext, { pair }: PairView, desired
   return isShared(pair) && !isShared(desired) ? [{ tag: "deleteCopies", guest: identity.guest }] : [];
 }
 
-/** A group switches over immediately; planned work waits for its turn. */
-function findSwitchoverReason(
-  observed: Observed,
-  { request }: WorkPlan,
-  group: Group | undefined,
-  view: PairView,
-): PlannedSwitchover | undefined {
-  const groupReason = shouldAvoidStandby(observed, view) ? undefined : findGroupSwitchoverReason(group, view);
-  if (groupReason !== undefined) {
-    return { cause: groupReason, reason: "Following" };
-  }
-  return request?.tag === "switchover" ? { cause: request.reason, reason: "Evacuating" } : undefined;
-}
-
-function planRecreation(
-  { request }: WorkPlan,
-  { events = [] }: Moves["trial"],
-): {
-  readonly actions: readonly Action[];
-  readonly events: readonly PlannedEvent[];
-} {
-  if (request?.tag !== "renew") {
-    return { actions: [], events };
-  }
-  const message = `${request.reason}: it is recreated and resynced`;
-  return {
-    actions: [deleteInstance(request.vmi, request.reason)],
-    events: [{ type: "Normal", reason: "Renewing", message }],
-  };
-}
-
 /** Removes objects of sides that the pair does not have any more. Volumes are removed last, when both sides are in sync. */
 function planGarbageCollection(
   context: GuestContext,
   view: PairView,
   desired: DesiredPair,
-  { move: { successor }, trial }: Pick<Moves, "move" | "trial">,
+  { move: { successor }, trial }: PairFacts<"move" | "trial">,
 ): readonly Action[] {
   const { observed, source, identity } = context;
   if (findUnlistedPrimary(observed, view) !== undefined) {
@@ -471,7 +342,7 @@ function planGarbageCollection(
   }
   const successors = successor === undefined ? [] : [successor];
   const nodes = desired.spec.sides.map(({ node }) => node);
-  const others = [successor?.vmiName, trial.vmiName].filter((name): name is ObjectName => name !== undefined);
+  const others = [successor?.vmiName, trial?.vmiName].filter((name): name is ObjectName => name !== undefined);
   const names = [...desired.spec.sides.map(({ vmi }) => vmi), ...others].map(
     ({ namespace, name }) => `${namespace}/${name}`,
   );

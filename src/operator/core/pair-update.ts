@@ -4,7 +4,6 @@ import type { GuestPairSpec } from "../../api/guest-pair.ts";
 import { type PairView, type PairSide, listDrained } from "../../cluster/core/guest/pair-view.ts";
 import type { RolePlan } from "../../cluster/core/pair/pair-roles.ts";
 import { type Replacement, type GuestContext, encodePair, planOrigin } from "../../cluster/core/pair/pair-spec.ts";
-import type { WorkPlan } from "./move/planned-work.ts";
 import type { RetiredNote } from "../../api/retired-volumes.ts";
 import type { DesiredPair } from "../../cluster/core/guest/plan-types.ts";
 import { planExemptionsNote } from "../../cluster/core/pair/spec-difference.ts";
@@ -45,7 +44,7 @@ export type PairUpdate = {
   readonly moved?: PairSide | undefined;
   /** The node of `moved`, if that takes over the claims of the replica there. */
   readonly heirNode?: string | undefined;
-  readonly work: WorkPlan;
+  readonly work: Pick<GuestNotes, "turnAt" | "trial"> & { readonly settledFor?: string | undefined };
   /** Default: unchanged. */
   readonly power?: GuestPairSpec["power"];
   readonly claims: GuestNotes["claims"];

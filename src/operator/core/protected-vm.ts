@@ -30,7 +30,6 @@ import { listUnknownContentNodes } from "./status/replica-status.ts";
 import { pinContext } from "../../cluster/core/sides/pinned-context.ts";
 import { planMigration } from "../../live-protection/core/plan/migration-plan.ts";
 import { hasArrived, type Migration, viewMigration } from "../../live-protection/core/plan/migration-view.ts";
-import { noWork } from "./move/planned-work.ts";
 import { findUnusableOwner } from "./power/unusable-owner.ts";
 import { planRoles } from "../../cluster/core/pair/pair-roles.ts";
 import { isApplied, type GuestContext } from "../../cluster/core/pair/pair-spec.ts";
@@ -51,7 +50,7 @@ import {
   type PlannedEvent,
 } from "../../cluster/core/guest/plan-types.ts";
 import { reportRecovery } from "../../recovery/core/plan/recovery-report.ts";
-import type { Findings } from "./plan-findings.ts";
+import type { Findings } from "./operation.ts";
 import { planStatus, planStatusEvents } from "./status/protected-vm-status.ts";
 import type { GuestIdentity } from "../../cluster/core/guest/replica-template.ts";
 import { identifyGuest } from "../../cluster/core/guest/guest-identity.ts";
@@ -343,7 +342,7 @@ function planFinalization(observed: Observed, view: PairView | undefined, contex
     rolePlan: planRoles(observed, view, { handBackTo: view.primary?.node ?? "" }),
     intent: "Release",
     replacement: undefined,
-    work: noWork,
+    work: {},
     claims: view.notes.claims,
   });
   const actions: readonly Action[] = isApplied(view.pair, desired) ? [] : [{ tag: "applyPair", pair: desired }];

@@ -29,7 +29,7 @@ import { planLeftoverCleanup } from "../../../cluster/core/sides/rebound-volume.
 import { decidePlacement, type PlacementInput } from "../../../cluster/core/pair/placement.ts";
 import { encodePlacementInput } from "../../../cluster/core/pair/placement-input.ts";
 import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import type { Findings } from "../plan-findings.ts";
+import type { Findings } from "../operation.ts";
 import { findLastNode, findUnreachable, listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
 
 export type PartialPlan = {

@@ -6,7 +6,7 @@ import type { PairSummary } from "../../../cluster/core/objects/pair-summary.ts"
 import type { PairView, PairSide } from "../../../cluster/core/guest/pair-view.ts";
 import { planWork } from "./planned-work.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { planRenewal } from "../renewal/renewal.ts";
+import { findRenewalStep } from "../renewal/renewal.ts";
 
 const nowMs = Date.parse("2026-11-27T12:00:00Z");
 const at = (agoMs: number): string => new Date(nowMs - agoMs).toISOString();
@@ -98,7 +98,7 @@ function plan(given: Omit<Case, "when">) {
   const work = planWork(observed, view, {
     substitute: given.substitute === true ? nodes[2] : undefined,
     misplaced: undefined,
-    renewal: planRenewal(observed, view).request,
+    renewal: findRenewalStep(observed, view).request,
   });
   return { request: work.request?.tag, turn: work.turnAt, message: work.message, settledFor: work.settledFor };
 }

@@ -9,7 +9,7 @@
  *
  *   idle --has an unblocked request--> queued --its turn--> moved --redundant again--> idle
  */
-import type { ClusterNode, Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findUnmetFailoverCondition } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { findMaintenance, maintenanceIdOf } from "../../../cluster/core/objects/maintenance.ts";
 import type { PairSummary } from "../../../cluster/core/objects/pair-summary.ts";
@@ -26,44 +26,22 @@ import {
   peerOf,
   type PairSide,
 } from "../../../cluster/core/guest/pair-view.ts";
-import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import type { TrialNote } from "../../../api/work-notes.ts";
 import { findPause, findRetryDelay } from "../../../cluster/core/pair/failed-switchovers.ts";
+import type { WorkRequest } from "../operation.ts";
 
 /** Time for a write to become visible to other pairs. */
 const SETTLE_MS = 2_000;
 const TURN_TIMEOUT_MS = 600_000;
 
-export type WorkRequest = WorkStep & {
-  /** The step gives up a replica whose successor may be unable to run the VM; see renewal/successor-trial.ts. */
-  readonly needsTrial?: boolean;
-};
-
-type WorkStep =
-  /** Starts a replica's successor, or a trial of one; see operator/core/move/volume-move.ts and renewal/successor-trial.ts. */
-  | { readonly tag: "prepare"; readonly reason: string; readonly actions: readonly Action[] }
-  /**
-   * Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. One that a user
-   * made for this guest bypasses the queue, as a manual switchover does.
-   */
-  | { readonly tag: "switchover"; readonly reason: string; readonly isUrgent?: boolean; readonly isManual?: boolean }
-  /** Moves the standby to another node, although it is in sync. */
-  | { readonly tag: "relocateStandby"; readonly reason: string }
-  /** Recreates the standby's VMI. */
-  | { readonly tag: "renew"; readonly reason: string; readonly vmi: Vmi };
-
-export type WorkPlan = {
-  readonly request: WorkRequest | undefined;
+type WorkPlan = {
+  readonly request?: WorkRequest | undefined;
   /** The time at which this guest's turn began. */
-  readonly turnAt: string | undefined;
-  readonly message: string | undefined;
-  /** The maintenance window for which this guest has no work left. */
-  readonly settledFor: string | undefined;
-  readonly trial?: TrialNote | undefined;
+  readonly turnAt?: string | undefined;
+  readonly message?: string | undefined;
+  readonly settledFor?: string | undefined;
 };
-
-export const noWork: WorkPlan = { request: undefined, turnAt: undefined, message: undefined, settledFor: undefined };
 
 export type WorkInput = {
   /** A replacement for the standby's node, if that is in maintenance or violates the placement. */
@@ -77,7 +55,7 @@ export type WorkInput = {
   /** The next step of a return to the preferred node. */
   readonly returning?: WorkRequest | undefined;
   /** A trial has just failed, or no agent could check one. */
-  readonly isTrialFutile?: boolean;
+  readonly isTrialFutile?: boolean | undefined;
 };
 
 /** Plans the guest's work. The result has a request only when it is this guest's turn. */
@@ -86,18 +64,18 @@ export function planWork(observed: Observed, view: PairView, input: WorkInput): 
   const request = findRequest(observed, view, input);
   const settledFor = findSettled(view, request !== undefined || substitute !== undefined || isSwitchingOver(view));
   if (request === undefined) {
-    return { ...noWork, turnAt: holdsTurn(observed, view, substitute) ? view.notes.turnAt : undefined, settledFor };
+    return { turnAt: holdsTurn(observed, view, substitute) ? view.notes.turnAt : undefined, settledFor };
   }
   const blocker = findBlocker(observed, view, request);
   if (blocker !== undefined) {
-    return { ...noWork, message: `${request.reason}; it waits ${blocker}`, settledFor };
+    return { message: `${request.reason}; it waits ${blocker}`, settledFor };
   }
-  return { ...planTurn(observed, view, request), settledFor };
+  return { ...awaitTurn(observed, view, request), settledFor };
 }
 
-function planTurn(observed: Observed, view: PairView, request: WorkRequest): Omit<WorkPlan, "settledFor"> {
+function awaitTurn(observed: Observed, view: PairView, request: WorkRequest): WorkPlan {
   if (request.tag === "switchover" && request.isManual === true) {
-    return { request, turnAt: undefined, message: request.reason };
+    return { request, message: request.reason };
   }
   const turnAt = isFresh(view.notes.turnAt, observed.nowMs)
     ? view.notes.turnAt
@@ -127,8 +105,9 @@ function findRequest(observed: Observed, view: PairView, input: WorkInput): Work
 }
 
 /**
- * Each of these requests ends a replica, and none is worth the VM's protection. Maintenance and failing hardware get no trial,
- * because their replica is lost in any case.
+ * Selects the first of: a move to another node or to other volumes, a renewal, the switch back after a live protection, and the return
+ * to the preferred node. Each ends a replica and none is worth the VM's protection, so an outdated standby gets a trial first.
+ * Maintenance and failing hardware get none, because their replica is lost in any case.
  */
 function findOptionalRequest(
   observed: Observed,

@@ -5,7 +5,7 @@ import { isDegradedSide, listDegradedNodes } from "./degraded-nodes.ts";
 import { listGroupReplacementNodes, viewGroup } from "../../../cluster/core/pair/guest-group.ts";
 import type { Misplacement } from "./misplacement.ts";
 import { LOSS_GRACE_MS } from "../../../cluster/core/objects/node-eligibility.ts";
-import type { WorkPlan, WorkRequest } from "./planned-work.ts";
+import type { WorkRequest, Findings } from "../operation.ts";
 import { findPendingReturn } from "./preferred-node.ts";
 import { findReplaceable, ownPort, type Replacement, type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import {
@@ -29,7 +29,6 @@ import { findSchedulerRefusal, listRefusingNodes } from "../../../cluster/core/p
 import { encodePlacementInput, ruleOf } from "../../../cluster/core/pair/placement-input.ts";
 import { followsPlacement, isBoundToNode, listSpecDifferences } from "../../../cluster/core/pair/spec-difference.ts";
 import type { Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import type { Findings } from "../plan-findings.ts";
 import { mayLoseStandby } from "../../../cluster/core/sides/side-instance.ts";
 import { chooseSideSuffix } from "../retirement/side-suffix.ts";
 import { chooseReplacementNamespace } from "./volume-move.ts";
@@ -64,16 +63,10 @@ export function findReturnRequest(context: GuestContext, view: PairView): WorkRe
   return isEligible ? { tag: "relocateStandby", reason } : undefined;
 }
 
-export const findReplacement = (
-  context: GuestContext,
-  view: PairView,
-  { request }: WorkPlan,
-): Replacement | undefined =>
-  findOtherPlacement(
-    context,
-    view,
-    (side) => request?.tag === "relocateStandby" || needsReplacement(context.observed, view, side),
-  ) ?? findHealthierPlacement(context, view);
+/** `isRelocated`: the standby has to leave its node, although it works. */
+export const findReplacement = (context: GuestContext, view: PairView, isRelocated: boolean): Replacement | undefined =>
+  findOtherPlacement(context, view, (side) => isRelocated || needsReplacement(context.observed, view, side)) ??
+  findHealthierPlacement(context, view);
 
 /** A standby that is not in sync has to be copied to anyway, and on a node that predicts a failure it may never start. */
 function findHealthierPlacement(context: GuestContext, view: PairView): Replacement | undefined {
@@ -164,11 +157,6 @@ function needsReplacement(observed: Observed, view: PairView, side: PairSide): b
   return isElsewhere || (!view.isInSync && (isUnusable || isRefused));
 }
 
-export function buildReplacementEvent({ lost, node }: Replacement): PlannedEvent {
-  const message = `${node.metadata.name} takes the place of ${lost.node}`;
-  return { type: "Normal", reason: "Reprotecting", message };
-}
-
 /** Finds a side whose node is isolated while no other node can take its place. */
 export function findIsolatedSide(
   { observed }: GuestContext,
@@ -235,4 +223,8 @@ export function findUnschedulableSide(
     `the replica on ${side.node} cannot be scheduled: ${refusal.message}${cause === undefined ? "" : `; ${cause}`}` +
     formatOtherNodes(context, view, side);
   return { reason: "Unschedulable", message };
+}
+
+export function buildReplacementEvent({ lost, node }: Replacement): PlannedEvent {
+  return { type: "Normal", reason: "Reprotecting", message: `${node.metadata.name} takes the place of ${lost.node}` };
 }

@@ -30,7 +30,6 @@ import {
 } from "../../../cluster/core/objects/cluster-objects.ts";
 import { isNodeReady } from "../../../cluster/core/objects/node-eligibility.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
-import type { WorkRequest } from "./planned-work.ts";
 import { listSpecDifferences } from "../../../cluster/core/pair/spec-difference.ts";
 import { planVolumeDeletion } from "../retirement/retired-list.ts";
 import { planSideInstance } from "../../../cluster/core/sides/side-instance.ts";
@@ -41,6 +40,7 @@ import {
   type StoredVolume,
 } from "../../../cluster/core/sides/stored-volumes.ts";
 import { mayDestroy, readDisposalEvidence } from "../retirement/volume-disposal.ts";
+import type { VolumeMove } from "../operation.ts";
 
 /** A successor that takes longer gives up the VM's turn, so that it does not delay other VMs. */
 const START_TIMEOUT_MS = 120_000;
@@ -48,27 +48,9 @@ const RETRY_MS = 600_000;
 /** Its engines may not size a new volume's image, and its agents let a new standby's pod attract the VM's traffic. */
 const EARLIER_RELEASE = "0.1.0";
 
-export type VolumeMove = {
-  /** The future replica, whose instance and volumes are not garbage. */
-  readonly successor?: PairSide;
-  /** The next step, if it needs the VM's turn. */
-  readonly request?: WorkRequest;
-  readonly actions?: readonly Action[];
-  /** The node whose old replica gets no new instance. */
-  readonly retiredNode?: string;
-  /** Set when the GuestPair must switch to the successor. */
-  readonly moved?: PairSide;
-  /** `moved` is to give way to the present replica's volumes again; see override/loser-replacement.ts. */
-  readonly isStandIn?: boolean;
-  /** `moved` has the present replica's volumes; see claim-handover.ts. */
-  readonly isHandover?: boolean;
-  /** The reason why the move is deferred. */
-  readonly deferred?: string;
-};
-
 type Replicas = { readonly old: PairSide; readonly successor: PairSide; readonly reason: string };
 
-export function planVolumeMove(context: GuestContext, view: PairView): VolumeMove {
+export function findVolumeMove(context: GuestContext, view: PairView): VolumeMove {
   const replicas = findSharedReplica(context, view) ?? findReplicaInOtherClass(context, view);
   if (replicas === undefined) {
     return {};

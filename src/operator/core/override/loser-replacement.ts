@@ -22,7 +22,8 @@ import type { PlannedSwitchover } from "../../../cluster/core/pair/pair-roles.ts
 import type { GuestContext, PairChange } from "../../../cluster/core/pair/pair-spec.ts";
 import { findAdoptedVm } from "../power/kubevirt-requests.ts";
 import { planManualStrategy } from "../../../cluster/core/sides/adoption.ts";
-import { findPodNetworkBlocker, type VolumeMove } from "../move/volume-move.ts";
+import { findPodNetworkBlocker } from "../move/volume-move.ts";
+import type { VolumeMove } from "../operation.ts";
 import {
   findLastOverride,
   findOverrideLoser,

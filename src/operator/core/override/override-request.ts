@@ -18,7 +18,7 @@ import {
 import { isBoundToNode } from "../../../cluster/core/pair/spec-difference.ts";
 import { listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
 import { type GuestContext, ownPort, type Replacement } from "../../../cluster/core/pair/pair-spec.ts";
-import type { VolumeMove } from "../move/volume-move.ts";
+import type { VolumeMove } from "../operation.ts";
 import {
   adviseOverride,
   hasOtherClaims,

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
-import { findOutdatedPart } from "./renewal.ts";
+import { findOutdatedPart } from "./successor-trial.ts";
 
 test.each([
   { hookMode: "Sidecar", created: "hook:2", part: undefined },

@@ -1,19 +1,27 @@
 /**
  * Renewal: moves a running VM to the current launcher and hook, and with the hook to the current shim.
  *
- *   the standby is recreated --> switchover --> the former primary is recreated, as after every switchover
+ *   outdated --its turn--> trial --fits--> the standby is recreated --> switchover --> the former primary is recreated --> current
+ *                            +--fails--> the standby is retained, until the trial is repeated
+ *
+ * The state follows from the two VMIs; only the trial has a note (successor-trial.ts). Any move takes precedence over a renewal.
  */
-import { OUTDATED_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
-import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
-import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type PairView, peerOf, isSideInMaintenance } from "../../../cluster/core/guest/pair-view.ts";
+import { type Observed, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { summarizePair } from "../../../cluster/core/objects/pair-summary.ts";
 import { findUnmetVerification } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { areAgentsUpgrading, findPodNetworkBlocker } from "../move/volume-move.ts";
-import { findHookImage } from "../../../cluster/core/sides/side-template.ts";
-import type { WorkRequest } from "../move/planned-work.ts";
+import type { WorkRequest, PairFacts, Outcome } from "../operation.ts";
+import { findTrialFailure, findOutdatedPart } from "./successor-trial.ts";
+import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import { findSideMismatch } from "../../../cluster/core/pair/replica-fit.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
-export type Renewal = {
+/** False while an agent is of an earlier release: it checks no trial, and its engine refuses a newer QEMU. */
+const canCheckTrials = (observed: Observed, { sides }: PairView): boolean =>
+  sides.every(({ report }) => report?.checksTrials === true) && !areAgentsUpgrading(observed);
+
+type Step = {
   readonly request?: WorkRequest;
   /** Why the renewal waits for something that passes by itself. */
   readonly deferred?: string;
@@ -21,64 +29,42 @@ export type Renewal = {
   readonly blocked?: string;
 };
 
-/** Changes when a new VMI would get another launcher or hook. */
-export function identifyRenewalTarget(observed: Observed): string {
-  const { spec, status } = observed.scheduling.kubevirt ?? {};
-  return [findHookImage(observed), spec?.imageTag, status?.observedDeploymentID].join(" ").trim();
+/** Requests the next step, and keeps moves from giving up an outdated standby: on any node its successor would be untried. */
+export function planRenewal({ context, view }: PairFacts<"context" | "view">): Outcome {
+  const { observed } = context;
+  const { request, deferred, blocked } = deferIfUnfit(context, view, findRenewalStep(observed, view));
+  const failure = findTrialFailure(observed, view);
+  const hasOutdatedStandby = view.isInSync && view.standby?.isOutdated === true;
+  // No trial can be repeated on a node in maintenance.
+  const isRetryBlocked = failure !== undefined && (!failure.isRetryDue || view.sides.some(isSideInMaintenance));
+  return {
+    renewal: {
+      request,
+      isTrialFutile: failure?.isRetryDue === false || !canCheckTrials(observed, view),
+      awaitsTrial: hasOutdatedStandby && (failure ?? request) !== undefined,
+      retainsStandby: hasOutdatedStandby && isRetryBlocked,
+    },
+    findings: omitUndefined({ deferred, renewalBlocked: failure?.message ?? blocked }),
+  };
 }
 
-/** The VMIs of releases that did not record their hook have an old one too. */
-export function findOutdatedPart(observed: Observed, vmi: Vmi | undefined): "launcher" | "hook" | undefined {
-  if (vmi?.metadata.labels?.[OUTDATED_LABEL] !== undefined) {
-    return "launcher";
-  }
-  const isCurrent =
-    vmi === undefined || vmi.metadata.annotations?.[vmiAnnotations.hookImage] === findHookImage(observed);
-  return isCurrent ? undefined : "hook";
-}
-
-/** Agents of earlier releases check no trial, and their engines refuse a newer QEMU. */
-export const canCheckTrials = (observed: Observed, { sides }: PairView): boolean =>
-  sides.every(({ report }) => report?.checksTrials === true) && !areAgentsUpgrading(observed);
-
-export function planRenewal(observed: Observed, view: PairView): Renewal {
+/** The standby comes first. Once it is current and in sync it has proved itself, so the switchover needs no trial. */
+function findNextStep(observed: Observed, view: PairView): Step {
   const { primary, sides, isRedundant } = view;
   const isPossible = observed.settings.renewsLaunchers && sides.every(({ state }) => state.blocker === undefined);
   if (primary === undefined || !isRedundant || !isPossible) {
     return {};
   }
-  const renewal = planStandbyRenewal(observed, peerOf(view, primary)) ?? planPrimaryRenewal(observed, view, primary);
-  const unmet = findUnmetRenewalCondition(observed, view);
-  return renewal.request === undefined || unmet === undefined
-    ? renewal
-    : { deferred: `${renewal.request.reason}: waiting for ${unmet}` };
-}
-
-function findUnmetRenewalCondition(observed: Observed, view: PairView): string | undefined {
-  if (!canCheckTrials(observed, view)) {
-    return "the upgrade of the agents";
+  const { node, vmi } = peerOf(view, primary);
+  const [standbyPart, part] = [vmi, primary.vmi].map((each) => findOutdatedPart(observed, each));
+  if (vmi !== undefined && standbyPart !== undefined) {
+    const reason = `the ${standbyPart} of its standby on ${node} is outdated`;
+    return { request: { tag: "renew", reason, vmi, needsTrial: true } };
   }
-  // A new VMI keeps the standby's disks, so the verification would start again, and they would be stale for longer.
-  return findUnmetVerification(view.primary?.report);
-}
-
-function planStandbyRenewal(observed: Observed, { node, vmi }: PairSide): Renewal | undefined {
-  const part = findOutdatedPart(observed, vmi);
-  if (vmi === undefined || part === undefined) {
-    return undefined;
-  }
-  return {
-    request: { tag: "renew", reason: `the ${part} of its standby on ${node} is outdated`, vmi, needsTrial: true },
-  };
-}
-
-/** A standby that is current and in sync has proved itself, so the switchover needs no trial. */
-function planPrimaryRenewal(observed: Observed, view: PairView, { node, vmi }: PairSide): Renewal {
-  const part = findOutdatedPart(observed, vmi);
   if (part === undefined) {
     return {};
   }
-  const reason = `its ${part} on ${node} is outdated`;
+  const reason = `its ${part} on ${primary.node} is outdated`;
   // KubeVirt labels one VMI at a time. A switchover now would replace a replica without a trial.
   if (part === "launcher" && haveSameLauncher(view)) {
     return { deferred: `${reason}: waiting for KubeVirt to label its standby, which has the same launcher` };
@@ -94,12 +80,45 @@ function planPrimaryRenewal(observed: Observed, view: PairView, { node, vmi }: P
     : { deferred: `${reason}: waiting for the renewal of the standby of ${member}, which is in its group` };
 }
 
+/** Defers the next step while the agents or a verification need the standby as it is. */
+export function findRenewalStep(observed: Observed, view: PairView): Step {
+  const step = findNextStep(observed, view);
+  if (step.request === undefined) {
+    return step;
+  }
+  // A new VMI keeps the standby's disks, so a verification would start again, and they would be stale for longer.
+  const unmet = canCheckTrials(observed, view)
+    ? findUnmetVerification(view.primary?.report)
+    : "the upgrade of the agents";
+  return unmet === undefined ? step : { deferred: `${step.request.reason}: waiting for ${unmet}` };
+}
+
+/** Defers a step while the VM's rules exclude one of its nodes, which would get no new VMI after the renewal has ended one. */
+function deferIfUnfit(context: GuestContext, { sides: [first, second] }: PairView, step: Step): Step {
+  const mismatch =
+    step.request && (findSideMismatch(context, first, second) ?? findSideMismatch(context, second, first));
+  return mismatch === undefined
+    ? step
+    : { deferred: `its renewal waits, because a new replica could not start on ${mismatch}` };
+}
+
+/** Ends the standby's VMI when that step has the VM's turn. A move to other volumes uses the step too. */
+export function planStandbyRecreation({ step, trial }: PairFacts<"step" | "trial">): Outcome {
+  if (step?.tag !== "renew") {
+    return { events: trial?.events ?? [] };
+  }
+  return {
+    actions: [deleteInstance(step.vmi, step.reason)],
+    events: [{ type: "Normal", reason: "Renewing", message: `${step.reason}: it is recreated and resynced` }],
+  };
+}
+
 function haveSameLauncher({ sides }: PairView): boolean {
   const [first, second] = sides.map(({ vmi }) => vmi?.status?.launcherContainerImageVersion);
   return first !== undefined && first === second;
 }
 
-/** The group follows a switchover, and a member that cannot use the new launcher would be left without a standby. */
+/** Names a VM of the group whose standby is outdated. It would follow a switchover, and might be left without a standby. */
 function findUnrenewedMember(observed: Observed): string | undefined {
   const { group } = observed.protectedVm.spec.failover;
   const members =

@@ -9,26 +9,19 @@
  *
  * The trial VMI is garbage whenever this plan does not name it. A success is not stored: it counts while that VMI exists.
  */
-import { TRIAL_LABEL } from "../../../api/vmi-contract.ts";
+import { TRIAL_LABEL, OUTDATED_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
-import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { encodeTrialVmi, trialNameOf } from "./trial-template.ts";
-import {
-  findCondition,
-  isFinal,
-  isTerminating,
-  type ObjectName,
-  type Vmi,
-} from "../../../cluster/core/objects/cluster-objects.ts";
+import { findCondition, isFinal, isTerminating, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import type { TrialNote } from "../../../api/work-notes.ts";
-import { buildReplicaOptions, buildReplicaTemplate } from "../../../cluster/core/sides/side-template.ts";
+import { buildReplicaOptions, buildReplicaTemplate, findHookImage } from "../../../cluster/core/sides/side-template.ts";
 import { findStartFailure } from "../../../cluster/core/sides/start-failure.ts";
 import { listActivePods } from "../../../cluster/core/pair/launcher-pods.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
-import type { WorkPlan } from "../move/planned-work.ts";
-import { findOutdatedPart, identifyRenewalTarget } from "./renewal.ts";
+import type { PairFacts, Outcome } from "../operation.ts";
 
 /** Shorter than a turn; see operator/core/move/planned-work.ts. */
 const TRIAL_TIMEOUT_MS = 300_000;
@@ -42,14 +35,6 @@ const MESSAGE_LENGTH_MAX = 1_024;
 
 type TrialFailure = NonNullable<TrialNote["failure"]>;
 
-export type TrialPlan = {
-  /** Has no request until the trial has passed. */
-  readonly work: WorkPlan;
-  /** The trial VMI, while it is needed. */
-  readonly vmiName?: ObjectName;
-  readonly events?: readonly PlannedEvent[];
-};
-
 /** The stored trial, unless its standby is gone or current, or there is another launcher or hook to try. */
 function findTrial(observed: Observed, { notes: { trial }, sides }: PairView): TrialNote | undefined {
   const standby = sides.find(({ vmi }) => vmi !== undefined && vmi.metadata.uid === trial?.standby);
@@ -57,10 +42,11 @@ function findTrial(observed: Observed, { notes: { trial }, sides }: PairView): T
   return isOutdated && trial?.target === identifyRenewalTarget(observed) ? trial : undefined;
 }
 
-export type RetainedStandby = { readonly message: string; readonly isRetryDue: boolean };
-
-/** Set if a trial has failed. */
-export function findRetainedStandby(observed: Observed, view: PairView): RetainedStandby | undefined {
+/** Undefined unless the last trial has failed. */
+export function findTrialFailure(
+  observed: Observed,
+  view: PairView,
+): { readonly message: string; readonly isRetryDue: boolean } | undefined {
   const { failure, since = "" } = findTrial(observed, view) ?? {};
   return (
     failure && {
@@ -79,38 +65,44 @@ function describeFailure({ protectedVm: { metadata } }: Observed, { isFinal: dif
         `fix that, and the trial is repeated within ${RETRY_MS / 60_000} minutes, or restart the VM: ${restart}`;
 }
 
-/** Withholds a request that needs a trial until that has passed. */
-export function planTrial(context: GuestContext, view: PairView, work: WorkPlan): TrialPlan {
-  const stored = findTrial(context.observed, view);
-  const failed = stored?.failure && stored;
-  if (work.request?.needsTrial !== true || view.primary === undefined) {
-    return { work: { ...work, trial: failed } };
+/** Withholds a step that needs a trial until that has passed. */
+export function planTrial(facts: PairFacts<"context" | "view" | "step" | "findings">): Outcome {
+  const { context, view, step, findings } = facts;
+  const { observed, identity } = context;
+  const stored = findTrial(observed, view);
+  if (step?.needsTrial !== true || view.primary === undefined) {
+    return { notes: { trial: stored?.failure && stored } };
   }
   const standby = peerOf(view, view.primary);
-  const isNew = stored === undefined || failed !== undefined;
-  return continueTrial(context, view, { work, standby, isNew, note: isNew ? beginTrial(context, standby) : stored });
-}
-
-type Trial = { readonly work: WorkPlan; readonly standby: PairSide; readonly note: TrialNote; readonly isNew: boolean };
-
-function continueTrial(context: GuestContext, view: PairView, { work, standby, note, isNew }: Trial): TrialPlan {
-  const { observed, identity } = context;
+  const isNew = stored === undefined || stored.failure !== undefined;
+  const before = isNew ? beginTrial(context, standby) : stored;
   const vmiName = trialNameOf(identity);
   const vmi = observed.findVmi(vmiName);
-  if (vmi !== undefined && !isUsable(observed, vmi, note)) {
-    return planWaiting(context, work, { note, actions: [] });
+  const reason = `${findings.work ?? ""}; VMI ${vmiName.name} checks that a new standby could take over`;
+  const wait = (note: TrialNote, actions: readonly Action[] = []): Outcome => ({
+    step: { tag: "prepare", reason, actions },
+    findings: { work: reason },
+    notes: { trial: note },
+  });
+  if (vmi !== undefined && !isUsable(observed, vmi, before)) {
+    return isOverdue(observed, before)
+      ? planFailure(observed, before, { isFinal: false, message: `VMI ${vmiName.name} is in the way` })
+      : wait(before);
   }
   const { pods, result } = readResult(standby, vmi);
-  const trial = { ...note, pods, ...omitUndefined({ syncError: note.syncError ?? readSyncError(vmi) }) };
+  const note = { ...before, pods, ...omitUndefined({ syncError: before.syncError ?? readSyncError(vmi) }) };
   if (result?.outcome === "fits") {
-    return { work: { ...work, trial }, vmiName };
+    return { notes: { trial: note }, trial: { vmiName } };
   }
-  const failure = isNew ? undefined : findFailure(observed, trial, { vmi, result });
+  const failure = isNew ? undefined : findFailure(observed, note, { vmi, result });
   if (failure !== undefined) {
-    return planFailure(observed, work, { ...note, failure });
+    return planFailure(observed, before, failure);
   }
-  const actions = vmi === undefined ? [encodeCreation(context, view, standby)] : [];
-  return { ...planWaiting(context, work, { note: trial, actions }), vmiName };
+  if (vmi !== undefined) {
+    return { ...wait(note), trial: { vmiName } };
+  }
+  const events = [{ type: "Normal", reason: "TrialStarted", message: reason }] as const;
+  return { ...wait(note, [encodeCreation(context, view, standby)]), trial: { vmiName, events } };
 }
 
 /** A result counts only if it is about a pod of this VMI. */
@@ -144,27 +136,14 @@ function encodeCreation(context: GuestContext, view: PairView, side: PairSide): 
   return { tag: "createObject", object };
 }
 
-type Waiting = { readonly note: TrialNote; readonly actions: readonly Action[] };
-
-function planWaiting({ observed, identity }: GuestContext, work: WorkPlan, { note, actions }: Waiting): TrialPlan {
-  const { name } = trialNameOf(identity);
-  if (isOverdue(observed, note)) {
-    const failure = { isFinal: false, message: `VMI ${name} is in the way` };
-    return planFailure(observed, work, { ...note, failure });
-  }
-  const reason = `${work.message ?? ""}; VMI ${name} checks that a new standby could take over`;
-  return {
-    work: { ...work, request: { tag: "prepare", reason, actions }, message: reason, trial: note },
-    events: actions.length === 0 ? [] : [{ type: "Normal", reason: "TrialStarted", message: reason }],
-  };
-}
-
-function planFailure(observed: Observed, work: WorkPlan, note: TrialNote & { failure: TrialFailure }): TrialPlan {
-  const failure = { ...note.failure, message: note.failure.message.slice(0, MESSAGE_LENGTH_MAX) };
+/** Records the failure, and ends the VM's turn. */
+function planFailure(observed: Observed, note: TrialNote, found: TrialFailure): Outcome {
+  const failure = { ...found, message: found.message.slice(0, MESSAGE_LENGTH_MAX) };
   const trial = { ...note, since: new Date(observed.nowMs).toISOString(), pods: [], failure };
   return {
-    work: { ...work, request: undefined, turnAt: undefined, trial },
-    events: [{ type: "Warning", reason: "RenewalBlocked", message: describeFailure(observed, failure) }],
+    step: undefined,
+    notes: { turnAt: undefined, trial },
+    trial: { events: [{ type: "Warning", reason: "RenewalBlocked", message: describeFailure(observed, failure) }] },
   };
 }
 
@@ -211,4 +190,20 @@ function explainMissingResult(
   return cause === undefined
     ? `the trial VMI is ${vmi.status?.phase ?? "Pending"}, and the agent has reported no result`
     : `the trial VMI did not start: ${cause}`;
+}
+
+/** Changes when a new VMI would get another launcher or hook. */
+function identifyRenewalTarget(observed: Observed): string {
+  const { spec, status } = observed.scheduling.kubevirt ?? {};
+  return [findHookImage(observed), spec?.imageTag, status?.observedDeploymentID].join(" ").trim();
+}
+
+/** Names what a new VMI would not have. A VMI of a release that did not record its hook has an old one. */
+export function findOutdatedPart(observed: Observed, vmi: Vmi | undefined): "launcher" | "hook" | undefined {
+  if (vmi?.metadata.labels?.[OUTDATED_LABEL] !== undefined) {
+    return "launcher";
+  }
+  const isCurrent =
+    vmi === undefined || vmi.metadata.annotations?.[vmiAnnotations.hookImage] === findHookImage(observed);
+  return isCurrent ? undefined : "hook";
 }

@@ -13,7 +13,7 @@ import { findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/po
 import { PRIMARY_REPORT_AGE_MAX_MS } from "../../../cluster/core/guest/stale-report.ts";
 import { DISRUPTIVE_REQUESTS } from "../../../cluster/core/objects/request-time.ts";
 import type { PartialPlan } from "../creation/creation.ts";
-import type { Findings } from "../plan-findings.ts";
+import type { Findings } from "../operation.ts";
 
 /** By then a node that is down is no longer Ready, and its agent counts as unresponsive. */
 const WAIT_MS = 90_000;

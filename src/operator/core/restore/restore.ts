@@ -35,7 +35,6 @@ import {
 } from "../../../cluster/core/objects/vm-identity.ts";
 import { retainRoles, type RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
 import { isApplied, ownPort, type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
-import { noWork } from "../move/planned-work.ts";
 import { planHalt } from "../../../cluster/core/sides/adoption.ts";
 import { listWritableClaims } from "../../../cluster/core/sides/owner-volumes.ts";
 import { deletePair } from "../../../cluster/core/sides/object-cleanup.ts";
@@ -283,7 +282,7 @@ function planPairUpdate(
   const nodes = view.sides.map(({ node }) => node);
   const port = isFree(ownPort(view), usedPorts, nodes) ? ownPort(view) : findFreePort(settings.ports, usedPorts, nodes);
   const notes = { ...view.notes, port, resumedBy };
-  const change = { rolePlan, intent: "Protect", replacement: undefined, work: noWork, claims: notes.claims } as const;
+  const change = { rolePlan, intent: "Protect", replacement: undefined, work: {}, claims: notes.claims } as const;
   const pair = encodePairUpdate(context, { ...view, notes }, change);
   return isApplied(view.pair, pair) ? [] : [{ tag: "applyPair", pair }];
 }

@@ -35,7 +35,7 @@ import { isFromFuture } from "../../../lib/elapsed.ts";
 import { isStoppedBySpec } from "../../../cluster/core/guest/power-view.ts";
 import { encodeStall } from "../../../cluster/core/guest/recorded-state.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
-import type { Findings } from "../plan-findings.ts";
+import type { Findings } from "../operation.ts";
 import { decideState, rebootsOnFailover, decideReconciling, decideStalled } from "./ready-conditions.ts";
 import { describeHandover } from "../deletion/claim-handover.ts";
 import { nameConvertedVm } from "../deletion/converted-vm.ts";

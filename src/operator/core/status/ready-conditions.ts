@@ -9,7 +9,7 @@ import type { RecoveryReport } from "../../../recovery/core/plan/recovery-report
 import { findLostPort } from "../../../cluster/core/objects/switchover-preconditions.ts";
 import { findFailoverProblem } from "./failover-readiness.ts";
 import { decideRunning } from "./running-condition.ts";
-import type { Findings } from "../plan-findings.ts";
+import type { Findings } from "../operation.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { describeEngineState, formatSyncMessage, readSyncCause } from "../../../replication/core/engine-states.ts";
 import { addWebhookOutage } from "./webhook-outage.ts";

@@ -7,7 +7,7 @@ import { findMissingAttachment } from "../../../cluster/core/guest/guest-network
 import { findAnySource } from "../../../cluster/core/guest/guest-source.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import type { Findings } from "../plan-findings.ts";
+import type { Findings } from "../operation.ts";
 
 const GRACE_MS = 60_000;
 const MISSING_REFERENCE: readonly StalledReason[] = ["VirtualMachineNotFound", "SplitSitePairNotFound"];

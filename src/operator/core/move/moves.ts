@@ -1,0 +1,95 @@
+/**
+ * Moves: a replica leaves its node or its volumes, while the VM runs on the other one.
+ *
+ *   to another node:   requested --its turn--> a switchover, if it runs the VM --> the GuestPair names the new node --> resync
+ *   to other volumes:  see volume-move.ts
+ *
+ * Maintenance, failing hardware, an edited placement or class, and the preferred node request a move. Each costs the VM its protection
+ * until a resync ends, so VMs take turns (planned-work.ts). A replica that is lost already is replaced at once (side-replacement.ts).
+ *
+ * Only the turn is stored. A move that another operation holds back therefore just ends: its successor becomes garbage, and it begins
+ * again later if it is still requested. A deletion ends it for good, and takes the replicas as the GuestPair names them.
+ */
+import type { PairFacts, Outcome } from "../operation.ts";
+import { findGenerationConflict } from "../../../cluster/core/guest/replica-conflict.ts";
+import { findOutdatedRecord } from "../retirement/last-copy.ts";
+import { findUnusableOwner } from "../power/unusable-owner.ts";
+import { isCheckingVolumes } from "../power/volume-check.ts";
+import { findUnlistedPrimary } from "../restore/outdated-objects.ts";
+import { findVolumeMove } from "./volume-move.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { findMisplacement } from "./misplacement.ts";
+import { viewGroup, findGroupSwitchoverReason } from "../../../cluster/core/pair/guest-group.ts";
+import { planWork } from "./planned-work.ts";
+import { findSubstitute, findReturnRequest, findReplacement, buildReplacementEvent } from "./side-replacement.ts";
+import { shouldAvoidStandby } from "./degraded-nodes.ts";
+
+/** Holds all moves while it is not certain which replica the VM needs: one that is replaced loses its volumes. */
+export function holdInDoubt({ context, view }: PairFacts<"context" | "view">): Outcome | undefined {
+  const problem = findGenerationConflict(view) ?? findOutdatedRecord(view) ?? findUnusableOwner(context, view);
+  // A check of the volumes copies nothing to a new standby, and may show that the present one has the only copy.
+  if (problem !== undefined || isCheckingVolumes(view)) {
+    return { holds: ["doubt"] };
+  }
+  const deferred = findUnlistedPrimary(context.observed, view);
+  return deferred === undefined ? undefined : { holds: ["doubt"], findings: { deferred } };
+}
+
+export function planVolumeMove({ context, view }: PairFacts<"context" | "view">): Outcome {
+  const move = findVolumeMove(context, view);
+  return { move, findings: omitUndefined({ deferred: move.deferred }) };
+}
+
+/** Queues the most urgent request of a move or a renewal, and passes it on as the step once it is the VM's turn. */
+export function planTurn({
+  context,
+  view,
+  move,
+  renewal = {},
+}: PairFacts<"context" | "view" | "move" | "renewal">): Outcome {
+  const { observed } = context;
+  const misplaced = findMisplacement(observed, view, viewGroup(observed));
+  const { request, turnAt, message, settledFor } = planWork(observed, view, {
+    misplaced,
+    substitute: renewal.retainsStandby === true ? undefined : findSubstitute(context, view, misplaced),
+    move: move.request,
+    renewal: renewal.request,
+    returning: misplaced === undefined ? findReturnRequest(context, view) : undefined,
+    isTrialFutile: renewal.isTrialFutile,
+  });
+  return { step: request, settledFor, notes: { turnAt }, findings: { work: message } };
+}
+
+/** Requests a switchover for the VM's group, which needs no turn, or for the step. */
+export function planMoveSwitchover(facts: PairFacts<"context" | "view" | "step" | "switchover">): Outcome | undefined {
+  const {
+    context: { observed },
+    view,
+    step,
+    switchover,
+  } = facts;
+  if (switchover !== undefined) {
+    return undefined;
+  }
+  const cause = shouldAvoidStandby(observed, view) ? undefined : findGroupSwitchoverReason(viewGroup(observed), view);
+  if (cause !== undefined) {
+    return { switchover: { cause, reason: "Following" } };
+  }
+  return step?.tag === "switchover" ? { switchover: { cause: step.reason, reason: "Evacuating" } } : undefined;
+}
+
+/** Gives the standby's place to another node, if it is lost or that step has the VM's turn. A move to other volumes then ends. */
+export function planNodeReplacement(facts: PairFacts<"context" | "view" | "step" | "renewal">): Outcome | undefined {
+  const { context, view, step, renewal } = facts;
+  const hasTurn = step?.tag === "relocateStandby";
+  const replacement = renewal?.awaitsTrial === true && !hasTurn ? undefined : findReplacement(context, view, hasTurn);
+  return replacement && { replacement, move: {}, events: [buildReplacementEvent(replacement)] };
+}
+
+/** Creates or deletes the objects of a successor or a trial. This comes late in a pass, because a quota may refuse it. */
+export function planSuccessorObjects({ step, move }: PairFacts<"step" | "move">): Outcome {
+  if (step === undefined) {
+    return { actions: move.actions ?? [] };
+  }
+  return { actions: step.tag === "prepare" ? step.actions : [] };
+}

@@ -1,0 +1,167 @@
+/**
+ * What all operations of the planner have in common. An operation is a pure function from facts to an outcome. Its parameter's type
+ * names the facts that it reads, which include what the operations above it in the table have decided.
+ */
+import type { ReadyReason, StalledReason } from "../../api/conditions.ts";
+import type { FaultStatus } from "../../api/fault.ts";
+import type { ProtectedVmStatus, RecoveryStatus } from "../../api/protected-vm.ts";
+import type { PairView, PairSide } from "../../cluster/core/guest/pair-view.ts";
+import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
+import type { Action, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { Vmi, ObjectName } from "../../cluster/core/objects/cluster-objects.ts";
+import type { GuestNotes } from "../../api/notes-schema.ts";
+import type { PlannedSwitchover } from "../../cluster/core/pair/pair-roles.ts";
+import type { Replacement, GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+
+/** What an operation forbids for the rest of the pass. The table says which operations each of these holds back. */
+export type Hold =
+  /** It is not certain where the VM runs, or which replica has its data. */
+  "doubt";
+
+/** Actions, events and holds add up in the order of the table. Any other field replaces that of an earlier operation. */
+export type Outcome = Partial<Planned>;
+
+type Planned = Decisions & {
+  readonly actions: readonly Action[];
+  readonly events: readonly PlannedEvent[];
+  readonly holds: readonly Hold[];
+  /** For the status. */
+  readonly findings: Partial<Findings>;
+  /** For the GuestPair. Most notes last only as long as each pass repeats them. */
+  readonly notes: Partial<GuestNotes>;
+};
+
+/** What an operation passes on to later ones. */
+type Decisions = {
+  readonly renewal?: RenewalState;
+  readonly move: VolumeMove;
+  /** The step of planned work that has the VM's turn. */
+  readonly step?: WorkRequest | undefined;
+  /** The maintenance for which the VM has no work left. */
+  readonly settledFor?: string | undefined;
+  /** The trial VMI while it is needed, and the events that are sent with the step. */
+  readonly trial?: { readonly vmiName?: ObjectName; readonly events?: readonly PlannedEvent[] };
+  readonly switchover?: PlannedSwitchover | undefined;
+  readonly replacement?: Replacement | undefined;
+};
+
+/** The facts about a VM that has a GuestPair and a spec from which replicas can be created. */
+export type PairPass = Planned & { readonly context: GuestContext; readonly view: PairView };
+export type PairFacts<Name extends keyof PairPass> = Pick<PairPass, Name>;
+
+export const NOTHING_PLANNED: Planned = { actions: [], events: [], holds: [], findings: {}, notes: {}, move: {} };
+
+type Operation<Pass> = (facts: Pass) => Outcome | undefined;
+export type TableRow<Pass> = Operation<Pass> | { readonly plan: Operation<Pass>; readonly heldBy: readonly Hold[] };
+
+/** Runs each operation that no earlier one holds back. */
+export function runOperations<Pass extends Planned>(rows: readonly TableRow<Pass>[], start: Pass): Pass {
+  return rows.reduce((pass, row) => {
+    const { plan, heldBy } = typeof row === "function" ? { plan: row, heldBy: [] } : row;
+    const outcome = heldBy.some((hold) => pass.holds.includes(hold)) ? undefined : plan(pass);
+    return outcome === undefined ? pass : addOutcome(pass, outcome);
+  }, start);
+}
+
+const addOutcome = <Pass extends Planned>(pass: Pass, outcome: Outcome): Pass => ({
+  ...pass,
+  ...outcome,
+  actions: pass.actions.concat(outcome.actions ?? []),
+  events: pass.events.concat(outcome.events ?? []),
+  holds: pass.holds.concat(outcome.holds ?? []),
+  findings: { ...pass.findings, ...outcome.findings },
+  notes: { ...pass.notes, ...outcome.notes },
+});
+
+/** A step that leaves the VM unprotected for a while, and so waits for the VM's turn; see move/planned-work.ts. */
+export type WorkRequest = {
+  readonly reason: string;
+  /** The step gives up a replica whose successor may be unable to run the VM; see renewal/successor-trial.ts. */
+  readonly needsTrial?: boolean;
+} &
+  /** Starts a replica's successor, or a trial of one. */
+  (
+    | { readonly tag: "prepare"; readonly actions: readonly Action[] }
+    /**
+     * Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. One that a user
+     * made for this guest bypasses the queue, as a manual switchover does.
+     */
+    | { readonly tag: "switchover"; readonly isUrgent?: boolean; readonly isManual?: boolean }
+    /** Moves the standby to another node, although it is in sync. */
+    | { readonly tag: "relocateStandby" }
+    /** Recreates the standby's VMI. */
+    | { readonly tag: "renew"; readonly vmi: Vmi }
+  );
+
+export type RenewalState = {
+  readonly request?: WorkRequest | undefined;
+  /** A trial has just failed, or no agent could check one. */
+  readonly isTrialFutile?: boolean;
+  /** The standby is outdated and in sync, and is replaced only in the VM's turn, which includes a trial. */
+  readonly awaitsTrial?: boolean;
+  /** A trial has failed and cannot be repeated yet, so no other node is sought for the standby. */
+  readonly retainsStandby?: boolean;
+};
+
+/** The exchange of a replica for another one on the same node, by a move, an override or a deletion. */
+export type VolumeMove = {
+  /** The future replica, whose instance and volumes are not garbage. */
+  readonly successor?: PairSide;
+  /** The next step, if it needs the VM's turn. */
+  readonly request?: WorkRequest;
+  readonly actions?: readonly Action[];
+  /** The node whose old replica gets no new instance. */
+  readonly retiredNode?: string;
+  /** The replica that the GuestPair names from now on. */
+  readonly moved?: PairSide;
+  /** `moved` is to give way to the present replica's volumes again; see override/loser-replacement.ts. */
+  readonly isStandIn?: boolean;
+  /** `moved` has the present replica's volumes; see deletion/claim-handover.ts. */
+  readonly isHandover?: boolean;
+  /** The reason why the move is deferred. */
+  readonly deferred?: string;
+};
+
+/** What the operations have found, from which the status is derived. */
+export type Findings = {
+  readonly guest: string;
+  readonly view: PairView | undefined;
+  readonly faults: readonly FaultStatus[];
+  readonly stalled?: { readonly reason: StalledReason; readonly message: string } | undefined;
+  /** The nodes whose agents report no content, or that of claims which their side no longer has. */
+  readonly unknownContentOn?: readonly string[] | undefined;
+  /** What a user can do while no replica runs the VM. */
+  readonly remedy?: string | undefined;
+  /** The pending step of a creation, as a phrase that follows "waiting for". */
+  readonly waitsFor?: string | undefined;
+  /** The waiting ends after this time, even if nothing else happens. */
+  readonly settlesInMs?: number | undefined;
+  /** An intended stop, or the start after it. */
+  readonly power?: ProtectedVmStatus["power"];
+  /** The VM keeps powering itself off, and waits for its next restart. */
+  readonly isBackingOff?: boolean | undefined;
+  /** Message about a switchover in progress. */
+  readonly moving?: string | undefined;
+  /** Planned work on this guest that waits for its turn. */
+  readonly work?: string | undefined;
+  /** Work that cannot proceed now. The VM counts as settled, because the wait may have no end. */
+  readonly deferred?: string | undefined;
+  /** Why the VM stays on an outdated launcher or hook, with the fix. */
+  readonly renewalBlocked?: string | undefined;
+  /** Set while automatic work on all VMs is paused because of this one. */
+  readonly pause?: string | undefined;
+  /** Warning about networks that cannot fail over with the VM, with the fix. */
+  readonly warning?: string | undefined;
+  /** Omitted to retain the previous line. */
+  readonly connections?: string | undefined;
+  /** Message about the progress of the deletion. */
+  readonly deleting?: string | undefined;
+  /** Omitted if no recovery is in progress. */
+  readonly recovery?: RecoveryStatus | undefined;
+  /** Omitted to retain the previous hardware status. */
+  readonly hardware?: ProtectedVmStatus["hardware"];
+  /** Omitted to retain the previous migration status. */
+  readonly liveProtection?: ProtectedVmStatus["liveProtection"];
+  /** The condition Ready of a guest that is not meant to be protected. */
+  readonly ready?: Verdict<ReadyReason> | undefined;
+};
