@@ -21,7 +21,8 @@ test("[thaw-after-failover] a guest that was frozen when it was taken over is th
     report: { lastTakeover: { at, term: 2 } },
   };
   const view = { primary: { ...primary, vmi: trimVmi(instance) }, notes: {} } as unknown as PairView;
-  expect(planThaw(view, Date.parse(at) + 5_000).actions).toEqual([{ tag: "thawInstance", name: primary.vmiName }]);
+  const context = { observed: { nowMs: Date.parse(at) + 5_000 } };
+  expect(planThaw({ view, context }).actions).toEqual([{ tag: "thawInstance", name: primary.vmiName }]);
 });
 
 const terminated = {

@@ -91,7 +91,7 @@ export function trimVirtualMachine(object: RawObject): VirtualMachine {
     changedBlockTracking: changedBlockTracking && { state: changedBlockTracking.state },
     conditions: trimmed,
   };
-  // See overridden-fields.ts.
+  // See adopted-vm.ts.
   const isAdopted = metadata.annotations?.[ORIGINAL_ANNOTATION] !== undefined;
   const managedFields = isAdopted ? object.metadata.managedFields : undefined;
   return { apiVersion, kind, metadata: { ...metadata, managedFields }, spec, status };

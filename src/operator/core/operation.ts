@@ -1,27 +1,37 @@
 /**
  * What all operations of the planner have in common. An operation is a pure function from facts to an outcome. Its parameter's type
- * names the facts that it reads, which include what the operations above it in the table have decided.
+ * names the facts that it reads, which include what the operations above it in operation-table.ts have decided.
  */
 import type { ReadyReason, StalledReason } from "../../api/conditions.ts";
 import type { FaultStatus } from "../../api/fault.ts";
 import type { ProtectedVmStatus, RecoveryStatus } from "../../api/protected-vm.ts";
 import type { PairView, PairSide } from "../../cluster/core/guest/pair-view.ts";
 import type { Verdict } from "../../cluster/core/guest/verdicts.ts";
-import type { Action, PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
+import type { Action, PlannedEvent, Observed } from "../../cluster/core/guest/plan-types.ts";
 import type { Vmi, ObjectName } from "../../cluster/core/objects/cluster-objects.ts";
 import type { GuestNotes } from "../../api/notes-schema.ts";
-import type { PlannedSwitchover } from "../../cluster/core/pair/pair-roles.ts";
-import type { Replacement, GuestContext } from "../../cluster/core/pair/pair-spec.ts";
+import type { PlannedSwitchover, RolePlan } from "../../cluster/core/pair/pair-roles.ts";
+import type { GuestContext, PairChange } from "../../cluster/core/pair/pair-spec.ts";
+import type { VolumeCheckRequest } from "../../api/volume-check-request.ts";
+import type { GuestPairSpec } from "../../api/guest-pair.ts";
 
 /** What an operation forbids for the rest of the pass. The table says which operations each of these holds back. */
 export type Hold =
+  /** The ProtectedVM is being deleted, and its replicas are maintained only until the deletion can continue. */
+  | "deletion"
+  /** The VM is stopped, or being stopped. */
+  | "stop"
+  /** The part of a stop in which a replica still runs the VM. After it, moves have only to report that nothing is left to move. */
+  | "shutdown"
+  /** An override is being applied, or its loser is being exchanged. */
+  | "override"
   /** It is not certain where the VM runs, or which replica has its data. */
-  "doubt";
+  | "doubt";
 
 /** Actions, events and holds add up in the order of the table. Any other field replaces that of an earlier operation. */
-export type Outcome = Partial<Planned>;
+export type Outcome = Partial<Planned & Decisions>;
 
-type Planned = Decisions & {
+type Planned = {
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
   readonly holds: readonly Hold[];
@@ -29,30 +39,59 @@ type Planned = Decisions & {
   readonly findings: Partial<Findings>;
   /** For the GuestPair. Most notes last only as long as each pass repeats them. */
   readonly notes: Partial<GuestNotes>;
+  readonly recheckAfterMs?: number | undefined;
 };
 
-/** What an operation passes on to later ones. */
-type Decisions = {
+export const NOTHING_PLANNED: Planned = { actions: [], events: [], holds: [], findings: {}, notes: {} };
+
+/** What an operation passes on to later ones, and finally to the GuestPair's encoder. */
+type Decisions = Omit<PairChange, "notes" | "moved"> & {
+  /** Set by a deletion: the VM has to run on this node, or have its volumes checked there, before the protection can end. */
+  readonly handBack?: { readonly node: string; readonly check?: VolumeCheckRequest | undefined };
+  /** Why an operation needs the VM stopped, as a phrase that completes "the VM is stopped". It boots again afterwards. */
+  readonly stopFor?: string | undefined;
+  /** The node that an override lets boot the VM from other volumes than it had last. */
+  readonly otherVolumesOn?: string | undefined;
   readonly renewal?: RenewalState;
   readonly move: VolumeMove;
   /** The step of planned work that has the VM's turn. */
   readonly step?: WorkRequest | undefined;
-  /** The maintenance for which the VM has no work left. */
-  readonly settledFor?: string | undefined;
   /** The trial VMI while it is needed, and the events that are sent with the step. */
   readonly trial?: { readonly vmiName?: ObjectName; readonly events?: readonly PlannedEvent[] };
   readonly switchover?: PlannedSwitchover | undefined;
-  readonly replacement?: Replacement | undefined;
+  /** The sides that the GuestPair has after this pass. */
+  readonly sides: GuestPairSpec["sides"];
+  /** Actions that directly follow the update of the GuestPair, because a quota may refuse a later one. */
+  readonly afterPair?: readonly Action[];
+  /** Actions that wait for a pass without others, because their refusal would end the pass. */
+  readonly whenIdle?: readonly Action[];
 };
 
-/** The facts about a VM that has a GuestPair and a spec from which replicas can be created. */
-export type PairPass = Planned & { readonly context: GuestContext; readonly view: PairView };
+/** The facts about any ProtectedVM. */
+export type VmPass = Planned & {
+  readonly observed: Observed;
+  /** Undefined without a GuestPair. */
+  readonly view: PairView | undefined;
+  /** The machine from which replicas are created. Only for the operations after `planUnusableSource`. */
+  readonly readContext: () => GuestContext;
+  /** Runs the table PROTECTION after `given`. */
+  readonly protect: (
+    context: GuestContext,
+    view: PairView,
+    given?: Outcome,
+  ) => Pick<Planned, "actions" | "events" | "findings">;
+  /** Runs only the table PAIR_UPDATE after `given`. */
+  readonly updatePair: (context: GuestContext, view: PairView, given: Outcome) => readonly Action[];
+};
+export type VmFacts<Name extends keyof VmPass> = Pick<VmPass, Name>;
+
+/** The facts about a VM that has a GuestPair, and a machine from which replicas can be created. */
+export type PairPass = Planned & Decisions & { readonly context: GuestContext; readonly view: PairView };
 export type PairFacts<Name extends keyof PairPass> = Pick<PairPass, Name>;
 
-export const NOTHING_PLANNED: Planned = { actions: [], events: [], holds: [], findings: {}, notes: {}, move: {} };
-
-type Operation<Pass> = (facts: Pass) => Outcome | undefined;
-export type TableRow<Pass> = Operation<Pass> | { readonly plan: Operation<Pass>; readonly heldBy: readonly Hold[] };
+export type OperationPlanner<Pass> = (facts: Pass) => Outcome | undefined;
+export type TableRow<Pass> =
+  OperationPlanner<Pass> | { readonly plan: OperationPlanner<Pass>; readonly heldBy: readonly Hold[] };
 
 /** Runs each operation that no earlier one holds back. */
 export function runOperations<Pass extends Planned>(rows: readonly TableRow<Pass>[], start: Pass): Pass {
@@ -72,6 +111,13 @@ const addOutcome = <Pass extends Planned>(pass: Pass, outcome: Outcome): Pass =>
   findings: { ...pass.findings, ...outcome.findings },
   notes: { ...pass.notes, ...outcome.notes },
 });
+
+/** The outcome of an operation that decides the roles. */
+export function adoptRolePlan(
+  rolePlan: RolePlan,
+): Required<Pick<Outcome, "rolePlan" | "actions" | "events" | "findings">> {
+  return { rolePlan, actions: rolePlan.actions, events: rolePlan.events, findings: { moving: rolePlan.message } };
+}
 
 /** A step that leaves the VM unprotected for a while, and so waits for the VM's turn; see move/planned-work.ts. */
 export type WorkRequest = {

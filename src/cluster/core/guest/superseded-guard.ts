@@ -6,7 +6,7 @@ import { FAILBACK_ANNOTATION } from "../../../api/failback.ts";
 import type { GuestPair } from "../../../api/guest-pair.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "./courier-view.ts";
 import { type PairView, viewPair } from "./pair-view.ts";
-import type { Action, Observed } from "./plan-types.ts";
+import type { Observed, Plan } from "./plan-types.ts";
 
 /** The pair's recovery spec if it must stay, although the ProtectedVM no longer names its DRPolicy. */
 export function findRetainedRecovery(observed: Observed): GuestPair["spec"]["recovery"] {
@@ -17,14 +17,18 @@ export function findRetainedRecovery(observed: Observed): GuestPair["spec"]["rec
   return isGuarded && wasSuperseded(viewPair(observed, pair)) ? current : undefined;
 }
 
-/** Removes an override that has nothing to apply to, so that it cannot disable the guard in a later site failover. */
-export function planOverrideExpiry(observed: Observed, view: PairView | undefined): readonly Action[] {
-  if (view === undefined || !isAbandoned(observed)) {
-    return [];
+/** Removes a request to abandon that has nothing to apply to, so that it cannot disable the guard in a later site failover. */
+export function planAbandonExpiry(facts: {
+  readonly observed: Observed;
+  readonly findings: { readonly view?: PairView | undefined };
+}): Pick<Plan, "actions"> | undefined {
+  const { view } = facts.findings;
+  if (view === undefined || !isAbandoned(facts.observed)) {
+    return undefined;
   }
   const { pair } = view;
   const isNeeded = findFailbackSpec(pair) !== undefined || (pair.spec.recovery !== undefined && wasSuperseded(view));
-  return isNeeded ? [] : [{ tag: "clearRequest", annotation: FAILBACK_ANNOTATION }];
+  return isNeeded ? undefined : { actions: [{ tag: "clearRequest", annotation: FAILBACK_ANNOTATION }] };
 }
 
 const isAbandoned = ({ protectedVm }: Observed): boolean =>

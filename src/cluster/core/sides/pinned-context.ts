@@ -10,7 +10,7 @@ import { type MachinePin, parsePin } from "../../../api/pinned-machine.ts";
 import { MACHINE_DIFFERS_MESSAGE, parseRunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
 import { distinctSideName } from "../../../api/guest-names.ts";
 import { type Json, mergeJson, readObjects } from "../../../lib/json-merge.ts";
-import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
+import { claimNameOf, type GuestSource, listClaimVolumes, findAnySource } from "../guest/guest-source.ts";
 import { hasNoQemu, pinRunningMachine, withDescription } from "../guest/machine-pinning.ts";
 import type { PairSide, PairView } from "../guest/pair-view.ts";
 import {
@@ -28,6 +28,8 @@ import { awaitsResume } from "../objects/vm-identity.ts";
 import type { GuestContext } from "../pair/pair-spec.ts";
 import { decideFallback } from "./edit-rollback.ts";
 import { buildReplicaOptions, buildReplicaTemplate } from "./side-template.ts";
+import type { Observed } from "../guest/plan-types.ts";
+import { identifyGuest } from "../guest/guest-identity.ts";
 
 /** Replaces the source of `context` with that of the machine that runs. */
 export function pinContext(context: GuestContext, view: PairView | undefined): GuestContext {
@@ -123,4 +125,12 @@ function isValidDescription(text: string): boolean {
     }
     throw error;
   }
+}
+
+/** Returns the pinned context even if the VM cannot be protected. Undefined if it has no template or VirtualMachine. */
+export function findAnyContext(observed: Observed, view: PairView | undefined): GuestContext | undefined {
+  const choice = findAnySource(observed);
+  return choice.tag === "found"
+    ? pinContext({ observed, source: choice.source, identity: identifyGuest(observed) }, view)
+    : undefined;
 }

@@ -1,7 +1,11 @@
 /**
- * Creation of a guest's GuestPair. Nodes are chosen once, so all placement inputs must be final. The location of an
- * adopted VirtualMachine's volumes can still change, because KubeVirt may be starting it concurrently on any node. So
- * the VirtualMachine is reserved first, and placed afterwards.
+ * Creation: gives a new VM its two nodes and its GuestPair.
+ *
+ *   from a template, or with a restart:  reserved --> placed --> the GuestPair --> the first start (first-start.ts)
+ *   by live protection:                  placed --> the GuestPair --> it migrates (live-protection/core/plan/migration-plan.ts)
+ *
+ * Nodes are chosen once, so all placement inputs must be final. The location of an adopted VirtualMachine's volumes can still change,
+ * because KubeVirt may be starting it concurrently on any node. So the VirtualMachine is reserved first, and placed afterwards.
  */
 import {
   findUnmanagedVmi,
@@ -11,7 +15,7 @@ import {
   planReservation,
   planVmRestore,
 } from "../../../cluster/core/sides/adoption.ts";
-import type { Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
+import { type Vmi, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { decideLiveStart, findPreviousRestartNeeded } from "../../../live-protection/core/plan/live-start.ts";
 import { viewGroup } from "../../../cluster/core/pair/guest-group.ts";
 import { listSaturatedLinks } from "../../../cluster/core/objects/link-capacity.ts";
@@ -28,17 +32,41 @@ import { listFaults } from "../../../cluster/core/guest/pair-view.ts";
 import { planLeftoverCleanup } from "../../../cluster/core/sides/rebound-volume.ts";
 import { decidePlacement, type PlacementInput } from "../../../cluster/core/pair/placement.ts";
 import { encodePlacementInput } from "../../../cluster/core/pair/placement-input.ts";
-import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
-import type { Findings } from "../operation.ts";
+import type { Action } from "../../../cluster/core/guest/plan-types.ts";
 import { findLastNode, findUnreachable, listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
+import type { VmFacts, Outcome } from "../operation.ts";
+import { viewMigration, hasArrived } from "../../../live-protection/core/plan/migration-view.ts";
+import { findSource } from "../../../cluster/core/guest/guest-source.ts";
+import { pinRunningMachine } from "../../../cluster/core/guest/machine-pinning.ts";
+import { planMigration } from "../../../live-protection/core/plan/migration-plan.ts";
+import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
+import type { StalledProblem } from "../../../cluster/core/sides/side-template.ts";
 
-export type PartialPlan = {
-  readonly actions: readonly Action[];
-  readonly findings: Omit<Findings, "guest" | "view" | "faults">;
-  readonly events: readonly PlannedEvent[];
-};
+const MIGRATION_RECHECK_MS = 5_000;
 
-export function planCreation(context: GuestContext): PartialPlan {
+/** Plans a migration into the GuestPair. The pair has no roles, terms or faults yet, so the status is that of a VM being created. */
+export function planLiveProtection({ observed, view }: VmFacts<"observed" | "view">): Outcome | undefined {
+  const migration = view && viewMigration(view);
+  if (migration === undefined || hasArrived(migration)) {
+    return undefined;
+  }
+  const choice = findSource(observed);
+  const source = choice.tag === "found" ? pinRunningMachine(choice.source, migration.view.notes.running) : undefined;
+  const { actions, findings, events } = planMigration(
+    { observed, identity: identifyGuest(observed), migration },
+    source,
+  );
+  const message = `waiting for ${findings.waitsFor ?? "the end of the migration"}`;
+  const deleting = isTerminating(observed.protectedVm) ? message : undefined;
+  const all = { view: undefined, faults: listFaults(observed, []), deleting, ...findings };
+  return { actions, events, findings: all, recheckAfterMs: MIGRATION_RECHECK_MS };
+}
+
+export function planCreation({ view, readContext }: VmFacts<"view" | "readContext">): Outcome | undefined {
+  if (view !== undefined) {
+    return undefined;
+  }
+  const context = readContext();
   const { observed, source, identity } = context;
   const conflict = findCreationConflict(observed);
   if (conflict !== undefined) {
@@ -53,14 +81,14 @@ export function planCreation(context: GuestContext): PartialPlan {
   return { ...plan, findings: { ...plan.findings, liveProtection: undefined } };
 }
 
-function planLive(context: GuestContext, unmanagedVmi: Vmi): PartialPlan {
+function planLive(context: GuestContext, unmanagedVmi: Vmi): Outcome {
   const start = decideLiveStart(context, unmanagedVmi, encodeFirstPlacement(context, unmanagedVmi));
   if (start.tag === "waiting") {
     return start.plan;
   }
   const { findings } = start;
   if (start.tag === "refused") {
-    return { actions: planUnreserve(context), findings, events: [] };
+    return { actions: planUnreserve(context), findings };
   }
   // A record that an earlier pair has left may name the target as the owner, which would then boot its empty disks.
   const { pair } = start;
@@ -69,11 +97,11 @@ function planLive(context: GuestContext, unmanagedVmi: Vmi): PartialPlan {
     guest: context.identity.guest,
     quorums: listQuorumsOf(pair.spec.quorum),
   };
-  return { actions: [recordDeletion, { tag: "applyPair", pair }], findings, events: [] };
+  return { actions: [recordDeletion, { tag: "applyPair", pair }], findings };
 }
 
 /** The guest is started under protection, after a restart if it runs. */
-function planStart(context: GuestContext, unmanagedVmi: Vmi | undefined): PartialPlan {
+function planStart(context: GuestContext, unmanagedVmi: Vmi | undefined): Outcome {
   const { observed, source } = context;
   const placement = decidePlacement(encodeFirstPlacement(context, unmanagedVmi));
   if (placement.tag === "stalled") {
@@ -81,25 +109,22 @@ function planStart(context: GuestContext, unmanagedVmi: Vmi | undefined): Partia
   }
   const leftovers = planLeftoverCleanup(context);
   if (leftovers !== undefined) {
-    return { actions: leftovers.actions, findings: { waitsFor: leftovers.waitsFor }, events: [] };
+    return { actions: leftovers.actions, findings: { waitsFor: leftovers.waitsFor } };
   }
   const { actions, waitsFor, settlesInMs } = planReservation(observed, source, unmanagedVmi);
-  return waitsFor === undefined
-    ? planPair(context, placement)
-    : { actions, findings: { waitsFor, settlesInMs }, events: [] };
+  return waitsFor === undefined ? planPair(context, placement) : { actions, findings: { waitsFor, settlesInMs } };
 }
 
-const stall = (stalled: NonNullable<Findings["stalled"]>, actions: readonly Action[] = []): PartialPlan => ({
+const stall = (stalled: StalledProblem, actions: readonly Action[] = []): Outcome => ({
   actions,
   findings: { stalled },
-  events: [],
 });
 
 /** For a guest without a pair that cannot be protected. Its VirtualMachine may have been reserved for a migration before. */
-export function planUnprotectable(context: GuestContext, stalled: NonNullable<Findings["stalled"]>): PartialPlan {
+export function planUnprotectable(context: GuestContext, stalled: StalledProblem): Outcome {
   const before = context.observed.previous?.liveProtection;
   const liveProtection = before?.phase === "Preparing" ? undefined : before;
-  return { actions: planUnreserve(context), findings: { stalled, liveProtection }, events: [] };
+  return { actions: planUnreserve(context), findings: { stalled, liveProtection } };
 }
 
 /** Releases an unneeded reservation of a VirtualMachine, so that its owner can start it. */
@@ -126,7 +151,7 @@ function encodeFirstPlacement(context: GuestContext, unmanagedVmi: Vmi | undefin
   });
 }
 
-function planPair(context: GuestContext, placement: Placed): PartialPlan {
+function planPair(context: GuestContext, placement: Placed): Outcome {
   const [first, second] = [placement.first.metadata.name, placement.second.metadata.name];
   const pair = encodeNewPair(context, placement);
   if (pair === undefined) {

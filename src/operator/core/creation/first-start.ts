@@ -9,7 +9,6 @@
 import { TRY_AGAIN_ANNOTATION } from "../../../api/requests.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { findCourier, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
-import { findAnySource, type GuestSource } from "../../../cluster/core/guest/guest-source.ts";
 import { ORIGINAL_ANNOTATION, readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
@@ -37,7 +36,8 @@ import { planUnusedCleanup } from "../../../cluster/core/sides/object-cleanup.ts
 import { planUnstartedTeardown } from "../../../cluster/core/sides/rebound-volume.ts";
 import { readRunStrategy, restartsAutomatically } from "../../../cluster/core/guest/run-strategy.ts";
 import { readObject } from "../../../lib/json-merge.ts";
-import type { PartialPlan } from "./creation.ts";
+import type { Outcome, PairFacts, VmFacts } from "../operation.ts";
+import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
 
 /** An error may be transient, such as a quota that still counts the previous pod. */
 const ERROR_TIMEOUT_MS = 60_000;
@@ -57,8 +57,12 @@ function mayHaveRun(view: PairView): boolean {
   );
 }
 
+export function noteFirstStart({ context, view }: PairFacts<"context" | "view">): Outcome {
+  return { notes: { firstStart: planFirstStartNote(context, view) } };
+}
+
 /** Undefined unless the VM waits for its first start, and would run without Twinrun. */
-export function planFirstStartNote(context: GuestContext, view: PairView): FirstStartNote | undefined {
+function planFirstStartNote(context: GuestContext, view: PairView): FirstStartNote | undefined {
   const { observed, source, identity } = context;
   const [own, { virtualMachine }] = [findOwnSide(view), source];
   if (own === undefined || virtualMachine === undefined || !awaitsFirstStart(view)) {
@@ -124,30 +128,17 @@ const formatFailure = (error: string, name: string): string =>
   `fix that, and repeat kubectl twinrun protect ${name} --allow-restart`;
 
 /** Undefined unless the first start has failed. */
-export function planFailedStart(
-  observed: Observed,
-  view: PairView | undefined,
-  contextOf: (source: GuestSource) => GuestContext,
-): PartialPlan | undefined {
+export function planFailedStart({ observed, view }: VmFacts<"observed" | "view">): Outcome | undefined {
   const recorded = findRecordedFailure(observed);
   const isConcerned = (view === undefined ? recorded : view.notes.firstStart) !== undefined;
-  const choice = isConcerned ? findAnySource(observed) : undefined;
+  const context = isConcerned ? findAnyContext(observed, view) : undefined;
   const { virtualMachine } = observed;
-  if (choice?.tag !== "found" || virtualMachine === undefined || isTerminating(virtualMachine)) {
+  if (context === undefined || virtualMachine === undefined || isTerminating(virtualMachine)) {
     return undefined;
   }
-  const context = contextOf(choice.source);
-  return view === undefined
-    ? report(recorded ?? "", planRelease(context, virtualMachine))
-    : planFailedPair(context, view, virtualMachine);
-}
-
-function planFailedPair(
-  context: GuestContext,
-  view: PairView,
-  virtualMachine: VirtualMachine,
-): PartialPlan | undefined {
-  const recorded = findRecordedFailure(context.observed);
+  if (view === undefined) {
+    return report(recorded ?? "", planRelease(context, virtualMachine));
+  }
   const own = findOwnSide(view);
   if (own === undefined || mayHaveRun(view) || isInDoubt(view, own)) {
     return undefined;
@@ -163,10 +154,9 @@ const isInDoubt = ({ notes, sides }: PairView, own: PairSide): boolean =>
   (own.state.unavailableSinceMs !== undefined ||
     sides.some(({ vmi }) => vmi !== undefined && findCondition(vmi, "Ready")?.status === "True"));
 
-const report = (message: string, actions: readonly Action[]): PartialPlan => ({
+const report = (message: string, actions: readonly Action[]): Outcome => ({
   actions,
   findings: { stalled: { reason: "StartFailed", message }, settlesInMs: actions.length === 0 ? undefined : 1_000 },
-  events: [],
 });
 
 /** The notes end with the pair, so the VirtualMachine has to show that it is to be started. */

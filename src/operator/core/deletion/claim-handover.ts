@@ -45,7 +45,7 @@ import { findLostVolume } from "../../../cluster/core/sides/owner-volumes.ts";
 import { mayLoseStandby } from "../../../cluster/core/sides/side-instance.ts";
 import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
 import { continuesPeer } from "../retirement/volume-disposal.ts";
-import type { VolumeMove } from "../operation.ts";
+import type { VolumeMove, PairFacts, Outcome } from "../operation.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { listOwnedVolumes } from "../../../cluster/core/sides/volumes.ts";
 
@@ -146,16 +146,20 @@ const listHandoverActions = (context: GuestContext, vm: VirtualMachine, heir: Pa
   ...planClaimLabels(context, vm, heir),
 ];
 
-/** For a VM that runs. */
-export function planClaimHandover(context: GuestContext, view: PairView): VolumeMove | undefined {
+/** Plans the handover for a VM that runs, while a deletion waits for it. */
+export function planClaimHandover({
+  context,
+  view,
+  handBack,
+}: PairFacts<"context" | "view" | "handBack">): Outcome | undefined {
   const { observed, source } = context;
   const vm = source.virtualMachine;
-  if (vm === undefined || isTerminating(vm) || !hasLeftOwnVolumes(observed, view)) {
+  if (handBack === undefined || vm === undefined || isTerminating(vm) || !hasLeftOwnVolumes(observed, view)) {
     return undefined;
   }
   const heir = findHeir(observed, view);
   return isHeirReady(context, view, heir)
-    ? { retiredNode: heir.node, ...planStep(context, view, vm, heir) }
+    ? { move: { retiredNode: heir.node, ...planStep(context, view, vm, heir) } }
     : undefined;
 }
 

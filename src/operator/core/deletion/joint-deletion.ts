@@ -6,11 +6,14 @@ import { ALLOW_DELETE_LABEL } from "../../../api/unprotect-options.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import { type PairSide, type PairView, viewPair } from "../../../cluster/core/guest/pair-view.ts";
-import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
+import { type Action, type Observed, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { retainRoles } from "../../../cluster/core/pair/pair-roles.ts";
 import { hasSecondCopy } from "../retirement/last-copy.ts";
 import { isDiscarded } from "./retained-disks.ts";
+import { isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
+import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
+import type { VmFacts, Outcome } from "../operation.ts";
 
 const JOINT_DELETION_MS = 5_000;
 
@@ -29,7 +32,7 @@ export function planMoveWithdrawal(view: PairView): readonly Action[] {
 }
 
 /** True if the VM runs in the VirtualMachine's own VMI without a standby in sync, or may be moving there. */
-export function dependsOnOwnVmi(observed: Observed): boolean {
+function dependsOnOwnVmi(observed: Observed): boolean {
   const view = observed.pair && viewPair(observed, observed.pair);
   if (view === undefined || !hasSecondCopy(view) || isDiscarded(observed)) {
     return false;
@@ -42,4 +45,23 @@ function isIndispensable(view: PairView, own: PairSide): boolean {
   const running = findRunningSide(view);
   const isRequested = running !== undefined && roles.primary === own.node && roles.term > view.term;
   return running === own ? !view.isRedundant : view.isInTransition || isRequested;
+}
+
+const awaitsVmi = ({ metadata: { finalizers = [] } }: VirtualMachine): boolean =>
+  finalizers.includes("kubevirt.io/virtualMachineControllerFinalize") && !finalizers.includes("orphan");
+
+/**
+ * KubeVirt's finalizer on a deleted VirtualMachine waits for the VMI, which the chart's policy does not let KubeVirt delete. The
+ * VirtualMachine's volumes follow, so the VMI stays while they may have the only current data.
+ */
+export function planDeletedVmInstance({ observed }: VmFacts<"observed">): Outcome | undefined {
+  const { virtualMachine, findVmi, guest } = observed;
+  if (virtualMachine === undefined || !isTerminating(virtualMachine) || !awaitsVmi(virtualMachine)) {
+    return undefined;
+  }
+  const { namespace = "", name } = virtualMachine.metadata;
+  const vmi = findVmi({ namespace, name });
+  return vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest) && !dependsOnOwnVmi(observed)
+    ? { actions: [deleteInstance(vmi, "its VirtualMachine was deleted")] }
+    : undefined;
 }

@@ -72,19 +72,72 @@ import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
 import { addStoppedHandover, findHandoverWait } from "./claim-handover.ts";
 import { mayBeJointDeletion, planMoveWithdrawal } from "./joint-deletion.ts";
 import { hasUserClaims } from "../../../cluster/core/pair/claim-holder.ts";
+import type { VmFacts, Outcome } from "../operation.ts";
+import { encodeId, ID_ANNOTATION } from "../../../cluster/core/objects/vm-identity.ts";
+import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
+import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
+import { planRoles } from "../../../cluster/core/pair/pair-roles.ts";
+import { findUnusableOwner } from "../power/unusable-owner.ts";
+import { planFailback } from "../../../recovery/core/plan/plan-failback.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
 
-/** `context` is undefined if the guest's source no longer exists. */
-export function planDeletion(
-  observed: Observed,
-  guest: string,
-  view: PairView | undefined,
+/** No finalizer can be added to an object that is being deleted. */
+export function planFinalizer({ observed }: VmFacts<"observed">): Outcome | undefined {
+  const { metadata } = observed.protectedVm;
+  const id = encodeId(metadata, identifyGuest(observed).uid);
+  const isDone = metadata.finalizers?.includes(FINALIZER) === true && metadata.annotations?.[ID_ANNOTATION] === id;
+  return isDone || isTerminating(observed.protectedVm)
+    ? undefined
+    : { actions: [{ tag: "applyFinalizer", annotations: { [ID_ANNOTATION]: id } }] };
+}
+
+export function planDeletion(facts: VmFacts<"observed" | "view" | "protect" | "updatePair">): Outcome | undefined {
+  const { observed, view, protect, updatePair } = facts;
+  if (!isTerminating(observed.protectedVm) || awaitsFailback(observed, view)) {
+    return undefined;
+  }
+  const [{ guest }, context] = [observed, findAnyContext(observed, view)];
+  const step =
+    view === undefined
+      ? (planWithLostPair(observed, guest) ?? planRemovalAndRestore(observed, guest))
+      : addRetiredWarning(
+          observed,
+          view,
+          guardConversion(observed, view, planWithPair(observed, guest, view, context)),
+        );
+  return carryOut(step, { observed, view, protect, updatePair }, context);
+}
+
+function carryOut(
+  step: DeletionStep,
+  facts: VmFacts<"observed" | "view" | "protect" | "updatePair">,
   context: GuestContext | undefined,
-): DeletionStep {
-  return view === undefined
-    ? (planWithLostPair(observed, guest) ?? planRemovalAndRestore(observed, guest))
-    : addRetiredWarning(observed, view, guardConversion(observed, view, planWithPair(observed, guest, view, context)));
+): Outcome {
+  const { observed, view, protect, updatePair } = facts;
+  const deleting = step.message;
+  if (step.tag === "remove") {
+    return { actions: step.actions, events: step.events ?? [], findings: { deleting, stalled: step.stalled } };
+  }
+  if (view === undefined || context === undefined) {
+    return { findings: { deleting } };
+  }
+  if (step.tag === "release") {
+    const rolePlan = planRoles(observed, view, { handBackTo: view.primary?.node ?? "" });
+    return { actions: updatePair(context, view, { rolePlan, intent: "Release" }), findings: { deleting } };
+  }
+  // Whatever blocks the VM's move back also blocks the deletion. A stopped VM waits only for its start.
+  const { actions, events, findings } = protect(context, view, { handBack: step, holds: ["deletion"] });
+  const { power, waitsFor, stalled = findUnusableOwner(context, view) } = findings;
+  const wait = waitsFor === undefined || view.hasShutDown ? "" : ` (waiting for ${waitsFor})`;
+  return { actions, events, findings: { power, stalled, deleting: deleting + wait } };
+}
+
+/** The deletion reads the outcome of a failback from the status, so it also waits until that is written. */
+function awaitsFailback(observed: Observed, view: PairView | undefined): boolean {
+  const failback = planFailback({ observed, view });
+  const written = observed.previous?.recovery?.return?.phase;
+  return failback !== undefined && (failback.blocksDeletion || failback.findings.recovery.return?.phase !== written);
 }
 
 /** A guest that is to be kept stays protected until its VirtualMachine can be created, and has its pair until that exists. */

@@ -4,8 +4,8 @@
  *   to another node:   requested --its turn--> a switchover, if it runs the VM --> the GuestPair names the new node --> resync
  *   to other volumes:  see volume-move.ts
  *
- * Maintenance, failing hardware, an edited placement or class, and the preferred node request a move. Each costs the VM its protection
- * until a resync ends, so VMs take turns (planned-work.ts). A replica that is lost already is replaced at once (side-replacement.ts).
+ * Maintenance, failing hardware, an edited placement or class, and the preferred node request a move. Each costs the VM its
+ * protection until a resync ends, so VMs take turns (planned-work.ts). A lost replica is replaced at once (side-replacement.ts).
  *
  * Only the turn is stored. A move that another operation holds back therefore just ends: its successor becomes garbage, and it begins
  * again later if it is still requested. A deletion ends it for good, and takes the replicas as the GuestPair names them.
@@ -19,10 +19,14 @@ import { findUnlistedPrimary } from "../restore/outdated-objects.ts";
 import { findVolumeMove } from "./volume-move.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { findMisplacement } from "./misplacement.ts";
-import { viewGroup, findGroupSwitchoverReason } from "../../../cluster/core/pair/guest-group.ts";
+import { viewGroup, findGroupSwitchoverReason, planGroupNote } from "../../../cluster/core/pair/guest-group.ts";
 import { planWork } from "./planned-work.ts";
 import { findSubstitute, findReturnRequest, findReplacement, buildReplacementEvent } from "./side-replacement.ts";
-import { shouldAvoidStandby } from "./degraded-nodes.ts";
+import { shouldAvoidStandby, planEvacuationNote } from "./degraded-nodes.ts";
+import { planExemptionsNote } from "../../../cluster/core/pair/spec-difference.ts";
+import { listDrained } from "../../../cluster/core/guest/pair-view.ts";
+import { planUnschedulableNote } from "../../../cluster/core/pair/unschedulable.ts";
+import { planPreferredNote } from "./preferred-node.ts";
 
 /** Holds all moves while it is not certain which replica the VM needs: one that is replaced loses its volumes. */
 export function holdInDoubt({ context, view }: PairFacts<"context" | "view">): Outcome | undefined {
@@ -92,4 +96,24 @@ export function planSuccessorObjects({ step, move }: PairFacts<"step" | "move">)
     return { actions: move.actions ?? [] };
   }
   return { actions: step.tag === "prepare" ? step.actions : [] };
+}
+
+/** Notes what later passes need to know about nodes: which the VM has left and why, and which rules it is exempt from. */
+export function notePlacement(facts: PairFacts<"context" | "view" | "rolePlan" | "replacement">): Outcome {
+  const {
+    context: { observed },
+    view,
+    rolePlan,
+    replacement,
+  } = facts;
+  return {
+    notes: {
+      exemptions: planExemptionsNote(observed, view),
+      drained: listDrained(view),
+      group: planGroupNote(viewGroup(observed), view.pair.metadata.name),
+      unschedulable: planUnschedulableNote(observed, view, replacement?.lost),
+      fled: planEvacuationNote(observed, view, rolePlan, replacement?.lost),
+      preferred: planPreferredNote(observed, view, { rolePlan, replacement }),
+    },
+  };
 }

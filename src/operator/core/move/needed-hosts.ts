@@ -3,12 +3,10 @@
  * components stay isolated: a resync to a disk that keeps failing would only slow the VM.
  */
 import { clearNeededHosts } from "../../../cluster/core/faults/component-faults.ts";
-import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
-import { findAnySource } from "../../../cluster/core/guest/guest-source.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
-import { pinContext } from "../../../cluster/core/sides/pinned-context.ts";
 import { findPlacementFor } from "./side-replacement.ts";
+import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
 
 export function exemptNeededHosts(observed: Observed, view: PairView): PairView {
   if (observed.settings.isolatesNeededHosts !== false) {
@@ -20,10 +18,6 @@ export function exemptNeededHosts(observed: Observed, view: PairView): PairView 
 }
 
 function hasReplacement(observed: Observed, view: PairView, side: PairSide): boolean {
-  const choice = findAnySource(observed);
-  if (choice.tag !== "found") {
-    return false;
-  }
-  const context = pinContext({ observed, source: choice.source, identity: identifyGuest(observed) }, view);
-  return findPlacementFor(context, view, side) !== undefined;
+  const context = findAnyContext(observed, view);
+  return context !== undefined && findPlacementFor(context, view, side) !== undefined;
 }

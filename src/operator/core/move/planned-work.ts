@@ -105,9 +105,9 @@ function findRequest(observed: Observed, view: PairView, input: WorkInput): Work
 }
 
 /**
- * Selects the first of: a move to another node or to other volumes, a renewal, the switch back after a live protection, and the return
- * to the preferred node. Each ends a replica and none is worth the VM's protection, so an outdated standby gets a trial first.
- * Maintenance and failing hardware get none, because their replica is lost in any case.
+ * Selects the first of: a move to another node or to other volumes, a renewal, the switch back after a live protection, and the
+ * return to the preferred node. Each ends a replica and none is worth the VM's protection, so an outdated standby gets a trial
+ * first. Maintenance and failing hardware get none, because their replica is lost in any case.
  */
 function findOptionalRequest(
   observed: Observed,

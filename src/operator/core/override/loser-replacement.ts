@@ -18,12 +18,12 @@ import { type Action, deleteInstance } from "../../../cluster/core/guest/plan-ty
 import { findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
 import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type GuestNotes, readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
-import type { PlannedSwitchover } from "../../../cluster/core/pair/pair-roles.ts";
+import { type PlannedSwitchover, planRoles } from "../../../cluster/core/pair/pair-roles.ts";
 import type { GuestContext, PairChange } from "../../../cluster/core/pair/pair-spec.ts";
 import { findAdoptedVm } from "../power/kubevirt-requests.ts";
 import { planManualStrategy } from "../../../cluster/core/sides/adoption.ts";
 import { findPodNetworkBlocker } from "../move/volume-move.ts";
-import type { VolumeMove } from "../operation.ts";
+import { type VolumeMove, type PairFacts, type Outcome, adoptRolePlan } from "../operation.ts";
 import {
   findLastOverride,
   findOverrideLoser,
@@ -38,15 +38,17 @@ import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { planVolumes } from "../../../cluster/core/sides/volumes.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 
-/** With `move` or `switchover`, no other move is planned in this pass. */
-export type LoserPlan = {
-  readonly move?: VolumeMove;
-  readonly switchover?: PlannedSwitchover;
-  readonly deferred?: string;
-};
+type LoserPlan = { readonly move?: VolumeMove; readonly switchover?: PlannedSwitchover; readonly deferred?: string };
+
+export function planLoserReplacement({ context, view }: PairFacts<"context" | "view">): Outcome {
+  const { move, switchover, deferred } = findLoserStep(context, view) ?? {};
+  return (move ?? switchover) === undefined
+    ? { findings: { deferred } }
+    : { ...adoptRolePlan(planRoles(context.observed, view, { switchover })), move: move ?? {}, holds: ["override"] };
+}
 
 /** Nothing changes before the selected replica runs the VM, so that an override that cannot boot it is easy to take back. */
-export function planLoserReplacement(context: GuestContext, view: PairView): LoserPlan | undefined {
+function findLoserStep(context: GuestContext, view: PairView): LoserPlan | undefined {
   if (findRunningSide(view) === undefined) {
     return undefined;
   }
@@ -109,21 +111,29 @@ function findReturningOrigin(
 }
 
 /** A VirtualMachine that is no replica must not run: its VMI would open stale volumes. */
-export function planDisplacedVm({ observed }: GuestContext, { sides }: PairView): readonly Action[] {
-  const vm = sides.some(({ isVirtualMachine }) => isVirtualMachine) ? undefined : findAdoptedVm(observed);
+export function planDisplacedVm({ context: { observed }, view }: PairFacts<"context" | "view">): Outcome | undefined {
+  const vm = view.sides.some(({ isVirtualMachine }) => isVirtualMachine) ? undefined : findAdoptedVm(observed);
   if (vm === undefined) {
-    return [];
+    return undefined;
   }
   const { namespace = "", name } = vm.metadata;
-  return [
+  const actions = [
     ...(["Manual", "Halted"].includes(readRunStrategy(vm.spec)) ? [] : planManualStrategy(vm)),
     ...planInstanceEnd({ vmi: observed.findVmi({ namespace, name }) }, "another replica stands in for its volumes"),
   ];
+  return { actions };
 }
 
 type OverrideNote = NonNullable<GuestNotes["override"]>;
 type Exchange = Pick<PairChange, "replacement"> &
   Pick<VolumeMove, "moved" | "isStandIn"> & { readonly otherVolumesOn?: string | undefined };
+
+export function noteOverride(
+  facts: PairFacts<"context" | "view" | "move" | "replacement" | "otherVolumesOn">,
+): Outcome {
+  const { context, view, move, replacement, otherVolumesOn } = facts;
+  return { notes: { override: planOverrideNote(context, view, { ...move, replacement, otherVolumesOn }) } };
+}
 
 export function planOverrideNote(context: GuestContext, view: PairView, exchange: Exchange): GuestNotes["override"] {
   const retained = isCurrentStandbyInSync(view)

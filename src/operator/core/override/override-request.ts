@@ -1,5 +1,6 @@
 /**
- * Checks an override before the agent gets it, and puts retired volumes that it selects back into the pair.
+ * Override: a user makes a replica the owner against the quorum's rules. The operator checks that before the agent gets it, and puts
+ * retired volumes that it selects back into the pair. The other replica is the loser, and gets new volumes (loser-replacement.ts).
  *
  *   a present replica:  bootable? --> the agent records the override (cluster/core/pair/pair-roles.ts)
  *   a retired replica:  bootable? --> the VMI on its node ends --> it takes a side's place --> as above
@@ -18,7 +19,7 @@ import {
 import { isBoundToNode } from "../../../cluster/core/pair/spec-difference.ts";
 import { listQuorumsOf } from "../../../cluster/core/pair/pair-quorum.ts";
 import { type GuestContext, ownPort, type Replacement } from "../../../cluster/core/pair/pair-spec.ts";
-import type { VolumeMove } from "../operation.ts";
+import { type VolumeMove, type PairFacts, type Outcome, adoptRolePlan } from "../operation.ts";
 import {
   adviseOverride,
   hasOtherClaims,
@@ -28,7 +29,7 @@ import {
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
 import { planInstanceEnd } from "./loser-replacement.ts";
-import { findPort } from "../move/side-replacement.ts";
+import { findPort, buildReplacementEvent } from "../move/side-replacement.ts";
 
 export type OverridePlan = {
   readonly rolePlan: RolePlan;
@@ -37,6 +38,17 @@ export type OverridePlan = {
   readonly move?: VolumeMove;
   readonly replacement?: Replacement;
 };
+
+export function planOverride({ context, view }: PairFacts<"context" | "view">): Outcome | undefined {
+  const plan = planOverrideRequest(context, view);
+  if (plan === undefined) {
+    return undefined;
+  }
+  const roles = adoptRolePlan(plan.rolePlan);
+  const events =
+    plan.replacement === undefined ? roles.events : [...roles.events, buildReplacementEvent(plan.replacement)];
+  return { ...plan, ...roles, events, holds: ["override"] };
+}
 
 /** Undefined without a valid request that has yet to be applied. */
 export function planOverrideRequest(

@@ -14,13 +14,12 @@ import { parseJsonObject } from "../../../lib/json-merge.ts";
 import type { PairPower } from "../../../api/power.ts";
 import { ORIGINAL_ANNOTATION } from "../../../cluster/core/guest/original-spec.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { isVmReplaced } from "../../../cluster/core/guest/replaced-vm.ts";
-import { isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
+import type { VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
 import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
 import { readRunStrategy, restartsAutomatically } from "../../../cluster/core/guest/run-strategy.ts";
 import { hasLiveInstance, isStopRequested, readPower } from "../../../cluster/core/guest/power-view.ts";
-import { dependsOnOwnVmi } from "../deletion/joint-deletion.ts";
 
 export type KubevirtRequest = {
   readonly action?: "stop" | "restart" | "start" | undefined;
@@ -106,22 +105,3 @@ function classify({ spec, status }: VirtualMachine, own: PairSide, view: PairVie
 /** KubeVirt recreates a VMI that is deleted before it has removed the request for it. */
 export const isStartPending = ({ virtualMachine }: Observed, side: PairSide): boolean =>
   side.isVirtualMachine && virtualMachine !== undefined && listRequests(virtualMachine)[0]?.action === "Start";
-
-const awaitsVmi = ({ metadata: { finalizers = [] } }: VirtualMachine): boolean =>
-  finalizers.includes("kubevirt.io/virtualMachineControllerFinalize") && !finalizers.includes("orphan");
-
-/**
- * KubeVirt's finalizer on a deleted VirtualMachine waits for the VMI, which the chart's policy does not let KubeVirt delete. The
- * VirtualMachine's volumes follow, so the VMI stays while they may have the only current data.
- */
-export function planDeletedVmInstance(observed: Observed): readonly Action[] {
-  const { virtualMachine, findVmi, guest } = observed;
-  if (virtualMachine === undefined || !isTerminating(virtualMachine) || !awaitsVmi(virtualMachine)) {
-    return [];
-  }
-  const { namespace = "", name } = virtualMachine.metadata;
-  const vmi = findVmi({ namespace, name });
-  return vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest) && !dependsOnOwnVmi(observed)
-    ? [deleteInstance(vmi, "its VirtualMachine was deleted")]
-    : [];
-}

@@ -1,5 +1,15 @@
 /**
- * Power planning: the actions for a step of the power state machine (power-state.ts), and for pause, resume and reset.
+ * Power: stop, start, restart, pause, resume and reset. power-state.ts has the states.
+ *
+ *   Running --a stop, a restart, or another operation's `stopFor`--> ShuttingDown --> Off --nothing needs it stopped--> Running
+ *
+ * A restart, and a stop for another operation, wait for these in turn:
+ *
+ *   1. A node on which the VM is known to start again (cluster/core/sides/start-check.ts). If that is the other node, the VM switches
+ *      over first. If there is none, a restart is refused.
+ *   2. The guest OS, until its grace period is over, and then both engines.
+ *   3. Each operation that needs the VM stopped: a resize, the rollback of an edit, a snapshot or a site shutdown (shutdown-hold.ts).
+ *   4. A node that takes the start (cold-start-plan.ts), and the VMs that are earlier in the start order.
  *
  * KubeVirt talks to the guest, so that its own view stays right and a shutdown uses the guest agent if there is one. The
  * operator deletes the primary's VMI for that, once the engine knows that this is not the loss of a pod.
@@ -43,8 +53,17 @@ import { hasPowerRequest, type PowerInput, stepPower } from "./power-state.ts";
 import { type AutoRestart, planAutoRestart } from "./auto-restart.ts";
 import { isResetObsolete, planLivenessReset } from "./liveness-reset.ts";
 import { planShutdownHold } from "./shutdown-hold.ts";
+import { type PairFacts, adoptRolePlan, type Hold, type Outcome } from "../operation.ts";
+import { omitUndefined } from "../../../lib/omit-undefined.ts";
+import { findSnapshotHold, describeDiskCopy } from "../../../cluster/core/guest/snapshot-needs.ts";
+import { findRollbackHold } from "../../../cluster/core/sides/edit-rollback.ts";
+import { findRequestedCheck, planCheckNote, planCheckEnd } from "./volume-check.ts";
+import { refuseRoleRequests } from "../../../cluster/core/pair/pair-roles.ts";
+import { planColdStart } from "./cold-start-plan.ts";
+import { planStartAt } from "../../../cluster/core/pair/start-order.ts";
+import { planLivenessNote } from "../../../cluster/core/guest/liveness-note.ts";
 
-export type PowerPlan = {
+type PowerPlan = {
   /** The GuestPair's spec.power. */
   readonly power: PairPower | undefined;
   /** No VMI may be created and no role changed. */
@@ -61,7 +80,7 @@ export type PowerPlan = {
 
 export const RESET_EVENT: PlannedEvent = { type: "Normal", reason: "Reset", message: "the VM was reset" };
 
-type Outcome = { readonly action: Action; readonly event?: PlannedEvent };
+type PowerStep = { readonly action: Action; readonly event?: PlannedEvent };
 
 /** After this time a VMI is deleted even though its agent has not ended it. */
 const POWER_OFF_SECONDS = 30;
@@ -98,7 +117,68 @@ function explainRefusedRestart({ startBlocker, check }: CheckedInput): string | 
   return check.tag === "blocked" ? check.message : undefined;
 }
 
-export function planPower(observed: Observed, view: PairView, limits: PowerLimits): PowerPlan {
+export function stopForSnapshot({ context }: PairFacts<"context">): Outcome {
+  return omitUndefined({ stopFor: findSnapshotHold(context.observed) });
+}
+
+export function stopForRollback({ context, view }: PairFacts<"context" | "view">): Outcome {
+  return omitUndefined({ stopFor: findRollbackHold(context, view) });
+}
+
+const BACKOFF_RECHECK_MS = 5_000;
+
+export function planPower({
+  context,
+  view,
+  stopFor,
+  handBack,
+}: PairFacts<"context" | "view" | "stopFor" | "handBack">): Outcome {
+  const { observed } = context;
+  const check = handBack === undefined ? findRequestedCheck(observed, view) : handBack.check;
+  const plan = decidePower(observed, view, { hold: stopFor, checksVolumes: check !== undefined });
+  const {
+    power,
+    switchoverCause: cause,
+    autoRestart: { note: autoRestart, pending },
+  } = plan;
+  const volumeCheck = check && planCheckNote(observed, view, power, check);
+  const refusal = plan.isStopping ? adoptRolePlan(refuseRoleRequests(observed, view)) : undefined;
+  const stopHolds: readonly Hold[] = view.primary === undefined ? ["stop"] : ["stop", "shutdown"];
+  return {
+    ...refusal,
+    power,
+    holds: plan.isStopping ? stopHolds : [],
+    // A restart that needs the other node does not wait for the VM's turn.
+    switchover: cause === undefined ? undefined : { cause, reason: "Evacuating" },
+    afterPair: [...plan.actions, ...planCheckEnd(observed, view)],
+    events: [...plan.events, ...(refusal?.events ?? [])],
+    // Agents read only the cycle of a check.
+    notes: {
+      autoRestart,
+      coldStart: planColdStart(context, view, power),
+      ...(volumeCheck && { volumeCheck, checkCycle: volumeCheck.cycle }),
+    },
+    findings: {
+      power: plan.status,
+      waitsFor: describeDiskCopy(observed) ?? plan.waitsFor,
+      ...(pending?.isDue === false && { settlesInMs: BACKOFF_RECHECK_MS, isBackingOff: pending.isBackingOff }),
+    },
+  };
+}
+
+export function noteStart({ context: { observed, source }, view }: PairFacts<"context" | "view">): Outcome {
+  const { followsRunStrategy } = view.notes;
+  return {
+    notes: {
+      startAt: planStartAt(observed, view),
+      followsRunStrategy,
+      liveness: planLivenessNote(observed, source, view),
+    },
+  };
+}
+
+/** Needs no source, so that a VM whose spec has become unusable can still be stopped. */
+export function decidePower(observed: Observed, view: PairView, limits: PowerLimits): PowerPlan {
   const autoRestart = planAutoRestart(observed, view);
   const requested = { ...readPowerInput(observed, view, limits), autoRestart: autoRestart.pending };
   const shutdown = planShutdownHold(requested);
@@ -109,7 +189,7 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
   const isStopping = stepped.state !== "Running";
   const pause = isStopping ? { actions: [] } : planPause(input);
   const power = { ...stepped, paused: pause.paused };
-  const outcomes = [
+  const steps = [
     ...planStartRequests(input),
     ...planReset(input, isStopping),
     ...planCompleted(input, power),
@@ -129,14 +209,14 @@ export function planPower(observed: Observed, view: PairView, limits: PowerLimit
     actions: [
       ...pause.actions,
       ...planRetainedRestart(input),
-      ...outcomes.map(({ action }) => recordRequest(observed, action)),
-      ...planInstances(input, power),
+      ...steps.map(({ action }) => recordRequest(observed, action)),
+      ...planVmiDeletions(input, power),
     ],
     events: [
       ...listBlockedRestart(input),
       ...listPowerEvents(input, power),
       ...autoRestart.events,
-      ...outcomes.flatMap(({ event }) => event ?? []),
+      ...steps.flatMap(({ event }) => event ?? []),
     ],
   };
 }
@@ -189,9 +269,9 @@ function planPause({ observed, view }: PowerInput): PausePlan {
   return isPaused(side) ? { actions, paused: true, waitsFor: "KubeVirt to resume the VM" } : { actions };
 }
 
-const clear = (annotation: string): Outcome => ({ action: { tag: "clearRequest", annotation } });
+const clear = (annotation: string): PowerStep => ({ action: { tag: "clearRequest", annotation } });
 
-const refuse = (annotation: string, message: string): Outcome => ({
+const refuse = (annotation: string, message: string): PowerStep => ({
   action: { tag: "clearRequest", annotation, resultAnnotations: { [POWER_ERROR_ANNOTATION]: message } },
   event: { type: "Warning", reason: "PowerRefused", message },
 });
@@ -204,7 +284,7 @@ function recordRequest({ protectedVm: { metadata } }: Observed, action: Action):
   return { ...action, resultAnnotations: { ...action.resultAnnotations, ...last } };
 }
 
-function planRepeated({ protectedVm: { metadata } }: Observed): readonly Outcome[] {
+function planRepeated({ protectedVm: { metadata } }: Observed): readonly PowerStep[] {
   return Object.values(powerAnnotations)
     .filter((each) => isRepeatedRequest(metadata.annotations, each))
     .map((each) => {
@@ -214,7 +294,7 @@ function planRepeated({ protectedVm: { metadata } }: Observed): readonly Outcome
 }
 
 /** A start that is not refused here is completed by pair-roles.ts. */
-function planStartRequests(input: CheckedInput): readonly Outcome[] {
+function planStartRequests(input: CheckedInput): readonly PowerStep[] {
   const { observed, view, request } = input;
   const requests = START_REQUESTS.filter((each) => hasPowerRequest(observed, each));
   if (request.action === "stop") {
@@ -233,7 +313,7 @@ function planStartRequests(input: CheckedInput): readonly Outcome[] {
   return isStopRequested(view) ? [clear(powerAnnotations.restart)] : [];
 }
 
-function planReset({ observed, view }: PowerInput, isStopping: boolean): readonly Outcome[] {
+function planReset({ observed, view }: PowerInput, isStopping: boolean): readonly PowerStep[] {
   const side = findRunningSide(view);
   if (!hasPowerRequest(observed, powerAnnotations.reset) || view.isInTransition) {
     return [];
@@ -250,7 +330,7 @@ function planReset({ observed, view }: PowerInput, isStopping: boolean): readonl
     : planResetCall(observed, side);
 }
 
-function planResetCall(observed: Observed, { vmiName, report }: PairSide): readonly Outcome[] {
+function planResetCall(observed: Observed, { vmiName, report }: PairSide): readonly PowerStep[] {
   const since = new Date(observed.nowMs).toISOString();
   const current: DelayedReset = { since, vmiName: vmiName.name, resetsCount: report?.resetsCount ?? 0 };
   const delayed = findDelayedReset(observed.protectedVm.metadata.annotations);
@@ -268,13 +348,13 @@ const explainResetWait = ({ protectedVm }: Observed): string | undefined =>
   findDelayedReset(protectedVm.metadata.annotations) === undefined ? undefined : "KubeVirt to reset the VM";
 
 /** Removes requests whose effect is in the GuestPair. A leftover force-stop would cut the next shutdown short. */
-function planCompleted({ observed, check }: CheckedInput, { state }: PairPower): readonly Outcome[] {
+function planCompleted({ observed, check }: CheckedInput, { state }: PairPower): readonly PowerStep[] {
   const isStopAhead = state === "ShuttingDown" || awaitsMove(check);
   const completed = [powerAnnotations.resume, ...(isStopAhead ? [] : [powerAnnotations.forceStop])];
   return completed.filter((each) => hasPowerRequest(observed, each)).map(clear);
 }
 
-function planInstances(input: PowerInput, power: PairPower): readonly Action[] {
+function planVmiDeletions(input: PowerInput, power: PairPower): readonly Action[] {
   const { observed, view } = input;
   if (power.state !== readPower(view).state || power.state === "Running") {
     return [];

@@ -27,7 +27,7 @@ test.each([
     report: takenOver ? { lastTakeover } : {},
   };
   const view = { primary, notes } as unknown as PairView;
-  const { actions, events } = planThaw(view, takenOverAtMs + afterMs);
+  const { actions, events } = planThaw({ view, context: { observed: { nowMs: takenOverAtMs + afterMs } } });
   expect(actions).toEqual(thaws ? [{ tag: "thawInstance", name: vmiName }] : []);
   expect(events.map(({ reason }) => reason)).toEqual(thaws ? ["Thawed"] : []);
 });

@@ -9,18 +9,19 @@
  * the API server.
  */
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
-import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { planTakeoverNote } from "../../../cluster/core/guest/takeover-note.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
+import type { PairFacts, Outcome } from "../operation.ts";
+import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 
 /** KubeVirt polls the guest agent every few seconds, and may reach the API server later than the operator does. */
 const THAW_WITHIN_MS = 120_000;
 
-export type Thaw = { readonly actions: readonly Action[]; readonly events: readonly PlannedEvent[] };
+type ThawFacts = PairFacts<"view"> & { readonly context: { readonly observed: Pick<Observed, "nowMs"> } };
 
-export function planThaw(view: PairView, nowMs: number): Thaw {
+export function planThaw({ context, view }: ThawFacts): Required<Pick<Outcome, "actions" | "events">> {
   const { primary } = view;
-  if (primary?.vmi?.status?.fsFreezeStatus !== "frozen" || !isJustTakenOver(view, nowMs)) {
+  if (primary?.vmi?.status?.fsFreezeStatus !== "frozen" || !isJustTakenOver(view, context.observed.nowMs)) {
     return { actions: [], events: [] };
   }
   const message = `its file systems were frozen when it failed over to ${primary.node}, so they are being thawed`;

@@ -1,11 +1,18 @@
-/** Resize planning: carries out `spec.hardware` by online growth (claim-growth.ts) and a restart (restart-state.ts). */
+/**
+ * Resize: carries out `spec.hardware`. A disk grows while the VM runs (claim-growth.ts). Any other change waits for a stop:
+ *
+ *   pending --restartAt, or any stop--> Stopping --> Applying --> Starting --> applied, or rolled back (restart-state.ts)
+ *
+ * The restart waits while the change fails a check (pending-change.ts), a new claim is missing, a replica's node is down, or another
+ * operation has the disks (`isUnblocked`). At `restartAt` it also needs a standby that is in sync.
+ */
 import type { HardwareStatus } from "../../../api/hardware-spec.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { listAttachedClaims } from "../../../cluster/core/guest/claim-overrides.ts";
 import { listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, patchesVm, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { Action, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { buildResizedSpec, planVmRewrite } from "../../../cluster/core/guest/resized-spec.ts";
 import { parseResizeNote, type ResizeNote } from "../../../api/resize-notes.ts";
 import { readHardware, readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
@@ -15,15 +22,7 @@ import { checkRestart } from "../../../cluster/core/sides/start-check.ts";
 import { type GrowthPlan, planGrowth, readDiskBytes } from "./claim-growth.ts";
 import { findPendingChange } from "./pending-change.ts";
 import { findRestartDelayMs, type RestartInput, stepRestart } from "./restart-state.ts";
-import type { GuestNotes } from "../../../api/notes-schema.ts";
-import type { GuestPairSpec } from "../../../api/guest-pair.ts";
-
-export type ResizePlan = {
-  readonly note: GuestNotes["resize"];
-  readonly diskSizes: GuestPairSpec["diskSizes"];
-  readonly actions: readonly Action[];
-  readonly status: HardwareStatus;
-};
+import type { PairFacts, Outcome } from "../operation.ts";
 
 type Progress = Pick<HardwareStatus, "phase" | "message">;
 
@@ -46,16 +45,14 @@ const isEditPlanned = ({ observed, source, pendingEdit }: GuestContext, view: Pa
   !isStopRequested(view) &&
   (note.step === "Stopping" || findRestartDelayMs(observed, note) !== undefined);
 
-/** The purpose for which the VM has to be stopped, if any. */
-export function findResizeHold(context: GuestContext, view: PairView): string | undefined {
-  const { step } = stepRestart(readInput(context, view));
-  if (step === "Stopping" || step === "Applying") {
-    return "to change its hardware";
-  }
-  return step === "Aborting" || step === "Reverting" ? "to restore its previous hardware" : undefined;
-}
+const STOP_PURPOSES: Readonly<Record<string, string>> = {
+  Stopping: "to change its hardware",
+  Applying: "to change its hardware",
+  Aborting: "to restore its previous hardware",
+  Reverting: "to restore its previous hardware",
+};
 
-export function planResize(context: GuestContext, view: PairView): ResizePlan {
+export function planResize({ context, view, stopFor }: PairFacts<"context" | "view" | "stopFor">): Outcome {
   const input = readInput(context, view);
   const growth = planGrowth(context, view);
   const note = { ...stepRestart(input), expanded: growth.expanded };
@@ -63,25 +60,14 @@ export function planResize(context: GuestContext, view: PairView): ResizePlan {
     reportFailedEdit(context, { ...input, note }, growth) ??
     reportRestart(view, note) ??
     reportRequest(context, { ...input, note }, growth);
+  const progress = { phase, ...omitUndefined({ message: message?.slice(0, 2_048) }) };
   return {
-    note: parseResizeNote(note),
+    stopFor: STOP_PURPOSES[note.step ?? ""] ?? stopFor,
     diskSizes: growth.diskSizes.length === 0 ? undefined : [...growth.diskSizes],
-    actions: listActions(input, growth),
-    status: {
-      phase,
-      ...omitUndefined({ message: message?.slice(0, 2_048) }),
-      ...describeHardware(context, view, growth),
-    },
+    whenIdle: listActions(input, growth),
+    notes: { resize: parseResizeNote(note) },
+    findings: { hardware: { ...progress, ...describeHardware(context, view, growth) } },
   };
-}
-
-/**
- * A refusal ends a pass, so a resize waits for one without other actions. The exception is a patch of the VirtualMachine,
- * which may itself be refused because of the hardware that is being rolled back.
- */
-export function addResizeActions(other: readonly Action[], { actions }: ResizePlan): readonly Action[] {
-  const remaining = actions.some(patchesVm) ? other.filter((action) => !patchesVm(action)) : other;
-  return remaining.length === 0 ? actions : remaining;
 }
 
 function listActions({ observed, view, note, pending }: RestartInput, growth: GrowthPlan): readonly Action[] {

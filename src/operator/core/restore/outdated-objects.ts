@@ -12,8 +12,7 @@ import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest
 import { findRunningSide, hasLiveInstance } from "../../../cluster/core/guest/power-view.ts";
 import { PRIMARY_REPORT_AGE_MAX_MS } from "../../../cluster/core/guest/stale-report.ts";
 import { DISRUPTIVE_REQUESTS } from "../../../cluster/core/objects/request-time.ts";
-import type { PartialPlan } from "../creation/creation.ts";
-import type { Findings } from "../operation.ts";
+import type { Findings, VmFacts, Outcome } from "../operation.ts";
 
 /** By then a node that is down is no longer Ready, and its agent counts as unresponsive. */
 const WAIT_MS = 90_000;
@@ -25,8 +24,8 @@ const ROLE_REFUSALS: Readonly<Record<string, PlannedEvent["reason"]>> = {
 };
 
 /** Undefined unless the VM has to wait. */
-export function planReportWait(observed: Observed, view: PairView): PartialPlan | undefined {
-  if (!hasOnlyOldReports(observed, view)) {
+export function planReportWait({ observed, view }: VmFacts<"observed" | "view">): Outcome | undefined {
+  if (view === undefined || !hasOnlyOldReports(observed, view)) {
     return undefined;
   }
   const refusals = DISRUPTIVE_REQUESTS.filter((name) => isOldRequest(observed, name)).map(refuseOldRequest);

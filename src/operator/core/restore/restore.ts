@@ -1,10 +1,10 @@
 /**
- * A ProtectedVM whose objects come back from a backup: in any order, with new uids, and usually without status and quorum record.
+ * Restore: a ProtectedVM whose objects come back from a backup, in any order, with new uids and usually without a status.
  *
  *   RestoreIncomplete --all objects are there--> RestoreUnconfirmed --a user names the owner--> resumed
  *
- * No instance or volume is created or deleted before the VM is resumed. A user has to confirm, because the objects do not show
- * whether a restored claim has its data yet, nor whether the original VM still runs.
+ * The quorum's record is usually missing too. No instance or volume is created or deleted before the VM is resumed. A user has to
+ * confirm, because the objects do not show whether a restored claim has its data yet, nor whether the original VM still runs.
  */
 import { formatForceOwnerCommand } from "../../../api/remedies.ts";
 import type { StalledReason } from "../../../api/conditions.ts";
@@ -22,10 +22,8 @@ import { readAdoptingGuest } from "../../../cluster/core/guest/replaced-vm.ts";
 import type { PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { pinContext } from "../../../cluster/core/sides/pinned-context.ts";
-import type { GuestIdentity } from "../../../cluster/core/guest/replica-template.ts";
 import { type ClusterObject, isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type GuestNotes, readDisplacedOrigin } from "../../../cluster/core/objects/guest-notes.ts";
-import { findFreePort, isFree } from "../../../cluster/core/objects/engine-ports.ts";
 import {
   awaitsResume,
   encodeId,
@@ -34,7 +32,7 @@ import {
   readAnnotatedId,
 } from "../../../cluster/core/objects/vm-identity.ts";
 import { retainRoles, type RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
-import { isApplied, ownPort, type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
+import { ownPort, type GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { planHalt } from "../../../cluster/core/sides/adoption.ts";
 import { listWritableClaims } from "../../../cluster/core/sides/owner-volumes.ts";
 import { deletePair } from "../../../cluster/core/sides/object-cleanup.ts";
@@ -42,23 +40,26 @@ import { planRemovalAndRestore } from "../deletion/final-removal.ts";
 import { FINALIZER } from "../deletion/protected-vm-deletion.ts";
 import { isDiscarded } from "../deletion/retained-disks.ts";
 import { isReplicaVolume } from "../../../cluster/core/sides/volumes.ts";
-import type { PartialPlan } from "../creation/creation.ts";
+import type { Outcome, VmFacts, PairFacts, VmPass } from "../operation.ts";
 import { planOverrideNote } from "../override/loser-replacement.ts";
 import { type OverridePlan, planOverrideRequest } from "../override/override-request.ts";
-import { encodePairUpdate } from "../pair-update.ts";
+import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
+import { recoveryStatus } from "../../../api/recover-from.ts";
+import { findPort } from "../move/side-replacement.ts";
 
 type RestoreStall = { readonly reason: StalledReason; readonly message: string };
 
 const incomplete = (message: string): RestoreStall => ({ reason: "RestoreIncomplete", message });
 const conflict = (message: string): RestoreStall => ({ reason: "IdentityConflict", message });
-const stall = (stalled: RestoreStall): PartialPlan => ({ actions: [], findings: { stalled }, events: [] });
+const stall = (stalled: RestoreStall): Outcome => ({ findings: { stalled } });
 
-/** Undefined unless a restore is in progress. */
-export function planRestore(
-  observed: Observed,
-  identity: GuestIdentity,
-  view: PairView | undefined,
-): PartialPlan | undefined {
+/** Undefined unless a restore is in progress. The status leaves the pair's reports out, because they may be those of the backup. */
+export function planRestore(facts: VmFacts<"observed" | "view" | "updatePair">): Outcome | undefined {
+  const outcome = planStep(facts);
+  return outcome && { ...outcome, findings: { ...outcome.findings, view: undefined, faults: [] } };
+}
+
+function planStep({ observed, view, updatePair }: VmFacts<"observed" | "view" | "updatePair">): Outcome | undefined {
   const { protectedVm } = observed;
   if (view !== undefined && !awaitsResume(view.pair, protectedVm.metadata)) {
     return undefined;
@@ -67,11 +68,29 @@ export function planRestore(
     const isRestoring = view !== undefined || wasStalled(observed, "RestoreIncomplete", "RestoreUnconfirmed");
     return isRestoring ? planAbort(observed, view) : undefined;
   }
-  if (view !== undefined) {
-    return planWithPair(observed, identity, view);
+  if (view === undefined) {
+    const stalled = findMissingPair(observed);
+    return stalled && stall(stalled);
   }
-  const stalled = findMissingPair(observed);
-  return stalled && stall(stalled);
+  const choice = findAnySource(observed);
+  if (choice.tag === "stalled") {
+    const isMissing = choice.reason === "VirtualMachineNotFound";
+    const name = protectedVm.spec.virtualMachineRef?.name ?? "";
+    return stall(isMissing ? incomplete(`VirtualMachine ${name} is missing: restore it`) : choice);
+  }
+  const context = pinContext({ observed, identity: identifyGuest(observed), source: choice.source }, view);
+  const blocker = findMismatch(context, view) ?? findUnknownId(context, view);
+  return blocker === undefined ? planConfirmation(context, view, updatePair) : stall(blocker);
+}
+
+/** Notes what a later restore needs, because a backup has the GuestPair's annotations, but usually no status. */
+export function noteIdentity({ context: { identity, observed }, view }: PairFacts<"context" | "view">): Outcome {
+  const { resumedBy, recovered } = view.notes;
+  const recovery = observed.previous?.recovery;
+  // Parsing puts the fields in a fixed order, so that the text of the notes does not change with the next plan.
+  const completed =
+    recovery?.completedAt === undefined ? undefined : recoveryStatus.safeParse({ ...recovery, return: undefined }).data;
+  return { notes: { id: identity.uid, series: identity.series, resumedBy, recovered: recovered ?? completed } };
 }
 
 function findMissingPair(observed: Observed): RestoreStall | undefined {
@@ -142,18 +161,6 @@ export function findIdentityConflict(observed: Observed): RestoreStall | undefin
       );
 }
 
-function planWithPair(observed: Observed, identity: GuestIdentity, view: PairView): PartialPlan {
-  const choice = findAnySource(observed);
-  if (choice.tag === "stalled") {
-    const isMissing = choice.reason === "VirtualMachineNotFound";
-    const name = observed.protectedVm.spec.virtualMachineRef?.name ?? "";
-    return stall(isMissing ? incomplete(`VirtualMachine ${name} is missing: restore it`) : choice);
-  }
-  const context = pinContext({ observed, identity, source: choice.source }, view);
-  const blocker = findMismatch(context, view) ?? findUnknownId(context, view);
-  return blocker === undefined ? planConfirmation(context, view) : stall(blocker);
-}
-
 /** A VM that has left its VirtualMachine's volumes has no replica of that name. */
 function isSameVm({ virtualMachine }: GuestSource, { pair, notes, sides }: PairView): boolean {
   if (virtualMachine === undefined) {
@@ -196,25 +203,31 @@ function findUnknownId({ observed, source }: GuestContext, { pair }: PairView): 
 const isOverrideApplied = ({ sides }: PairView, override: OverrideRequest | undefined): boolean =>
   override !== undefined && sides.some(({ report }) => report?.override?.at === override.at);
 
-function planConfirmation(context: GuestContext, view: PairView): PartialPlan {
+function planConfirmation(context: GuestContext, view: PairView, updatePair: VmPass["updatePair"]): Outcome {
   const { observed } = context;
   const { annotations = {}, uid } = observed.protectedVm.metadata;
   const override = parseOverrideRequest(annotations[requestAnnotations.forceOwner]);
+  // The engines must run to carry out the confirmation, so they need the nodes' present addresses and a free port.
+  const port = findPort(
+    observed,
+    ownPort(view),
+    view.sides.map(({ node }) => node),
+  );
+  const update = (notes: Partial<GuestNotes>, rolePlan: RolePlan): readonly Action[] =>
+    updatePair(context, { ...view, notes: { ...view.notes, ...notes, port } }, { rolePlan });
   if (isOverrideApplied(view, override) || isUntouched(context, view)) {
     // The request is closed by the next plan, so that an operator that dies in between does not lose the confirmation.
-    const actions = planPairUpdate(context, view, retainRoles(view), uid);
-    return { actions, findings: { waitsFor: "the restored VM to resume" }, events: [] };
+    return {
+      actions: update({ resumedBy: uid }, retainRoles(view)),
+      findings: { waitsFor: "the restored VM to resume" },
+    };
   }
-  return planUnconfirmed(context, view, override?.node ?? view.notes.owner?.node);
-}
-
-function planUnconfirmed(context: GuestContext, view: PairView, node: string | undefined): PartialPlan {
-  const missing = findMissingClaims(context, view, node);
+  const missing = findMissingClaims(context, view, override?.node ?? view.notes.owner?.node);
   const selection = missing === undefined ? planOverrideRequest(context, view, { mayReinstate: false }) : undefined;
   const rolePlan = selection?.rolePlan ?? retainRoles(view);
-  const notes = { ...view.notes, override: planRestoredNote(context, view, selection) };
+  const notes = { override: planRestoredNote(context, view, selection), resumedBy: undefined };
   return {
-    actions: [...rolePlan.actions, ...planPairUpdate(context, { ...view, notes }, rolePlan, undefined)],
+    actions: [...rolePlan.actions, ...update(notes, rolePlan)],
     findings: { stalled: missing ?? unconfirmedStall(context, view) },
     events: rolePlan.events,
   };
@@ -271,29 +284,13 @@ function unconfirmedStall({ identity }: GuestContext, { notes: { owner }, sides 
   return { reason: "RestoreUnconfirmed", message };
 }
 
-/** The engines must run to carry out the confirmation, so they need the nodes' present addresses and a free port. */
-function planPairUpdate(
-  context: GuestContext,
-  view: PairView,
-  rolePlan: RolePlan,
-  resumedBy: string | undefined,
-): readonly Action[] {
-  const { usedPorts, settings } = context.observed;
-  const nodes = view.sides.map(({ node }) => node);
-  const port = isFree(ownPort(view), usedPorts, nodes) ? ownPort(view) : findFreePort(settings.ports, usedPorts, nodes);
-  const notes = { ...view.notes, port, resumedBy };
-  const change = { rolePlan, intent: "Protect", replacement: undefined, work: {}, claims: notes.claims } as const;
-  const pair = encodePairUpdate(context, { ...view, notes }, change);
-  return isApplied(view.pair, pair) ? [] : [{ tag: "applyPair", pair }];
-}
-
 /** Users delete a half-restored ProtectedVM to try again, so everything else stays unless they set the discard annotation. */
-function planAbort(observed: Observed, view: PairView | undefined): PartialPlan {
+function planAbort(observed: Observed, view: PairView | undefined): Outcome {
   const deleting = isDiscarded(observed)
     ? `the restore is abandoned, because of the annotation ${DISCARD_DISKS_ANNOTATION}`
     : "the restore is cancelled; the GuestPair and the volumes stay";
   const actions: readonly Action[] = isDiscarded(observed) ? planDiscard(observed, view) : [{ tag: "removeFinalizer" }];
-  return { actions, findings: { deleting, stalled: incomplete(deleting) }, events: [] };
+  return { actions, findings: { deleting, stalled: incomplete(deleting) } };
 }
 
 function planDiscard(observed: Observed, view: PairView | undefined): readonly Action[] {

@@ -1,6 +1,11 @@
 /**
- * The record of retired volumes in the pair's notes. A volume is recorded in the same write that takes it out of use: when its
- * side leaves the pair, or its disk is detached.
+ * Retirement: a volume that the VM stops using stays until it is proven to be redundant, or a user releases it (volume-release.ts).
+ *
+ *   its side leaves the pair --the primary continues it--> Replaced --both sides are in sync--> deleted (volume-disposal.ts)
+ *              +--otherwise--> Diverged --a review confirms it (retired-review.ts)--> Replaced
+ *   its disk is detached --> Detached
+ *
+ * A volume is recorded in the pair's notes, in the same write that takes it out of use.
  */
 import { hasSideSuffix } from "../../../api/guest-names.ts";
 import { RETIRED_VOLUMES_MAX, type RetiredNote } from "../../../api/retired-volumes.ts";
@@ -9,7 +14,11 @@ import { isCurrentStandbyInSync, type PairSide, type PairView } from "../../../c
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
-import { isRequestedDisk, listDetachedVolumes } from "../../../cluster/core/sides/detached-volumes.ts";
+import {
+  isRequestedDisk,
+  listDetachedVolumes,
+  pruneDetachedNodes,
+} from "../../../cluster/core/sides/detached-volumes.ts";
 import { findReleaseBlocker } from "./retired-list.ts";
 import { STATE_VOLUME } from "../../../cluster/core/objects/persistent-state.ts";
 import { listSideState } from "../../../cluster/core/sides/state-claims.ts";
@@ -26,16 +35,34 @@ import {
 import { continuesPeer, isEmptyOrNew, isStillContinued, readContinuation } from "./volume-disposal.ts";
 import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 import { noteSerial, planReview, reviewDiverged } from "./retired-review.ts";
+import type { PairFacts, Outcome } from "../operation.ts";
+import { planClaimNotes, planBlockClaimsNote } from "../../../cluster/core/sides/owner-volumes.ts";
 
 type DiskVolume = { readonly disk: string; readonly volume: StoredVolume };
 type Verdict = Pick<RetiredNote, "reason" | "continuedBy" | "isNewest" | "content" | "review">;
 
+/** Notes the volumes that have the VM's data, and those that it has left or leaves in this pass. */
+export function planRetirement(
+  facts: PairFacts<"context" | "view" | "notes" | "move" | "replacement" | "otherVolumesOn">,
+): Outcome {
+  const { context, view, notes, move, replacement, otherVolumesOn } = facts;
+  const [lost, exchanged] = [replacement?.lost.node, move.isHandover === true ? undefined : move.moved?.node];
+  // Reinstated volumes stay different from the recorded ones, so that the VM does not boot from them before the override.
+  const recorded = view.sides.filter(({ node }) => node !== lost && (node !== exchanged || node === otherVolumesOn));
+  const leaving = view.sides.filter(({ node }) => node === lost || node === exchanged);
+  const retired = planRetiredNote(context, view, leaving);
+  return {
+    notes: {
+      claims: planClaimNotes(context, view, recorded),
+      blockClaims: planBlockClaimsNote(context, view),
+      retired: retired.length === 0 ? undefined : [...retired],
+      resize: pruneDetachedNodes(context, notes.resize, retired),
+    },
+  };
+}
+
 /** `leaving` are the sides that this pass takes out of the pair. Volumes beyond the limit stay too, without a record. */
-export function planRetiredNote(
-  context: GuestContext,
-  view: PairView,
-  leaving: readonly PairSide[],
-): readonly RetiredNote[] {
+function planRetiredNote(context: GuestContext, view: PairView, leaving: readonly PairSide[]): readonly RetiredNote[] {
   const { observed } = context;
   const known = (view.notes.retired ?? []).flatMap((note) => updateNote(observed, view, noteSerial(view, note)) ?? []);
   const detached = listDetachedVolumes(context, view)

@@ -5,8 +5,9 @@ import type { ComponentsReason } from "../../../api/conditions.ts";
 import type { ProtectedVm } from "../../../api/protected-vm.ts";
 import { requestAnnotations } from "../../../api/requests.ts";
 import { matchesClearRequest, listCountedIncidents } from "../../../cluster/core/faults/component-faults.ts";
-import type { Action, Observed, PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
+import type { PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import type { Verdict } from "../../../cluster/core/guest/verdicts.ts";
+import type { VmFacts, Outcome } from "../operation.ts";
 
 /** Maximum length of the condition's message. `status.faults` has the details. */
 const MESSAGE_MAX = 4_096;
@@ -78,13 +79,12 @@ function listIsolation(known: FaultStatus | undefined, record: FaultStatus): rea
   return isNew ? [{ type: "Warning", reason: "ComponentIsolated", message }] : [];
 }
 
-type ClearPlan = { readonly actions: readonly Action[]; readonly events: readonly PlannedEvent[] };
-
-/** The records are cleared already when this runs; here the request is removed and answered. */
-export function planClear({ protectedVm, previous }: Observed, faults: readonly FaultStatus[]): ClearPlan {
+/** Removes a request to clear faults, and reports its result. The view of the pair has cleared the records already. */
+export function planFaultClearing({ observed, findings }: VmFacts<"observed" | "findings">): Outcome | undefined {
+  const [{ protectedVm, previous }, { faults = [] }] = [observed, findings];
   const clear = protectedVm.metadata.annotations?.[requestAnnotations.clearFaults];
   if (clear === undefined) {
-    return { actions: [], events: [] };
+    return undefined;
   }
   const matched = [...new Set(faults.filter((record) => matchesClearRequest(clear, record)).map(formatComponent))];
   const failure = clear === "all" ? previous?.switchoverFailure : undefined;

@@ -3,8 +3,7 @@
  * policies/stale-claims.yaml denies their copies.
  */
 import { STALE_CLAIMS_MAX } from "../../../api/retired-volumes.ts";
-import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
-import { findAnySource, listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
+import { listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed, Plan } from "../../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide } from "../../../cluster/core/guest/power-view.ts";
@@ -12,8 +11,8 @@ import { findSourceInUse } from "../../../cluster/core/guest/pinned-template.ts"
 import { listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
 import { hasLeftOwnVolumes } from "../deletion/claim-handover.ts";
 import { listWritableClaims } from "../../../cluster/core/sides/owner-volumes.ts";
-import { pinContext } from "../../../cluster/core/sides/pinned-context.ts";
 import { evaluateSideCopy } from "../../../cluster/core/guest/copy-state.ts";
+import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
 
 export function addStaleClaims(plan: Plan, observed: Observed, view: PairView | undefined): Plan {
   const abandoned = (plan.status.retiredVolumes ?? [])
@@ -34,11 +33,10 @@ function listFormerClaims(observed: Observed, view: PairView): readonly string[]
 
 function listReplicaClaims(observed: Observed, view: PairView): readonly string[] {
   const sides = view.sides.filter((side) => !mayBeCopied(view, side));
-  const choice = sides.length === 0 ? undefined : findAnySource(observed);
-  if (choice?.tag !== "found") {
+  const context = sides.length === 0 ? undefined : findAnyContext(observed, view);
+  if (context === undefined) {
     return [];
   }
-  const context = pinContext({ observed, source: choice.source, identity: identifyGuest(observed) }, view);
   const prefix = `${context.identity.namespace}/`;
   return sides
     .flatMap((side) => listWritableClaims(context, side))

@@ -52,7 +52,7 @@ function plan({ request, phase, ordered, response, isDeleted, view, hasPolicy, i
     settings: {},
     nowMs,
   };
-  const planned = planFailback(observed as unknown as Observed, view as PairView | undefined);
+  const planned = planFailback({ observed: observed as unknown as Observed, view: view as PairView | undefined });
   const steps = planned?.actions.flatMap((action) => (action.tag === "recover" ? [action.step] : []));
   return { ...planned, status: planned?.findings.recovery.return, steps };
 }

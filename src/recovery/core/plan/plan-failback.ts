@@ -35,7 +35,11 @@ import { omitUndefined } from "../../../lib/omit-undefined.ts";
 export type FailbackPlan = {
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
-  readonly findings: { readonly recovery: RecoveryStatus; readonly ready?: Verdict<"NotRunning"> };
+  readonly findings: {
+    readonly recovery: RecoveryStatus;
+    readonly ready?: Verdict<"NotRunning">;
+    readonly deleting?: string;
+  };
   /** A deletion would leave the guest running unprotected, so it waits until the failback is complete or cancelled. */
   readonly blocksDeletion: boolean;
   readonly recheckAfterMs: number | undefined;
@@ -57,7 +61,7 @@ const POLL_BACKOFF_MS = 15_000;
 const REQUEUE_MS = 100;
 
 /** For a guest whose recovery is complete. Undefined if no failback was ever requested. */
-export function planFailback(observed: Observed, view: PairView | undefined): FailbackPlan | undefined {
+export function planFailback({ observed, view }: Pick<FailbackContext, "observed" | "view">): FailbackPlan | undefined {
   const recovery = readCompletedRecovery(observed);
   if (recovery?.use !== "Takeover") {
     return undefined;
@@ -223,7 +227,7 @@ function encodePlan({ observed, recovery }: FailbackContext, { state, step, poll
       ...(step === undefined ? [] : [{ tag: "recover", step } as const]),
     ],
     events: listEvents(recovery.return, status),
-    findings: { recovery: { ...recovery, return: status }, ...encodeReady(observed, status) },
+    findings: { recovery: { ...recovery, return: status }, ...encodeProgress(observed, status) },
     blocksDeletion: phase === "CalledOff" ? isSpecRemovalPending(observed) : !isTerminal(state),
     recheckAfterMs: step === undefined ? pollInMs : REQUEUE_MS,
   };
@@ -233,10 +237,15 @@ function encodePlan({ observed, recovery }: FailbackContext, { state, step, poll
 const isSpecRemovalPending = (observed: Observed): boolean =>
   findFailbackSpec(observed.pair) !== undefined && findSource(observed).tag === "found";
 
-const encodeReady = ({ protectedVm }: Observed, status: FailbackStatus): Pick<FailbackPlan["findings"], "ready"> =>
-  isPausedForFailback(status) && protectedVm.metadata.deletionTimestamp === undefined
+/** A deletion that does not have to wait for the failback reports its own progress instead. */
+function encodeProgress({ protectedVm }: Observed, status: FailbackStatus): Omit<FailbackPlan["findings"], "recovery"> {
+  if (protectedVm.metadata.deletionTimestamp !== undefined) {
+    return { deleting: "waiting for the vault to cancel the VM's failback" };
+  }
+  return isPausedForFailback(status)
     ? { ready: { status: "False", reason: "NotRunning", message: status.message } }
     : {};
+}
 
 /** Removes the requester's name once the vault has it, unless it belongs to the next failback request. */
 function planClearRequester({ protectedVm: { metadata } }: Observed, { phase }: FailbackStatus): readonly Action[] {

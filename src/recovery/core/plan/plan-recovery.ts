@@ -45,11 +45,13 @@ import { planRecoveryCleanup, planRecoveryDeletion } from "./plan-recovery-clean
 import { omitUndefined } from "../../../lib/omit-undefined.ts";
 import { isFirmwareDisk } from "../../../lib/firmware-image.ts";
 import { chooseFirmwareUuid } from "./recovered-machine.ts";
+import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
 
 const NODES_MAX = 100;
 
 /** Undefined if the guest has no `recoverFrom`, or its recovery is complete. */
-export function planRecovery(observed: Observed, identity: GuestIdentity): RecoveryPlan | undefined {
+export function planRecovery({ observed }: { readonly observed: Observed }): RecoveryPlan | undefined {
+  const identity = identifyGuest(observed);
   const { protectedVm, recovery: observedRecovery, previous } = observed;
   const { recoverFrom: request } = protectedVm.spec;
   if (request === undefined || observedRecovery === undefined || isRecovered(observed, identity)) {

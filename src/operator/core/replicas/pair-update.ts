@@ -1,0 +1,92 @@
+/** The update of the GuestPair: its roles, the notes about its replicas, and the action that applies it. */
+import { type PairFacts, type Outcome, adoptRolePlan, type PairPass } from "../operation.ts";
+import { planRoles } from "../../../cluster/core/pair/pair-roles.ts";
+import { planRebootNote } from "../../../cluster/core/pair/failed-switchovers.ts";
+import { planTakeoverNote } from "../../../cluster/core/guest/takeover-note.ts";
+import { awaitsResume } from "../../../cluster/core/objects/vm-identity.ts";
+import { planMachineNotes } from "../../../cluster/core/guest/machine-pinning.ts";
+import { planFetchNotes, planCopiedToOrigin } from "../../../cluster/core/guest/fetch-notes.ts";
+import { decideTranslatedNetworks } from "../../../cluster/core/guest/translated-networks.ts";
+import { planMacsNote } from "../../../cluster/core/guest/retained-macs.ts";
+import { planLauncherPods } from "../../../cluster/core/pair/launcher-pods.ts";
+import { findAdmissionBlocker } from "../../../cluster/core/pair/pair-admission.ts";
+import { planOrigin, encodePair, isApplied } from "../../../cluster/core/pair/pair-spec.ts";
+import { planHolderNote } from "../../../cluster/core/pair/claim-holder.ts";
+import { addRollbackGuard } from "../../../cluster/core/objects/guest-notes.ts";
+import type { DesiredPair, Action } from "../../../cluster/core/guest/plan-types.ts";
+
+export function planRoleChange(facts: PairFacts<"context" | "view" | "handBack" | "switchover">): Outcome {
+  const { context, view, handBack, switchover } = facts;
+  return adoptRolePlan(planRoles(context.observed, view, { handBackTo: handBack?.node, switchover }));
+}
+
+export function noteRoles({
+  context: { observed },
+  view,
+  rolePlan,
+}: PairFacts<"context" | "view" | "rolePlan">): Outcome {
+  const { primary, term, isInSync, notes } = view;
+  // Another owner without a later term comes from a restored quorum, and counts only when both replicas are equal again.
+  const isOwnerCurrent = primary !== undefined && (isInSync || term > (notes.owner?.term ?? 1));
+  // A pair that was restored without its status has no term until its engines report.
+  const isRequested = (rolePlan.override ?? rolePlan.failoverFrom) !== undefined && term !== 0;
+  return {
+    notes: {
+      owner: isOwnerCurrent ? { node: primary.node, term } : notes.owner,
+      inSyncTerm: isInSync ? term : notes.inSyncTerm,
+      rolesAt: rolePlan.rolesAt,
+      requestTerm: isRequested ? term : undefined,
+      reboot: planRebootNote(observed, view),
+      takeover: planTakeoverNote(view, observed.nowMs),
+    },
+  };
+}
+
+/** Notes what each new VMI has to reproduce, and the pods in which agents may look for it. */
+export function noteMachine({ context, view, rolePlan }: PairFacts<"context" | "view" | "rolePlan">): Outcome {
+  const { observed, source, identity } = context;
+  // A restored VM gets no pod before an engine has carried out the override that confirms the restore.
+  const isConfirmed = rolePlan.override !== undefined && awaitsResume(view.pair, observed.protectedVm.metadata);
+  return {
+    notes: {
+      ...planMachineNotes(source, view),
+      ...planFetchNotes(observed, source, view),
+      expansion: source.expansion,
+      translatedNetworks: decideTranslatedNetworks(observed, source.spec, view),
+      virtualMachineUid: source.virtualMachine?.metadata.uid,
+      macs: planMacsNote(source, identity.uid),
+      hashedDisks: view.sides[0].hashedNames,
+      launcherPods: planLauncherPods(view, observed.nowMs),
+      isPending: (!isConfirmed && findAdmissionBlocker(observed, view) !== undefined) || undefined,
+    },
+  };
+}
+
+/** Notes which replica has the user's claims, if this pass or an earlier one has exchanged the origin. */
+export function noteOrigin(facts: PairFacts<"context" | "view" | "notes" | "move" | "replacement">): Outcome {
+  const { context, view, notes, move, replacement } = facts;
+  const origin = planOrigin(view, { replacement, moved: move.moved });
+  const adopted = context.observed.protectedVm.spec.virtualMachineRef?.name;
+  return {
+    notes: {
+      claimHolder: planHolderNote(context.observed, view, origin),
+      override:
+        adopted === undefined || origin !== undefined ? notes.override : addRollbackGuard(notes.override, adopted),
+      copiedToOrigin: planCopiedToOrigin(view, move.isHandover === true ? move.moved?.node : undefined),
+    },
+  };
+}
+
+/** Applies what the operations above have decided, unless the GuestPair has it already. */
+export function planPairUpdate(pass: PairPass): Outcome {
+  const { context, view, move } = pass;
+  const { namespace, guest } = context.identity;
+  const pair = encodePair(context, view, { ...pass, moved: move.moved });
+  const isShared = ({ spec }: DesiredPair): boolean => spec.sides.some(({ vmi }) => vmi.namespace !== namespace);
+  // Copies are deleted before the pair leaves the shared namespace, because nothing shows afterwards that there are any.
+  const cleanup: readonly Action[] = isShared(view.pair) && !isShared(pair) ? [{ tag: "deleteCopies", guest }] : [];
+  return {
+    sides: pair.spec.sides,
+    actions: isApplied(view.pair, pair) ? cleanup : [...cleanup, { tag: "applyPair", pair }],
+  };
+}
