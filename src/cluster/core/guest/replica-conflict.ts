@@ -5,6 +5,7 @@ import type { PairReport } from "../objects/cluster-objects.ts";
 import { listLatestReports, type PairLike } from "../objects/pair-summary.ts";
 import { hasDispute } from "../objects/switchover-preconditions.ts";
 import type { PairView } from "./pair-view.ts";
+import { readRecordedTerm } from "../objects/guest-notes.ts";
 
 /** An agent of 0.2.0 reports a conflict only as a condition, and the CRD of that release drops the field. */
 const readConflict = ({ conflict, conditions }: PairReport): string | undefined =>
@@ -57,4 +58,23 @@ export function findGenerationConflict({
   return messages.length === 0
     ? undefined
     : { reason: "GenerationConflict", message: [...new Set(messages)].join(". Also, ") };
+}
+
+const isPairReleased = ({ sides }: PairView): boolean => sides.some(({ report }) => report?.role === "released");
+
+/** The second replica was complete once, and the VM has not been released from it. */
+export const hasSecondCopy = (view: PairView): boolean =>
+  (view.isInSync || view.term > 1 || readRecordedTerm(view.notes) > 0) && !isPairReleased(view);
+
+/** A quorum that was lost or restored may name the stale replica as the owner. Agents keep reporting the highest term then. */
+export function findOutdatedRecord(view: PairView): string | undefined {
+  const { term, notes, sides, isInSync } = view;
+  const { owner } = notes;
+  const namesOther = sides.some(
+    ({ report }) => owner?.term === term && report?.term === term && (report.primaryNode ?? owner.node) !== owner.node,
+  );
+  const isOutdated = term < readRecordedTerm(notes) || namesOther || findGenerationConflict(view) !== undefined;
+  return isOutdated && !isInSync && !isPairReleased(view)
+    ? "the quorum's record of the VM is missing or outdated"
+    : undefined;
 }

@@ -10,7 +10,16 @@
  */
 import { type ConversionRecord, conversionRecord, CONVERT_ANNOTATION } from "../../../api/unprotect-options.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
-import { diffJson, isSameJson, type Json, readPath, parseJsonObject } from "../../../lib/json-merge.ts";
+import {
+  diffJson,
+  isSameJson,
+  type Json,
+  readPath,
+  parseJsonObject,
+  mergeJson,
+  readObjects,
+  readText,
+} from "../../../lib/json-merge.ts";
 import { findSourceInUse } from "../../../cluster/core/guest/pinned-template.ts";
 import type { PairSide, PairView } from "../../../cluster/core/guest/pair-view.ts";
 import type { Action, Observed } from "../../../cluster/core/guest/plan-types.ts";
@@ -24,10 +33,15 @@ import {
 import { STATE_CLAIM_LABEL } from "../../../cluster/core/objects/persistent-state.ts";
 import { listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
 import { patchAnyVersion } from "../../../cluster/core/sides/adoption.ts";
-import { encodeConvertedSpec } from "./converted-spec.ts";
 import { planFinalCleanup, type Removal } from "../../../cluster/core/sides/object-cleanup.ts";
 import { listOwnedVolumes } from "../../../cluster/core/sides/volumes.ts";
 import { hasUserClaims } from "../../../cluster/core/pair/claim-holder.ts";
+import { identifyGuest } from "../../../cluster/core/guest/guest-identity.ts";
+import { claimNameOf, type GuestSource } from "../../../cluster/core/guest/guest-source.ts";
+import { encodeFirmware, encodeNetworks } from "../../../cluster/core/guest/replica-template.ts";
+import { readTemplateSpec } from "../../../cluster/core/guest/resized-spec.ts";
+import { readItemName } from "../../../cluster/core/objects/vm-hardware.ts";
+import { listSideVolumes } from "../../../cluster/core/guest/side-volumes.ts";
 
 /** Until the conversion is complete. The chart's policy guest-marks denies the start of a VirtualMachine that has it. */
 const RECORD_ANNOTATION = "twinrun.dev/conversion";
@@ -225,4 +239,50 @@ function planStateTransfer(observed: Observed, { virtualMachine, record }: Pendi
   );
   const message = `giving the firmware state to VirtualMachine ${name}`;
   return actions.length === 0 ? undefined : { tag: "remove", actions, message };
+}
+
+type ConvertedSpec = { readonly spec: Json; readonly claims: string[] };
+
+/** The operator creates the VirtualMachine with its own permissions, so a template must not set Twinrun's keys through it. */
+const omitReserved = (entries: Json): Json =>
+  Object.fromEntries(Object.entries(entries).filter(([name]) => !name.startsWith("twinrun.dev/")));
+
+/**
+ * `side` is undefined for a guest that was never placed. Presets are replaced by the settings that they gave the guest, because
+ * they may have changed since.
+ */
+function encodeConvertedSpec(observed: Observed, source: GuestSource, side: PairSide | undefined): ConvertedSpec {
+  const identity = identifyGuest(observed);
+  const existing = side === undefined ? [] : listExistingVolumes(observed, source, side);
+  const volumes = readObjects(source.spec, "volumes").map(
+    (volume) => existing.find((each) => readItemName(each) === readItemName(volume)) ?? volume,
+  );
+  // KubeVirt creates the volumes that the guest has not needed yet.
+  const dataVolumeTemplates = source.dataVolumeTemplates.filter((template) =>
+    volumes.some((each) => !existing.includes(each) && claimNameOf(each) === readText(template, "metadata", "name")),
+  );
+  const { interfaces, networks } = encodeNetworks(source.spec, identity, { isInOwnNamespace: true, mode: "Sidecar" });
+  const domain = { firmware: encodeFirmware(source, identity.uid), devices: { interfaces } };
+  const { instancetype, preference } = (source.expansion === undefined && readTemplateSpec(observed)) || {};
+  const template = {
+    metadata: { labels: omitReserved(source.labels), annotations: omitReserved(source.annotations) },
+    spec: mergeJson(source.spec, { domain, networks, volumes }),
+  };
+  return {
+    spec: mergeJson({ runStrategy: "Halted", dataVolumeTemplates, template }, { instancetype, preference }),
+    claims: existing.flatMap((volume) => claimNameOf(volume) ?? []),
+  };
+}
+
+/** The volumes of a VMI spec that name the claims of `side`. */
+export function listExistingVolumes(observed: Observed, source: GuestSource, side: PairSide): readonly Json[] {
+  return listSideVolumes(source, side, side.vmiName.namespace).flatMap(({ volume: name, claim }): readonly Json[] => {
+    const found = observed.findDataVolume(claim) ?? observed.findClaim(claim);
+    if (found === undefined || isTerminating(found)) {
+      return [];
+    }
+    return found.kind === "DataVolume"
+      ? [{ name, dataVolume: { name: claim.name } }]
+      : [{ name, persistentVolumeClaim: { claimName: claim.name } }];
+  });
 }

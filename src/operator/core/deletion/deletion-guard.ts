@@ -1,24 +1,31 @@
 /**
- * The rule for deletion (objects/deletion-rule.ts) at the end of a protection that leaves the VM's own disks behind. All other
- * volumes are deleted then, so the deletion waits while one of them may have data that those disks lack.
+ * The rule for deletion (cluster/core/objects/deletion-rule.ts) at the end of a protection that leaves the VM's own disks behind. All
+ * other volumes are deleted then, so the deletion waits, or needs a user's consent, while one may have data that those disks lack.
  */
 import { formatDisputeCommands } from "../../../api/remedies.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { formatReleaseCommand } from "../../../api/retired-volumes.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
-import { type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
+import { type PairView, peerOf, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findOwnerSide, findRunningSide, isSideDown } from "../../../cluster/core/guest/power-view.ts";
-import { isBehindPeer, isDisputedPair } from "../../../cluster/core/guest/replica-conflict.ts";
+import { isBehindPeer, isDisputedPair, hasSecondCopy } from "../../../cluster/core/guest/replica-conflict.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
 import { decideDeletion, type DeletionVerdict } from "../../../cluster/core/objects/deletion-rule.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
-import { hasSecondCopy } from "../retirement/last-copy.ts";
 import { findOverrideLoser } from "../../../cluster/core/sides/override-loser.ts";
-import { readSurvivorClaims } from "../../../cluster/core/sides/owner-volumes.ts";
+import { readSurvivorClaims, listWritableClaims } from "../../../cluster/core/sides/owner-volumes.ts";
 import { formatClaims, listRetiredVolumes } from "../retirement/retired-list.ts";
 import { buildFinalCheck, findCheckResult } from "../power/volume-check.ts";
 import { continuesPeer } from "../retirement/volume-disposal.ts";
+import { isVmReplaced } from "../../../cluster/core/guest/replaced-vm.ts";
+import { isTerminating } from "../../../cluster/core/objects/cluster-objects.ts";
+import { listOwnedVolumes } from "../../../cluster/core/sides/volumes.ts";
+import { listWritableVolumes } from "../../../cluster/core/guest/guest-source.ts";
+import { findSourceInUse } from "../../../cluster/core/guest/pinned-template.ts";
+import { listOriginalClaims } from "../../../cluster/core/pair/volume-affinity.ts";
+import { findSurvivingSide, isConverting } from "./converted-vm.ts";
+import { hasUserClaims } from "../../../cluster/core/pair/claim-holder.ts";
 
 /** Lists the claims that only a user may give up; empty if there are none. */
 export const formatUnreleased = (observed: Observed, view: PairView): string =>
@@ -115,4 +122,70 @@ function isPeerBehind(observed: Observed, view: PairView): boolean {
   }
   // The owner waits for its QEMU. Without any primary, a failover may be unreported.
   return view.primary !== undefined && explainStaleReport(view, observed) === undefined && !isSideDown(peer);
+}
+
+/** Explains why the adopted VirtualMachine will not have the VM's disks afterwards; undefined if it will. */
+export function findMissingOriginal(
+  observed: Observed,
+  view: PairView,
+  context: GuestContext | undefined,
+): string | undefined {
+  const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
+  const { virtualMachine, protectedVm } = observed;
+  const name = protectedVm.spec.virtualMachineRef?.name;
+  if (name === undefined || !hasSecondCopy(view)) {
+    return undefined;
+  }
+  if (virtualMachine === undefined || isTerminating(virtualMachine) || isVmReplaced(observed)) {
+    return `VirtualMachine ${name} was deleted`;
+  }
+  const lost = context && own && listWritableClaims(context, own).find(({ uid }) => uid === undefined);
+  return lost && `PersistentVolumeClaim ${lost.name} was deleted`;
+}
+
+/** A VM that was started at another site does not move back, and the vault may lack its last writes. */
+export function findUncopiedWrites({ sides, primary, notes, isInSync }: PairView): string | undefined {
+  const last = primary ?? sides.find(({ node }) => node === notes.owner?.node);
+  return last === undefined || last.isOrigin || (isInSync && sides.some(({ isOrigin }) => isOrigin))
+    ? undefined
+    : `the VM was started at another site, and its last writes here may be on ${last.node} only`;
+}
+
+export function describeLastCopy(
+  observed: Observed,
+  cause: string,
+): { readonly reason: "LastCopy"; readonly message: string } {
+  const names = new Set(
+    listOwnedVolumes(observed).map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`),
+  );
+  const message =
+    `${cause}, so the deletion may destroy the last copy of the VM's disks (${[...names].join(", ") || "in its pod"}). Copy ` +
+    `what you need, then annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, which stops the VM and deletes them`;
+  return { reason: "LastCopy", message };
+}
+
+/** Lists the pre-existing writable claims that are not being deleted. */
+export function listRetainedClaims(observed: Observed): readonly string[] {
+  const source = findSourceInUse(observed);
+  const claims = source === undefined ? [] : listOriginalClaims(observed, source, listWritableVolumes(source));
+  return claims.filter((claim) => !isTerminating(claim)).map(({ metadata }) => metadata.name);
+}
+
+export const hasOwnDisks = (observed: Observed): boolean =>
+  observed.virtualMachine !== undefined || isConverting(observed) || listRetainedClaims(observed).length > 0;
+
+export const findRetainedSide = (observed: Observed, view: PairView): PairSide | undefined =>
+  isConverting(observed)
+    ? findSurvivingSide(observed, view)
+    : (view.sides.find(({ isOrigin }) => isOrigin) ?? view.sides.find(hasUserClaims));
+
+export const isDiscarded = ({ protectedVm }: Observed): boolean =>
+  protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
+
+/** The deletion of a namespace removes both replicas. Waiting for consent then would save nothing, and block that deletion. */
+export function mayDiscard(observed: Observed): boolean {
+  const { virtualMachine, vmis } = observed;
+  const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];
+  const isAllDeleted = objects.every((object) => isTerminating(object)) && listRetainedClaims(observed).length === 0;
+  return isDiscarded(observed) || (isAllDeleted && !isConverting(observed));
 }

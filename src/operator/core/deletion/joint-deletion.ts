@@ -9,8 +9,8 @@ import { type PairSide, type PairView, viewPair } from "../../../cluster/core/gu
 import { type Action, type Observed, deleteInstance } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide } from "../../../cluster/core/guest/power-view.ts";
 import { retainRoles } from "../../../cluster/core/pair/pair-roles.ts";
-import { hasSecondCopy } from "../retirement/last-copy.ts";
-import { isDiscarded } from "./retained-disks.ts";
+import { hasSecondCopy } from "../../../cluster/core/guest/replica-conflict.ts";
+import { isDiscarded } from "./deletion-guard.ts";
 import { isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
 import { isUnmanagedVmi } from "../../../cluster/core/sides/adoption.ts";
 import type { VmFacts, Outcome } from "../operation.ts";

@@ -1,15 +1,15 @@
 /**
- * ProtectedVM deletion. A guest created from a template is deleted with all its objects, unless it is to be kept as a
- * VirtualMachine (converted-vm.ts). An adopted VirtualMachine is released without interrupting its guest:
+ * Deletion. A VM from a template is deleted with all its objects, unless it is to be kept as a VirtualMachine (converted-vm.ts).
+ * An adopted VirtualMachine is released without interrupting its guest:
  *
  *   guest on the other side --switchover--> on its own side --intent Release--> released --> pair deleted -->
  *   VirtualMachine restored, second side and volumes deleted --> finalizer removed
  *
- * If the VirtualMachine's own side has moved away, it first gets the claims of a present one; see claim-handover.ts.
+ * Until the release the VM stays protected, but no replica moves or is replaced: a move that has begun ends, and its successor is
+ * garbage. If the VirtualMachine's own side has moved away already, it first gets the claims of a present one (claim-handover.ts).
  *
  * A template may reference pre-existing claims, as for an imported guest. They belong to the user and are retained, so
  * the guest first moves back to them too, or its later writes would be lost. Users can opt out with an annotation.
- *
  * In both cases the deletion waits while another volume may have newer data; see deletion-guard.ts.
  *
  * A guest that now runs at another site is neither moved back nor released, because it would run twice. Its VMIs are
@@ -26,30 +26,40 @@ import {
   planNoRestart,
   planStoppedRelease,
   isReserved,
+  planVmRestore,
 } from "../../../cluster/core/sides/adoption.ts";
 import { isTerminating, type VirtualMachine } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findCourier, findFailbackSpec, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
 import { hasJustLostPair, isPairLost, describePairLoss } from "../../../cluster/core/guest/lost-pair.ts";
 import { wasDeleting, wasStalled } from "../../../cluster/core/guest/recorded-state.ts";
-import { isVmReplaced } from "../../../cluster/core/guest/replaced-vm.ts";
+import { isVmReplaced, readAdoptingGuest } from "../../../cluster/core/guest/replaced-vm.ts";
 import { findSwitchoverBlocker, isCold, type PairView, type PairSide } from "../../../cluster/core/guest/pair-view.ts";
-import { type Action, deleteInstance, type Observed } from "../../../cluster/core/guest/plan-types.ts";
+import {
+  type Action,
+  deleteInstance,
+  type Observed,
+  type PlannedEvent,
+} from "../../../cluster/core/guest/plan-types.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
 import { findDisplacedOriginWait } from "../../../cluster/core/sides/override-loser.ts";
 import { findLostVolume } from "../../../cluster/core/sides/owner-volumes.ts";
-import { deletePair } from "../../../cluster/core/sides/object-cleanup.ts";
-import { planRemovalAndRestore } from "./final-removal.ts";
-import { findConversionBlocker, findSurvivingSide, isConverting, planConvertedVm } from "./converted-vm.ts";
-import { findRetainedSide, hasOwnDisks, isDiscarded, listRetainedClaims, mayDiscard } from "./retained-disks.ts";
-import type { DeletionStep, HandBack } from "./deletion-step.ts";
+import { deletePair, type Removal, planFinalCleanup } from "../../../cluster/core/sides/object-cleanup.ts";
 import {
+  findConversionBlocker,
+  findSurvivingSide,
+  isConverting,
+  planConvertedVm,
+  planConversionEnd,
+} from "./converted-vm.ts";
+import {
+  findRetainedSide,
+  hasOwnDisks,
+  isDiscarded,
+  listRetainedClaims,
+  mayDiscard,
   findMissingOriginal,
-  findOutdatedRecord,
   findUncopiedWrites,
   describeLastCopy,
-  hasSecondCopy,
-} from "../retirement/last-copy.ts";
-import {
   decidePeerDeletion,
   findUncheckedOwner,
   findUnprovenPeer,
@@ -58,6 +68,7 @@ import {
   formatPeerRefusal,
   formatUnreleased,
 } from "./deletion-guard.ts";
+import { findOutdatedRecord, hasSecondCopy } from "../../../cluster/core/guest/replica-conflict.ts";
 import {
   findOwnerSide,
   findRunningSide,
@@ -79,8 +90,29 @@ import { findAnyContext } from "../../../cluster/core/sides/pinned-context.ts";
 import { planRoles } from "../../../cluster/core/pair/pair-roles.ts";
 import { findUnusableOwner } from "../power/unusable-owner.ts";
 import { planFailback } from "../../../recovery/core/plan/plan-failback.ts";
+import type { VolumeCheckRequest } from "../../../api/volume-check-request.ts";
+import type { StalledProblem } from "../../../cluster/core/sides/side-template.ts";
+import { findAdoptedVm } from "../power/kubevirt-requests.ts";
+import { listOwnQuorums } from "../../../cluster/core/pair/pair-quorum.ts";
+import { RESTART_ON_RELEASE_ANNOTATION } from "../../../api/unprotect-options.ts";
 
 export const FINALIZER = "twinrun.dev/protection";
+const ANNOTATE = `annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true`;
+
+type DeletionStep =
+  /** The VM has to run on `node` first, or have its volumes checked there. It stays protected until then. */
+  | {
+      readonly tag: "handBack";
+      readonly node: string;
+      readonly message: string;
+      readonly check?: VolumeCheckRequest | undefined;
+    }
+  /** The owner's engine releases the guest. */
+  | { readonly tag: "release"; readonly message: string }
+  | (Removal & { readonly events?: readonly PlannedEvent[]; readonly stalled?: StalledProblem });
+
+const handBack = (node: string, message: string): DeletionStep => ({ tag: "handBack", node, message });
+const remove = (actions: readonly Action[], message: string): Removal => ({ tag: "remove", actions, message });
 
 /** No finalizer can be added to an object that is being deleted. */
 export function planFinalizer({ observed }: VmFacts<"observed">): Outcome | undefined {
@@ -97,24 +129,11 @@ export function planDeletion(facts: VmFacts<"observed" | "view" | "protect" | "u
   if (!isTerminating(observed.protectedVm) || awaitsFailback(observed, view)) {
     return undefined;
   }
-  const [{ guest }, context] = [observed, findAnyContext(observed, view)];
-  const step =
+  const context = findAnyContext(observed, view);
+  const step: DeletionStep =
     view === undefined
-      ? (planWithLostPair(observed, guest) ?? planRemovalAndRestore(observed, guest))
-      : addRetiredWarning(
-          observed,
-          view,
-          guardConversion(observed, view, planWithPair(observed, guest, view, context)),
-        );
-  return carryOut(step, { observed, view, protect, updatePair }, context);
-}
-
-function carryOut(
-  step: DeletionStep,
-  facts: VmFacts<"observed" | "view" | "protect" | "updatePair">,
-  context: GuestContext | undefined,
-): Outcome {
-  const { observed, view, protect, updatePair } = facts;
+      ? (planWithLostPair(observed) ?? planRemovalAndRestore(observed))
+      : addRetiredWarning(observed, view, guardConversion(observed, view, decideStep(observed, view, context)));
   const deleting = step.message;
   if (step.tag === "remove") {
     return { actions: step.actions, events: step.events ?? [], findings: { deleting, stalled: step.stalled } };
@@ -140,6 +159,52 @@ function awaitsFailback(observed: Observed, view: PairView | undefined): boolean
   return failback !== undefined && (failback.blocksDeletion || failback.findings.recovery.return?.phase !== written);
 }
 
+/** Decides the next step while the GuestPair exists. `context` is undefined if the VM's template or VirtualMachine is gone. */
+function decideStep(observed: Observed, view: PairView, context: GuestContext | undefined): DeletionStep {
+  if (context !== undefined && awaitsVolumeCheck(view)) {
+    return planVolumeCheck(observed, view);
+  }
+  if (isMarkedForHalt(observed) && mayDiscard(observed)) {
+    return planDiscard(observed, view);
+  }
+  const isElsewhere = hasFailedBack(observed) || runsAtOtherSite(view) || isMarkedForHalt(observed);
+  const step = isElsewhere
+    ? planSuperseded(observed, view)
+    : (guardRestore(observed, view) ??
+      (context && guardOnlyCopy(context, view)) ??
+      guardLastCopy(observed, view, context) ??
+      guardStaleOrigin(observed, view, context) ??
+      addStoppedHandover(planHandBack(observed, view), view, context));
+  const mayLoseData = endsProtection(view, step) && hasOwnDisks(observed) && !mayDiscard(observed);
+  return (mayLoseData ? guardEnd(observed, view, context, isElsewhere) : undefined) ?? step;
+}
+
+/** Postpones the end of the protection while a volume that it deletes may have data that the user's own disks lack. */
+function guardEnd(
+  observed: Observed,
+  view: PairView,
+  context: GuestContext | undefined,
+  isElsewhere: boolean,
+): DeletionStep | undefined {
+  const { node } = findOwnerSide(view);
+  const unreleased = findUnreleased(observed, view);
+  if (isElsewhere) {
+    return unreleased === undefined ? undefined : handBack(node, unreleased);
+  }
+  const doubt =
+    unreleased ?? findUnretiredLoser(context, view) ?? findUnprovenPeer(observed, view) ?? findUncheckedOwner(view);
+  if (doubt !== undefined) {
+    return handBack(node, doubt);
+  }
+  const verdict = context && decidePeerDeletion(context, view);
+  if (verdict?.tag !== "refused") {
+    return undefined;
+  }
+  return verdict.code === "Uninspected" && view.hasShutDown && hasUncheckedVolumes(observed, view)
+    ? planVolumeCheck(observed, view)
+    : handBack(node, formatPeerRefusal(view));
+}
+
 /** A guest that is to be kept stays protected until its VirtualMachine can be created, and has its pair until that exists. */
 function guardConversion(observed: Observed, view: PairView, step: DeletionStep): DeletionStep {
   if (!isConverting(observed) || !endsProtection(view, step)) {
@@ -147,64 +212,18 @@ function guardConversion(observed: Observed, view: PairView, step: DeletionStep)
   }
   const { node, report } = findSurvivingSide(observed, view);
   const isReleased = report?.role === "released";
-  const message = findConversionBlocker(observed, view);
-  if (message !== undefined) {
-    return isReleased ? { tag: "remove", actions: [], message } : { tag: "handBack", node, message };
+  const blocker = findConversionBlocker(observed, view);
+  if (blocker !== undefined) {
+    return isReleased ? remove([], blocker) : handBack(node, blocker);
   }
-  return (
-    (step.tag === "remove" ? planConvertedVm(observed, view, isReleased || !mustStayOff(observed, view)) : undefined) ??
-    step
-  );
+  const staysOff = view.hasShutDown || isStoppedBySpec(observed) || isDiscarded(observed) || runsAtOtherSite(view);
+  return (step.tag === "remove" ? planConvertedVm(observed, view, isReleased || !staysOff) : undefined) ?? step;
 }
 
-const mustStayOff = (observed: Observed, view: PairView): boolean =>
-  view.hasShutDown || isStoppedBySpec(observed) || isDiscarded(observed) || runsAtOtherSite(view);
-
-function planWithPair(
-  observed: Observed,
-  guest: string,
-  view: PairView,
-  context: GuestContext | undefined,
-): DeletionStep {
-  if (context !== undefined && awaitsVolumeCheck(view)) {
-    return planVolumeCheck(observed, view);
-  }
-  if (isMarkedForHalt(observed) && mayDiscard(observed)) {
-    return planDiscard(observed, view);
-  }
-  if (hasFailedBack(observed) || runsAtOtherSite(view) || isMarkedForHalt(observed)) {
-    const step = guardUncopiedWrites(observed, view) ?? planSuperseded(observed, view);
-    return guardEnd(observed, view, step, findUnreleased(observed, view));
-  }
-  return planUnprotect(observed, guest, view, context);
-}
-
-function planUnprotect(
-  observed: Observed,
-  guest: string,
-  view: PairView,
-  context: GuestContext | undefined,
-): DeletionStep {
-  const step =
-    planLastCopy(observed, view, context) ??
-    guardStaleOrigin(observed, view, context) ??
-    addStoppedHandover(planHandBack(observed, guest, view), view, context);
-  const guarded = guardEnd(observed, view, step, findDoubt(observed, view, context));
-  const verdict = context && mayLoseData(observed, view, guarded) ? decidePeerDeletion(context, view) : undefined;
-  if (verdict?.tag !== "refused") {
-    return guarded;
-  }
-  return verdict.code === "Uninspected" && view.hasShutDown && hasUncheckedVolumes(observed, view)
-    ? planVolumeCheck(observed, view)
-    : { tag: "handBack", node: findOwnerSide(view).node, message: formatPeerRefusal(view) };
-}
-
-/** A check that has begun ends with a stop in any case, so that the VM is released as a stopped one. */
-function planVolumeCheck(observed: Observed, view: PairView): HandBack {
+/** Waits for a check of the owner's volumes. One that has begun ends with a stop in any case, so that the VM is released stopped. */
+function planVolumeCheck(observed: Observed, view: PairView): DeletionStep {
   const { node } = findOwnerSide(view);
-  const message =
-    `checking that the disks on ${node}, which are retained, still have the stopped VM's data; to skip that, annotate the ` +
-    `ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true`;
+  const message = `checking that the disks on ${node}, which are retained, still have the stopped VM's data; to skip that, ${ANNOTATE}`;
   const isNeeded = hasUncheckedVolumes(observed, view) && !mayDiscard(observed);
   return { tag: "handBack", node, message, check: isNeeded ? buildFinalCheck(observed, view) : undefined };
 }
@@ -212,27 +231,11 @@ function planVolumeCheck(observed: Observed, view: PairView): HandBack {
 const hasUncheckedVolumes = (observed: Observed, view: PairView): boolean =>
   canCheckVolumes(findOwnerSide(view)) && findCheckResult(view, buildFinalCheck(observed, view)) === undefined;
 
-const findDoubt = (observed: Observed, view: PairView, context: GuestContext | undefined): string | undefined =>
-  findUnreleased(observed, view) ??
-  findUnretiredLoser(context, view) ??
-  findUnprovenPeer(observed, view) ??
-  findUncheckedOwner(view);
-
-/** Postpones a step that would end the protection while `doubt` names data that the user's own disks may lack. */
-function guardEnd(observed: Observed, view: PairView, step: DeletionStep, doubt: string | undefined): DeletionStep {
-  return doubt !== undefined && mayLoseData(observed, view, step)
-    ? { tag: "handBack", node: findOwnerSide(view).node, message: doubt }
-    : step;
-}
-
-const mayLoseData = (observed: Observed, view: PairView, step: DeletionStep): boolean =>
-  endsProtection(view, step) && hasOwnDisks(observed) && !mayDiscard(observed);
-
-/** A release cannot be taken back once it was requested. */
+/** True if the step begins the end of the protection. A release cannot be taken back once it was requested. */
 const endsProtection = ({ pair }: PairView, step: DeletionStep): boolean =>
   step.tag === "release" ? pair.spec.intent !== "Release" : step.tag === "remove" && step.stalled === undefined;
 
-/** The user has asked to delete the VM's disks, but may have forgotten these. */
+/** Warns that retired volumes are deleted too: the user has asked to delete the VM's disks, but may have forgotten those. */
 function addRetiredWarning(observed: Observed, view: PairView, step: DeletionStep): DeletionStep {
   const claims = formatUnreleased(observed, view);
   if (step.tag !== "remove" || step.stalled !== undefined || claims === "") {
@@ -242,15 +245,15 @@ function addRetiredWarning(observed: Observed, view: PairView, step: DeletionSte
   return { ...step, events: [...(step.events ?? []), { type: "Warning", reason: "VolumesReleased", message }] };
 }
 
-/** Without its agent, nothing would keep the VM from booting half-restored disks. */
+/** Waits for the restore of a snapshot. Without its agent, nothing would keep the VM from booting half-restored disks. */
 function guardRestore(observed: Observed, view: PairView): DeletionStep | undefined {
   const owner = view.sides.find(({ node }) => node === findLastOwner(view));
   const isAffected = isUsingDisks(observed) || owner?.report?.snapshots?.isIncomplete === true;
   if (owner === undefined || !isAffected || !hasOwnDisks(observed)) {
     return undefined;
   }
-  const message = `waiting until the VM's disks are completely restored; to give them up, annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true`;
-  return mayDiscard(observed) ? planDiscard(observed, view) : { tag: "handBack", node: owner.node, message };
+  const message = `waiting until the VM's disks are completely restored; to give them up, ${ANNOTATE}`;
+  return mayDiscard(observed) ? planDiscard(observed, view) : handBack(owner.node, message);
 }
 
 function awaitConsent(observed: Observed, reason: string, actions: readonly Action[] = []): DeletionStep {
@@ -258,19 +261,16 @@ function awaitConsent(observed: Observed, reason: string, actions: readonly Acti
   return { tag: "remove", actions, message: stalled.message, stalled };
 }
 
-function guardUncopiedWrites(observed: Observed, view: PairView): DeletionStep | undefined {
-  const isSafe = observed.previous?.recovery?.return?.phase === "Returned" || mayDiscard(observed);
-  const reason = isSafe || isMarkedForHalt(observed) || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
-  return reason === undefined ? undefined : awaitConsent(observed, reason);
-}
-
-/** Undefined if the disks that stay have the guest's data, or can receive it. */
-function planLastCopy(observed: Observed, view: PairView, context: GuestContext | undefined): DeletionStep | undefined {
-  const guardStep = guardRestore(observed, view) ?? (context && guardOnlyCopy(context, view));
+/** Waits for a user's consent if the disks that would stay are gone, or the quorum's record may name the wrong replica. */
+function guardLastCopy(
+  observed: Observed,
+  view: PairView,
+  context: GuestContext | undefined,
+): DeletionStep | undefined {
   const reason =
     findMissingOriginal(observed, view, context) ?? (hasOwnDisks(observed) ? findOutdatedRecord(view) : undefined);
-  if (guardStep !== undefined || reason === undefined) {
-    return guardStep;
+  if (reason === undefined) {
+    return undefined;
   }
   if (mayDiscard(observed)) {
     return planDiscard(observed, view);
@@ -279,68 +279,163 @@ function planLastCopy(observed: Observed, view: PairView, context: GuestContext 
   const forced = parseOverrideRequest(observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner]);
   return forced === undefined
     ? awaitConsent(observed, reason, planMoveWithdrawal(view))
-    : { tag: "handBack", node: forced.node, message: reason };
+    : handBack(forced.node, reason);
 }
 
+/** Waits while the VirtualMachine has left its own volumes, or an override has retired them. */
 function guardStaleOrigin(observed: Observed, view: PairView, context?: GuestContext): DeletionStep | undefined {
   const handover = context && findHandoverWait(context, view);
   const wait = handover?.wait ?? findDisplacedOriginWait(observed, view);
   const isGivenUp = mayDiscard(observed) && handover?.isBlocked !== false;
-  return wait && (isGivenUp ? planDiscard(observed, view) : { tag: "handBack", ...wait });
+  return wait && (isGivenUp ? planDiscard(observed, view) : handBack(wait.node, wait.message));
 }
 
-/** The VirtualMachine must not boot from disks that are stale, or that KubeVirt recreates. */
+/** Gives the disks up, and halts the VirtualMachine first: its own disks are stale, or KubeVirt would recreate them. */
 function planDiscard(observed: Observed, view: PairView): DeletionStep {
   const message = "the VM's newest disks are discarded";
   const actions = isVmReplaced(observed) ? [] : planHalt(observed, message);
   return { tag: "remove", actions: actions.length === 0 ? [deletePair(view)] : actions, message };
 }
 
-/** If the retained disks were lost or replaced, the other side's volumes are the only copy. */
+/** Waits if the retained disks were lost or replaced, because the other side's volumes are then the only copy. */
 function guardOnlyCopy(context: GuestContext, view: PairView): DeletionStep | undefined {
   const { observed } = context;
   const own = findRetainedSide(observed, view);
-  if (own === undefined || !bootsNext(view, own) || !hasOwnDisks(observed) || mayDiscard(observed)) {
+  if (own === undefined || !hasOwnDisks(observed) || mayDiscard(observed)) {
     return undefined;
   }
+  const bootsNext = view.hasShutDown ? findLastOwner(view) === own.node : view.primary === own && isCold(own);
+  // An unknown copy is not lost yet: the deletion waits for its boot (deletion-guard.ts) or its check (power/volume-check.ts).
+  const isLost = findLostVolume(context, view, own) !== undefined || evaluateSideCopy(view, own) === "unusable";
   const start = view.hasShutDown ? "run kubectl twinrun start, and then " : "";
   const message =
     `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
     `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
-  return hasLostData(context, view, own) ? { tag: "handBack", node: own.node, message } : undefined;
+  return bootsNext && isLost ? handBack(own.node, message) : undefined;
 }
 
-/** An unknown copy is not lost yet: the deletion waits for its boot (deletion-guard.ts) or its check (volume-check.ts). */
-const hasLostData = (context: GuestContext, view: PairView, side: PairSide): boolean =>
-  findLostVolume(context, view, side) !== undefined || evaluateSideCopy(view, side) === "unusable";
-
-const bootsNext = (view: PairView, side: PairSide): boolean =>
-  view.hasShutDown ? findLastOwner(view) === side.node : view.primary === side && isCold(side);
-
-function planHandBack(observed: Observed, guest: string, view: PairView): DeletionStep {
-  if (isConverting(observed)) {
-    return planHandBackToSurvivor(observed, view);
+/** Brings the VM to the side whose disks stay, and releases it there. */
+function planHandBack(observed: Observed, view: PairView): DeletionStep {
+  const isConverted = isConverting(observed);
+  if (!isConverted && observed.protectedVm.spec.virtualMachineTemplate !== undefined) {
+    return planHandBackToClaims(observed, view) ?? planPairDeletion(view);
   }
-  return observed.protectedVm.spec.virtualMachineTemplate === undefined
-    ? planHandBackToVm(observed, guest, view)
-    : (planHandBackToClaims(observed, view) ?? planClaimsRelease(observed, view) ?? planPairDeletion(view));
-}
-
-function planHandBackToSurvivor(observed: Observed, view: PairView): DeletionStep {
-  const own = findSurvivingSide(observed, view);
-  if (own.report?.role === "released") {
+  const virtualMachine = isConverted ? undefined : findAdoptedVm(observed);
+  const own = isConverted ? findSurvivingSide(observed, view) : findVmSide(view);
+  if (own === undefined || own.report?.role === "released" || (!isConverted && virtualMachine === undefined)) {
     return planPairDeletion(view);
   }
-  const hasNoQemu = view.isNew || isUnstarted(view, own);
-  return planStopped(observed, view, { own }) ?? (hasNoQemu ? planPairDeletion(view) : planRelease(view, own));
+  const stopped = planStopped(observed, view, own, virtualMachine);
+  if (stopped !== undefined) {
+    return stopped;
+  }
+  const { node } = findRunningSide(view) ?? own;
+  if (!isConverted && node !== own.node && mayBeJointDeletion(observed)) {
+    return handBack(
+      node,
+      `the VM runs on ${node} and is about to move back to ${own.node}, where its VirtualMachine is`,
+    );
+  }
+  if (!view.isNew && !isUnstarted(view, own)) {
+    return planRelease(view, own);
+  }
+  return virtualMachine === undefined ? planPairDeletion(view) : planUnstarted(observed, view, own, virtualMachine);
 }
 
-/** Only the owner's release proves that no failover has happened since its last report, and that none will. */
-function planClaimsRelease(observed: Observed, view: PairView): DeletionStep | undefined {
+/** Finds the side whose disks the VirtualMachine has. If it has left its own, a stopped VM hands over those of the owner. */
+const findVmSide = (view: PairView): PairSide | undefined =>
+  view.sides.find(({ isVirtualMachine }) => isVirtualMachine) ?? (view.hasShutDown ? findOwnerSide(view) : undefined);
+
+/** Undefined unless the VM is stopped, or being stopped or restarted. */
+function planStopped(
+  observed: Observed,
+  view: PairView,
+  own: PairSide,
+  vm: VirtualMachine | undefined,
+): DeletionStep | undefined {
+  if (isPowerChanging(observed, view) && !(vm !== undefined && isTerminating(vm)) && !mayDiscard(observed)) {
+    return handBack(own.node, "waiting for the VM to stop or restart");
+  }
+  if (!view.hasShutDown) {
+    return isStopRequested(view) && !view.isNew ? handBack(own.node, "waiting for the VM to stop") : undefined;
+  }
+  const last = findLastOwner(view);
+  if (view.isNew || last === own.node) {
+    const halt = readPower(view).state === "Off" ? vm && planStoppedRelease(vm) : undefined;
+    return halt === undefined ? planPairDeletion(view) : remove([halt], "the VirtualMachine is released as Halted");
+  }
+  // The VM ran on without the side that stays, so deleting the other side's volumes would lose what it wrote.
+  const message =
+    `the VM was stopped on ${last ?? "the other node"}, whose disks may be newer than those of its VirtualMachine: ` +
+    `run kubectl twinrun start to move it back, or ${ANNOTATE} to discard them`;
+  return mayDiscard(observed) ? planDiscard(observed, view) : handBack(own.node, message);
+}
+
+/** If it were released now, a VM that is being stopped would boot, and one that is off for a restart would stay off. */
+function isPowerChanging(observed: Observed, view: PairView): boolean {
+  const { state, since, stoppedBy } = readPower(view);
+  const isChanging = state === "Off" ? stoppedBy === undefined && !isStoppedBySpec(observed) : since !== undefined;
+  return isChanging && !view.isNew && !view.sides.some(({ isUnresponsive }) => isUnresponsive);
+}
+
+const planPairDeletion = (view: PairView): DeletionStep =>
+  remove([deletePair(view)], "the agents are releasing the VM");
+
+/** Moves a VM from a template back to the user's claims. Undefined if there are none, or their data may be discarded. */
+function planHandBackToClaims(observed: Observed, view: PairView): DeletionStep | undefined {
+  const claims = listRetainedClaims(observed);
+  if (claims.length === 0 || mayDiscard(observed)) {
+    return undefined;
+  }
+  const last = view.primary?.node ?? findLastOwner(view);
+  const origin = view.sides.find(({ isOrigin }) => isOrigin)?.node;
+  if (last !== undefined && last !== origin) {
+    const message =
+      `data that the VM wrote on ${last} is not in PersistentVolumeClaim ${claims.join(", ")}, which is retained: ` +
+      `${formatHandBackHint(view, origin)}; or ${ANNOTATE} to discard the data`;
+    return handBack(origin ?? last, message);
+  }
+  // Only the owner's release proves that no failover has happened since its last report, and that none will.
   const running = findRunningSide(view);
-  const isNeeded =
-    running !== undefined && hasUserClaims(running) && hasSecondCopy(view) && listRetainedClaims(observed).length > 0;
-  return isNeeded && !mayDiscard(observed) ? planRelease(view, running) : undefined;
+  return running !== undefined && hasUserClaims(running) && hasSecondCopy(view)
+    ? planRelease(view, running)
+    : undefined;
+}
+
+function formatHandBackHint({ hasShutDown }: PairView, origin: string | undefined): string {
+  if (origin === undefined) {
+    return "the VM has left it, so run unprotect with --keep-vm, or copy the disks yourself (kubectl twinrun export)";
+  }
+  return hasShutDown
+    ? `run kubectl twinrun start to move the VM back to ${origin}`
+    : `the VM moves back to ${origin} once that replica is in sync (a partially copied claim is unusable)`;
+}
+
+function planRelease(view: PairView, own: PairSide): DeletionStep {
+  const { primary, pair } = view;
+  if (primary === own) {
+    return { tag: "release", message: "the VM is being released from protection" };
+  }
+  if (primary === undefined) {
+    // The VM may well run: during the switchover back, or while an agent restarts. The owner may have been told to release it.
+    const message = `waiting for the replica on ${own.node}, where the VirtualMachine is, to report that it runs the VM`;
+    return pair.spec.intent === "Release" ? { tag: "release", message } : handBack(own.node, message);
+  }
+  const unmet = findSwitchoverBlocker(view);
+  const blocker = unmet === undefined ? "" : `; it waits for ${unmet}`;
+  const wait = view.isInSync ? blocker : "; that replica has to be in sync first";
+  return handBack(
+    own.node,
+    `the VM runs on ${primary.node} and must move back to ${own.node}, where its VirtualMachine is${wait}`,
+  );
+}
+
+/** Ends a VMI that no engine ever attached to: it is still paused, so KubeVirt must recreate it. An unmanaged VMI keeps running. */
+function planUnstarted({ guest }: Observed, view: PairView, { vmi }: PairSide, vm: VirtualMachine): DeletionStep {
+  const isOurs = vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest);
+  const action =
+    planNoRestart(vm) ?? (isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view));
+  return remove([action], "deleting the objects created so far");
 }
 
 const hasFailedBack = ({ previous }: Observed): boolean =>
@@ -353,15 +448,18 @@ function runsAtOtherSite(view: PairView): boolean {
   return hasPolicy && courier !== undefined && isSuperseded(courier);
 }
 
+/** Stops a VM that runs at another site, unless its last writes here are on the replica that would be deleted. */
 function planSuperseded(observed: Observed, view: PairView): DeletionStep {
+  const isSafe = observed.previous?.recovery?.return?.phase === "Returned" || mayDiscard(observed);
+  const uncopied = isSafe || isMarkedForHalt(observed) || !hasOwnDisks(observed) ? undefined : findUncopiedWrites(view);
+  if (uncopied !== undefined) {
+    return awaitConsent(observed, uncopied);
+  }
   const reason = "the VM runs at another site";
-  const virtualMachine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
-  const halting = virtualMachine === undefined ? [] : planHalt(observed, reason);
-  const vmDetail =
-    virtualMachine === undefined
-      ? ""
-      : `; VirtualMachine ${virtualMachine.metadata.name} is released as Halted, with stale disks`;
-  const message = `${reason}, so it is stopped here${vmDetail}`;
+  const name = findAdoptedVm(observed)?.metadata.name;
+  const halting = name === undefined ? [] : planHalt(observed, reason);
+  const detail = name === undefined ? "" : `; VirtualMachine ${name} is released as Halted, with stale disks`;
+  const message = `${reason}, so it is stopped here${detail}`;
   const actions = halting.length === 0 ? [deletePair(view)] : halting;
   return { tag: "remove", actions, message, events: [{ type: "Warning", reason: "Superseded", message }] };
 }
@@ -370,8 +468,11 @@ function planSuperseded(observed: Observed, view: PairView): DeletionStep {
  * Without its pair the guest cannot move back, so the original disks may be stale and a user must agree to discard the
  * others. No engine releases the VMI's output any more. Returns undefined once the remaining objects can be removed.
  */
-function planWithLostPair(observed: Observed, guest: string): DeletionStep | undefined {
-  if (!isPairLost(observed, guest) && !isPairDeletedByOther(observed, guest)) {
+function planWithLostPair(observed: Observed): DeletionStep | undefined {
+  const { guest } = observed;
+  // The operator deletes the pair only after the status shows Deleting, and never while it waits for consent.
+  const isUnexpected = hasJustLostPair(observed, guest) && !wasDeleting(observed) && !isReserved(observed);
+  if (!isPairLost(observed, guest) && !wasStalled(observed, "LastCopy") && !isUnexpected) {
     return undefined;
   }
   const stalled = describePairLoss(observed, guest);
@@ -383,14 +484,6 @@ function planWithLostPair(observed: Observed, guest: string): DeletionStep | und
   return actions.length === 0 ? undefined : { tag: "remove", actions, message, stalled };
 }
 
-/** The operator deletes the pair only after the status shows Deleting, and never while it waits for consent. */
-function isPairDeletedByOther(observed: Observed, guest: string): boolean {
-  return (
-    wasStalled(observed, "LastCopy") ||
-    (hasJustLostPair(observed, guest) && !wasDeleting(observed) && !isReserved(observed))
-  );
-}
-
 /** True if the migration's source is the only running VMI, so its disks are current. */
 function isStillAtSource(observed: Observed): boolean {
   const { phase, instanceUid } = observed.previous?.liveProtection ?? {};
@@ -399,150 +492,39 @@ function isStillAtSource(observed: Observed): boolean {
   return isSource && others.length === 0 && phase !== "Moved" && !isMarkedForHalt(observed);
 }
 
-function planHandBackToVm(observed: Observed, guest: string, view: PairView): DeletionStep {
-  const heir = view.hasShutDown ? findOwnerSide(view) : undefined;
-  const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine) ?? heir;
-  const virtualMachine = isVmReplaced(observed) ? undefined : observed.virtualMachine;
-  if (own === undefined || virtualMachine === undefined || own.report?.role === "released") {
-    return planPairDeletion(view);
-  }
-  return (
-    planStopped(observed, view, { own, virtualMachine }) ??
-    postponeMoveBack(observed, view, own) ??
-    planStarted(virtualMachine, view, { own, guest })
-  );
-}
-
-function postponeMoveBack(observed: Observed, view: PairView, own: PairSide): HandBack | undefined {
-  const { node } = findRunningSide(view) ?? own;
-  const message = `the VM runs on ${node} and is about to move back to ${own.node}, where its VirtualMachine is`;
-  return node !== own.node && mayBeJointDeletion(observed) ? { tag: "handBack", node, message } : undefined;
-}
-
-/** If it were released now, a VM that is being stopped would boot, and one that is off for a restart would stay off. */
-function isPowerChanging(observed: Observed, view: PairView): boolean {
-  const { state, since, stoppedBy } = readPower(view);
-  const isChanging = state === "Off" ? stoppedBy === undefined && !isStoppedBySpec(observed) : since !== undefined;
-  return isChanging && !view.isNew && !view.sides.some(({ isUnresponsive }) => isUnresponsive);
-}
-
-const isBeingDeleted = (vm: VirtualMachine | undefined): boolean => vm !== undefined && isTerminating(vm);
-
-/** Undefined unless the VM is stopped, or being stopped or restarted. */
-function planStopped(
-  observed: Observed,
-  view: PairView,
-  { own, virtualMachine }: { own: PairSide; virtualMachine?: VirtualMachine },
-): DeletionStep | undefined {
-  if (isPowerChanging(observed, view) && !isBeingDeleted(virtualMachine) && !mayDiscard(observed)) {
-    return { tag: "handBack", node: own.node, message: "waiting for the VM to stop or restart" };
-  }
-  if (!view.hasShutDown) {
-    return isStopRequested(view) && !view.isNew
-      ? { tag: "handBack", node: own.node, message: "waiting for the VM to stop" }
-      : undefined;
-  }
-  return view.isNew || findLastOwner(view) === own.node
-    ? planStoppedDeletion(virtualMachine, view)
-    : guardNewerDisks(observed, view, own);
-}
-
-function planStoppedDeletion(virtualMachine: VirtualMachine | undefined, view: PairView): DeletionStep {
-  const halt = view.pair.spec.power?.state === "Off" ? virtualMachine && planStoppedRelease(virtualMachine) : undefined;
-  return halt === undefined
-    ? planPairDeletion(view)
-    : { tag: "remove", actions: [halt], message: "the VirtualMachine is released as Halted" };
-}
-
-function planStarted(
-  virtualMachine: VirtualMachine,
-  view: PairView,
-  { own, guest }: { own: PairSide; guest: string },
-): DeletionStep {
-  return view.isNew || isUnstarted(view, own)
-    ? planUnstarted(virtualMachine, view, { own, guest })
-    : planRelease(view, own);
-}
-
-const planPairDeletion = (view: PairView): DeletionStep => ({
-  tag: "remove",
-  actions: [deletePair(view)],
-  message: "the agents are releasing the VM",
-});
-
-/** Moves the guest back to the user's claims. Returns undefined if they are current or the data may be discarded. */
-function planHandBackToClaims(observed: Observed, view: PairView): DeletionStep | undefined {
-  const last = view.primary?.node ?? findLastOwner(view);
-  const origin = view.sides.find(({ isOrigin }) => isOrigin)?.node;
-  if (last === undefined || last === origin || mayDiscard(observed)) {
-    return undefined;
-  }
-  const claims = listRetainedClaims(observed);
-  const message =
-    `data that the VM wrote on ${last} is not in PersistentVolumeClaim ${claims.join(", ")}, which is retained: ` +
-    `${formatHandBackHint(view, origin)}; or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard the data`;
-  return claims.length === 0 ? undefined : { tag: "handBack", node: origin ?? last, message };
-}
-
-function formatHandBackHint({ hasShutDown }: PairView, origin: string | undefined): string {
-  if (origin === undefined) {
-    return "the VM has left it, so run unprotect with --keep-vm, or copy the disks yourself (kubectl twinrun export)";
-  }
-  return hasShutDown
-    ? `run kubectl twinrun start to move the VM back to ${origin}`
-    : `the VM moves back to ${origin} once that replica is in sync (a partially copied claim is unusable)`;
-}
-
 /** The last owner, by the quorum's record as it was last read. */
 const findLastOwner = ({ sides, term }: PairView): string | undefined =>
   sides.find(({ report }) => report?.term === term)?.report?.primaryNode;
 
-/** The guest ran on without its VirtualMachine's own side, so deleting the other side's volumes would lose what it wrote. */
-function guardNewerDisks(observed: Observed, view: PairView, own: PairSide): DeletionStep {
-  if (mayDiscard(observed)) {
-    return planDiscard(observed, view);
-  }
-  const last = findLastOwner(view) ?? "the other node";
-  const message =
-    `the VM was stopped on ${last}, whose disks may be newer than those of its VirtualMachine: run kubectl twinrun start ` +
-    `to move it back, or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard them`;
-  return { tag: "handBack", node: own.node, message };
+/** Follows the GuestPair's deletion. The VirtualMachine is restored at once, because an unused QEMU may take 30 s to exit. */
+export function planRemovalAndRestore(observed: Observed): Removal {
+  const { guest, virtualMachine, conflictingVms } = observed;
+  // A copied or half-restored ProtectedVM must not release the VirtualMachine of another guest, which would boot stale disks.
+  const isAdopted = (readAdoptingGuest(virtualMachine) ?? guest) === guest;
+  const restoring =
+    isAdopted || (isMarkedForHalt(observed) && conflictingVms.length === 0) ? planVmRestore(observed, guest) : [];
+  const last = remove(
+    [
+      { tag: "deleteCopies", guest },
+      { tag: "deleteRecord", guest, quorums: listOwnQuorums(observed) },
+      ...planRestart(observed),
+      { tag: "removeFinalizer" },
+    ],
+    "removing the remaining objects",
+  );
+  const { actions, message } = isConverting(observed)
+    ? planConversionEnd(observed, last, !isStoppedBySpec(observed) && !isDiscarded(observed))
+    : (planFinalCleanup(observed) ?? last);
+  return remove([...restoring, ...actions], message);
 }
 
-function planRelease(view: PairView, own: PairSide): DeletionStep {
-  const { primary, pair } = view;
-  if (primary === own) {
-    return { tag: "release", message: "the VM is being released from protection" };
+/** Restarts the released VM on request. Only a VMI that was a replica counts, so a repeated plan does not restart it again. */
+function planRestart({ protectedVm, virtualMachine, findVmi, guest }: Observed): readonly Action[] {
+  if (virtualMachine === undefined || protectedVm.metadata.annotations?.[RESTART_ON_RELEASE_ANNOTATION] !== "true") {
+    return [];
   }
-  // The VM may well run without a reported primary: during the switchover back, or while an agent restarts.
-  const message =
-    primary === undefined
-      ? `waiting for the replica on ${own.node}, where the VirtualMachine is, to report that it runs the VM`
-      : `the VM runs on ${primary.node} and must move back to ${own.node}, where its VirtualMachine is${formatWaitSuffix(view)}`;
-  // The owner may have been told to release the guest, and may have moved since.
-  return pair.spec.intent === "Release" && primary === undefined
-    ? { tag: "release", message }
-    : { tag: "handBack", node: own.node, message };
-}
-
-function formatWaitSuffix(view: PairView): string {
-  const unmet = findSwitchoverBlocker(view);
-  const waits = unmet === undefined ? "" : `; it waits for ${unmet}`;
-  return view.isInSync ? waits : "; that replica has to be in sync first";
-}
-
-/** A VMI that no engine ever attached to is still paused, so KubeVirt must recreate it. An unmanaged VMI keeps running. */
-function planUnstarted(
-  virtualMachine: VirtualMachine,
-  view: PairView,
-  { own: { vmi }, guest }: { readonly own: PairSide; readonly guest: string },
-): DeletionStep {
-  const message = "deleting the objects created so far";
-  const noRestart = planNoRestart(virtualMachine);
-  if (noRestart !== undefined) {
-    return { tag: "remove", actions: [noRestart], message };
-  }
-  const isOurs = vmi !== undefined && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest);
-  const action = isOurs ? deleteInstance(vmi, "it was never started, and is paused") : deletePair(view);
-  return { tag: "remove", actions: [action], message };
+  const name = { namespace: virtualMachine.metadata.namespace ?? "", name: virtualMachine.metadata.name };
+  const vmi = findVmi(name);
+  const isNeeded = vmi !== undefined && mayHaveGuest(vmi) && !isTerminating(vmi) && !isUnmanagedVmi(vmi, guest);
+  return isNeeded ? [{ tag: "commandInstance", name, verb: "restart" }] : [];
 }

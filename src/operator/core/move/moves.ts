@@ -11,8 +11,7 @@
  * again later if it is still requested. A deletion ends it for good, and takes the replicas as the GuestPair names them.
  */
 import type { PairFacts, Outcome } from "../operation.ts";
-import { findGenerationConflict } from "../../../cluster/core/guest/replica-conflict.ts";
-import { findOutdatedRecord } from "../retirement/last-copy.ts";
+import { findGenerationConflict, findOutdatedRecord } from "../../../cluster/core/guest/replica-conflict.ts";
 import { findUnusableOwner } from "../power/unusable-owner.ts";
 import { isCheckingVolumes } from "../power/volume-check.ts";
 import { findUnlistedPrimary } from "../restore/outdated-objects.ts";

@@ -36,9 +36,8 @@ import { ownPort, type GuestContext } from "../../../cluster/core/pair/pair-spec
 import { planHalt } from "../../../cluster/core/sides/adoption.ts";
 import { listWritableClaims } from "../../../cluster/core/sides/owner-volumes.ts";
 import { deletePair } from "../../../cluster/core/sides/object-cleanup.ts";
-import { planRemovalAndRestore } from "../deletion/final-removal.ts";
-import { FINALIZER } from "../deletion/protected-vm-deletion.ts";
-import { isDiscarded } from "../deletion/retained-disks.ts";
+import { planRemovalAndRestore, FINALIZER } from "../deletion/protected-vm-deletion.ts";
+import { isDiscarded } from "../deletion/deletion-guard.ts";
 import { isReplicaVolume } from "../../../cluster/core/sides/volumes.ts";
 import type { Outcome, VmFacts, PairFacts, VmPass } from "../operation.ts";
 import { planOverrideNote } from "../override/loser-replacement.ts";
@@ -298,5 +297,5 @@ function planDiscard(observed: Observed, view: PairView | undefined): readonly A
   if (halting.length > 0) {
     return halting;
   }
-  return view === undefined ? planRemovalAndRestore(observed, observed.guest).actions : [deletePair(view)];
+  return view === undefined ? planRemovalAndRestore(observed).actions : [deletePair(view)];
 }

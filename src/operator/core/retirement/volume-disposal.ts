@@ -14,12 +14,15 @@ import { findPeerConflict, hasGoneBack } from "../../../replication/core/generat
 import { type PairSide, type PairView, peerOf } from "../../../cluster/core/guest/pair-view.ts";
 import type { Observed } from "../../../cluster/core/guest/plan-types.ts";
 import { findRunningSide, readPower } from "../../../cluster/core/guest/power-view.ts";
-import { findGenerationConflict, isDisputedPair } from "../../../cluster/core/guest/replica-conflict.ts";
+import {
+  findGenerationConflict,
+  isDisputedPair,
+  findOutdatedRecord,
+} from "../../../cluster/core/guest/replica-conflict.ts";
 import { explainStaleReport } from "../../../cluster/core/guest/stale-report.ts";
 import { decideDeletion, type DeletionEvidence } from "../../../cluster/core/objects/deletion-rule.ts";
 import { hasUserClaims } from "../../../cluster/core/pair/claim-holder.ts";
 import type { GuestContext } from "../../../cluster/core/pair/pair-spec.ts";
-import { findOutdatedRecord } from "./last-copy.ts";
 import { isForced, readSurvivorClaims } from "../../../cluster/core/sides/owner-volumes.ts";
 import {
   chooseSuccessorSuffix,
